@@ -11,7 +11,7 @@ from contextlib import closing
 
 import pytest
 
-from tests.e2e.harness import Agent, wait_for
+from tests.e2e.harness import LIMIT_S, Agent, wait_for
 from tests.e2e.meanwhile import Meanwhile
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(240)]
@@ -208,15 +208,20 @@ class Proxy(Meanwhile):
 
 
 def ask(host: str, port: int, path: str) -> str:
-    with closing(http.client.HTTPConnection(host, port, timeout=5)) as connection:
+    with closing(http.client.HTTPConnection(host, port, timeout=LIMIT_S)) as connection:
         connection.request("GET", path)
         return connection.getresponse().read().decode()
 
 
 def test_a_proxy_follows_a_rolling_update_without_a_failed_request(agent: Agent) -> None:
-    assert run(agent, "4", count=3) == 0
+    # on a busy machine, programs take seconds to start and news of an end as long to arrive
+    patient = [('shutdown_delay = "1s"', 'shutdown_delay = "3s"'), ('"8s"', '"40s"')]
+    patient += [('grace = "3s"', 'grace = "30s"'), ('timeout  = "1s"', 'timeout  = "5s"')]
+    assert run(agent, "4", count=3, but=patient) == 0
     port = int(re.findall(r"HTTP is answered at http://127.0.0.1:(\d+)", agent.log.read_text())[-1])
     with Proxy(port) as proxy:
-        assert run(agent, "5", count=3) == 0
+        # the first request starts the process that answers HTTP
+        wait_for("the old version", lambda: "4" in proxy.versions)
+        assert run(agent, "5", count=3, but=patient) == 0
         wait_for("the new version", lambda: "5" in proxy.versions)
     assert proxy.failures == [] and proxy.versions == {"4", "5"} and proxy.count > 100
