@@ -324,6 +324,7 @@ class Agent:
         """Stop everything, in reverse order. Tasks end only with `-dev`; otherwise they continue to run."""
         if self._name is not None:
             self._name.release()
+        await self._http.close()
         if self._node is not None:
             await self._node.stop(kill_tasks=self.config.dev)
             self._node = None
