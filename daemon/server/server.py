@@ -13,6 +13,7 @@ import logging
 from collections.abc import Awaitable, Callable, Sequence
 
 from daemon.aio.scope import Scope
+from daemon.aio.signal import Signal
 from daemon.consensus.seat import Sources
 from daemon.consensus.shell import Log
 from daemon.model.errors import NotLeader
@@ -106,6 +107,7 @@ class Server:
         self._transport: ServerTransport | None = None
         self._log: Log | None = None
         self._leader: Leader | None = None
+        self._served_term = Signal()
         #: held while the leader's services start or stop.
         self._turning = asyncio.Lock()
         self._on_fatal: Callable[[str], None] | None = None
@@ -227,7 +229,16 @@ class Server:
         beats = self._beats = Beats(dispatcher)
         beats.register_in(dispatcher)
         self.departures.register_in(dispatcher)
-        router = Router(log_, to_leader, self.links, context.ids, detour, beats, lambda: self.lookout.verdict)
+        router = Router(
+            log_,
+            to_leader,
+            self.links,
+            context.ids,
+            detour,
+            beats,
+            lambda: self.lookout.verdict,
+            self._served_term,
+        )
         self._scope.spawn(router.watch(), "router")
         dispatcher.use(router, self.regions)
 
@@ -266,6 +277,7 @@ class Server:
             encrypter=self.encrypter,
         )
         self._leader = leader
+        self._served_term.raise_to(log_.term)
         await leader.start()
 
     async def _follow_leadership(self, log_: Log) -> None:

@@ -210,3 +210,19 @@ async def test_recovery_is_refused_where_another_server_knows_more(network: Netw
 
 def _silence_s(leader: Host, other: Host) -> float:
     return next(each.silence_s or 0.0 for each in leader.log.members() if each.id == other.id)
+
+
+async def test_a_request_waits_until_a_new_leader_has_its_services(network: Network) -> None:
+    hosts = await network.three()
+    old = await network.leader()
+    await until("all to vote", lambda: all(len(voters(host)) == 3 for host in hosts))
+    await old.call(methods.VARIABLE_PUT, m.VariablePutRequest(path="first", items={"a": "b"}))
+    others = [host for host in hosts if host is not old]
+    async with others[0].server._turning, others[1].server._turning:
+        old.is_cut = True
+        new = await until("an election", lambda: next((host for host in others if host.log.is_leader), None))
+        request = m.VariablePutRequest(path="second", items={"a": "b"})
+        writing = asyncio.ensure_future(new.call(methods.VARIABLE_PUT, request))
+        done, _ = await asyncio.wait([writing], timeout=0.2)
+        assert not done
+    assert (await writing).index

@@ -21,6 +21,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from daemon.aio.retry import backoff_s
+from daemon.aio.signal import Signal
 from daemon.consensus.shell import Log
 from daemon.model.base import NS_PER_S, encode
 from daemon.model.errors import Conflict, DeadlineExceeded, EncampError, NotLeader, Unavailable
@@ -63,9 +64,12 @@ class Router:
         ids: Ids,
         detour: Detour,
         beats: Beats,
-        verdict: Callable[[], str] = lambda: "",
+        verdict: Callable[[], str],
+        served_term: Signal,
     ) -> None:
-        """`verdict`: why this server will never find a leader again; "" while it may."""
+        """`verdict`: why this server will never find a leader again; "" while it may. `served_term`: the last term for
+        which this server has started the leader's services."""
+        self._served_term = served_term
         self._log = log
         self._leader = leader
         self._links = links
@@ -145,6 +149,8 @@ class Router:
         while True:
             try:
                 if self._log.is_leader:
+                    if not await self._served_term.wait_past(self._log.term - 1, SILENT_S):
+                        raise NotLeader("this server has just begun to lead")
                     return await self._as_leader(method, request)
                 check_level(self._log.state, request)
                 answer = await self._ask_leader(method, body, caller, until - loop.time())
