@@ -61,6 +61,8 @@ _SINGULAR = {
     "actions": "Action",
     "identities": "Identity",
     "checks": "Check",
+    "scaling_policies": "Scaling",
+    "links": "Link",
 }
 
 _Content = tuple[list[FieldDiff], list[ObjectDiff]]
@@ -119,7 +121,7 @@ def _labels(found: GroupAnnotation) -> list[tuple[str, int]]:
 
 
 _IN_PLACE_FIELDS = frozenset({"KillTimeout", "KillSignal", "ShutdownDelay"})
-_IN_PLACE_OBJECTS = frozenset({"LogConfig", "RestartPolicy", "Constraint", "Affinity", "Service"})
+_IN_PLACE_OBJECTS = frozenset({"LogConfig", "RestartPolicy", "Constraint", "Affinity", "Service", "Scaling"})
 
 
 def _consequence(task: TaskDiff, group: TaskGroupDiff) -> tuple[str, ...]:
@@ -220,7 +222,7 @@ class _Walker:
                 continue
             left = getattr(old, field) if old is not None else None
             right = getattr(new, field) if new is not None else None
-            if (_is_scalar(left) and _is_scalar(right)) or (_is_text_map(left) and _is_text_map(right)):
+            if (_is_scalar(left) and _is_scalar(right)) or (_is_plain_map(left) and _is_plain_map(right)):
                 _flatten(name, left, before)
                 _flatten(name, right, after)
             else:
@@ -334,9 +336,9 @@ def _is_scalar(value: Any) -> bool:
     return value is None or isinstance(value, bool | int | float | str | bytes)
 
 
-def _is_text_map(value: Any) -> bool:
+def _is_plain_map(value: Any) -> bool:
     return value is None or (
-        isinstance(value, dict) and all(isinstance(each, str) for each in value.values())
+        isinstance(value, dict) and not any(isinstance(each, msgspec.Struct) for each in value.values())
     )
 
 
