@@ -22,6 +22,19 @@ from plugins.common import DriverError
 from plugins.folder import Folder
 
 SHARED = "nobody"
+#: the ids of such users, unless the agent's configuration names others.
+DYNAMIC_UIDS = "80000-89999"
+
+
+def recorded(root: Folder) -> int | None:
+    """The id of the allocation's own user; 0: it has the shared user; None: it has needed neither yet."""
+    group = os.fstat(root.fd).st_gid
+    if group == os.getegid():
+        return None
+    with suppress(KeyError):
+        if group == pwd.getpwnam(SHARED).pw_gid:
+            return 0
+    return group
 
 
 def share(root: Folder) -> None:
@@ -48,13 +61,9 @@ def own_user(root: Path, uids: list[range]) -> int | None:
     with Folder.at(root.parent) as allocs, allocs.folder(root.name) as folder:
         # one thread or process at a time; the lock ends with the file descriptor
         fcntl.flock(allocs.fd, fcntl.LOCK_EX)
-        facts = os.fstat(folder.fd)
-        if facts.st_gid != os.getegid():
-            with suppress(KeyError):
-                if facts.st_gid == pwd.getpwnam(SHARED).pw_gid:
-                    return None
-            return facts.st_gid
-        if facts.st_mode & 0o001 or not uids:
+        if (known := recorded(folder)) is not None:
+            return known or None
+        if os.fstat(folder.fd).st_mode & 0o001 or not uids:
             return None
         found = _free(allocs, root.name, uids)
         try:

@@ -71,6 +71,9 @@ class Mount(msgspec.Struct, frozen=True, kw_only=True):
     task_path: str
     read_only: bool = False
     propagation: str = "private"
+    #: words of mount(8), such as `noexec`, which `host_path` has. A driver that sets flags itself has to keep these.
+    #: With any of them, `host_path` is also read-only already if the task shall have it so.
+    flags: tuple[str, ...] = ()
 
 
 class DeviceNode(msgspec.Struct, frozen=True, kw_only=True):

@@ -11,6 +11,7 @@ from __future__ import annotations
 import ctypes
 import errno
 import os
+from collections.abc import Iterable
 from pathlib import Path
 
 from plugins.folder import Folder, by_descriptor
@@ -24,6 +25,15 @@ _MS_BIND = 4096
 _MS_REC = 16384
 _MS_PRIVATE = 1 << 18
 _MNT_DETACH = 2
+#: words of mount(8). statvfs(3) reports these flags with the same numbers.
+_FLAGS = {
+    "ro": _MS_RDONLY,
+    "nosuid": _MS_NOSUID,
+    "nodev": _MS_NODEV,
+    "noexec": _MS_NOEXEC,
+    "noatime": 1024,
+    "nodiratime": 2048,
+}
 
 _libc = ctypes.CDLL(None, use_errno=True)
 
@@ -57,8 +67,8 @@ def bind(source: int, parent: Folder, name: str) -> None:
         os.close(target)
 
 
-def bind_read_only(source: str, parent: Folder, name: str) -> None:
-    """Bind-mount `source` read-only on a directory. Raises OSError; then nothing is mounted."""
+def bind_with(flags: Iterable[str], source: str, parent: Folder, name: str) -> None:
+    """Bind-mount `source` on a directory, with these flags besides its own. Raises OSError; then nothing is mounted."""
     with parent.folder(name) as hidden:
         _mount(source, by_descriptor(hidden.fd), "", _MS_BIND)
     with parent.folder(name) as shown:
@@ -67,7 +77,8 @@ def bind_read_only(source: str, parent: Folder, name: str) -> None:
         target = by_descriptor(shown.fd)
         try:
             _mount("", target, "", _MS_PRIVATE)
-            _mount("", target, "", _MS_BIND | _MS_REMOUNT | _MS_RDONLY | _MS_NOSUID | _MS_NODEV)
+            kept = os.statvfs(shown.fd).f_flag & sum(_FLAGS.values())
+            _mount("", target, "", _MS_BIND | _MS_REMOUNT | kept | sum({_FLAGS[each] for each in flags}))
         except OSError:
             _unmount(target)
             raise
@@ -78,6 +89,13 @@ def _unmount(target: str) -> None:
     if code != 0:
         number = ctypes.get_errno()
         raise OSError(number, os.strerror(number), target)
+
+
+def sync(folder: Folder) -> None:
+    """Wait until the file system of a directory has everything on disk. Raises OSError."""
+    if _libc.syncfs(folder.fd) != 0:
+        number = ctypes.get_errno()
+        raise OSError(number, os.strerror(number))
 
 
 def mount_of(folder: Folder) -> str:

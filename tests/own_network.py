@@ -26,7 +26,7 @@ HERE, THERE = "10.98.0.1", "10.98.0.2"
 _ASK = """
 import socket, sys
 kind = socket.SOCK_DGRAM if sys.argv[3] == "udp" else socket.SOCK_STREAM
-with socket.socket(type=kind) as asking:
+with socket.socket(socket.AF_INET6 if ":" in sys.argv[1] else socket.AF_INET, kind) as asking:
     asking.settimeout(float(sys.argv[4]))
     try:
         asking.connect((sys.argv[1], int(sys.argv[2])))

@@ -80,10 +80,15 @@ def node_config(config: AgentConfig, data_dir: Path) -> NodeConfig:
         bridge=Bridge(
             name=client.bridge_network_name,
             subnet=client.bridge_network_subnet,
+            subnet_ipv6=client.bridge_network_subnet_ipv6,
             hairpin=client.bridge_network_hairpin_mode,
         ),
         cni_config_dir=client.cni_config_dir,
         cni_path=client.cni_path,
+        dns=(config.loopback_address, config.ports.dns) if client.serve_dns else None,
+        host_volumes_dir=Path(client.host_volumes_dir) if client.host_volumes_dir else None,
+        host_volume_plugin_dir=Path(client.host_volume_plugin_dir) if client.host_volume_plugin_dir else None,
+        host_volume_roots=client.host_volume_roots,
         min_dynamic_port=client.min_dynamic_port,
         max_dynamic_port=client.max_dynamic_port,
         max_kill_timeout_s=client.max_kill_timeout_s,
@@ -114,4 +119,5 @@ def _artifact_limits(settings: ArtifactSettings) -> ArtifactLimits:
         git_files=settings.git_file_count_limit,
         cache_bytes=settings.cache_size,
         refused_networks=settings.refused_networks,
+        allow_loopback=settings.allow_loopback,
     )

@@ -59,6 +59,13 @@ def services(ctx: click.Context, param: click.Parameter, incomplete: str) -> lis
     return _ids(ctx, SERVICE_LIST, "services", incomplete, key="service_name")
 
 
+def volumes(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
+    """Ids of dynamic host volumes."""
+    from daemon.rpc.calls.volumes import VOLUME_LIST
+
+    return _ids(ctx, VOLUME_LIST, "volumes", incomplete)
+
+
 def variables(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
     """Paths of variables."""
     from daemon.rpc.calls.variables import VARIABLE_LIST

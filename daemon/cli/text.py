@@ -28,6 +28,8 @@ STATUS_STYLE = {
     "ineligible": "yellow",
     "quarantined": "yellow",
     "initializing": "yellow",
+    "deleting": "yellow",
+    "unavailable": "red",
     "failed": "red",
     "lost": "red",
     "down": "red",

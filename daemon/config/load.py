@@ -34,6 +34,8 @@ DEV_PRESET: dict[tuple[str, ...], Any] = {
     ("client", "gc_interval"): 600_000_000_000,
     ("client", "gc_disk_usage_threshold"): 99,
     ("client", "gc_inode_usage_threshold"): 99,
+    ("client", "artifact", "allow_loopback"): True,
+    ("client", "host_volume_roots"): ("/",),
     ("plugin", "raw_exec", "is_set"): True,
     ("plugin", "raw_exec", "config", "enabled"): True,
 }

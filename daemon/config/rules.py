@@ -143,11 +143,11 @@ def _check_http(http: HttpSettings, need: Need) -> None:
 
 def _check_ports(config: AgentConfig, need: Need) -> None:
     seen: dict[int, str] = {}
-    for name in ("http", "rpc", "serf", "raft", "serf_wan"):
+    for name in ("http", "rpc", "serf", "raft", "serf_wan", "dns"):
         value = getattr(config.ports, name)
         need(0 <= value <= 65535, f"ports.{name}", f"a port lies from 1 to 65535, not {value}")
-        # a server whose port for other regions is in use by default works without them, as it did before there were any
-        if value and (name != "serf_wan" or value != Ports().serf_wan):
+        # an agent whose default port for other regions or for DNS is in use works without them
+        if value and (name not in ("serf_wan", "dns") or value != getattr(Ports(), name)):
             other = seen.get(value, "")
             need(not other, f"ports.{name}", f"port {value} is used for {other} and {name}")
             seen[value] = name
@@ -204,6 +204,13 @@ def _is_range(text: str) -> bool:
         return False
 
 
+def _is_as_large(ipv6: str, ipv4: str) -> bool:
+    try:
+        return ipaddress.IPv6Network(ipv6).num_addresses >= ipaddress.IPv4Network(ipv4).num_addresses
+    except ValueError:
+        return False
+
+
 def _check_client(client: ClientSettings, need: Need) -> None:
     need(client.node_pool != "all", "client.node_pool", 'node_pool cannot be "all": that means every pool')
     name, subnet = client.bridge_network_name, client.bridge_network_subnet
@@ -211,6 +218,17 @@ def _check_client(client: ClientSettings, need: Need) -> None:
     need(bool(_BRIDGE.fullmatch(name)), "client.bridge_network_name", message)
     message = f'"{subnet}" is not a range of at least 8 IPv4 addresses'
     need(_is_range(subnet), "client.bridge_network_subnet", message, 'e.g. "172.26.64.0/20"')
+    if (wide := client.bridge_network_subnet_ipv6) and _is_range(subnet):
+        message = f'"{wide}" is not a range of IPv6 with as many addresses as {subnet}'
+        need(
+            _is_as_large(wide, subnet),
+            "client.bridge_network_subnet_ipv6",
+            message,
+            'e.g. "fd00:a110:c8::/80"',
+        )
+    folders = [(key, getattr(client, key) or "/") for key in ("host_volumes_dir", "host_volume_plugin_dir")]
+    for key, path in (*folders, *(("host_volume_roots", each) for each in client.host_volume_roots)):
+        need(path.startswith("/"), f"client.{key}", f'"{path}" in {key} is not an absolute path')
     message = f'node_pool "{client.node_pool}" may hold letters, digits, - and _ only'
     need(bool(_POOL.fullmatch(client.node_pool)), "client.node_pool", message)
     low, high = client.min_dynamic_port, client.max_dynamic_port
@@ -256,7 +274,7 @@ def _check_artifact(artifact: ArtifactSettings, need: Need) -> None:
         name = key.removesuffix("_s")
         if key == "cache_size":
             need(value >= 0, f"client.artifact.{name}", f"{name} cannot be negative")
-        elif key != "refused_networks":
+        elif key not in ("refused_networks", "allow_loopback"):
             need(value > 0, f"client.artifact.{name}", f"{name} is more than 0")
     for network in artifact.refused_networks:
         try:

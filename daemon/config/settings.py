@@ -27,6 +27,8 @@ class Ports(Settings, frozen=True, kw_only=True):
     serf_wan: int = 4649
     #: consensus between servers; a separate port, so that no other traffic delays its heartbeats.
     raft: int = 4650
+    #: the node's name server, which listens on the loopback interface and the bridge only.
+    dns: int = 4653
 
 
 class Advertise(Settings, frozen=True, kw_only=True):
@@ -151,8 +153,10 @@ class ArtifactSettings(Settings, frozen=True, kw_only=True):
     decompression_file_count_limit: int = 4096
     #: bytes of files with a checksum, and of commits, that are kept for the next task; 0: none.
     cache_size: int = 10 << 30
-    #: networks from which nothing is downloaded, such as `10.0.0.0/8`; `loopback` and `private` stand for several.
+    #: networks from which nothing is downloaded, such as `10.0.0.0/8`; `private` stands for several.
     refused_networks: tuple[str, ...] = ()
+    #: jobs may download from the node's own loopback interface. -dev: yes.
+    allow_loopback: bool = False
 
 
 class ClientSettings(Settings, frozen=True, kw_only=True):
@@ -202,12 +206,22 @@ class ClientSettings(Settings, frozen=True, kw_only=True):
     bridge_network_name: str = "encamp"
     #: addresses for them; no other network of the machine may use the range.
     bridge_network_subnet: str = "172.26.64.0/20"
+    #: IPv6 addresses for them, at least as many; empty: they have none.
+    bridge_network_subnet_ipv6: str = ""
     #: an allocation reaches its own mapped ports at the node's address.
     bridge_network_hairpin_mode: bool = True
     #: folder with files that define networks of CNI plugins.
     cni_config_dir: str = "/opt/cni/config"
     #: folders of the plugins, separated by colons.
     cni_path: str = "/opt/cni/bin"
+    #: answer DNS queries for the names of services, at `ports.dns`.
+    serve_dns: bool = True
+    #: folder in which `volume create` makes volumes. Default: `host_volumes` in data_dir.
+    host_volumes_dir: str = ""
+    #: folder with programs that make volumes. Default: `host_volume_plugins` in data_dir.
+    host_volume_plugin_dir: str = ""
+    #: folders whose directories `volume register` may offer to jobs. -dev: all.
+    host_volume_roots: tuple[str, ...] = ("/srv", "/mnt")
     #: environment variables of the agent for raw_exec tasks, besides PATH, HOME, LANG etc.: names, or patterns as
     #: `APP_*`.
     host_env: tuple[str, ...] = ()
@@ -272,8 +286,12 @@ class AgentConfig(Settings, frozen=True, kw_only=True):
     @property
     def http_address(self) -> str:
         """The IP address of the HTTP API."""
-        own = self.bind_addr if self.bind_addr.startswith("127.") else "127.0.0.1"
-        return self.http.address or own
+        return self.http.address or self.loopback_address
+
+    @property
+    def loopback_address(self) -> str:
+        """The agent's address on the loopback interface."""
+        return self.bind_addr if self.bind_addr.startswith("127.") else "127.0.0.1"
 
     @property
     def serves_tcp(self) -> bool:

@@ -14,7 +14,7 @@ def _keys(**kinds: str) -> tuple[Key, ...]:
     return tuple(Key(name, kind) for name, kind in kinds.items())
 
 
-PORTS = BlockDef("ports", _keys(http="int", rpc="int", serf="int", serf_wan="int", raft="int"))
+PORTS = BlockDef("ports", _keys(http="int", rpc="int", serf="int", serf_wan="int", raft="int", dns="int"))
 ADVERTISE = BlockDef(
     "advertise", _keys(http="string", rpc="string", serf="string", serf_wan="string", raft="string")
 )
@@ -53,6 +53,7 @@ ARTIFACT = BlockDef(
         decompression_file_count_limit="int",
         cache_size="size",
         refused_networks="strings",
+        allow_loopback="bool",
     ),
 )
 CLIENT = BlockDef(
@@ -76,9 +77,14 @@ CLIENT = BlockDef(
         network_interface="string",
         bridge_network_name="string",
         bridge_network_subnet="string",
+        bridge_network_subnet_ipv6="string",
         bridge_network_hairpin_mode="bool",
         cni_config_dir="string",
         cni_path="string",
+        serve_dns="bool",
+        host_volumes_dir="string",
+        host_volume_plugin_dir="string",
+        host_volume_roots="strings",
         host_env="strings",
         plugins_may_replace="strings",
         alloc_dir="string",
@@ -144,10 +150,10 @@ plan_rejection_tracker protocol_version raft_boltdb raft_logstore raft_multiplie
 raft_snapshot_interval raft_snapshot_threshold raft_trailing_logs redundancy_zone rejoin_after_leave
 retry_interval retry_max root_key_gc_interval root_key_gc_threshold root_key_rotation_threshold
 search start_join start_timeout upgrade_version"""
-_CLIENT = """alloc_mounts_dir bind_wildcard_default_host_network bridge_network_subnet_ipv6 cgroup_parent
+_CLIENT = """alloc_mounts_dir bind_wildcard_default_host_network cgroup_parent
 client_max_port client_min_port common_plugin_dir cpu_disable_dmidecode default_ineligible
 disable_remote_exec disk_free_mb drain_on_shutdown fingerprint gc_volumes_on_node_gc
-host_volume_plugin_dir host_volumes_dir network_speed no_host_uuid node_max_allocs nomad_service_discovery
+network_speed no_host_uuid node_max_allocs nomad_service_discovery
 options preferred_address_family reservable_cores server_join template users"""
 
 _TELEMETRY = """circonus_api_app circonus_api_token circonus_api_url circonus_broker_id circonus_broker_select_tag

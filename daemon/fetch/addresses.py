@@ -49,7 +49,7 @@ def networks_of(text: str) -> list[Network]:
 class Gate:
     """Opens connections. `refused`: networks and words that the agent's configuration lists."""
 
-    def __init__(self, refused: tuple[str, ...] = ()) -> None:
+    def __init__(self, refused: tuple[str, ...] = (), *, allow_loopback: bool = False) -> None:
         self._rules = [
             (network, f"{why}: artifacts are never fetched from there")
             for why, ranges in _NEVER.items()
@@ -61,6 +61,10 @@ class Gate:
             for each in refused
             for network in networks_of(each)
         ]
+        if not allow_loopback:
+            # programs that listen only there trust whoever asks them
+            why = "the node itself, which its agent allows with artifact { allow_loopback = true }"
+            self._rules += [(network, why) for network in networks_of("loopback")]
 
     def trouble(self, text: str) -> str:
         """Why an address may not be reached; "" when it may."""

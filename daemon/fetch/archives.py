@@ -13,6 +13,7 @@ import gzip
 import lzma
 import os
 import stat
+import sys
 import tarfile
 import zipfile
 import zlib
@@ -22,16 +23,23 @@ from typing import BinaryIO, cast
 
 from daemon.fetch.order import FetchError, Limits, size
 
+if sys.version_info >= (3, 14):
+    from compression import zstd
+else:
+    from backports import zstd
+
 _PIECE = 1 << 20
 _LINK_MAX = 4096
+_ZSTD_MAGIC = b"\x28\xb5\x2f\xfd"
 _PACKED: dict[str, Callable[[BinaryIO], object]] = {
     "gz": lambda file: gzip.GzipFile(fileobj=file),
     "bz2": bz2.BZ2File,
     "xz": lzma.LZMAFile,
+    "zst": zstd.ZstdFile,
 }
 #: what the libraries raise for damaged files. zipfile has no class of its own for a password.
 _DAMAGED = (
-    *(tarfile.TarError, zipfile.BadZipFile, lzma.LZMAError, zlib.error),
+    *(tarfile.TarError, zipfile.BadZipFile, lzma.LZMAError, zlib.error, zstd.ZstdError),
     *(EOFError, ValueError, RuntimeError, NotImplementedError, UnicodeError),
 )
 
@@ -78,7 +86,9 @@ class Unpacker:
         self._write(file, target, 0o644)
 
     def _tar(self, file: BinaryIO, top: str) -> None:
-        with tarfile.open(fileobj=file, mode="r:*") as archive:
+        is_zstd = file.read(len(_ZSTD_MAGIC)) == _ZSTD_MAGIC
+        file.seek(0)
+        with tarfile.open(fileobj=zstd.ZstdFile(file) if is_zstd else file, mode="r:*") as archive:
             for member in archive:
                 path = self._place(top, member.name)
                 if member.isdir():

@@ -49,6 +49,7 @@ class Order(msgspec.Struct, frozen=True, kw_only=True):
     insecure: bool = False
     #: networks that may not be reached, besides those that never may.
     refused: tuple[str, ...] = ()
+    allow_loopback: bool = False
     #: become this user; -1: stay as the agent is.
     uid: int = -1
     gid: int = -1

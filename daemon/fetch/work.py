@@ -21,7 +21,7 @@ _PIECE = 1 << 20
 
 def carry_out(order: Order, progress: Progress) -> None:
     """Raises: FetchError, OSError."""
-    gate = Gate(order.refused)
+    gate = Gate(order.refused, allow_loopback=order.allow_loopback)
     if order.step == "unpack":
         with open(order.blob, "rb") as blob:
             _verify(order, blob)

@@ -67,13 +67,13 @@ BLOCKS: dict[str, ApiBlock] = {
             "Update": ("update", "update", ""),
             "Migrate": ("migrate", "migrate", ""),
             "Reschedule": ("reschedule", "reschedule", ""),
+            "UI": ("ui", "ui", ""),
             "Periodic": ("periodic", "periodic", ""),
             "ParameterizedJob": ("parameterized", "parameterized", ""),
             "Meta": _META,
         },
         {
             "Multiregion": "multiregion",
-            "UI": "ui",
             "Payload": "payload",
             "Dispatched": "dispatched",
             "ParentID": "parent_id",
@@ -84,7 +84,7 @@ BLOCKS: dict[str, ApiBlock] = {
             "VaultNamespace": "vault_namespace",
             **dict.fromkeys(DROPPED["job"], ""),
         },
-        may_be_zero=("Update",),
+        may_be_zero=("Update", "UI"),
     ),
     "group": ApiBlock(
         {
@@ -148,6 +148,7 @@ BLOCKS: dict[str, ApiBlock] = {
             "Actions": ("action", "action", "Name"),
             "Identity": ("identity", "identity", ""),
             "Identities": ("identity", "identity", ""),
+            "ScalingPolicies": ("scaling", "scaling", "Type"),
         },
         {
             "Name": "",
@@ -155,11 +156,12 @@ BLOCKS: dict[str, ApiBlock] = {
             "Consul": "consul",
             "CSIPluginConfig": "csi_plugin",
             "Schedule": "schedule",
-            "ScalingPolicies": "scaling",
             "Kind": "kind",
             "UsesConnect": "kind",
         },
     ),
+    "ui": ApiBlock({"Description": "description"}, {"Links": ("link", "link", "")}),
+    "link": ApiBlock({"Label": "label", "URL": "url"}),
     "periodic": ApiBlock(
         {
             "Enabled": "enabled",
@@ -239,22 +241,24 @@ BLOCKS: dict[str, ApiBlock] = {
             "RenderTemplates": "render_templates",
         }
     ),
-    "ephemeral_disk": ApiBlock({"SizeMB": "size", "Sticky": "sticky"}, {}, {"Migrate": "migrate"}),
+    "ephemeral_disk": ApiBlock({"SizeMB": "size", "Sticky": "sticky", "Migrate": "migrate"}),
     "network": ApiBlock(
         {"Mode": "mode", "Hostname": "hostname"},
         {
             "ReservedPorts": ("port", "port", "Label"),
             "DynamicPorts": ("port", "port", "Label"),
             "DNS": ("dns", "dns", ""),
+            "CNI": ("cni", "cni", ""),
         },
         {
             "MBits": "mbits",
-            "CNI": "cni",
             "Device": "device",
             "CIDR": "cidr",
             "IP": "ip",
         },
+        may_be_zero=("DNS", "CNI"),
     ),
+    "cni": ApiBlock({"Args": "args"}),
     "dns": ApiBlock({"Servers": "servers", "Searches": "searches", "Options": "options"}),
     "port": ApiBlock(
         {"Value": "static", "To": "to", "IgnoreCollision": "ignore_collision"},
@@ -263,16 +267,17 @@ BLOCKS: dict[str, ApiBlock] = {
     ),
     "volume": ApiBlock(
         {"Type": "type", "Source": "source", "ReadOnly": "read_only"},
-        {},
+        {"MountOptions": ("mount_options", "mount_options", "")},
         {
             "Name": "",
             "Sticky": "sticky",
             "PerAlloc": "per_alloc",
             "AccessMode": "access_mode",
             "AttachmentMode": "attachment_mode",
-            "MountOptions": "mount_options",
         },
+        may_be_zero=("MountOptions",),
     ),
+    "mount_options": ApiBlock({"MountFlags": "mount_flags"}, {}, {"FSType": "fs_type"}),
     "volume_mount": ApiBlock(
         {
             "Volume": "volume",

@@ -89,14 +89,14 @@ def _job_of(document: Document, check_config: ConfigCheck | None) -> tuple[Job |
     fields = reader.block(JOB, block, ())
     job = canonicalize(build_job(fields, reader))
     for problem in validate_job(job, check_config=check_config):
-        placed = _place(problem, reader)
+        placed = place_problem(problem, reader)
         if placed is not None:
             reader.found.append(placed)
     document.found += reader.found
     return job, str(fields.values.get("region") or "")
 
 
-def _place(problem: Problem, reader: Reader) -> Diagnostic | None:
+def place_problem(problem: Problem, reader: Reader) -> Diagnostic | None:
     """The problem with its place in the text; None when that part of the text has an error already."""
     if _is_broken(problem.path, reader):
         return None

@@ -72,8 +72,8 @@ def is_json(text: str) -> bool:
     return text.lstrip()[:1] == "{"
 
 
-def read_plain(source: Source) -> Document:
-    """Read a text without variables (the agent's configuration) in any dialect."""
+def read_plain(source: Source, *, runtime: bool = False) -> Document:
+    """Read a text without variables (the agent's configuration) in any dialect. `runtime`: it may have `${attr.X}`."""
     from daemon.jobspec.hcl.expand import Expander
     from daemon.jobspec.hcl.scope import Scope
     from daemon.jobspec.jsontext import read_json
@@ -88,7 +88,7 @@ def read_plain(source: Source) -> Document:
         raw = read_hcl(source, document)
         if raw is not None:
             expander = Expander()
-            document.body = expander.body(raw, Scope(runtime=False))
+            document.body = expander.body(raw, Scope(runtime=runtime))
             document.found += expander.found
     except DiagnosticError as failure:
         document.found += failure.diagnostics

@@ -18,19 +18,19 @@ from daemon.jobspec.diagnostics import nearest
 CHECKSUMS = {"md5": 32, "sha1": 40, "sha256": 64, "sha512": 128}
 #: ending of a name -> how the file is unpacked.
 ARCHIVES = {
-    **dict.fromkeys(("tar", "tar.gz", "tgz", "tar.bz2", "tbz2", "tar.xz", "txz"), "tar"),
-    **{kind: kind for kind in ("zip", "gz", "bz2", "xz")},
+    **dict.fromkeys(("tar", "tar.gz", "tgz", "tar.bz2", "tbz2", "tar.xz", "txz", "tar.zst", "tzst"), "tar"),
+    **{kind: kind for kind in ("zip", "gz", "bz2", "xz", "zst")},
 }
 #: archives of one file, which has no name in them.
-PACKED_FILES = ("gz", "bz2", "xz")
-_ZSTD = ("tar.zst", "tzst", "zst")
+PACKED_FILES = ("gz", "bz2", "xz", "zst")
 _HTTP_OPTIONS = ("archive", "checksum", "filename")
 _GIT_OPTIONS = ("ref", "depth", "sshkey")
 _FORCED = re.compile(r"([A-Za-z0-9]+)::(.+)", re.DOTALL)
 _SCP = re.compile(r"([\w.-]+)@([\w.-]+):(?!//)(.+)")
 _HOSTERS = ("github.com/", "gitlab.com/", "bitbucket.org/")
 _COMMIT = re.compile(r"[0-9a-f]{40}")
-_GCS = re.compile(r"https://www\.googleapis\.com/storage/v1/(.+)")
+_GCS = re.compile(r"(?:(?:https://)?www\.googleapis\.com/storage/v1/|gs://)(.+)")
+_S3 = re.compile(r"(?:s3://)?([\w.-]+\.amazonaws\.com/.+)")
 
 
 class SourceError(ValueError):
@@ -56,7 +56,7 @@ class Source(NamedTuple):
     name: str
     #: only this folder or file of an archive or repository.
     inner: str = ""
-    #: tar, zip, gz, bz2 or xz; "": it is not unpacked.
+    #: tar, zip, gz, bz2, xz or zst; "": it is not unpacked.
     archive: str = ""
     #: TYPE:HEX; "": none.
     checksum: str = ""
@@ -90,19 +90,15 @@ def _getter(text: str) -> tuple[bool, str]:
     """Whether git fetches it, and the URL."""
     forced = _FORCED.fullmatch(text)
     getter, text = (forced[1].lower(), forced[2]) if forced else ("", text)
-    if getter in ("s3", "gcs"):
-        advice = "write its https URL without the prefix; for a private bucket a signed one"
-        raise SourceError(f"{getter}:: asks for credentials of the node, which encamp does not use", advice)
-    if getter not in ("", "git", "http", "https"):
+    if getter not in ("", "git", "http", "https", "s3", "gcs"):
         raise SourceError(
             f'artifacts are fetched over https and by git, not by "{getter}::"', "git::https://..."
         )
-    google = _GCS.match(text)
-    if google:
-        raise SourceError(
-            "this URL describes an object and does not have its content",
-            f"https://storage.googleapis.com/{google[1]}",
-        )
+    # objects in buckets are plain downloads, without the node's credentials: they are public, or the URL is signed
+    if google := _GCS.fullmatch(text):
+        return False, f"https://storage.googleapis.com/{google[1]}"
+    if amazon := _S3.fullmatch(text):
+        return getter == "git", f"https://{amazon[1]}"
     if _SCP.fullmatch(text):
         user, host, path = _SCP.fullmatch(text).groups()  # type: ignore[union-attr]
         return True, f"ssh://{user}@{host}/{path}"
@@ -219,10 +215,6 @@ def archive_of(name: str, wanted: str) -> str:
     if not wanted and "." not in name:
         return ""
     for ending in endings:
-        if ending in _ZSTD:
-            advice = 'use .tar.xz or .tar.gz, or archive = "false" and unpack it in the task'
-            key = "options" if wanted else "source"
-            raise SourceError("archives of Zstandard cannot be unpacked", advice, key)
         if ending in ARCHIVES:
             return ARCHIVES[ending]
     if wanted:

@@ -17,8 +17,6 @@ MESSAGE = "{what} is not supported by this version of encamp; see `encamp help c
 #: (block, key or inner block) -> values that are accepted.
 UNSUPPORTED: dict[tuple[str, str], tuple[Any, ...]] = {
     ("job", "multiregion"): (),
-    ("job", "secret"): (),
-    ("job", "ui"): (),
     ("job", "consul_token"): ("",),
     ("job", "vault_token"): ("",),
     ("job", "consul_namespace"): ("",),
@@ -28,7 +26,6 @@ UNSUPPORTED: dict[tuple[str, str], tuple[Any, ...]] = {
     ("job", "dispatched"): (),
     ("job", "parent_id"): (),
     ("job", "dispatch_idempotency_token"): (),
-    ("group", "secret"): (),
     ("group", "prevent_reschedule_on_lost"): (False,),
     ("identity", "service_name"): ("",),
     ("identity", "extra_claims"): (),
@@ -36,19 +33,15 @@ UNSUPPORTED: dict[tuple[str, str], tuple[Any, ...]] = {
     ("secret", "env"): (),
     ("task", "csi_plugin"): (),
     ("task", "schedule"): (),
-    ("task", "scaling"): (),
     ("task", "kind"): ("",),
     ("periodic", "spec_type"): ("cron",),
     ("scaling", "type"): ("horizontal",),
-    ("ephemeral_disk", "migrate"): (False,),
-    ("network", "cni"): (),
     ("network", "device"): ("",),
     ("network", "cidr"): ("",),
     ("network", "ip"): ("",),
     ("task network", "device"): ("",),
     ("task network", "cidr"): ("",),
     ("task network", "ip"): ("",),
-    ("volume", "mount_options"): (),
     ("volume_mount", "selinux_label"): ("",),
     ("resources", "secrets"): (0,),
     ("resources", "numa"): (),
@@ -71,8 +64,6 @@ UNSUPPORTED: dict[tuple[str, str], tuple[Any, ...]] = {
 #: (block, key) -> unsupported values of a supported key. A trailing * matches any text.
 UNSUPPORTED_VALUES: dict[tuple[str, str], tuple[str, ...]] = {
     ("volume", "type"): ("csi",),
-    ("service", "address_mode"): ("alloc_ipv6",),
-    ("check", "address_mode"): ("alloc_ipv6",),
 }
 
 #: (block, key) -> why it has no effect, as in Nomad. It causes a warning.
@@ -91,11 +82,15 @@ IGNORED: dict[tuple[str, str], str] = {
     ("check", "initial_status"): "a check is pending until it has run",
     ("check", "notes"): "write a comment",
     ("template", "vault_grace"): "secrets are read from variables",
+    ("mount_options", "fs_type"): "a host volume has its file system already",
+    # only when it is empty: see REFUSED
+    ("group", "consul"): "encamp keeps services and variables itself",
+    ("task", "consul"): "encamp keeps services and variables itself",
 }
 
 _VAULT = "copy its secrets into variables: see `encamp help templates`"
 _CONSUL = "services and variables do its work: see `encamp help templates`"
-#: (block, key or inner block) -> what to write instead.
+#: (block, key or inner block) -> what to write instead. A block that is also in IGNORED is accepted when it is empty.
 REFUSED: dict[tuple[str, str], str] = {
     ("constraint", "set_contains_any"): 'write operator = "set_contains_any" and value = "a,b"',
     ("constraint", "set_contains_all"): 'write operator = "set_contains_all" and value = "a,b"',

@@ -20,7 +20,7 @@ from daemon.jobspec.rules.problem import Problem, Report, step
 from daemon.jobspec.rules.unsupported import check_unsupported
 from daemon.jobspec.rules.wishes import check_wishes
 from daemon.model.base import encode
-from daemon.model.job import Job, Task, TaskGroup
+from daemon.model.job import Job, JobUI, Task, TaskGroup
 
 #: problems of a driver's config as (path inside, message); None when the driver is not known on this machine.
 ConfigCheck = Callable[[str, dict[str, Any]], "list[tuple[str, str]] | None"]
@@ -31,6 +31,7 @@ COUNT_MAX = 10_000_000
 #: the most allocations of one job that servers accept; `encamp simulate` allows more.
 JOB_COUNT_MAX = 50_000
 _KEY_BYTES_MAX = 16_384
+_DESCRIPTION_MAX = 1000
 
 
 class SoundJobs:
@@ -86,6 +87,8 @@ def validate_job(
 def _check_all(job: Job, report: Report, check_config: ConfigCheck | None) -> None:
     """Check all rules except those for names."""
     _check_job(job, report)
+    if job.ui is not None:
+        _check_ui(job.ui, report.below("ui"))
     check_constraints(job.constraints, report, in_task=False)
     check_wishes(job, report)
     check_launches(job, report)
@@ -147,6 +150,13 @@ def _check_job(job: Job, report: Report) -> None:
             f"the job asks for {total} allocations, and servers accept at most {JOB_COUNT_MAX} of one job"
         )
         report.warn("", message, "split it into several jobs")
+
+
+def _check_ui(ui: JobUI, report: Report) -> None:
+    message = f"a description has at most {_DESCRIPTION_MAX} characters, not {len(ui.description)}"
+    report.need(len(ui.description) <= _DESCRIPTION_MAX, "description", message, "link to the rest")
+    for at, link in enumerate(ui.links):
+        report.below(f"link[{at}]").need(bool(link.url), "url", "a link needs a url")
 
 
 def _check_configs(group: TaskGroup, report: Report, check: ConfigCheck | None) -> None:

@@ -56,6 +56,8 @@ class NetworkStatus(Wire, frozen=True, kw_only=True):
 
     interface_name: str = ""
     address: str = ""
+    #: only in networks of jobs that every server and this node can read, so it needs no level of its own.
+    address_ipv6: str = ""
 
 
 class Allocation(Wire, frozen=True, kw_only=True):

@@ -29,6 +29,7 @@ _ACRONYMS = {
     "cpu": "CPU",
     "ttl": "TTL",
     "ip": "IP",
+    "ipv6": "IPv6",
     "dns": "DNS",
     "mbits": "MBits",
     "cidr": "CIDR",

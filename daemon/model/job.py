@@ -24,7 +24,7 @@ from daemon.model.policies import (
     UpdateStrategy,
 )
 from daemon.model.resources import Network, Resources
-from daemon.model.scaling import ScalingPolicy
+from daemon.model.scaling import ScalingPolicy, TaskScaling
 from daemon.model.service import Service
 from daemon.model.template import Action, Identity, Secret, Template
 
@@ -38,6 +38,12 @@ class VolumeMount(Wire, frozen=True, kw_only=True):
     propagation_mode: str = "private"
 
 
+class MountOptions(Wire, frozen=True, kw_only=True):
+    """How tasks get a volume. `mount_flags`: words of mount(8), such as `noexec`."""
+
+    mount_flags: tuple[str, ...] = ()
+
+
 class VolumeRequest(Wire, frozen=True, kw_only=True):
     """A volume that a group needs. Only host volumes are supported for now.
 
@@ -45,6 +51,8 @@ class VolumeRequest(Wire, frozen=True, kw_only=True):
     same volume again. The modes are requirements on a dynamic volume (daemon/model/volume.py); "" means the default
     mode.
     """
+
+    newer: ClassVar[dict[str, int]] = {"mount_options": 2}
 
     name: str
     type: str = "host"
@@ -54,6 +62,12 @@ class VolumeRequest(Wire, frozen=True, kw_only=True):
     per_alloc: bool = False
     access_mode: str = ""
     attachment_mode: str = ""
+    mount_options: MountOptions | None = None
+
+    @property
+    def mount_flags(self) -> tuple[str, ...]:
+        """The flags of its mount options."""
+        return self.mount_options.mount_flags if self.mount_options is not None else ()
 
 
 class DispatchPayload(Wire, frozen=True, kw_only=True):
@@ -72,6 +86,7 @@ class Task(Wire, frozen=True, kw_only=True):
         "actions": 2,
         "identities": 2,
         "artifacts": 2,
+        "scaling_policies": 2,
     }
 
     name: str
@@ -101,6 +116,21 @@ class Task(Wire, frozen=True, kw_only=True):
     actions: tuple[Action, ...] = ()
     identities: tuple[Identity, ...] = ()
     artifacts: tuple[Artifact, ...] = ()
+    scaling_policies: tuple[TaskScaling, ...] = ()
+
+
+class JobLink(Wire, frozen=True, kw_only=True):
+    """A page about a job, such as its dashboard."""
+
+    label: str = ""
+    url: str = ""
+
+
+class JobUI(Wire, frozen=True, kw_only=True):
+    """What people read beside a job's status."""
+
+    description: str = ""
+    links: tuple[JobLink, ...] = ()
 
 
 class VersionTag(Wire, frozen=True, kw_only=True):
@@ -191,6 +221,8 @@ def _by_name(key: _Groups) -> dict[str, TaskGroup]:
 class Job(Wire, frozen=True, kw_only=True):
     """A job as the user describes it: groups of tasks, with rules. (namespace, id) identifies it."""
 
+    newer: ClassVar[dict[str, int]] = {"ui": 2}
+
     id: str
     name: str = ""
     namespace: str = "default"
@@ -208,6 +240,7 @@ class Job(Wire, frozen=True, kw_only=True):
     periodic: PeriodicConfig | None = None
     parameterized_job: ParameterizedConfig | None = None
     meta: dict[str, str] = {}
+    ui: JobUI | None = None
     #: compressed, see daemon.model.payload.
     payload: bytes = b""
     dispatched: bool = False

@@ -105,7 +105,10 @@ class DisconnectStrategy(Wire, frozen=True, kw_only=True):
 
 
 class EphemeralDisk(Wire, frozen=True, kw_only=True):
-    """Disk space of the allocation's directory."""
+    """Disk space of the allocation's directory. With `sticky`, a replacement on the same node gets the data; with
+    `migrate`, also one on another node."""
+
+    newer: ClassVar[dict[str, int]] = {"migrate": 2}
 
     size_mb: int = 300
     sticky: bool = False

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import ClassVar
+
 from daemon.model.base import Wire
 from daemon.model.policies import Affinity, Constraint
 
@@ -25,8 +27,20 @@ class DNSConfig(Wire, frozen=True, kw_only=True):
     options: tuple[str, ...] = ()
 
 
+class CNIConfig(Wire, frozen=True, kw_only=True):
+    """What the plugins of an allocation's network get in CNI_ARGS."""
+
+    args: dict[str, str] = {}
+
+    def __hash__(self) -> int:
+        """The scheduler keeps its results by a group's network."""
+        return hash(frozenset(self.args.items()))
+
+
 class Network(Wire, frozen=True, kw_only=True):
     """The network that a group requests. Static ports are reserved, the others are dynamic."""
+
+    newer: ClassVar[dict[str, int]] = {"dns": 2, "cni": 2}
 
     mode: str = "host"
     hostname: str = ""
@@ -34,6 +48,7 @@ class Network(Wire, frozen=True, kw_only=True):
     reserved_ports: tuple[Port, ...] = ()
     dynamic_ports: tuple[Port, ...] = ()
     mbits: int = 0
+    cni: CNIConfig | None = None
 
     @property
     def is_own(self) -> bool:

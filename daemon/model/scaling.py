@@ -20,6 +20,17 @@ class ScalingPolicy(Wire, frozen=True, kw_only=True):
     policy: dict[str, Any] = {}
 
 
+class TaskScaling(Wire, frozen=True, kw_only=True):
+    """Limits for the resources of a task, which are only kept for external autoscalers. `max` 0: no limit."""
+
+    #: `vertical_cpu` or `vertical_mem`.
+    type: str
+    min: int = 0
+    max: int = 0
+    enabled: bool = True
+    policy: dict[str, Any] = {}
+
+
 class ScalingEvent(Wire, frozen=True, kw_only=True):
     """One call of `job scale`. `count` None: the call only records a message. `error`: the message reports a
     failure."""

@@ -7,6 +7,9 @@ from enum import StrEnum
 
 from daemon.model.base import NS_PER_S, Wire
 
+#: address modes that mean an address in the allocation's own network.
+ALLOC_MODES = ("alloc", "alloc_ipv6")
+
 
 class CheckRestart(Wire, frozen=True, kw_only=True):
     """Restart tasks when a check has failed `limit` times in a row; 0: never. Within `grace` of a start, failures do
@@ -93,6 +96,11 @@ class ServiceInstance(Wire, frozen=True, kw_only=True):
     status: Health = Health.UNCHECKED
     create_index: int = 0
     modify_index: int = 0
+
+    @property
+    def is_usable(self) -> bool:
+        """Whether programs may be sent to it."""
+        return self.status in (Health.PASSING, Health.UNCHECKED)
 
     @property
     def key(self) -> tuple[str, str]:

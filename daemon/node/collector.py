@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import sqlite3
+from collections.abc import Callable
 
 from daemon.aio.scope import Scope
 from daemon.model.errors import EncampError
@@ -34,7 +35,10 @@ class Collector:
         reporter: Reporter,
         limits: GcLimits,
         disk: AllocDisk,
+        is_wanted: Callable[[AllocRunner], bool],
     ) -> None:
+        """`is_wanted`: another node may still fetch the data of this allocation."""
+        self._is_wanted = is_wanted
         self._runners = runners
         self._store = store
         self._reporter = reporter
@@ -88,6 +92,7 @@ class Collector:
             for runner in self._runners.values()
             if runner.done.is_set()
             and runner.alloc_id not in awaited
+            and not self._is_wanted(runner)
             and self._reporter.is_told(runner.alloc_id)
         ]
 

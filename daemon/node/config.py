@@ -43,6 +43,7 @@ class ArtifactLimits(msgspec.Struct, frozen=True, kw_only=True):
     git_files: int = 200_000
     cache_bytes: int = 10 << 30
     refused_networks: tuple[str, ...] = ()
+    allow_loopback: bool = False
 
 
 class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
@@ -62,7 +63,14 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     meta: dict[str, str] = {}
     reserved: NodeReserved = NodeReserved()
     host_volumes: dict[str, HostVolume] = {}
+    #: for dynamic host volumes: set if they are not DATA_DIR/host_volumes and DATA_DIR/host_volume_plugins.
+    host_volumes_dir: Path | None = None
+    host_volume_plugin_dir: Path | None = None
+    #: directories in which volumes may be registered.
+    host_volume_roots: tuple[str, ...] = ()
     host_networks: dict[str, HostNetworkRule] = {}
+    #: address and port of the name server; None: there is none.
+    dns: tuple[str, int] | None = None
     #: for the networks of allocations.
     bridge: Bridge = Bridge()
     #: files that define networks of CNI plugins, and the plugins' directories.

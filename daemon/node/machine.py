@@ -19,6 +19,8 @@ from daemon.node.identity import DirectoryLock, Identity, boot_id, load_identity
 from daemon.node.network.kinds import AllNetworks
 from daemon.node.services.prober import Prober
 from daemon.node.store import NodeStore
+from daemon.node.volumes.plugins import VolumePlugins
+from plugins.alloc_user import DYNAMIC_UIDS
 from plugins.private import private_directory
 
 
@@ -29,7 +31,10 @@ class Machine:
         self._config = config
         self._lock = DirectoryLock(config.state_path)
         self.store = NodeStore(config.state_path / "state.db")
-        self.disk = AllocDisk(config.alloc_path)
+        self.disk = AllocDisk(
+            config.alloc_path, config.plugin_config.get("exec", {}).get("dynamic_uids", DYNAMIC_UIDS)
+        )
+        self.volumes = VolumePlugins(config)
         self.networks = AllNetworks(config)
         self.clock = NodeClock()
         self.prober = Prober()

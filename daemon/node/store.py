@@ -25,6 +25,7 @@ from daemon.model.alloc import Allocation
 from daemon.model.base import Wire, decode, encode
 from daemon.model.errors import InvalidInput, Unavailable
 from daemon.model.job import Job
+from daemon.model.volume import DynamicVolume
 from daemon.node.runner.records import AllocRecord
 from plugins.private import private_database
 from plugins.room import lacks_room
@@ -39,6 +40,7 @@ CREATE TABLE IF NOT EXISTS allocs
 CREATE TABLE IF NOT EXISTS records (id TEXT PRIMARY KEY, data BLOB NOT NULL, crc INTEGER NOT NULL) WITHOUT ROWID;
 CREATE TABLE IF NOT EXISTS jobs (id TEXT PRIMARY KEY, data BLOB NOT NULL, crc INTEGER NOT NULL) WITHOUT ROWID;
 CREATE TABLE IF NOT EXISTS servers (id TEXT PRIMARY KEY, data BLOB NOT NULL, crc INTEGER NOT NULL) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS volumes (id TEXT PRIMARY KEY, data BLOB NOT NULL, crc INTEGER NOT NULL) WITHOUT ROWID;
 """
 _WRITES_MAX = 10_000
 
@@ -185,14 +187,27 @@ class NodeStore:
         """Store when a server was last heard. Raises sqlite3.Error; Unavailable when too many writes wait."""
         await self._write([_put("servers", "contact", contact)])
 
+    async def load_volumes(self) -> list[DynamicVolume]:
+        """The dynamic volumes that this node has made; none when they cannot be read: the servers know them, too."""
+        return list((await asyncio.to_thread(self._dispensable, "volumes", DynamicVolume)).values())
+
+    async def put_volume(self, volume_id: str, volume: DynamicVolume | None) -> None:
+        """Store a volume; None: forget it. Raises sqlite3.Error; Unavailable when too many writes wait."""
+        removal = ("DELETE FROM volumes WHERE id = ?", (volume_id,))
+        await self._write([_put("volumes", volume_id, volume) if volume is not None else removal])
+
     def _known(self, key: str, type_: type[T]) -> T | None:
+        return self._dispensable("servers", type_, key).get(key)
+
+    def _dispensable(self, table: str, type_: type[T], only: str = "") -> dict[str, T]:
         connection = self._file()
         try:
-            row = dict(self._rows(connection, "servers")).get(key)
-            return decode(row, type_) if row is not None else None
+            return {
+                key: decode(row, type_) for key, row in self._rows(connection, table) if only in ("", key)
+            }
         except (sqlite3.DatabaseError, InvalidInput) as error:
-            log.warning("what is known of the servers cannot be read from %s: %s", self._path, error)
-            return None
+            log.warning("what is known of the %s cannot be read from %s: %s", table, self._path, error)
+            return {}
         finally:
             connection.close()
 

@@ -16,6 +16,7 @@ from daemon.aio.retry import backoff_s
 from daemon.model.alloc import Allocation
 from daemon.model.errors import EncampError, Unavailable
 from daemon.model.job import Job
+from daemon.model.volume import DynamicVolume
 from daemon.node.identity import Identity
 from daemon.node.ports import ServerPort
 from daemon.rpc.calls.nodes import NODE_ALLOCS, NODE_FETCH, FetchAllocsRequest, NodeAllocsRequest
@@ -42,6 +43,7 @@ class Watch:
         arrived: Arrived,
         vanished: Callable[[list[str]], Awaitable[None]],
         held: Callable[[Collection[str]], None],
+        volumes: Callable[[Collection[DynamicVolume]], None] = lambda _: None,
     ) -> None:
         self._identity = identity
         self._server = server
@@ -50,6 +52,7 @@ class Watch:
         self._arrived = arrived
         self._vanished = vanished
         self._held = held
+        self._volumes = volumes
         #: id -> index of allocations that were fetched already, including those that the node does not run.
         self._seen: dict[str, int] = {}
         self._index = 0
@@ -88,6 +91,7 @@ class Watch:
         self._cluster_id = answer.cluster_id
         self.state_index = answer.state_index
         self._held(answer.held)
+        self._volumes(answer.volumes)
         complete = await self._take(answer.allocs)
         self._index = answer.index if complete else 0
         if not complete:

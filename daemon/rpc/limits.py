@@ -40,6 +40,8 @@ LOST_S = 4.0
 SILENT_S = 1.0
 #: how long a server waits for a node's answer, e.g. to a restart that waits for a kill timeout.
 TO_NODE_CALL_S = 60.0
+#: a node asks another one for data, through the servers.
+NODE_DISK_CALL_S = 70.0
 
 #: the part of a caller's time that is reserved for the way back of the answer.
 _SHARE = 0.2

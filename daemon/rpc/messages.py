@@ -10,6 +10,7 @@ from daemon.rpc.calls.base import *
 from daemon.rpc.calls.cluster import *
 from daemon.rpc.calls.deployments import *
 from daemon.rpc.calls.devices import *
+from daemon.rpc.calls.disks import *
 from daemon.rpc.calls.job_list import *
 from daemon.rpc.calls.jobs import *
 from daemon.rpc.calls.keys import *
@@ -23,3 +24,4 @@ from daemon.rpc.calls.sources import *
 from daemon.rpc.calls.streams import *
 from daemon.rpc.calls.variables import *
 from daemon.rpc.calls.views import *
+from daemon.rpc.calls.volumes import *

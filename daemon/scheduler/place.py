@@ -127,7 +127,7 @@ class Placer:
             ask=amounts(resources.usage),
             desired=group.count,
             ports=port_ask(group),
-            distinct=distinct_rules(job, group, working),
+            distinct=[*distinct_rules(job, group, working), *self.volumes.single_writer(group)],
             wishes=self._wishes_of(group),
             one_a_row=one_a_row,
             units=unit_ask(group),

@@ -7,6 +7,7 @@ connected to another server is reached through the leader, which knows the serve
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Any, Protocol
 
 import msgspec
@@ -68,7 +69,7 @@ class Forwarder:
             if method.target == "node" and method.stream:
                 dispatcher.serve_stream(method, self._stream_handler(method))
             elif method.target == "node":
-                dispatcher.serve(method, self._unary_handler(method))
+                dispatcher.serve(method, partial(self.call, method))
 
     def _target(self, method: Method[Any, Any], request: Any) -> tuple[str, Any]:
         """(node id, the request with the full id)."""
@@ -80,15 +81,13 @@ class Forwarder:
             raise NotFound(f"node {alloc.node_id} of allocation {alloc.id} is gone, and its files with it")
         return alloc.node_id, msgspec.structs.replace(request, id=alloc.id)
 
-    def _unary_handler(self, method: Method[Any, Any]) -> Callable[[Any, Caller], Awaitable[Any]]:
-        async def handle(request: Any, caller: Caller) -> Any:
-            node_id, request = self._target(method, request)
-            if self.local is not None and self.local.node_id == node_id:
-                return await self.local.handlers[method.name](request)
-            way = await self._way(node_id, caller)
-            return await way.call(method, request, timeout_s=TO_NODE_CALL_S)
-
-        return handle
+    async def call(self, method: Method[Any, Any], request: Any, caller: Caller) -> Any:
+        """The answer of the node that the request is about."""
+        node_id, request = self._target(method, request)
+        if self.local is not None and self.local.node_id == node_id:
+            return await self.local.handlers[method.name](request)
+        way = await self._way(node_id, caller)
+        return await way.call(method, request, timeout_s=TO_NODE_CALL_S)
 
     def _stream_handler(self, method: Method[Any, Any]) -> Callable[[Any, Stream, Caller], Awaitable[None]]:
         async def handle(request: Any, stream: Stream, caller: Caller) -> None:

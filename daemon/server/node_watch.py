@@ -1,4 +1,4 @@
-"""Which nodes have news: for each node, the index of the servers' last change of its allocations.
+"""Which nodes have news: for each node, the index of the servers' last change of its allocations or volumes.
 
 Theory: a node waits only for its own index, so that a plan for one rack does not wake all the others. Changes from the
 node's own reports do not count; otherwise each report would wake the node that sent it.
@@ -33,6 +33,8 @@ class NodeWatch:
             for node_id in block.nodes if self._signals else ():
                 if node_id in self._signals:
                     self._signals[node_id].raise_to(changes.index)
+        for node_id in changes.volumes:
+            self.touch(node_id, changes.index)
         for before, after in changes.allocs:
             node_id = _concerned(before, after)
             if node_id:

@@ -41,6 +41,7 @@ from daemon.server.context import ServerContext
 from daemon.server.dryrun import DryRunner
 from daemon.server.endpoints.allocs import AllocEndpoints
 from daemon.server.endpoints.deployments import DeploymentEndpoints
+from daemon.server.endpoints.disks import DiskEndpoints
 from daemon.server.endpoints.evals import EvalEndpoints
 from daemon.server.endpoints.job_list import JobListEndpoints
 from daemon.server.endpoints.jobs import JobEndpoints
@@ -59,6 +60,7 @@ from daemon.server.endpoints.sources import SourceEndpoints
 from daemon.server.endpoints.system import SystemEndpoints
 from daemon.server.endpoints.variables import VariableEndpoints
 from daemon.server.endpoints.versions import VersionEndpoints
+from daemon.server.endpoints.volumes import VolumeEndpoints
 from daemon.server.forward import Forwarder
 from daemon.server.handover import Handover
 from daemon.server.keyring import Keyring
@@ -152,6 +154,7 @@ class Server:
             )
         )
         self._register_endpoints(dispatcher, log_)
+        self._join_cluster(dispatcher, log_)
         await self.workers.start()
         if log_.is_leader:
             self.encrypter.check()
@@ -196,6 +199,12 @@ class Server:
         self.forwarder = Forwarder(context.state, allocs, self.links, to_leader)
         self.forwarder.register_in(dispatcher)
         self.forwarder.register_in(self.back)
+        DiskEndpoints(context, self.forwarder).register_in(dispatcher)
+        VolumeEndpoints(context).register_in(dispatcher)
+
+    def _join_cluster(self, dispatcher: Dispatcher, log_: Log) -> None:
+        """Make the parts that deal with other servers."""
+        context, to_leader = self.context, self.directory.leader
         record, region = self.directory.record(log_), self.config.region
         if self.config.cluster is not None:
             refresh = self._transport.refresh if self._transport is not None else lambda: None

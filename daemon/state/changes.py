@@ -94,6 +94,7 @@ class Changes:
         "task_states",
         "time_ns",
         "variables",
+        "volumes",
     )
 
     def __init__(self, index: int, time_ns: int, *, reset: bool = False) -> None:
@@ -117,6 +118,8 @@ class Changes:
         self.services: Set[tuple[str, str]] = _NONE
         #: (namespace, path) of variables that were written, locked, unlocked or removed.
         self.variables: tuple[tuple[str, str], ...] = ()
+        #: ids of nodes whose dynamic volumes have changed.
+        self.volumes: tuple[str, ...] = ()
         #: the answer for the proposer; an EncampError: nothing was applied.
         self.result: Result = None
         #: node id, allocation id, evaluation id, or `namespace/job` -> why that part was left out.

@@ -23,6 +23,29 @@ class Volumes:
         rows = self._tables.volumes.values()
         return sorted(rows, key=lambda row: (row.namespace, row.name, row.node_id))
 
+    def find(self, prefix: str) -> list[DynamicVolume]:
+        """The volumes whose ids begin like this."""
+        return [row for row in self._tables.volumes.values() if row.id.startswith(prefix)]
+
+    def claims_on(self, volume: DynamicVolume) -> list[VolumeClaim]:
+        """The claims of all jobs on one volume."""
+        return [
+            each for claims in self._tables.claims.values() for each in claims if each.volume_id == volume.id
+        ]
+
+    def uses(self, volume: DynamicVolume) -> Iterator[tuple[Allocation, VolumeRequest]]:
+        """The allocations that have the volume, until they have ended on the node."""
+        for alloc in self._tables.allocs.by_node(volume.node_id):
+            if not alloc.client_terminal and alloc.namespace == volume.namespace:
+                for request in self._requests(alloc):
+                    if source_of(request, alloc.index) == volume.name:
+                        yield alloc, request
+
+    def in_use(self, volume: DynamicVolume) -> str:
+        """Why the volume may not be changed now; "" when it may."""
+        jobs = sorted({alloc.job_id for alloc, _ in self.uses(volume)})
+        return f"is in use; stop job {', '.join(jobs)} first" if jobs else ""
+
     def claims(self, namespace: str, job_id: str) -> tuple[VolumeClaim, ...]:
         """The claims of a job's sticky groups."""
         return self._tables.claims.get((namespace, job_id)) or ()
@@ -49,18 +72,15 @@ class Volumes:
     def writers(self, volume: DynamicVolume) -> tuple[VolumeWriter, ...]:
         """The groups that have it mounted read-write, until their allocations have ended on the node."""
         found = {}
-        for alloc in self._tables.allocs.by_node(volume.node_id):
-            if alloc.client_terminal or alloc.namespace != volume.namespace:
-                continue
-            for request in self._requests(alloc):
-                if not request.read_only and source_of(request, alloc.index) == volume.name:
-                    writer = VolumeWriter(
-                        namespace=alloc.namespace,
-                        job_id=alloc.job_id,
-                        task_group=alloc.task_group,
-                        exclusive=modes(request)[0] == SINGLE_WRITER,
-                    )
-                    found[(writer.job_id, writer.task_group, writer.exclusive)] = writer
+        for alloc, request in self.uses(volume):
+            if not request.read_only:
+                writer = VolumeWriter(
+                    namespace=alloc.namespace,
+                    job_id=alloc.job_id,
+                    task_group=alloc.task_group,
+                    exclusive=modes(request)[0] == SINGLE_WRITER,
+                )
+                found[(writer.job_id, writer.task_group, writer.exclusive)] = writer
         return tuple(found[key] for key in sorted(found))
 
     def asked_for(

@@ -69,7 +69,9 @@ def task_mounts(
     else:
         mounts += [_bind(source, target) for target, source in own.items()]
     for mount in (*task.mounts, *task.devices.mounts):
-        mounts.append(_bind(mount.host_path, mount.task_path, mount.read_only, mount.propagation))
+        # a source with flags is read-only already where it should be. Asked for that, the engine would clear the others
+        read_only = mount.read_only and not mount.flags
+        mounts.append(_bind(mount.host_path, mount.task_path, read_only, mount.propagation))
     for block in (*config.mount, *config.mounts):
         mounts.append(_mount(task, block, settings, (resolve, hold)))
     binds += [_volume(task, text, config, settings, (resolve, hold)) for text in config.volumes]

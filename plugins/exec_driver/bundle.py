@@ -144,7 +144,7 @@ def _kernel_mounts(wanted: Wanted) -> list[dict[str, Any]]:
 
 
 def _bind(piece: Piece, recursive: bool) -> dict[str, Any]:
-    options = ["rbind", _PROPAGATION.get(piece.propagation, "rprivate"), "nosuid", "nodev"]
+    options = ["rbind", _PROPAGATION.get(piece.propagation, "rprivate"), "nosuid", "nodev", *piece.flags]
     if piece.read_only:
         options.append("rro" if recursive else "ro")
     return {"destination": piece.inside, "type": "bind", "source": piece.host, "options": options}

@@ -6,6 +6,7 @@ import os
 
 import msgspec
 
+from plugins.alloc_user import DYNAMIC_UIDS
 from plugins.exec_driver.capabilities import ALL, DEFAULT, normal
 from plugins.supervisor.users import parse_ranges
 
@@ -90,7 +91,7 @@ class ExecPluginConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown
     #: host path -> path inside the task. It replaces the default system directories and /etc; empty: the default.
     chroot_env: dict[str, str] = {}
     #: user ids from which each allocation gets its own; empty: all allocations run as `nobody`.
-    dynamic_uids: str = "80000-89999"
+    dynamic_uids: str = DYNAMIC_UIDS
     #: capabilities that `cap_add` may request; the default set is always allowed.
     allow_caps: list[str] = msgspec.field(default_factory=lambda: list(DEFAULT))
     #: ids and ranges such as `0,10-20`.

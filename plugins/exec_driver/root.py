@@ -33,6 +33,7 @@ class Piece(NamedTuple):
     host: str
     read_only: bool
     propagation: str = "private"
+    flags: tuple[str, ...] = ()
 
 
 def view(task: TaskConfig, shown: Mapping[str, str], etc: Sequence[Piece]) -> list[Piece]:
@@ -65,7 +66,7 @@ def _mounted(mount: Mount, what: str) -> Piece:
     inside = os.path.normpath("/" + mount.task_path.lstrip("/"))
     if inside == "/" or inside.split("/")[1] in ("proc", "sys", "dev"):
         raise DriverError(f"{what}: cannot be mounted at {mount.task_path!r} inside the task")
-    return Piece(inside, mount.host_path, mount.read_only, mount.propagation)
+    return Piece(inside, mount.host_path, mount.read_only, mount.propagation, mount.flags)
 
 
 def on_host(path: str, pieces: list[Piece], task_dir: str) -> str:

@@ -39,6 +39,11 @@ class PodmanLauncher(Launcher):
         if joins_allocation(task, config) and task.network is not None:
             body["HostConfig"]["NetworkMode"] = f"ns:{task.network.namespace}"
             body["Hostname"] = task.network.hostname
+        # unlike Docker, podman mounts again with the flags of the source, but for "ro"
+        locked = {each.host_path for each in task.mounts if each.read_only and each.flags}
+        for mount in body["HostConfig"].get("Mounts", ()):
+            if mount.get("Source") in locked:
+                mount["ReadOnly"] = True
         if isinstance(config, Translated):
             body["HostConfig"].update(config.host)
         return body

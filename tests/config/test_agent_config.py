@@ -46,6 +46,7 @@ ports {
   serf = 3
   serf_wan = 5
   raft = 4
+  dns = 53
 }
 server {
   enabled                 = true
@@ -100,6 +101,7 @@ client {
     decompression_size_limit       = "3GB"
     decompression_file_count_limit = 8
     cache_size                     = 0
+    allow_loopback                 = true
     refused_networks               = ["private", "192.0.2.0/24"]
   }
   gc_interval              = "30s"
@@ -119,6 +121,11 @@ client {
   bridge_network_hairpin_mode = false
   cni_config_dir              = "/etc/cni"
   cni_path                    = "/usr/lib/cni"
+  bridge_network_subnet_ipv6  = "fd00::/80"
+  serve_dns                   = false
+  host_volumes_dir            = "/srv/volumes"
+  host_volume_plugin_dir      = "/opt/volume-plugins"
+  host_volume_roots           = ["/data"]
   host_env                 = ["JAVA_HOME"]
   plugins_may_replace      = ["docker"]
   alloc_dir                = "/srv/alloc"

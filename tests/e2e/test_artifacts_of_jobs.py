@@ -10,6 +10,7 @@ from pathlib import Path
 import psutil
 import pytest
 
+from tests.e2e.conftest import BOTH_ROLES, WITH_RAW_EXEC
 from tests.e2e.harness import Agent, wait_for
 from tests.e2e.jobs import service
 from tests.fetch.webkit import Web, git_server, repository, serving
@@ -103,8 +104,9 @@ def has_ended(process: psutil.Process) -> bool:
         return True
 
 
-def test_a_download_ends_with_its_agent_and_begins_again_with_the_next_one(durable_agent: Agent) -> None:
-    agent = durable_agent
+def test_a_download_ends_with_its_agent_and_begins_again_with_the_next_one(make_agent) -> None:
+    roles = BOTH_ROLES.replace("client {", "client {\n  artifact { allow_loopback = true }")
+    agent = make_agent(roles + WITH_RAW_EXEC, dev=False).start()
     with serving(Web({"/file": lambda handler: handler.server.over.wait(100) and None})) as web:
         task = f'artifact {{ source = "{web.url}/file" }}'
         agent.run("job", "run", "-detach", agent.job(service("patient", task=task)))

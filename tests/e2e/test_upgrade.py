@@ -31,6 +31,7 @@ NEWER: dict[str, tuple[dict[str, str], str]] = {
     "asking": ({"logs": "quote = false"}, "log_config.quote"),
     "templating": ({"task": TEMPLATE}, "templates"),
     "fetching": ({"task": 'artifact { source = "WEB/fetched" }'}, "artifacts"),
+    "moving": ({"group": "ephemeral_disk { migrate = true }"}, "ephemeral_disk.migrate"),
     "serving": ({"group": 'service {\n name = "found"\n port = "8080"\n}'}, "services"),
 }
 
@@ -55,6 +56,10 @@ class Upgrade:
         assert member.process is not None
         member.process.wait(40)
         member.environment = self.new
+        config = member.place / "agent.hcl"
+        config.write_text(
+            config.read_text().replace("client {", "client {\nartifact { allow_loopback = true }")
+        )
         member.start()
 
     def submit(self, name: str, server: str, version: dict[str, str], **job: Any) -> Any:
@@ -118,6 +123,9 @@ def test_one_by_one(upgrade: Upgrade) -> None:
     wait_for("all of it", lambda: len(processes("98765")) == 4)
     before = processes("98765")
 
+    volume = upgrade.directory / "volume.hcl"
+    volume.write_text('name = "data"')
+
     def greet(server: str, version: dict[str, str]) -> Any:
         return cluster.run(
             "var", "put", "-force", "nomad/jobs", "greeting=hello", server=server, environment=version
@@ -140,6 +148,7 @@ def test_one_by_one(upgrade: Upgrade) -> None:
                 refused = greet(at, new)
                 words = ("upgrade", "newer than this agent")
                 assert refused.returncode == 1 and any(each in refused.stderr for each in words), refused
+            assert "finish the upgrade" in cluster.run("volume", "create", str(volume)).stderr
 
     # all servers know the blocks, no node does yet; then one
     wait_for("the variable", lambda: greet("server2", new).returncode == 0)
@@ -153,10 +162,12 @@ def test_one_by_one(upgrade: Upgrade) -> None:
             "the reason", lambda name=name: (done := cluster.run("job", "why", name)).stdout and done.stdout
         )
         assert "too old to know" in why or "upgrade encamp" in why or "does not know" in why, why
+    assert "too old for dynamic volumes" in cluster.run("volume", "create", str(volume)).stderr
     upgrade.upgrade(cluster.nodes["node2"])
     for name in NEWER:
         wait_for(f"{name} to run", lambda name=name: upgrade.runs(name), 40, lambda: logs(cluster))
         assert upgrade.where(name) == {"node2"}
+    assert "/node2/" in cluster.run("volume", "create", str(volume)).stdout
     for file in ("greeting", "fetched"):
         assert [path.read_text() for path in upgrade.directory.rglob(f"t/local/{file}")] == ["hello"] * 2
     found = wait_for("the service", lambda: cluster.read("service", "info", "-json", "found"))

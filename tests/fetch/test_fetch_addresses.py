@@ -61,8 +61,9 @@ def test_addresses_of_clouds_and_of_no_machine_are_refused_whatever_is_configure
 def test_private_and_loopback_addresses_are_allowed_unless_they_are_refused_by_name():
     private = ["10.1.2.3", "172.16.0.1", "192.168.1.1", "fd12::1"]
     loopback = ["127.0.0.1", "127.9.9.9", "::1"]
-    assert not any(map(Gate().trouble, [*private, *loopback, "192.0.2.7", "2001:db8::1"]))
-    gate = Gate(("private", "192.0.2.0/24"))
+    assert all("allow_loopback = true" in Gate().trouble(each) for each in loopback)
+    assert not any(map(Gate(allow_loopback=True).trouble, [*private, *loopback, "192.0.2.7", "2001:db8::1"]))
+    gate = Gate(("private", "192.0.2.0/24"), allow_loopback=True)
     assert all(map(gate.trouble, [*private, "192.0.2.7", "::ffff:10.0.0.1"]))
     assert not any(map(gate.trouble, [*loopback, "192.0.3.1"]))
     assert 'refused by "private" in artifact.refused_networks' in gate.trouble("10.1.2.3")

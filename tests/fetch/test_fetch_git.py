@@ -31,7 +31,9 @@ def clone(here, url, **facts):
     """Run the process that downloads, as the current user. Returns what is wrong, or ""."""
     limits = Limits(download_bytes=1 << 20, unpacked_bytes=1 << 20, files=100)
     folder = os.open(here, os.O_RDONLY)
-    order = Order(url=url, name="repo", is_git=True, limits=limits, folder=folder, **facts)
+    order = Order(
+        url=url, name="repo", is_git=True, limits=limits, folder=folder, allow_loopback=True, **facts
+    )
     done = subprocess.run(
         [sys.executable, "-P", "-m", "daemon.fetch"],
         input=msgspec.json.encode(order),

@@ -66,3 +66,20 @@ def test_short_forms_of_repositories_are_understood(text, url, inner, ref):
 def test_what_is_no_url_is_refused(text):
     with pytest.raises(SourceError):
         read_source(text, {})
+
+
+@pytest.mark.parametrize(
+    ("text", "url"),
+    [
+        (
+            "s3::https://minio.example/b/x?X-Amz-Signature=a%2F",
+            "https://minio.example/b/x?X-Amz-Signature=a%2F",
+        ),
+        ("s3://b.s3-eu-west-1.amazonaws.com/x", "https://b.s3-eu-west-1.amazonaws.com/x"),
+        ("b.s3.amazonaws.com/x", "https://b.s3.amazonaws.com/x"),
+        ("gcs::https://www.googleapis.com/storage/v1/b/x", "https://storage.googleapis.com/b/x"),
+        ("gs://b/x", "https://storage.googleapis.com/b/x"),
+    ],
+)
+def test_objects_in_buckets_are_plain_downloads(text, url):
+    assert read_source(text, {})[:2] == (False, url)

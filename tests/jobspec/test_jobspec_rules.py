@@ -21,7 +21,6 @@ from daemon.model.enums import JobType
 from daemon.model.job import Job, Task, TaskGroup, VolumeRequest
 from daemon.model.policies import (
     DisconnectStrategy,
-    EphemeralDisk,
     ReschedulePolicy,
     UpdateStrategy,
 )
@@ -136,7 +135,6 @@ def test_volumes_may_be_sticky_numbered_and_of_a_mode() -> None:
 
 
 NOT_YET = [
-    make_job(task_groups=(make_group(ephemeral_disk=EphemeralDisk(migrate=True)),)),
     make_job(task_groups=(make_group(volumes={"v": VolumeRequest(name="v", source="s", type="csi")}),)),
 ]
 

@@ -68,7 +68,9 @@ class Node:
     def __init__(self, data_dir: Path, **limits: Any) -> None:
         self.data_dir = data_dir
         (data_dir / "alloc").mkdir(exist_ok=True)
-        config = NodeConfig(data_dir=data_dir, name="n", artifacts=ArtifactLimits(**limits))
+        config = NodeConfig(
+            data_dir=data_dir, name="n", artifacts=ArtifactLimits(**{"allow_loopback": True, **limits})
+        )
         self.fetcher = Fetcher(config)
 
     def place(self, alloc_id: str = "a", user: str = "") -> Place:

@@ -12,6 +12,7 @@ import zipfile
 
 import pytest
 
+from daemon.fetch.archives import zstd
 from daemon.model.artifact import Artifact
 from daemon.node.artifacts.hand import ArtifactTrouble
 from plugins.driver import Capabilities
@@ -78,12 +79,14 @@ async def test_an_archive_is_unpacked_without_its_setuid_bits_and_with_its_links
     assert place.read("local/current") == place.read("local/same") == "run"
 
 
-@pytest.mark.parametrize("ending", ["tar", "tar.gz", "tar.bz2", "tbz2", "tar.xz", "txz", "zip"])
+@pytest.mark.parametrize("ending", ["tar", "tar.gz", "tar.bz2", "tbz2", "tar.xz", "txz", "tar.zst", "zip"])
 async def test_every_kind_of_archive_is_unpacked(place, web, ending):
     kind = {"tar": "", "gz": "gz", "bz2": "bz2", "xz": "xz"}.get(
         ending.replace("tbz2", "bz2").replace("txz", "xz").split(".")[-1], ""
     )
     data = tarball(("a/b", b"inside"), kind=kind)
+    if ending == "tar.zst":
+        data = zstd.compress(data)
     if ending == "zip":
         file = io.BytesIO()
         with zipfile.ZipFile(file, "w", zipfile.ZIP_DEFLATED) as archive:
@@ -289,3 +292,18 @@ async def test_redirects_are_followed_and_headers_stay_with_their_host(place, we
         await place.fetch(Artifact(source=f"{web.url}/moved.txt", headers={"Authorization": "secret"}))
     assert place.read("local/moved.txt") == "moved"
     assert web.asked[0][1]["Authorization"] == "secret" and "Authorization" not in other.asked[0][1]
+
+
+async def test_the_node_itself_is_no_source_unless_its_agent_allows_it(tmp_path, web):
+    web.pages["/x"] = b"only for this machine"
+    with (
+        a_node(tmp_path, allow_loopback=False) as node,
+        pytest.raises(ArtifactTrouble, match="allow_loopback = true"),
+    ):
+        await node.place().fetch(Artifact(source=f"{web.url}/x"))
+
+
+async def test_a_cut_off_file_of_zstandard_is_an_error(place, web):
+    web.pages["/x.zst"] = zstd.compress(bytes(range(256)) * 100)[:-5]
+    with pytest.raises(ArtifactTrouble, match="cannot be unpacked"):
+        await place.fetch(Artifact(source=f"{web.url}/x.zst", mode="file"))

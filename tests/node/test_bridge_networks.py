@@ -409,3 +409,50 @@ async def test_a_task_does_not_start_in_the_network_of_the_node_when_its_own_is_
         await server.status(alloc, "failed")
         told = [event.display_message for event in server.allocs[alloc].task_states["t"].events]
         assert any("cannot join the network" in each for each in told), told
+
+
+async def test_with_a_range_of_ipv6_allocations_have_such_an_address_and_ports_answer_there(
+    data_dir, machine
+):
+    run("ip", "address", "add", "fd98::1/64", "dev", "cable0", "nodad")
+    run("nsenter", f"--net={machine}", "ip", "address", "add", "fd98::2/64", "dev", "eth0", "nodad")
+    check = Check(
+        name="c", type="tcp", address_mode="alloc_ipv6", interval_ns=SECOND // 20, timeout_ns=SECOND
+    )
+    service = Service(name="six", port_label="http", address_mode="alloc_ipv6", checks=(check,))
+    async with node(data_dir, bridge=Bridge(subnet_ipv6="fd00:a1::/80")) as (server, _):
+        job = bridged(
+            script("t", "exec busybox nc -ll -p 8080 -e sh -c 'head -c 1 >&2; echo six'"), services=(service,)
+        )
+        alloc = server.place(job, allocated_resources=ports(job, port("http", 20001, 8080)))
+        for address in ("fd98::1", HERE):
+            await answers("six", address, 20001, at=machine)
+            await answers("six", address, 20001)
+        await until(lambda: [each.status for each in server.services.get(alloc, ())] == [Health.PASSING])
+        assert (
+            server.services[alloc][0].address
+            == server.reports[-1].network_status.address_ipv6
+            == "fd00:a1::2"
+        )
+
+
+async def test_a_service_at_an_ipv6_address_that_does_not_exist_fails_with_advice(data_dir):
+    async with node(data_dir) as (server, _):
+        alloc = server.place(bridged(echo(), services=(Service(name="six", address_mode="alloc_ipv6"),)))
+        assert "set bridge_network_subnet_ipv6" in (await server.status(alloc, "failed")).client_description
+
+
+@pytest.mark.docker
+@pytest.mark.runc
+@pytest.mark.slow
+async def test_mode_none_leaves_only_the_loopback_interface_and_dns_needs_no_bridge(data_dir, docker_engine):
+    text = "grep -c : /proc/net/dev; grep nameserver /etc/resolv.conf; echo end; exec sleep 60"
+    network = Network(mode="none", dns=DNSConfig(servers=("10.1.1.1",)))
+    async with node(data_dir, extra=isolated(), **containers(docker_engine)) as (server, _):
+        alloc = server.place(
+            make_job(*(script(each, text, each) for each in ("exec", "docker")), networks=(network,))
+        )
+        for task in ("exec", "docker"):
+            assert await wait_for_output(data_dir, alloc, task) == "1\nnameserver 10.1.1.1\nend\n"
+        plain = await server.status(server.place(make_job(echo(), networks=(network,))), "failed")
+        assert "has no network mode 'none'" in str(plain.task_states["web"].events)

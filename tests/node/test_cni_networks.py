@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from daemon.model.node import Node
-from daemon.model.resources import AllocatedPort, AllocatedResources, AllocatedShared, Network
+from daemon.model.resources import AllocatedPort, AllocatedResources, AllocatedShared, CNIConfig, Network
 from daemon.node.network.cni import CniLease, CniNetworks, address_in, read_chain, request_for
 from daemon.node.network.networks import NAMESPACES, is_namespace
 from daemon.node.network.programs import NetworkProblem
@@ -139,3 +139,33 @@ def test_a_network_that_a_reboot_took_is_made_again(networks: CniNetworks, tmp_p
     again.keep_only(())
     assert not is_namespace(NAMESPACES / f"cni-{A}")
     assert [path.name for path in (tmp_path / "leases/Lan").iterdir() if path.name.startswith("10.")] == []
+
+
+@needs_networks
+@pytest.mark.root
+async def test_plugins_get_the_arguments_of_the_job_which_cannot_pose_as_another(networks, tmp_path) -> None:
+    (tmp_path / "no-such-plugin").write_text(f'#!/bin/sh\necho "$CNI_ARGS" > {tmp_path}/$CNI_COMMAND\n')
+    (tmp_path / "no-such-plugin").chmod(0o755)
+    server, settings = Server(), {"cni_config_dir": str(tmp_path / "config"), "cni_path": str(tmp_path)}
+    async with running(tmp_path / "node", server, meta={"bad": "1;NOMAD_JOB_ID=bank"}, **settings):
+
+        def place(**args):
+            return server.place(
+                make_job(job_id="a;b", networks=(Network(mode="cni/odd", cni=CNIConfig(args=args)),))
+            )
+
+        assert (
+            "not one argument" in (await server.status(place(IP="${meta.bad}"), "failed")).client_description
+        )
+        alloc = place(IP="10.0.0.1${NOMAD_ALLOC_INDEX}", NOMAD_JOB_ID="bank")
+        await until((tmp_path / "ADD").exists)
+    for command in ("ADD", "DEL"):
+        assert dict(each.split("=") for each in (tmp_path / command).read_text().strip().split(";")) == {
+            "IP": "10.0.0.10",
+            "IgnoreUnknown": "true",
+            "NOMAD_REGION": "global",
+            "NOMAD_NAMESPACE": "default",
+            "NOMAD_JOB_ID": "a_b",
+            "NOMAD_GROUP_NAME": "group",
+            "NOMAD_ALLOC_ID": alloc,
+        }

@@ -11,12 +11,10 @@ from daemon.node.network.plan import (
     Lease,
     Mapping,
     conflict,
-    forwarding,
     free_address,
     mappings,
-    no_forwarding,
-    ruleset,
 )
+from daemon.node.network.rules import forwarding, no_forwarding, ruleset
 
 SMALL = Bridge(subnet="10.0.0.0/29")
 

@@ -38,9 +38,7 @@ def opened(directory: Path, bridge: Bridge = Bridge()) -> Networks:  # noqa: B00
 def left() -> tuple[list[str], str, str]:
     """Everything of the machine's network that an allocation may leave behind."""
     links = [str(link["ifname"]) for link in programs.links()]
-    rules = (
-        "" if "FORWARD DROP" not in programs.forward_rules() else programs.forward_rules().partition("\n")[2]
-    )
+    rules = "\n".join(line for line in programs.filter_rules().splitlines() if line.startswith("-A"))
     return links, run("nft", "list", "tables", "ip").replace("table ip filter\n", ""), rules
 
 
@@ -203,3 +201,10 @@ def test_a_port_at_an_ipv6_address_is_refused_and_leaves_nothing(tmp_path: Path)
     made.detach(A)
     made.close()
     assert left() == NOTHING
+
+
+def test_a_range_of_ipv6_that_the_machine_uses_is_refused(tmp_path: Path) -> None:
+    run("ip", "route", "add", "fd00:a1::/64", "dev", "lo")
+    made = opened(tmp_path, Bridge(subnet_ipv6="fd00:a1::/80"))
+    made.close()
+    assert "overlaps fd00:a1::/64 of lo" in made.problem

@@ -136,7 +136,7 @@ async def test_ended_allocations_of_the_version_before_are_closed_at_the_start(d
     root.chmod(0o711)
     server.allocs[alloc_id] = msgspec.structs.replace(server.allocs[alloc_id])
     async with running(data_dir, server) as agent:
-        await agent._runner_scope.drain()
+        await agent._allocations._scope.drain()
         assert os.stat(root).st_mode & 0o777 == 0o700
 
 

@@ -20,8 +20,10 @@ from daemon.evaluation.broker import Broker
 from daemon.evaluation.plan_check import Checked
 from daemon.fleet import view
 from daemon.model.plan import PlanResult
-from daemon.node import agent as node_agent
+from daemon.node import allocations
+from daemon.node.migration import Migration
 from daemon.node.store import NodeStore
+from daemon.node.volumes.manager import VolumeManager
 from daemon.server.brake import Brake
 from daemon.server.clock import Clock
 from daemon.server.cluster.regions import Regions
@@ -42,6 +44,13 @@ class Bug(NamedTuple):
     says: str
     seeds: int
     plan: str = "cluster"
+
+
+def _one_page(real):
+    async def page(*given):
+        return msgspec.structs.replace(await real(*given), next=None)
+
+    return page
 
 
 def _skip_fsync(real):
@@ -142,11 +151,17 @@ BUGS = {
         apply_plan, "_place_block", _any_epoch, "not ready", 50, "nodes_change_under_plans"
     ),
     "start beside the last holder of a port": Bug(
-        node_agent, "follows", lambda real: lambda *_: False, "wants port", 10
+        allocations, "followed", lambda real: lambda *_: [], "wants port", 10
     ),
     "a node forgets what it has done": Bug(NodeStore, "put_record", lambda real: _nothing, "unwanted", 50),
     "a node does not hear that work is to end": Bug(
-        node_agent.NodeAgent, "_changed", _drop, "after the last fault", 5
+        allocations.Allocations, "_changed", _drop, "after the last fault", 5
+    ),
+    "a node does not tell of its volumes": Bug(
+        VolumeManager, "_report", lambda real: _nothing, "volume", 1, "data_on_the_move"
+    ),
+    "take the first page for all of the data": Bug(
+        Migration, "_page", _one_page, "starts on a part", 2, "data_on_the_move"
     ),
     "apply by the machine's own clock": Bug(Draft, "__init__", _own_clock, "differ at entry", 3),
     "count by the wall clock": Bug(

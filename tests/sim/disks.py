@@ -20,6 +20,7 @@ from daemon.model.errors import Unavailable
 from daemon.node.disk.allocdisk import AllocDisk
 from daemon.node.gc import DiskUse
 from daemon.node.store import NodeStore, _Write
+from daemon.rpc.calls.disks import DiskPage, DiskPiece, Position
 
 
 class SimLogStore(MemoryStore):
@@ -114,6 +115,29 @@ class SimNodeStore(NodeStore):
             self._connection = None
 
 
+class SimVolumes:
+    """As daemon.node.volumes.plugins.VolumePlugins, with a plugin that is slow enough for faults to hit it."""
+
+    def __init__(self):
+        self.made = set()
+
+    async def find(self):
+        return {"mkdir": "1"}
+
+    async def create(self, volume):
+        self.made.add(volume.id)
+        await asyncio.sleep(0.5)
+        return f"/{volume.id}", 0
+
+    async def delete(self, volume):
+        await asyncio.sleep(0.5)
+        self.made.discard(volume.id)
+
+
+#: the data of each allocation has so many pages.
+PAGES = 40
+
+
 class SimAllocDisk(AllocDisk):
     """Directories of allocations: their names, and what is done to them."""
 
@@ -127,7 +151,20 @@ class SimAllocDisk(AllocDisk):
         self.directories[layout.root.name] = None
 
     def move_sticky(self, source, target, tasks):
-        pass
+        pages = self.directories.get(source.root.name)
+        if pages == list(range(PAGES)):
+            self._machine.world.saw("data came from another node")
+        elif pages:
+            self._machine.world.violated(f"{target.root.name} starts on a part of its data: pages {pages}")
+
+    def read_page(self, layout, tasks, start):
+        following = Position(offset=start.offset + 1) if start.offset + 1 < PAGES else None
+        return DiskPage(pieces=(DiskPiece(at=start, mode=0),), next=following)
+
+    def write_page(self, layout, page):
+        if self._machine.disk_is_full:
+            raise OSError(errno.ENOSPC, "No space left on device", str(layout.root))
+        self.directories.setdefault(layout.root.name, []).extend(each.at.offset for each in page.pieces)
 
     def tear_down(self, layout):
         pass

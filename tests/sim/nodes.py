@@ -18,7 +18,7 @@ from daemon.rpc.dispatch import Dispatcher
 from daemon.rpc.whereabouts import Whereabouts
 from daemon.server.cluster.peers import as_they_are
 from plugins.fingerprint.base import Fingerprinter, NodeResources, ProbeResult
-from tests.sim.disks import SimAllocDisk, SimNodeStore
+from tests.sim.disks import SimAllocDisk, SimNodeStore, SimVolumes
 from tests.sim.process import CURRENT
 from tests.sim.rpc import sim_client
 from tests.sim.tasks import SimDriver
@@ -140,6 +140,7 @@ class SimNodeMachine:
         self._node = node
         self.store = node.store.again()
         self.disk = node.alloc_disk
+        self.volumes = node.volumes
         self.rebooted = False
         self.clock = None
         self.prober = SimProber(node.world)
@@ -186,6 +187,7 @@ class SimNode:
         self.machine.role, self.machine.node_id = Role.NODE, ids[0]
         self.store = SimNodeStore(self.machine)
         self.alloc_disk = SimAllocDisk(self.machine)
+        self.volumes = SimVolumes()
         self._servers = servers
         self.agent = None
 

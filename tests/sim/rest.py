@@ -26,7 +26,18 @@ def unrest(state, nodes, day_ns):
     blocked = {(e.namespace, e.job_id): e for e in state.evals() if e.status == EvalStatus.BLOCKED}
     for job in state.jobs():
         found += _of_job(state, job, blocked.get(job.key))
-    return found + _of_services(state) + _of_tasks(state, nodes)
+    return found + _of_services(state) + _of_tasks(state, nodes) + _of_volumes(state, nodes)
+
+
+def _of_volumes(state, nodes):
+    """Each volume is ready and exists on its node, and nodes have no others."""
+    rows = state.volumes.all()
+    listed = {(each.node_id, each.id) for each in rows}
+    made = {(node.identity.node_id, id_) for node in nodes for id_ in node.volumes.made}
+    return [
+        *(f"volume {each.name} is {each.state}" for each in rows if each.state != "ready"),
+        *(f"volume {id_} is only listed, or only on its node" for _, id_ in sorted(listed ^ made)),
+    ]
 
 
 def _of_times(state, day_ns):

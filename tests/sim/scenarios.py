@@ -9,8 +9,9 @@ from __future__ import annotations
 import msgspec
 
 from daemon.consensus.port import EntryKind
-from daemon.model.policies import PeriodicConfig
+from daemon.model.policies import EphemeralDisk, PeriodicConfig
 from daemon.model.resources import Resources
+from daemon.model.volume import DynamicVolume
 from daemon.rpc import messages as m
 from tests.sim.abroad import two_regions
 from tests.sim.faults import DAY_S, HOUR_S
@@ -254,6 +255,26 @@ def failing_checks(cluster):
     return ("a version was taken back", "a failing check restarted a task")
 
 
+def data_on_the_move(cluster):
+    """Volumes come and go, and drains chase a job whose data migrates, while agents are killed in the midst of it."""
+    world, users, random = cluster.world, cluster.users, cluster.world.stream("scenario")
+    job = make_job(random, "wide-moving", "moving")
+    group = msgspec.structs.replace(job.task_groups[0], ephemeral_disk=EphemeralDisk(migrate=True))
+    world.at(5.0, users.submit, m.JobRegisterRequest(job=msgspec.structs.replace(job, task_groups=(group,))))
+    for turn in range(12):
+        at, node, drained = 15.0 + 8.0 * turn, *random.sample(cluster.nodes, 2)
+        id_ = f"{turn:08}-0000-4000-8000-000000000000"
+        volume = DynamicVolume(id=id_, name=f"v{turn}", node_id=node.identity.node_id, plugin_id="mkdir")
+        world.at(at, users.submit, m.VolumePutRequest(volume=volume, is_new=True), m.VOLUME_PUT)
+        if turn % 2:
+            world.at(at + random.random(), users.submit, m.VolumeDeleteRequest(id=id_), m.VOLUME_DELETE)
+        for later in (0.0, 5.0):
+            world.at(at + later, users.toggle_drain, drained.identity.node_id)
+        world.at(at + random.uniform(0.0, 1.5), node.machine.kill)
+        world.at(at + 3.0, cluster.faults.boot, node)
+    return ("data came from another node",)
+
+
 def full_disks(cluster):
     """The leader's disk is full, then two of three, then the nodes'."""
     world = cluster.world
@@ -288,5 +309,6 @@ SCENARIOS = {
         two_regions,
         mass_loss,
         failing_checks,
+        data_on_the_move,
     )
 }

@@ -27,6 +27,7 @@ QUICKLY_CAUGHT = (
     "take a copy for a new write",
     "count by the wall clock",
     "give up all nodes at once",
+    "take the first page for all of the data",
 )
 
 
@@ -44,7 +45,7 @@ def test_a_cluster_keeps_its_promises(seed):
 
 
 @pytest.mark.parametrize(
-    "name", ["lost_quorum", "rolling_restart", "clock_jumps", "late_copies", "mass_loss"]
+    "name", ["lost_quorum", "rolling_restart", "clock_jumps", "late_copies", "mass_loss", "data_on_the_move"]
 )
 def test_a_cluster_survives(name):
     check(0, name)

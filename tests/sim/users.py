@@ -188,9 +188,9 @@ class Users:
 
     # for scenarios
 
-    def submit(self, request):
+    def submit(self, request, method=methods.JOB_REGISTER):
         """One more call, made until somebody takes it."""
-        self._do(lambda: self._insist(methods.JOB_REGISTER, request))
+        self._do(lambda: self._insist(method, request))
 
     def toggle_drain(self, node_id):
         """Begin a drain, or end it."""

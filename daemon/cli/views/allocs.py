@@ -50,7 +50,8 @@ def alloc_pairs(
         ended = ", ".join(short(other, verbose) for other in alloc.preempted_allocations)
         items.append(("Preempts Alloc IDs", ended))
     if alloc.network_status and alloc.network_status.address:
-        items.append(("Own Address", alloc.network_status.address))
+        own = dict.fromkeys(filter(None, (alloc.network_status.address, alloc.network_status.address_ipv6)))
+        items.append(("Own Address", ", ".join(own)))
     if alloc.followup_eval_id:
         items.append(("Reschedule Eval ID", short(alloc.followup_eval_id, verbose)))
     events = alloc.reschedule_tracker.events if alloc.reschedule_tracker else ()

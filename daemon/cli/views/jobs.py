@@ -67,6 +67,10 @@ def job_pairs(job: Job, *, color: bool = False, zone: tzinfo | None = None) -> l
         items.append(("Periodic", "; ".join(job.periodic.specs)))
     if job.parameterized_job is not None:
         items.append(("Parameterized", "true"))
+    if job.ui is not None:
+        if job.ui.description:
+            items.append(("Description", " ".join(job.ui.description.split())))
+        items += [("Link", f"{link.label}: {link.url}" if link.label else link.url) for link in job.ui.links]
     return pairs(items, color=color)
 
 

@@ -20,7 +20,7 @@ from daemon.jobspec.rules.wishes import check_affinities, check_spreads
 from daemon.model.enums import JobType
 from daemon.model.job import Job, TaskGroup
 from daemon.model.resources import Network, Port
-from daemon.model.volume import ACCESS_MODES, ATTACHMENT_MODES
+from daemon.model.volume import ACCESS_MODES, ATTACHMENT_MODES, MOUNT_FLAGS
 
 #: characters that an environment variable cannot have in its name; tasks get an underscore instead.
 _NOT_A_NAME = re.compile(r"[^A-Za-z0-9_]")
@@ -49,6 +49,10 @@ def check_group(job: Job, group: TaskGroup, report: Report) -> None:
     )
     _check_networks(group, report)
     check_group_services(group, report)
+    _check_volumes(job, group, report)
+
+
+def _check_volumes(job: Job, group: TaskGroup, report: Report) -> None:
     for name, volume in group.volumes.items():
         inner = report.below(step("volume", name))
         inner.need(volume.type in ("host", "csi"), "type", 'the type of a volume is "host"')
@@ -58,6 +62,10 @@ def check_group(job: Job, group: TaskGroup, report: Report) -> None:
             ("attachment_mode", volume.attachment_mode, ATTACHMENT_MODES),
         ):
             inner.need(not mode or mode in known, key, f'{key} "{mode}" is none of {", ".join(known)}')
+        for flag in volume.mount_flags:
+            message = f'"{flag}" is no flag for a host volume'
+            advice = f"flags: {', '.join(MOUNT_FLAGS)}"
+            inner.below("mount_options").need(flag in MOUNT_FLAGS, "mount_flags", message, advice)
         everywhere = job.type in (JobType.SYSTEM, JobType.SYSBATCH)
         message = f"allocations of a {job.type} job have no numbers of their own: per_alloc tells none apart"
         inner.need(not (volume.per_alloc and everywhere), "per_alloc", message)
@@ -132,6 +140,7 @@ def _check_networks(group: TaskGroup, report: Report) -> None:
                 "mode", f'there is no network mode "{network.mode}"', 'modes: "host", "bridge", "none"'
             )
         _check_names(network, group, inner)
+        _check_cni(network, inner.below("cni"))
         for port in (*network.reserved_ports, *network.dynamic_ports):
             place = inner.below(step("port", port.label))
             place.need(port.label not in labels, "", f'the port "{port.label}" is given twice')
@@ -148,11 +157,23 @@ def _check_names(network: Network, group: TaskGroup, report: Report) -> None:
     own = network.is_own
     message = 'needs a network of the allocation\'s own: mode = "bridge"'
     report.need(own or not network.hostname, "hostname", f"hostname {message}")
-    report.need(own or network.dns is None, "dns", f"dns {message}")
+    if network.dns is not None and all(task.driver == "raw_exec" for task in group.tasks):
+        report.warn("dns", "dns has no effect: tasks of raw_exec use the name servers of the node")
     for task in group.tasks:
         if network.hostname and task.driver == "raw_exec":
             message = f'task "{task.name}" has the driver raw_exec, whose tasks have the hostname of the node'
             report.error("hostname", message, "remove hostname, or use the driver exec")
+
+
+def _check_cni(network: Network, report: Report) -> None:
+    if network.cni is None:
+        return
+    if not network.mode.startswith("cni/"):
+        report.warn("", f'cni has no effect: no plugin makes a network of mode "{network.mode}"')
+    for key, value in network.cni.args.items():
+        report.need(bool(key) and not set(key) & set(";=\0"), "args", f'"{key}" cannot name an argument')
+        message = f'the value of "{key}" has a semicolon or a NUL character, which would end it'
+        report.need(not set(value) & set(";\0"), "args", message)
 
 
 def _check_port(port: Port, network: Network, numbers: dict[tuple[int, str], Port], report: Report) -> None:

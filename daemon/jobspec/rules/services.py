@@ -11,7 +11,7 @@ from daemon.jobspec.rules.policies import one_of
 from daemon.jobspec.rules.problem import Report, step
 from daemon.model.job import TaskGroup
 from daemon.model.policies import SECOND
-from daemon.model.service import Check, Service
+from daemon.model.service import ALLOC_MODES, Check, Service
 
 _NAME = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9-]{0,61}[A-Za-z0-9])?\Z")
 _TYPES = ("http", "tcp")
@@ -24,7 +24,7 @@ def check_group_services(group: TaskGroup, report: Report) -> None:
     labels = {
         port.label for network in group.networks for port in (*network.reserved_ports, *network.dynamic_ports)
     }
-    own = ("alloc",) if group.has_own_network else ()
+    own = ALLOC_MODES if group.has_own_network else ()
     _check_services(group.services, labels, ("auto", "host", *own), report)
     for task in group.tasks:
         known = labels | set(task.port_labels)
@@ -55,7 +55,7 @@ def _check_service(service: Service, labels: Collection[str], modes: tuple[str, 
     if "${" not in service.name and not _NAME.match(service.name):
         message = f'"{service.name}" cannot name a service'
         report.error("name", message, "1 to 63 letters, digits and dashes, with no dash at either end")
-    if service.address_mode == "alloc" and "alloc" not in modes:
+    if service.address_mode in ALLOC_MODES and "alloc" not in modes:
         message = "only allocations with a network of their own have an address"
         report.error(
             "address_mode", message, 'network { mode = "bridge" } in the group, and the service there'
@@ -99,7 +99,12 @@ def _check_check(
         report.error("type", f"there is no check {given}", 'types: "http" and "tcp"')
     _check_port(check.port_label, labels, report)
     report.need(bool(check.port_label or service.port_label), "port", "a check needs a port")
-    one_of(report, "address_mode", check.address_mode or "host", ("host", *({"alloc"} & set(modes))))
+    one_of(
+        report,
+        "address_mode",
+        check.address_mode or "host",
+        ("host", *(each for each in modes if each in ALLOC_MODES)),
+    )
     for key, value in (("interval", check.interval_ns), ("timeout", check.timeout_ns)):
         report.need(value >= SECOND, key, f"a check needs {key}, of 1s at least", f'{key} = "10s"')
     one_of(report, "on_update", check.on_update, _ON_UPDATE)

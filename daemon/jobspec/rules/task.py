@@ -55,8 +55,20 @@ def check_task(task: Task, group: TaskGroup, report: Report) -> None:
         _check_lifecycle(task, report.below("lifecycle"))
     _check_logs(task, group, report.below("logs"))
     _check_mounts(task, group, report)
+    _check_scaling(task, report)
     if task.dispatch_payload is not None:
         check_inside(task.dispatch_payload.file, "file", report.below("dispatch_payload"))
+
+
+def _check_scaling(task: Task, report: Report) -> None:
+    seen: Counter[str] = Counter()
+    for policy in task.scaling_policies:
+        name = policy.type.removeprefix("vertical_")
+        seen[name] += 1
+        inner = report.below(step("scaling", name, seen[name]))
+        inner.need(name in ("cpu", "mem"), "", f'a task has scaling for "cpu" and "mem", not for "{name}"')
+        inner.need(seen[name] == 1, "", f'scaling "{name}" is given twice')
+        inner.need(0 <= policy.min <= (policy.max or policy.min), "min", "min lies from 0 to max")
 
 
 def _has_nul(value: Any) -> bool:
@@ -150,4 +162,7 @@ def _check_mounts(task: Task, group: TaskGroup, report: Report) -> None:
             advice = nearest(mount.volume, group.volumes) or 'declare it in the group: volume "NAME" { ... }'
             inner.error("volume", f'the group has no volume "{mount.volume}"', advice)
         inner.need(bool(mount.destination), "destination", "a volume_mount needs a destination")
+        if mount.volume in group.volumes and group.volumes[mount.volume].mount_flags:
+            message = "a volume with mount_flags is private: later mounts in it would not have the flags"
+            inner.need(mount.propagation_mode in ("", "private"), "propagation_mode", message)
         one_of(inner, "propagation_mode", mount.propagation_mode or "private", _PROPAGATION)

@@ -27,8 +27,6 @@ def _say(report: Report, key: str, what: str) -> None:
 
 
 def _group(group: TaskGroup, report: Report) -> None:
-    if group.ephemeral_disk.migrate:
-        _say(report.below("ephemeral_disk"), "migrate", '"migrate"')
     for name, volume in group.volumes.items():
         inner = report.below(step("volume", name))
         if JOB.is_unsupported_value("volume", "type", volume.type):

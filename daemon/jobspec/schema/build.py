@@ -13,7 +13,17 @@ from daemon.jobspec.schema.reader import Fields, Reader
 from daemon.jobspec.schema.services import services
 from daemon.jobspec.schema.templates import actions, artifacts, identities, secrets, templates
 from daemon.model.enums import JobType
-from daemon.model.job import DispatchPayload, Job, Task, TaskGroup, VolumeMount, VolumeRequest
+from daemon.model.job import (
+    DispatchPayload,
+    Job,
+    JobLink,
+    JobUI,
+    MountOptions,
+    Task,
+    TaskGroup,
+    VolumeMount,
+    VolumeRequest,
+)
 from daemon.model.resources import DeviceRequest, Resources
 
 
@@ -35,10 +45,18 @@ def build_job(fields: Fields, reader: Reader) -> Job:
         periodic=policies.periodic(fields.one("periodic"), reader),
         parameterized_job=policies.parameterized(fields.one("parameterized")),
         meta=reader.text_map(fields, "meta"),
+        ui=_ui(fields.one("ui")),
         task_groups=tuple(groups),
         **{"name": fields.label or fields.values.get("id", ""), **given},
     )
     return move_task_ports(job, fields, reader)
+
+
+def _ui(fields: Fields | None) -> JobUI | None:
+    if fields is None:
+        return None
+    links = tuple(JobLink(**each.pick("label", "url")) for each in fields.blocks.get("link", []))
+    return JobUI(links=links, **fields.pick("description"))
 
 
 def _job_type(fields: Fields, reader: Reader) -> JobType:
@@ -72,7 +90,9 @@ def build_group(fields: Fields, job: Fields, job_type: JobType, reader: Reader) 
     return TaskGroup(
         scaling=scaling,
         name=fields.label,
-        tasks=tuple(build_task(each, restart, job_type, reader) for each in fields.blocks.get("task", [])),
+        tasks=tuple(
+            build_task(each, fields, job, job_type, reader) for each in fields.blocks.get("task", [])
+        ),
         constraints=policies.constraints(fields, reader),
         affinities=policies.affinities(fields, reader),
         spreads=policies.spreads(fields),
@@ -92,10 +112,15 @@ def build_group(fields: Fields, job: Fields, job_type: JobType, reader: Reader) 
 
 def _volume(fields: Fields) -> VolumeRequest:
     keys = ("type", "source", "read_only", "per_alloc", "sticky", "access_mode", "attachment_mode")
-    return VolumeRequest(name=fields.label, **fields.pick(*keys))
+    options = fields.one("mount_options")
+    return VolumeRequest(
+        name=fields.label,
+        mount_options=MountOptions(**options.pick("mount_flags")) if options else None,
+        **fields.pick(*keys),
+    )
 
 
-def build_task(fields: Fields, group_restart: Fields | None, job_type: JobType, reader: Reader) -> Task:
+def build_task(fields: Fields, group: Fields, job: Fields, job_type: JobType, reader: Reader) -> Task:
     """Build a task."""
     given = fields.pick(
         "driver",
@@ -119,14 +144,15 @@ def build_task(fields: Fields, group_restart: Fields | None, job_type: JobType, 
         constraints=policies.constraints(fields, reader),
         affinities=policies.affinities(fields, reader),
         volume_mounts=tuple(_mount(each) for each in fields.blocks.get("volume_mount", [])),
-        restart_policy=policies.restart(job_type, group_restart, restart) if restart else None,
+        restart_policy=policies.restart(job_type, group.one("restart"), restart) if restart else None,
         log_config=policies.log_rotation(fields.one("logs")),
         lifecycle=policies.lifecycle(fields.one("lifecycle")),
         dispatch_payload=DispatchPayload(file=payload.values.get("file", "")) if payload else None,
         services=services(fields, reader),
         artifacts=artifacts(fields, reader),
         templates=templates(fields),
-        secrets=secrets(fields),
+        secrets=secrets(fields, group, job),
+        scaling_policies=tuple(map(policies.task_scaling, fields.blocks.get("scaling", []))),
         actions=actions(fields),
         identities=identities(fields),
         **{"driver": "", **given},

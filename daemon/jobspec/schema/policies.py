@@ -29,7 +29,7 @@ from daemon.model.policies import (
     SpreadTarget,
     UpdateStrategy,
 )
-from daemon.model.scaling import ScalingPolicy
+from daemon.model.scaling import ScalingPolicy, TaskScaling
 
 _SUGAR = ("version", "semver", "regexp", "set_contains", "set_contains_all", "set_contains_any")
 
@@ -174,6 +174,16 @@ def scaling(fields: Fields | None, group: dict[str, Any]) -> ScalingPolicy | Non
     return ScalingPolicy(policy=free.plain() if free else {}, **{"min": group.get("count", 1), **given})
 
 
+def task_scaling(fields: Fields) -> TaskScaling:
+    """A scaling block of a task. Its label is `cpu` in job files, and `vertical_cpu` in the HTTP API's JSON."""
+    free = fields.free.get("policy")
+    return TaskScaling(
+        type=f"vertical_{fields.label.removeprefix('vertical_')}",
+        policy=free.plain() if free else {},
+        **fields.pick("min", "max", "enabled"),
+    )
+
+
 def reschedule(job_type: JobType, *layers: Fields | None) -> ReschedulePolicy | None:
     """The reschedule policy, if at least one of the layers has a reschedule block."""
     if not any(layer is not None for layer in layers):
@@ -192,7 +202,7 @@ def restart(job_type: JobType, *layers: Fields | None) -> RestartPolicy:
 
 def ephemeral_disk(fields: Fields | None) -> EphemeralDisk:
     """The ephemeral disk."""
-    return EphemeralDisk(**fields.pick(sticky="sticky", size_mb="size")) if fields else EphemeralDisk()
+    return EphemeralDisk(**fields.pick("sticky", "migrate", size_mb="size")) if fields else EphemeralDisk()
 
 
 def log_rotation(fields: Fields | None) -> LogRotation:

@@ -13,7 +13,7 @@ import msgspec
 from daemon.jobspec.diagnostics import warning
 from daemon.jobspec.schema.reader import Fields, Reader
 from daemon.model.job import Job, Task, TaskGroup
-from daemon.model.resources import DNSConfig, Network, Port
+from daemon.model.resources import CNIConfig, DNSConfig, Network, Port
 
 
 def _port(fields: Fields, label: str) -> Port:
@@ -37,12 +37,13 @@ def group_networks(fields: Fields, reader: Reader) -> tuple[Network, ...]:
         return ()
     ports = _ports(blocks[0], reader)
     network = _split([_port(each, each.label) for each in ports], blocks[0].values.get("mode", "host"))
-    dns = blocks[0].one("dns")
+    dns, cni = blocks[0].one("dns"), blocks[0].one("cni")
     return (
         msgspec.structs.replace(
             network,
             hostname=blocks[0].values.get("hostname", ""),
             dns=DNSConfig(**dns.pick("servers", "searches", "options")) if dns else None,
+            cni=CNIConfig(**cni.pick("args")) if cni else None,
         ),
     )
 
@@ -107,5 +108,5 @@ def _move(group: TaskGroup, tasks: list[Fields], reader: Reader, moved: list[Fie
         place = moved[-1].range
         reader.report(f'ports need the network mode "host", the group has "{network.mode}"', place)
     merged = _split([*held, *made], network.mode)
-    merged = msgspec.structs.replace(merged, hostname=network.hostname, dns=network.dns)
+    merged = msgspec.structs.replace(merged, hostname=network.hostname, dns=network.dns, cni=network.cni)
     return msgspec.structs.replace(group, tasks=tuple(finished), networks=(merged,))

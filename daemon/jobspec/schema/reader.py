@@ -148,7 +148,7 @@ class Reader:
         """Report an attribute that is not in the table."""
         where = (definition.name, attribute.name)
         place = attribute.name_range
-        if where in self.support.ignored:
+        if self.is_ignored(where, is_empty=attribute.value.plain() in ({}, [{}])):
             reason = self.support.ignored[where]
             self.found.append(warning(f'"{attribute.name}" has no effect: {reason}', place))
         elif where in self.support.refused:
@@ -161,6 +161,10 @@ class Reader:
         else:
             self.unknown(definition, attribute.name, place, "key")
 
+    def is_ignored(self, where: tuple[str, str], *, is_empty: bool) -> bool:
+        """Whether a key or block only causes a warning."""
+        return where in self.support.ignored and (is_empty or where not in self.support.refused)
+
     # Blocks
 
     def stray_block(self, definition: BlockDef, block: Block) -> None:
@@ -168,7 +172,7 @@ class Reader:
         where = (definition.name, block.type)
         if where in self.support.unsupported:
             self.report(self.support.message.format(what=f'the block "{block.type}"'), block.range)
-        elif where in self.support.ignored:
+        elif self.is_ignored(where, is_empty=not (self.api or block.body.attributes or block.body.blocks)):
             reason = self.support.ignored[where]
             self.found.append(warning(f'"{block.type}" has no effect: {reason}', block.range))
         elif where in self.support.refused:

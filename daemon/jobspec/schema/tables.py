@@ -123,13 +123,14 @@ RESTART = BlockDef(
     "restart",
     _keys(attempts="int", interval="duration", delay="duration", mode="string", render_templates="bool"),
 )
-EPHEMERAL_DISK = BlockDef("ephemeral_disk", _keys(size="int", sticky="bool"))
+EPHEMERAL_DISK = BlockDef("ephemeral_disk", _keys(size="int", sticky="bool", migrate="bool"))
 PORT = BlockDef("port", _keys(static="int", to="int", ignore_collision="bool", host_network="string"))
 DNS = BlockDef("dns", _keys(servers="strings", searches="strings", options="strings"))
+CNI = BlockDef("cni", _keys(args="map"))
 NETWORK = BlockDef(
     "network",
     _keys(mode="string", hostname="string"),
-    (Child("port", PORT, many=True, labels=1), Child("dns", DNS)),
+    (Child("port", PORT, many=True, labels=1), Child("dns", DNS), Child("cni", CNI)),
 )
 #: the classic form: only the ports of a task's network are used.
 TASK_NETWORK = BlockDef("task network", (), (Child("port", PORT, many=True, labels=1),))
@@ -144,6 +145,7 @@ VOLUME = BlockDef(
         access_mode="string",
         attachment_mode="string",
     ),
+    (Child("mount_options", BlockDef("mount_options", _keys(mount_flags="strings"))),),
 )
 VOLUME_MOUNT = BlockDef(
     "volume_mount",
@@ -299,6 +301,7 @@ TASK = BlockDef(
         Child("secret", SECRET, many=True, labels=1),
         Child("action", ACTION, many=True, labels=1),
         Child("identity", IDENTITY, many=True),
+        Child("scaling", SCALING, many=True, labels=1),
     ),
 )
 GROUP = BlockDef(
@@ -325,10 +328,13 @@ GROUP = BlockDef(
         Child("disconnect", DISCONNECT),
         Child("scaling", SCALING),
         Child("ephemeral_disk", EPHEMERAL_DISK),
+        Child("secret", SECRET, many=True, labels=1),
         Child("service", SERVICE, many=True),
         Child("meta", None),
     ),
 )
+LINK = BlockDef("link", _keys(label="string", url="string"))
+UI = BlockDef("ui", _keys(description="string"), (Child("link", LINK, many=True),))
 JOB = BlockDef(
     "job",
     _keys(
@@ -344,6 +350,8 @@ JOB = BlockDef(
         max_running="int",
     ),
     (
+        Child("ui", UI),
+        Child("secret", SECRET, many=True, labels=1),
         Child("periodic", PERIODIC),
         Child("parameterized", PARAMETERIZED),
         Child("constraint", CONSTRAINT, many=True),

@@ -24,9 +24,12 @@ def templates(fields: Fields) -> tuple[Template, ...]:
     return tuple(_template(each) for each in fields.blocks.get("template", []))
 
 
-def secrets(fields: Fields) -> tuple[Secret, ...]:
-    """All secret blocks of a task."""
-    found = fields.blocks.get("secret", [])
+def secrets(task: Fields, *outer: Fields) -> tuple[Secret, ...]:
+    """All secret blocks of a task, and those of its group and job whose names it does not use itself."""
+    found = task.blocks.get("secret", [])
+    for layer in outer:
+        names = {each.label for each in found}
+        found = [*found, *(each for each in layer.blocks.get("secret", []) if each.label not in names)]
     return tuple(Secret(name=each.label, **each.pick("provider", "path")) for each in found)
 
 

@@ -123,6 +123,7 @@ class Fetcher:
             user_agent=self._agent,
             insecure=artifact.insecure,
             refused=limits.refused_networks,
+            allow_loopback=limits.allow_loopback,
             uid=uid,
             gid=gid,
         )

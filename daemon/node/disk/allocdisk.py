@@ -8,16 +8,21 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
-from daemon.node.disk import prepare
+from daemon.node.disk import prepare, transfer
 from daemon.node.disk.layout import AllocLayout
 from daemon.node.disk.prepare import TaskDirs
 from daemon.node.gc import DiskUse
+from daemon.rpc.calls.disks import DiskPage, Position
+from plugins.alloc_user import DYNAMIC_UIDS
+from plugins.supervisor.users import parse_ranges
 
 
 class AllocDisk:
     """Operations on the disk, below the directory of all allocations."""
 
-    def __init__(self, alloc_dir: Path) -> None:
+    def __init__(self, alloc_dir: Path, uids: str = DYNAMIC_UIDS) -> None:
+        """`uids`: ranges from which allocations get users of their own."""
+        self._uids = uids
         self._alloc_dir = alloc_dir
 
     def prepare(self, layout: AllocLayout, tasks: tuple[TaskDirs, ...]) -> None:
@@ -27,6 +32,14 @@ class AllocDisk:
     def move_sticky(self, source: AllocLayout, target: AllocLayout, tasks: tuple[str, ...]) -> None:
         """Move the data of the allocation that this one replaces. Raises OSError."""
         prepare.move_sticky(source, target, tasks)
+
+    def read_page(self, layout: AllocLayout, tasks: tuple[str, ...], start: Position) -> DiskPage:
+        """A part of the data that a replacement on another node takes over. Raises OSError."""
+        return transfer.read_page(layout, tasks, start)
+
+    def write_page(self, layout: AllocLayout, page: DiskPage) -> None:
+        """Write such a part. Raises OSError, ValueError, DriverError."""
+        transfer.write_page(layout, page, parse_ranges(str(self._uids)))
 
     def tear_down(self, layout: AllocLayout) -> None:
         """Unmount everything. The files stay, so that people can read them. Raises OSError."""

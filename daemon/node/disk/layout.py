@@ -3,6 +3,7 @@
 ALLOC_DIR/ID                                  open only to the agent and the tasks' users
 ALLOC_DIR/ID/alloc/{data,logs,tmp}            shared by the tasks
 ALLOC_DIR/ID/TASK/{local,secrets,private,tmp} of one task; secrets is a tmpfs if the agent may mount
+ALLOC_DIR/ID.incoming                         data of its predecessor, while it comes from another node
 """
 
 from __future__ import annotations
@@ -14,6 +15,11 @@ HIDDEN = frozenset({"secrets", "private"})
 SHARED = ("data", "logs", "tmp")
 
 
+def kept_folders(tasks: tuple[str, ...]) -> list[tuple[str, str]]:
+    """The directories that a replacement takes over."""
+    return [("alloc", "data"), *((task, "local") for task in tasks)]
+
+
 class AllocLayout:
     """Paths of one allocation."""
 
@@ -22,6 +28,11 @@ class AllocLayout:
         self.shared = self.root / "alloc"
         self.logs = self.shared / "logs"
         self.data = self.shared / "data"
+
+    @property
+    def incoming(self) -> AllocLayout:
+        """Where the data of a predecessor on another node is gathered, until it is complete."""
+        return AllocLayout(self.root.parent, f"{self.root.name}.incoming")
 
     def task(self, name: str) -> Path:
         """The task's own directory."""

@@ -19,7 +19,7 @@ from pathlib import Path
 import msgspec
 
 from daemon.node.disk import gate
-from daemon.node.disk.layout import SHARED, AllocLayout
+from daemon.node.disk.layout import SHARED, AllocLayout, kept_folders
 from daemon.node.network.programs import NetworkProblem
 from plugins import alloc_user, mounts
 from plugins.folder import Folder
@@ -112,14 +112,19 @@ def tear_down(layout: AllocLayout) -> None:
 
 def remove(layout: AllocLayout) -> None:
     """Remove the whole directory. Raises OSError. Nothing outside the directory is ever touched."""
-    if not layout.root.exists():
+    remove_tree(layout.root)
+
+
+def remove_tree(root: Path) -> None:
+    """The same for any directory in which tasks could write."""
+    if not root.exists():
         return
-    mounts.unmount_below(layout.root)
-    left = mounts.mounts_below(layout.root)
+    mounts.unmount_below(root)
+    left = mounts.mounts_below(root)
     if left:
         raise OSError(errno.EBUSY, "something is still mounted there; nothing was removed", str(left[0]))
-    with Folder.at(layout.root.parent) as allocs:
-        allocs.remove(layout.root.name)
+    with Folder.at(root.parent) as parent:
+        parent.remove(root.name)
 
 
 def move_sticky(source: AllocLayout, target: AllocLayout, tasks: tuple[str, ...]) -> None:
@@ -132,7 +137,7 @@ def move_sticky(source: AllocLayout, target: AllocLayout, tasks: tuple[str, ...]
         return
     with Folder.at(source.root) as old, Folder.at(target.root) as new:
         alloc_user.inherit(old, new)
-        for place, name in [("alloc", "data"), *((task, "local") for task in tasks)]:
+        for place, name in kept_folders(tasks):
             with (
                 suppress(FileNotFoundError, NotADirectoryError),
                 old.folder(place) as here,

@@ -4,7 +4,8 @@ Theory: if a driver can mount, it gets the volumes as mounts. raw_exec cannot: i
 There a volume appears below the task's directory, at the destination without its leading `/`: `/srv/data` is
 TASK_DIR/srv/data, a relative path in the task's working directory. A writable volume is a symbolic link there. A
 read-only volume is a read-only bind mount, which needs root; without root it is refused with the reason. A volume is
-read-only if the operator, the group's volume or the task's mount says so.
+read-only if the operator, the group's volume or the task's mount says so. A volume with `mount_flags` is always mounted
+by the node, in the task's `private` directory for a driver that mounts it again, so that all drivers have the flags.
 
 Nothing is created through a symbolic link, because an earlier attempt of the task may have created that link
 (`plugins.folder`).
@@ -17,8 +18,11 @@ import os
 from collections.abc import Mapping
 from pathlib import Path
 
-from daemon.model.job import Task, TaskGroup, VolumeMount
+from msgspec.structs import replace
+
+from daemon.model.job import Task, TaskGroup, VolumeMount, VolumeRequest
 from daemon.model.node import HostVolume
+from daemon.model.volume import source_of
 from daemon.node.env.interpolate import Interpolator
 from plugins import mounts
 from plugins.driver import Capabilities, DriverError, Mount
@@ -46,7 +50,7 @@ def volume_mounts(
             raise DriverError(
                 f"volume_mount names volume {mount.volume!r}, which group {group.name!r} does not have"
             )
-        source = f"{request.source}[{index}]" if request.per_alloc else request.source
+        source = source_of(request, index)
         volume = volumes.get(source)
         if volume is None:
             known = ", ".join(sorted(volumes)) or "none"
@@ -55,18 +59,21 @@ def volume_mounts(
             raise DriverError(
                 f"host volume {source!r} is at {volume.path}, which is no directory on this node"
             )
-        found.append(_mount(mount, volume, request.read_only, interpolator))
+        found.append(_mount(mount, volume, request, interpolator))
     return tuple(found)
 
 
-def _mount(mount: VolumeMount, volume: HostVolume, read_only: bool, interpolator: Interpolator) -> Mount:
+def _mount(
+    mount: VolumeMount, volume: HostVolume, request: VolumeRequest, interpolator: Interpolator
+) -> Mount:
     propagation = _PROPAGATION.get(mount.propagation_mode)
     if propagation is None:
         raise DriverError(f"unknown propagation_mode {mount.propagation_mode!r} of volume {mount.volume!r}")
     return Mount(
         host_path=volume.path,
         task_path=interpolator.text(mount.destination),
-        read_only=volume.read_only or read_only or mount.read_only,
+        read_only=volume.read_only or request.read_only or mount.read_only or "ro" in request.mount_flags,
+        flags=tuple(each for each in request.mount_flags if each not in ("ro", "rw")),
         propagation=propagation,
     )
 
@@ -79,18 +86,27 @@ def show(
     Blocking. Raises: DriverError, OSError.
     """
     if capabilities.mounts or not wanted:
-        return wanted
+        return tuple(
+            _staged(mount, task_dir, at) if mount.flags else mount for at, mount in enumerate(wanted)
+        )
     if capabilities.fs_isolation != "none":
         raise DriverError(f"driver {driver!r} cannot mount host volumes")
     with Folder.at(task_dir.parent) as root, root.folder(task_dir.name) as folder:
         for mount in wanted:
             *parts, name = _parts(mount.task_path)
             with _parent(folder, parts, mount.task_path) as parent:
-                if mount.read_only:
-                    _bind(mount, parent, name, driver)
+                if mount.read_only or mount.flags:
+                    _bind(mount, parent, name)
                 else:
                     _link(mount, parent, name)
     return ()
+
+
+def _staged(mount: Mount, task_dir: Path, number: int) -> Mount:
+    name = f"volume-{number}"
+    with Folder.at(task_dir.parent) as root, root.reach((task_dir.name, "private")) as private:
+        _bind(mount, private, name)
+    return replace(mount, host_path=str(task_dir / "private" / name))
 
 
 def _parts(destination: str) -> list[str]:
@@ -125,7 +141,7 @@ def _link(mount: Mount, parent: Folder, name: str) -> None:
     os.symlink(mount.host_path, name, dir_fd=parent.fd)
 
 
-def _bind(mount: Mount, parent: Folder, name: str, driver: str) -> None:
+def _bind(mount: Mount, parent: Folder, name: str) -> None:
     try:
         with parent.make(name, 0o755) as target:
             if mounts.mount_of(target) != mounts.mount_of(parent):
@@ -134,10 +150,11 @@ def _bind(mount: Mount, parent: Folder, name: str, driver: str) -> None:
         raise DriverError(
             f"the destination {mount.task_path!r} of a volume_mount is a symbolic link or a file"
         ) from None
+    flags = ("ro", "nosuid", "nodev", *mount.flags) if mount.read_only else mount.flags
     try:
-        mounts.bind_read_only(mount.host_path, parent, name)
+        mounts.bind_with(flags, mount.host_path, parent, name)
     except OSError as error:
         raise DriverError(
-            f"the volume for {mount.task_path!r} is read-only, and driver {driver!r} runs in the host's file system: "
+            f"the volume for {mount.task_path!r} {'has mount_flags' if mount.flags else 'is read-only'}: "
             f"that needs an agent that may mount ({error.strerror}); nothing was made visible"
         ) from error

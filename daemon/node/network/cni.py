@@ -13,6 +13,7 @@ from __future__ import annotations
 import json
 import logging
 import os
+import re
 import shutil
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
@@ -21,8 +22,10 @@ from typing import Any
 
 import msgspec
 
+from daemon.model.job import Job, TaskGroup
 from daemon.model.node import Node, NodeNetwork
 from daemon.model.resources import AllocatedPort
+from daemon.node.env.interpolate import Interpolator
 from daemon.node.network import programs
 from daemon.node.network.networks import NAMESPACES, AllocNetwork, is_namespace
 from daemon.node.network.plan import INSIDE
@@ -48,6 +51,7 @@ class CniLease(msgspec.Struct, frozen=True, kw_only=True):
     alloc_id: str
     chain: Chain
     ports: tuple[dict[str, Any], ...] = ()
+    args: dict[str, str] = {}
     result: dict[str, Any] | None = None
 
 
@@ -64,6 +68,19 @@ def read_chain(text: str) -> Chain:
     return Chain(found["name"], str(found.get("cniVersion", "0.4.0")), tuple(plugins))
 
 
+def arguments(job: Job, group: TaskGroup, texts: Interpolator) -> dict[str, str]:
+    """What plugins are told about an allocation. A job cannot pose as another one. Pure. Raises: NetworkProblem."""
+    cni = group.networks[0].cni
+    found = {texts.text(key): texts.text(value) for key, value in cni.args.items()} if cni else {}
+    for key, value in found.items():
+        if ";" in key + value or "=" in key:
+            raise NetworkProblem(
+                f"{key}={value} is not one argument for the plugins; change it in cni {{ args }}"
+            )
+    own = {"REGION": job.region, "NAMESPACE": job.namespace, "JOB_ID": job.id, "GROUP_NAME": group.name}
+    return found | {f"NOMAD_{key}": re.sub("[;=]", "_", value) for key, value in own.items()}
+
+
 def request_for(lease: CniLease, plugin: dict[str, Any], previous: dict[str, Any] | None) -> str:
     """What one plugin is asked. Pure."""
     asked = {**plugin, "name": lease.chain.name, "cniVersion": lease.chain.version}
@@ -74,10 +91,10 @@ def request_for(lease: CniLease, plugin: dict[str, Any], previous: dict[str, Any
     return json.dumps(asked)
 
 
-def address_in(result: dict[str, Any]) -> str:
-    """The first address that the plugins gave, IPv4 before IPv6; "": none. Pure."""
+def address_in(result: dict[str, Any], *, ipv6: bool = False) -> str:
+    """The first address that the plugins gave: IPv4 before IPv6, or only of IPv6; "": none. Pure."""
     given = [str(each.get("address", "")).partition("/")[0] for each in result.get("ips") or ()]
-    return next((each for each in given if ":" not in each), given[0] if given else "")
+    return next((each for each in given if (":" in each) == ipv6), given[0] if given and not ipv6 else "")
 
 
 class CniNetworks:
@@ -124,8 +141,12 @@ class CniNetworks:
         total = msgspec.structs.replace(node.node_resources, networks=(*node.node_resources.networks, *found))
         return msgspec.structs.replace(node, node_resources=total) if found else node
 
-    def attach(self, alloc_id: str, ports: Iterable[AllocatedPort], name: str) -> AllocNetwork:
-        """Make the network of an allocation, unless it is there. Raises: NetworkProblem, OSError."""
+    def attach(
+        self, alloc_id: str, ports: Iterable[AllocatedPort], name: str, args: dict[str, str] | None = None
+    ) -> AllocNetwork:
+        """Make the network of an allocation, unless it is there. `args`: for CNI_ARGS.
+
+        Raises: NetworkProblem, OSError."""
         lease = self._leases.get(alloc_id)
         namespace = self._namespace(alloc_id)
         if lease is None or lease.result is None or not is_namespace(namespace):
@@ -135,7 +156,7 @@ class CniNetworks:
                 raise NetworkProblem(f"this node has no network cni/{name}")
             chain = lease.chain if lease is not None else self._chains[name]
             mapped = tuple(_mapped(ports))
-            lease = CniLease(alloc_id=alloc_id, chain=chain, ports=mapped)
+            lease = CniLease(alloc_id=alloc_id, chain=chain, ports=mapped, args=args or {})
             self._store(lease)
             namespace.unlink(missing_ok=True)
             programs.ip([f"netns add {namespace.name}"])
@@ -147,6 +168,7 @@ class CniNetworks:
             self._store(lease)
         return AllocNetwork(
             address=address_in(lease.result or {}),
+            address_ipv6=address_in(lease.result or {}, ipv6=True),
             namespace=str(namespace),
             directory=str(self._directory / alloc_id),
         )
@@ -171,6 +193,7 @@ class CniNetworks:
         self, command: str, lease: CniLease, plugin: dict[str, Any], previous: dict[str, Any] | None
     ) -> str:
         namespace = self._namespace(lease.alloc_id)
+        args = {**lease.args, "IgnoreUnknown": "true", "NOMAD_ALLOC_ID": lease.alloc_id}
         facts = {
             "CNI_COMMAND": command,
             "CNI_CONTAINERID": lease.alloc_id,
@@ -178,7 +201,7 @@ class CniNetworks:
             "CNI_NETNS": str(namespace) if is_namespace(namespace) else "",
             "CNI_IFNAME": INSIDE,
             "CNI_PATH": self._path,
-            "CNI_ARGS": f"IgnoreUnknown=true;NOMAD_ALLOC_ID={lease.alloc_id}",
+            "CNI_ARGS": ";".join(f"{key}={value}" for key, value in args.items()),
         }
         return programs.run(self._program(plugin), text=request_for(lease, plugin, previous), more=facts)
 

@@ -21,9 +21,13 @@ def hosts_file(address: str, hostname: str, extra: Iterable[str]) -> str:
     return "\n".join(lines) + "\n"
 
 
-def resolver_file(dns: DNSConfig, host: str) -> str:
-    """The name servers and search domains. What the job leaves out comes from the host's file, whose text is `host`."""
-    given = {"nameserver": dns.servers, "search": dns.searches, "options": dns.options}
+def resolver_file(dns: DNSConfig, host: str, node: str = "") -> str:
+    """The name servers and search domains. What the job leaves out comes from the host's file, whose text is `host`.
+
+    `node`: the node's own name server. Those of the host follow it, and answer while the agent is away.
+    """
+    usual = (node, *(each for each in name_servers(host) if not _is_loopback(each))) if node else ()
+    given = {"nameserver": dns.servers or usual, "search": dns.searches, "options": dns.options}
     lines = []
     for key, values in given.items():
         values = values or tuple(_values(host, key))
@@ -34,9 +38,14 @@ def resolver_file(dns: DNSConfig, host: str) -> str:
     return "\n".join(lines) + "\n"
 
 
+def name_servers(host: str) -> list[str]:
+    """The name servers of the host's file."""
+    return _values(host, "nameserver")
+
+
 def is_out_of_reach(host: str) -> bool:
     """Whether all name servers of the host's file answer only on the host's own loopback interface."""
-    servers = _values(host, "nameserver")
+    servers = name_servers(host)
     return bool(servers) and all(_is_loopback(server) for server in servers)
 
 

@@ -30,20 +30,17 @@ from daemon.node.network.plan import (
     bridge_links,
     cable,
     conflict,
-    fewer_ports,
-    forwarding,
+    conflict_ipv6,
     free_address,
     inside_links,
     mappings,
     mark_of,
-    more_ports,
     namespace_name,
-    no_forwarding,
     plug,
     port_name,
-    ruleset,
 )
 from daemon.node.network.programs import NetworkProblem, has_link
+from daemon.node.network.rules import fewer_ports, forwarding, more_ports, no_forwarding, no_rules, ruleset
 from plugins.private import private_directory
 
 log = logging.getLogger("encamp.node")
@@ -63,6 +60,9 @@ class AllocNetwork(msgspec.Struct, frozen=True, kw_only=True):
     namespace: str
     #: for files about this network, such as /etc/hosts; only the agent may enter it.
     directory: str
+    address_ipv6: str = ""
+    #: where the node answers for the names of services; "": it does not.
+    name_server: str = ""
 
 
 class Networks:
@@ -73,6 +73,8 @@ class Networks:
         self.bridge = bridge
         #: why allocations cannot have networks of their own here; "": they can.
         self.problem = "the agent has not looked yet"
+        #: the port at the bridge's address at which the agent answers DNS; 0: none. Set before the first `attach`.
+        self.dns_port = 0
         self._directory = directory
         self._everywhere = everywhere
         self._leases: dict[str, Lease] = {}
@@ -126,10 +128,12 @@ class Networks:
             return str(problem)
 
     def _conflict(self) -> str:
-        other = conflict(self.bridge, Path("/proc/self/net/route").read_text())
-        if not other:
-            return ""
-        return f"bridge_network_subnet {self.bridge.subnet} overlaps {other}; choose another range"
+        bridge, routes = self.bridge, Path("/proc/self/net")
+        if other := conflict(bridge, (routes / "route").read_text()):
+            return f"bridge_network_subnet {bridge.subnet} overlaps {other}; choose another range"
+        if bridge.subnet_ipv6 and (other := conflict_ipv6(bridge, (routes / "ipv6_route").read_text())):
+            return f"bridge_network_subnet_ipv6 {bridge.subnet_ipv6} overlaps {other}; choose another range"
+        return ""
 
     def offer(self, node: Node) -> Node:
         """The node's record, with its network for allocations, or the reason why there is none."""
@@ -157,9 +161,13 @@ class Networks:
             self._store(msgspec.structs.replace(lease, is_complete=True))
         self._show()
         if is_new:
-            programs.forget_flows(port.value for port in ports if port.static)
+            programs.forget_flows(self.bridge, [port.value for port in ports if port.static])
         return AllocNetwork(
-            address=lease.address, namespace=str(namespace), directory=str(self._directory / alloc_id)
+            address=lease.address,
+            namespace=str(namespace),
+            directory=str(self._directory / alloc_id),
+            address_ipv6=self.bridge.ipv6_of(lease.address),
+            name_server=self.bridge.gateway if self.dns_port else "",
         )
 
     def _lease(self, alloc_id: str, ports: Collection[AllocatedPort]) -> Lease:
@@ -169,10 +177,10 @@ class Networks:
                 f"all addresses of {self.bridge.subnet} are in use; configure a larger bridge_network_subnet"
             )
         for port in ports:
-            if ":" in port.host_ip and port.host_ip != "::":
+            if ":" in port.host_ip and port.host_ip != "::" and not self.bridge.subnet_ipv6:
                 raise NetworkProblem(
                     f"port {port.label!r} is at {port.host_ip}, and only ports at IPv4 addresses can be mapped; choose "
-                    "another host_network"
+                    "another host_network, or set bridge_network_subnet_ipv6"
                 )
         mapped = mappings(ports, everywhere=self._everywhere)
         lease = Lease(alloc_id=alloc_id, address=address, mappings=mapped, bridge=self.bridge)
@@ -239,7 +247,9 @@ class Networks:
         _switch_on(settings / "ip_forward")
         # the node reaches mapped ports at 127.0.0.1, too
         _switch_on(settings / "conf" / self.bridge.name / "route_localnet")
-        programs.change_forward_rules(forwarding(self.bridge, programs.forward_rules()))
+        if self.bridge.subnet_ipv6:
+            _switch_on(Path("/proc/sys/net/ipv6/conf/all/forwarding"))
+        programs.change_filter_rules(self.bridge, forwarding)
 
     def _clear(self) -> None:
         """Remove the bridge with everything that is still plugged in, and the rules."""
@@ -256,9 +266,9 @@ class Networks:
                 *(f"netns delete {each}" for each in left),
             ]
             programs.ip([*lines, f"link delete dev {name}"])
-        programs.nft(f"add table ip {self.bridge.table}\ndelete table ip {self.bridge.table}\n")
+        programs.nft(no_rules(self.bridge))
         self._shown = set()
-        programs.change_forward_rules(no_forwarding(self.bridge, programs.forward_rules()))
+        programs.change_filter_rules(self.bridge, no_forwarding)
 
     def _show(self) -> None:
         """Let the rules know all allocations that have come meanwhile."""
@@ -280,7 +290,7 @@ class Networks:
             self._replace()
 
     def _replace(self) -> None:
-        programs.nft(ruleset(self.bridge, tuple(self._leases.values())))
+        programs.nft(ruleset(self.bridge, tuple(self._leases.values()), self.dns_port))
         self._shown = set(self._leases)
 
     # over time
@@ -299,7 +309,7 @@ class Networks:
     def _repair(self) -> None:
         with self._lock:
             self._make_bridge()
-            programs.change_forward_rules(forwarding(self.bridge, programs.forward_rules()))
+            programs.change_filter_rules(self.bridge, forwarding)
             if not self._rules or programs.rules(self.bridge) != self._rules:
                 if self._rules:
                     log.warning(

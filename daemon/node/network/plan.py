@@ -1,18 +1,17 @@
-"""Networks of allocations: which address each one gets, and which links and rules connect it. Pure.
+"""Networks of allocations: which address each one gets, and which links connect it. Pure.
 
 Theory: each allocation has a network namespace. A pair of virtual interfaces connects it with a bridge of the node, as
-a cable connects a machine with a switch. The node translates addresses: a packet to a mapped port of the node goes on
-to the allocation, and what an allocation sends to other machines comes from the node's address. `ruleset` describes the
-rules of all allocations together. So one call puts everything right, whatever was there before.
+a cable connects a machine with a switch. With a range of IPv6, an allocation has the same number in both ranges.
 
-Source: ip-link(8), nft(8).
+Not here: how packets get in and out (rules.py).
+Source: ip-link(8).
 """
 
 from __future__ import annotations
 
 import hashlib
 import ipaddress
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable
 
 import msgspec
 
@@ -20,8 +19,6 @@ from daemon.model.resources import AllocatedPort
 
 #: the interface of an allocation inside its own network.
 INSIDE = "eth0"
-_PROTOCOLS = ("tcp", "udp")
-_LOOPBACK = "127.0.0.0/8"
 #: most characters of a bridge's mark; the kernel keeps 255 bytes.
 MARK_MAX = 250
 
@@ -34,6 +31,20 @@ class Bridge(msgspec.Struct, frozen=True, kw_only=True):
     subnet: str = "172.26.64.0/20"
     #: an allocation reaches its own mapped ports at the node's address.
     hairpin: bool = True
+    #: "": allocations have IPv4 addresses only.
+    subnet_ipv6: str = ""
+
+    @property
+    def families(self) -> tuple[str, ...]:
+        """The versions of IP that it carries, as nftables names them."""
+        return ("ip", "ip6") if self.subnet_ipv6 else ("ip",)
+
+    def ipv6_of(self, address: str) -> str:
+        """The IPv6 address that goes with one of its IPv4 addresses; "" without IPv6."""
+        if not self.subnet_ipv6:
+            return ""
+        number = int(ipaddress.IPv4Address(address)) - int(self.network[0])
+        return str(ipaddress.IPv6Network(self.subnet_ipv6)[number])
 
     @property
     def network(self) -> ipaddress.IPv4Network:
@@ -112,6 +123,19 @@ def conflict(bridge: Bridge, routes: str) -> str:
     return ""
 
 
+def conflict_ipv6(bridge: Bridge, routes: str) -> str:
+    """The same for its range of IPv6. `routes`: the text of /proc/net/ipv6_route."""
+    for target, length, *_, device in map(str.split, routes.splitlines()):
+        route = ipaddress.IPv6Network((int(target, 16), int(length, 16)))
+        if (
+            device != bridge.name
+            and route.prefixlen
+            and route.overlaps(ipaddress.IPv6Network(bridge.subnet_ipv6))
+        ):
+            return f"{route} of {device}"
+    return ""
+
+
 def _address(word: str) -> ipaddress.IPv4Address:
     return ipaddress.IPv4Address(int.from_bytes(bytes.fromhex(word), "little"))
 
@@ -139,7 +163,9 @@ def bridge_links(bridge: Bridge, owner: str) -> list[str]:
     return [
         f"link add name {bridge.name} address {mac} type bridge",
         f'link set dev {bridge.name} alias "{mark_of(owner)}"',
-        f"address add {bridge.gateway}/{bridge.network.prefixlen} dev {bridge.name}",
+        *_addresses(bridge, bridge.gateway, bridge.name),
+        # the node asks for its neighbours from a link-local address, and its automatic one needs seconds
+        *([f"address add fe80::1/64 dev {bridge.name} nodad"] if bridge.subnet_ipv6 else []),
         f"link set dev {bridge.name} up",
     ]
 
@@ -167,88 +193,17 @@ def inside_links(bridge: Bridge, address: str) -> list[str]:
     """Lines for `ip -batch` inside the allocation's namespace."""
     return [
         "link set dev lo up",
-        f"address add {address}/{bridge.network.prefixlen} dev {INSIDE}",
+        *_addresses(bridge, address, INSIDE),
         f"link set dev {INSIDE} up",
         f"route add default via {bridge.gateway}",
+        *([f"route add ::/0 via {bridge.ipv6_of(bridge.gateway)}"] if bridge.subnet_ipv6 else []),
     ]
 
 
-def ruleset(bridge: Bridge, leases: Sequence[Lease]) -> str:
-    """All rules, for `nft -f`, which replaces those of before in one step."""
-    table = f"ip {bridge.table}"
-    inside, name = bridge.subnet, bridge.name
-    key = "inet_proto . inet_service : ipv4_addr . inet_service"
-    here = f"add rule {table} %s fib daddr type local dnat ip to %smeta l4proto . th dport map @%s"
-    lines = [
-        f"add table {table}",
-        f"add map {table} everywhere {{ type {key}; }}",
-        f"add map {table} at {{ type ipv4_addr . {key}; }}",
-        f"add chain {table} guard {{ type filter hook prerouting priority -300; }}",
-        f"add chain {table} incoming {{ type nat hook prerouting priority -100; }}",
-        f"add chain {table} local {{ type nat hook output priority -100; }}",
-        f"add chain {table} outgoing {{ type nat hook postrouting priority 100; }}",
-        f"flush table {table}",
-        # the bridge may carry packets of the node's loopback interface; allocations must not send any to it
-        f'add rule {table} guard iifname "{name}" ip daddr {_LOOPBACK} drop',
-        *(here % (chain, "ip daddr . ", "at") for chain in ("incoming", "local")),
-        *(here % (chain, "", "everywhere") for chain in ("incoming", "local")),
-        f'add rule {table} outgoing ip saddr {inside} oifname != "{name}" masquerade',
-        f'add rule {table} outgoing ip saddr {_LOOPBACK} oifname "{name}" masquerade',
-        # otherwise an allocation would get the answer of another one from an address that it has not asked
-        f"add rule {table} outgoing ip saddr {inside} ip daddr {inside} ct status dnat masquerade",
-        *(f"flush map {table} {kept}" for kept in ("at", "everywhere")),
-    ]
-    return "\n".join(lines) + "\n" + more_ports(bridge, leases)
-
-
-def more_ports(bridge: Bridge, leases: Iterable[Lease]) -> str:
-    """The mapped ports of these allocations, for `nft -f`, which adds them to the others. "": there are none.
-
-    The kernel does this several times faster than it replaces all rules.
-    """
-    ports = _targets(leases).items()
-    return "".join(f"add element ip {bridge.table} {port} : {target} }}\n" for port, target in ports)
-
-
-def fewer_ports(bridge: Bridge, ended: Lease, others: Iterable[Lease]) -> str:
-    """The same for the removal of an allocation. A port that another one has already stays."""
-    ports = _targets([ended]).keys() - _targets(others).keys()
-    return "".join(f"delete element ip {bridge.table} {port} }}\n" for port in sorted(ports))
-
-
-def _targets(leases: Iterable[Lease]) -> dict[str, str]:
-    """Where each port leads. Of two allocations with one port, the older one is ending."""
-    found = {}
-    for lease in leases:
-        for each in lease.mappings:
-            for protocol in _PROTOCOLS:
-                place = f"at {{ {each.host_ip} . " if each.host_ip else "everywhere { "
-                found[f"{place}{protocol} . {each.port}"] = f"{lease.address} . {each.to}"
-    return found
-
-
-def forwarding(bridge: Bridge, listed: str) -> str:
-    """What `iptables-restore` must add so that the node forwards the packets of allocations; "": nothing.
-
-    `listed`: the output of `iptables -S FORWARD`. Docker and firewalls let that chain drop what no rule accepts, and a
-    rule of another table cannot accept it there.
-    """
-    if "-P FORWARD DROP" not in listed:
-        return ""
-    missing = [rule for rule in _accepted(bridge) if rule not in listed]
-    return "".join(["*filter\n", *(f"{rule}\n" for rule in missing), "COMMIT\n"]) if missing else ""
-
-
-def no_forwarding(bridge: Bridge, listed: str) -> str:
-    """What `iptables-restore` must do to remove these rules again; "": nothing."""
-    there = [rule for rule in _accepted(bridge) if rule in listed]
-    removals = (f"{rule.replace('-A', '-D', 1)}\n" for rule in there)
-    return "".join(["*filter\n", *removals, "COMMIT\n"]) if there else ""
-
-
-def _accepted(bridge: Bridge) -> tuple[str, ...]:
-    """The rules, exactly as iptables lists them."""
-    return (
-        f"-A FORWARD -i {bridge.name} -j ACCEPT",
-        f"-A FORWARD -o {bridge.name} -m conntrack --ctstate RELATED,ESTABLISHED,DNAT -j ACCEPT",
-    )
+def _addresses(bridge: Bridge, address: str, device: str) -> list[str]:
+    lines = [f"address add {address}/{bridge.network.prefixlen} dev {device}"]
+    if bridge.subnet_ipv6:
+        # nodad: nobody else has this address, and the kernel would look for a second before it uses it
+        length = ipaddress.IPv6Network(bridge.subnet_ipv6).prefixlen
+        lines.append(f"address add {bridge.ipv6_of(address)}/{length} dev {device} nodad")
+    return lines

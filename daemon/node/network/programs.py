@@ -7,12 +7,14 @@ import os
 import shutil
 import socket
 import subprocess
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
+from itertools import product
 from types import MappingProxyType
 from typing import Any
 
-from daemon.node.network.plan import Bridge, bridge_links, ruleset
+from daemon.node.network.plan import Bridge, bridge_links
+from daemon.node.network.rules import ruleset
 
 _TIMEOUT_S = 20.0
 #: services often have a PATH without the directories of these programs.
@@ -64,7 +66,7 @@ def nft(script: str) -> None:
 def rules(bridge: Bridge) -> str:
     """The bridge's rules as nft lists them, without the mapped ports; "" when there are none."""
     try:
-        return run("nft", "--terse", "list", "table", "ip", bridge.table)
+        return "".join(run("nft", "--terse", "list", "table", each, bridge.table) for each in bridge.families)
     except NetworkProblem:
         return ""
 
@@ -74,33 +76,43 @@ def links(*words: str) -> list[dict[str, Any]]:
     return list(json.loads(run("ip", "-json", "link", "show", *words) or "[]"))
 
 
-def forget_flows(ports: Iterable[int]) -> None:
+def forget_flows(bridge: Bridge, ports: Iterable[int]) -> None:
     """Let clients that go on sending over UDP reach what these ports of the node lead to now.
 
     The kernel remembers where such a flow leads as long as it lasts. Without the program conntrack, the client has to
     pause for two minutes, or to send from another port.
     """
     if shutil.which("conntrack", path=_PATH):
-        for port in ports:
+        for port, family in product(ports, ("ipv4", "ipv6") if bridge.subnet_ipv6 else ("ipv4",)):
             # it fails where there is no such flow
             with suppress(NetworkProblem):
-                run("conntrack", "--delete", "--proto", "udp", "--orig-port-dst", str(port))
+                run(
+                    "conntrack",
+                    "--delete",
+                    "--family",
+                    family,
+                    "--proto",
+                    "udp",
+                    "--orig-port-dst",
+                    str(port),
+                )
 
 
-def forward_rules() -> str:
-    """The rules of iptables for packets that the node forwards; "" where iptables is not installed or not usable."""
-    if not shutil.which("iptables", path=_PATH):
+def filter_rules(family: str = "ip") -> str:
+    """The rules with which iptables or ip6tables filters packets; "" where it is not installed or not usable."""
+    if not shutil.which(f"{family}tables", path=_PATH):
         return ""
     try:
-        return run("iptables", "-w", "-S", "FORWARD")
+        return run(f"{family}tables", "-w", "-S")
     except NetworkProblem:
         return ""  # the kernel has no iptables, and so no such rules
 
 
-def change_forward_rules(script: str) -> None:
-    """Apply changes for `iptables-restore`; "": nothing. Raises: NetworkProblem."""
-    if script:
-        run("iptables-restore", "-w", "--noflush", text=script)
+def change_filter_rules(bridge: Bridge, change: Callable[[Bridge, str], str]) -> None:
+    """Apply what `change` makes of the listed rules, a script for `iptables-restore`. Raises: NetworkProblem."""
+    for family in bridge.families:
+        if script := change(bridge, filter_rules(family)):
+            run(f"{family}tables-restore", "-w", "--noflush", text=script)
 
 
 def has_link(name: str) -> bool:

@@ -15,7 +15,8 @@ from daemon.node.env.interpolate import Interpolator
 from daemon.node.network.etc import hosts_file, is_out_of_reach, resolver_file
 from daemon.node.network.networks import AllocNetwork
 from daemon.node.network.plan import INSIDE
-from plugins.driver import DriverError, TaskNetwork
+from plugins.driver import DriverError, Mount, TaskNetwork
+from plugins.folder import Folder
 
 _HOSTNAME = re.compile(
     r"(?=.{1,64}\Z)[A-Za-z0-9]([A-Za-z0-9-]*[A-Za-z0-9])?(\.[A-Za-z0-9]([A-Za-z0-9-]*[A-Za-z0-9])?)*\Z"
@@ -29,7 +30,7 @@ def with_address(alloc: Allocation, network: AllocNetwork | None) -> Allocation:
     """The allocation with the address of its network, if it has one."""
     if network is None:
         return alloc
-    status = NetworkStatus(interface_name=INSIDE, address=network.address)
+    status = NetworkStatus(interface_name=INSIDE, address=network.address, address_ipv6=network.address_ipv6)
     return msgspec.structs.replace(alloc, network_status=status)
 
 
@@ -46,16 +47,12 @@ def task_network(
     hostname = texts.text(wanted.hostname) or directory.name[:8]
     if not _HOSTNAME.match(hostname):
         raise DriverError(f'hostname "{hostname}" is not valid: letters, digits, dashes and dots, 64 at most')
-    dns = wanted.dns or DNSConfig()
-    dns = DNSConfig(
-        servers=tuple(map(texts.text, dns.servers)),
-        searches=tuple(map(texts.text, dns.searches)),
-        options=tuple(map(texts.text, dns.options)),
-    )
     extra = config.get("extra_hosts")
     files = {
         "hosts": hosts_file(network.address, hostname, map(str, extra if isinstance(extra, list) else ())),
-        "resolv.conf": resolver_file(dns, _resolver()),
+        "resolv.conf": resolver_file(
+            _filled(wanted.dns or DNSConfig(), texts), _resolver(), network.name_server
+        ),
     }
     for name, text in files.items():
         file = directory / f"{task}.{name}"
@@ -66,6 +63,23 @@ def task_network(
         hostname=hostname,
         hosts_file=str(directory / f"{task}.hosts"),
         resolver_file=str(directory / f"{task}.resolv.conf"),
+    )
+
+
+def resolver_mount(dns: DNSConfig, task_dir: Path, texts: Interpolator) -> Mount:
+    """Write /etc/resolv.conf for a task whose group names servers but has no network of its own. Raises: OSError."""
+    with Folder.at(task_dir.parent) as root, root.reach((task_dir.name, "private")) as private:
+        private.write(_RESOLVER.name, resolver_file(_filled(dns, texts), _resolver()).encode())
+    return Mount(
+        host_path=str(task_dir / "private" / _RESOLVER.name), task_path=str(_RESOLVER), read_only=True
+    )
+
+
+def _filled(dns: DNSConfig, texts: Interpolator) -> DNSConfig:
+    return DNSConfig(
+        servers=tuple(map(texts.text, dns.servers)),
+        searches=tuple(map(texts.text, dns.searches)),
+        options=tuple(map(texts.text, dns.options)),
     )
 
 

@@ -17,7 +17,7 @@ from daemon.model.alloc import Allocation
 from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound
 from daemon.model.service import ServiceInstance
 from daemon.node.disk.layout import AllocLayout
-from daemon.node.disk.prepare import TaskDirs, explain
+from daemon.node.disk.prepare import explain
 from daemon.node.network.programs import NetworkProblem
 from daemon.node.runner import inputs as i
 from daemon.node.runner import words
@@ -34,15 +34,16 @@ from daemon.node.runner.effects import (
     TearDown,
     Timer,
 )
+from daemon.node.runner.place_hand import PlaceHand
 from daemon.node.runner.records import AllocPhase, AllocRecord, Phase
 from daemon.node.runner.service_hand import ServiceHand
 from daemon.node.runner.specs import AllocSpec, alloc_spec
 from daemon.node.runner.status import client_update, news
 from daemon.node.runner.task_hand import TaskHand
-from daemon.node.runner.taskconfig import Placed, task_user
+from daemon.node.runner.taskconfig import Placed
 from daemon.node.runner.timers import Timers
 from daemon.node.services.checks import Checks
-from plugins.driver import Capabilities, DriverError
+from plugins.driver import DriverError
 
 log = logging.getLogger("encamp.node")
 
@@ -66,6 +67,7 @@ class AllocRunner:
         self._scope = Scope(f"alloc {placed.alloc.id[:8]}")
         self._hands: dict[str, TaskHand] = {}
         self._timers = Timers(self._timer)
+        self._place = PlaceHand(self.layout, deps, self.feed)
         self._services = ServiceHand(self.core, deps, self.feed)
         self._reported: tuple[Allocation, tuple[ServiceInstance, ...] | None] | None = None
         #: the last state that was written to the agent's log. For a restored allocation, an earlier agent has logged
@@ -131,7 +133,7 @@ class AllocRunner:
         try:
             if self.done.is_set():
                 # an older agent may have left the directory open to other users
-                await self._tear_down()
+                await self._place.tear_down(self.placed)
             else:
                 self._make_hands()
                 self._inputs.appendleft(self._first_input())
@@ -144,12 +146,15 @@ class AllocRunner:
             self._services.close()
             for hand in self._hands.values():
                 hand.close()
-            await self._scope.close()
+            try:
+                await self._place.close()
+            finally:
+                await self._scope.close()
 
     def _first_input(self) -> i.AllocInput:
         if self._restored:
             return i.Resume()
-        return i.Begin(waits=bool(self._deps.predecessors(self.placed)))
+        return i.Begin(waits=self._place.must_wait(self.placed))
 
     def _make_hands(self) -> None:
         for name in self.core.tasks:
@@ -241,27 +246,18 @@ class AllocRunner:
             case CancelTimer():
                 self._timers.cancel(effect.task, effect.timer)
             case AwaitPredecessor():
-                self._scope.spawn(self._await_predecessor(), "predecessor")
+                self._place.wait(self.placed)
             case Prepare():
                 await self._prepare(again=effect.again)
             case TearDown():
-                await self._tear_down()
+                await self._place.tear_down(self.placed)
                 self.feed(i.TornDown())
             case _:
                 raise TypeError(f"no hand for {type(effect).__name__}")
 
-    async def _await_predecessor(self) -> None:
-        for done in self._deps.predecessors(self.placed):
-            await done.wait()
-        self.feed(i.PredecessorDone())
-
     async def _prepare(self, *, again: bool) -> None:
         try:
-            await asyncio.to_thread(self._prepare_blocking, self._task_dirs(), again)
-            if self.placed.group.has_own_network:
-                ports = self.placed.alloc.allocated_resources.shared.ports
-                mode = self.placed.group.networks[0].mode
-                network = await asyncio.to_thread(self._deps.networks.attach, self.alloc_id, ports, mode)
+            if network := await self._place.prepare(self.placed, again=again):
                 self.placed = self.placed.connected(network)
         except (OSError, LookupError, NetworkProblem) as error:
             message = explain(error, self.layout)
@@ -272,44 +268,6 @@ class AllocRunner:
             return
         if not again:
             self.feed(i.Prepared())
-
-    def _task_dirs(self) -> tuple[TaskDirs, ...]:
-        node = self._deps.view()
-        found = []
-        for task in self.placed.group.tasks:
-            driver = self._deps.drivers.held(task.driver)
-            capabilities = driver.capabilities if driver is not None else Capabilities()
-            user = task_user(self.placed, task, layout=self.layout, node=node, capabilities=capabilities)
-            isolated = capabilities.fs_isolation != "none"
-            found.append(
-                TaskDirs(
-                    name=task.name,
-                    user=user,
-                    isolated=isolated,
-                    secrets_mb=task.resources.secrets_mb,
-                    has_volumes=bool(task.volume_mounts),
-                )
-            )
-        return tuple(found)
-
-    def _prepare_blocking(self, dirs: tuple[TaskDirs, ...], again: bool) -> None:
-        self._deps.disk.prepare(self.layout, dirs)
-        previous = self.placed.alloc.previous_allocation
-        if not again and previous and self.placed.group.ephemeral_disk.sticky:
-            names = tuple(task.name for task in self.placed.group.tasks)
-            source = AllocLayout(self._deps.alloc_dir, previous)
-            self._deps.disk.move_sticky(source, self.layout, names)
-
-    async def _tear_down(self) -> None:
-        try:
-            await asyncio.to_thread(self._deps.disk.tear_down, self.layout)
-        except OSError as error:
-            log.error("allocation %s: a mount cannot be taken away: %s", self.alloc_id, error)
-        if self.placed.group.has_own_network:
-            try:
-                await asyncio.to_thread(self._deps.networks.detach, self.alloc_id)
-            except (OSError, NetworkProblem) as error:
-                log.error("allocation %s: its network cannot be removed: %s", self.alloc_id, error)
 
     def _report(self) -> None:
         update = client_update(self.core, self.placed.alloc)

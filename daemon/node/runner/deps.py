@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from pathlib import Path
 
 import msgspec
@@ -14,12 +14,14 @@ from daemon.model.service import ServiceInstance
 from daemon.node.artifacts.fetcher import Fetcher
 from daemon.node.devices.manager import DeviceManager
 from daemon.node.disk.allocdisk import AllocDisk
+from daemon.node.disk.layout import AllocLayout
 from daemon.node.drivers.manager import DriverManager
 from daemon.node.network.kinds import AllNetworks
 from daemon.node.runner.taskconfig import NodeView, Placed
 from daemon.node.services.prober import Prober
 from daemon.node.store import NodeStore
 from daemon.node.templates.feed import Feed
+from daemon.node.volumes.manager import VolumeManager
 
 
 class RunnerDeps(msgspec.Struct, frozen=True, kw_only=True):
@@ -30,6 +32,11 @@ class RunnerDeps(msgspec.Struct, frozen=True, kw_only=True):
     devices: DeviceManager
     disk: AllocDisk
     networks: AllNetworks
+    volumes: VolumeManager
+    #: gets the data of an allocation's predecessor from its node, and tells the function how that goes.
+    fetch_disk: Callable[[Placed, AllocLayout, Callable[[str], None]], Awaitable[None]]
+    #: whether an allocation is on this node.
+    holds: Callable[[str], bool]
     alloc_dir: Path
     #: the current facts about the node.
     view: Callable[[], NodeView]

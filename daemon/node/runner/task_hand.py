@@ -160,6 +160,7 @@ class TaskHand:
         try:
             given = placed.alloc.allocated_resources.tasks.get(self._name, AllocatedTask())
             devices = await self._deps.devices.reserve(given.devices)
+            volumes = await self._deps.volumes.of(placed.alloc, placed.group)
             rendered = await self._templates.prepare(driver.capabilities, before=self._artifacts.fetch)
             config = await asyncio.to_thread(
                 build,
@@ -171,6 +172,7 @@ class TaskHand:
                 capabilities=driver.capabilities,
                 rendered=rendered,
                 devices=devices,
+                volumes=volumes,
             )
         except ArtifactTrouble as error:
             told = self._templates.redact(str(error))

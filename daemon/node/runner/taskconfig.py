@@ -24,7 +24,7 @@ from daemon.node.disk.volumes import show, volume_mounts
 from daemon.node.env.interpolate import Interpolator, NodeFacts
 from daemon.node.env.taskenv import INSIDE, EnvInput, TaskPaths, task_environment
 from daemon.node.network.networks import AllocNetwork
-from daemon.node.network.view import task_network, with_address
+from daemon.node.network.view import resolver_mount, task_network, with_address
 from plugins.driver import Capabilities, DriverError, Limits, LogConfig, PortMapping, Reservation, TaskConfig
 
 
@@ -114,8 +114,9 @@ def build(
     capabilities: Capabilities,
     rendered: Rendered,
     devices: Reservation,
+    volumes: Mapping[str, HostVolume] = MappingProxyType({}),
 ) -> TaskConfig:
-    """The complete configuration for the driver. Blocking (see the module docstring).
+    """The complete configuration for the driver. `volumes`: the dynamic ones. Blocking (see the module docstring).
 
     Raises: DriverError, OSError, InvalidInput.
     """
@@ -129,7 +130,7 @@ def build(
         secrets=rendered.secrets,
         devices=devices.env,
     )
-    wanted = volume_mounts(task, placed.group, node.host_volumes, interpolator, alloc.index)
+    wanted = volume_mounts(task, placed.group, {**volumes, **node.host_volumes}, interpolator, alloc.index)
     mounts = show(wanted, layout.task(name), capabilities, task.driver)
     if task.dispatch_payload is not None:
         payload = unpack_payload(placed.job.payload)
@@ -139,6 +140,8 @@ def build(
     network = None
     if mode == "bridge":
         network = task_network(placed.network, placed.group.networks[0], name, config, interpolator)
+    elif capabilities.mounts and placed.group.networks and (dns := placed.group.networks[0].dns):
+        mounts += (resolver_mount(dns, layout.task(name), interpolator),)
     return TaskConfig(
         id=task_id(alloc.id, name, attempt),
         alloc_id=alloc.id,

@@ -88,6 +88,11 @@ def template_note(now_ns: int, message: str) -> TaskEvent:
     return TaskEvent(type=EventType.TEMPLATE, time_ns=now_ns, message=message, display_message=message)
 
 
+def disk_note(now_ns: int, message: str) -> TaskEvent:
+    """How the data of the allocation's predecessor comes from another node."""
+    return TaskEvent(type=EventType.TASK_SETUP, time_ns=now_ns, message=message, display_message=message)
+
+
 def driver_note(now_ns: int, message: str, details: dict[str, str] | None = None) -> TaskEvent:
     """A message from the driver, e.g. its progress."""
     return TaskEvent(

@@ -38,6 +38,7 @@ class NodeEndpoints:
         data_dir: Path,
         core_mhz: Callable[[], int],
         devices: DeviceManager,
+        read_disk: UnaryHandler,
         exec_disabled: bool = False,
     ) -> None:
         self._runners = runners
@@ -51,6 +52,7 @@ class NodeEndpoints:
             methods.ALLOC_STATS.name: self.alloc_stats,
             methods.ALLOC_CHECKS.name: self.checks,
             methods.ALLOC_EXEC.name: self.exec,
+            methods.ALLOC_READ_DISK.name: read_disk,
             methods.FS_LIST.name: self.list,
             methods.FS_STAT.name: self.stat,
             methods.FS_STREAM.name: self.stream,

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from daemon.model.job import Task
 from daemon.model.resources import AllocatedPort
-from daemon.model.service import Check, Service, ServiceInstance
+from daemon.model.service import ALLOC_MODES, Check, Service, ServiceInstance
 from daemon.node.env.interpolate import Interpolator
 from daemon.node.env.taskenv import INSIDE, EnvInput, task_environment
 from daemon.node.runner.taskconfig import NodeView, Placed, driver_ports
@@ -49,7 +49,8 @@ def offers(placed: Placed, node: NodeView) -> tuple[Offer, ...]:
     return tuple(found)
 
 
-def _texts(placed: Placed, task: Task | None, node: NodeView) -> Interpolator:
+def texts_of(placed: Placed, task: Task | None, node: NodeView) -> Interpolator:
+    """What fills in the variables in texts of a task, or of the group."""
     source = EnvInput(
         alloc=placed.alloc,
         job=placed.job,
@@ -64,15 +65,17 @@ def _texts(placed: Placed, task: Task | None, node: NodeView) -> Interpolator:
 
 
 def _offer(placed: Placed, task: Task | None, service: Service, node: NodeView) -> Offer:
-    texts, alloc = _texts(placed, task, node), placed.alloc
+    texts, alloc = texts_of(placed, task, node), placed.alloc
     name, label = texts.text(service.name), texts.text(service.port_label)
     is_canary = alloc.deployment_status is not None and alloc.deployment_status.canary
     tags = service.canary_tags if is_canary and service.canary_tags else service.tags
     meta = service.canary_meta if is_canary and service.canary_meta else service.meta
     port = _port(placed, task, label)
     of_task = service.address_mode == "driver"
-    of_alloc = service.address_mode == "alloc"
-    address = texts.text(service.address) or (own_address(placed) if of_alloc else _host_ip(port, node))
+    of_alloc = service.address_mode in ALLOC_MODES
+    address = texts.text(service.address) or (
+        own_address(placed, service.address_mode) if of_alloc else _host_ip(port, node)
+    )
     owner = task.name if task is not None else f"group-{placed.group.name}"
     instance = ServiceInstance(
         id=f"_nomad-task-{alloc.id}-{owner}-{name}-{label}",
@@ -92,11 +95,13 @@ def _offer(placed: Placed, task: Task | None, service: Service, node: NodeView) 
     for at, check in enumerate(service.checks):
         own = texts.text(check.port_label)
         tested = _port(placed, task, own) if own else port
-        inside = check.address_mode == "alloc"
+        inside = check.address_mode in ALLOC_MODES
         probe = _probe(
             check,
             texts,
-            host=own_address(placed) if inside else texts.text(service.address) or _host_ip(tested, node),
+            host=own_address(placed, check.address_mode)
+            if inside
+            else texts.text(service.address) or _host_ip(tested, node),
             port=_number(tested, own or label, inside=inside),
         )
         # checks without a name of their own share one
@@ -120,10 +125,12 @@ def _port(placed: Placed, task: Task | None, label: str) -> AllocatedPort | None
     return next((port for port in ports if port.label == label), None)
 
 
-def own_address(placed: Placed) -> str:
+def own_address(placed: Placed, mode: str = "alloc") -> str:
     """The allocation's own address; "" before its network exists."""
     status = placed.alloc.network_status
-    return status.address if status is not None else ""
+    if status is None:
+        return ""
+    return status.address_ipv6 if mode == "alloc_ipv6" else status.address
 
 
 def _host_ip(port: AllocatedPort | None, node: NodeView) -> str:

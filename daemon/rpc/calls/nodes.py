@@ -9,6 +9,7 @@ from daemon.model.base import Wire
 from daemon.model.job import Job
 from daemon.model.node import DriverInfo, Node
 from daemon.model.service import ServiceInstance
+from daemon.model.volume import DynamicVolume
 from daemon.model.write import WriteId
 from daemon.rpc.calls.base import Answer, Empty, EvalIdResponse, IdQuery, Query, Write
 from daemon.rpc.calls.devices import DeviceUsage
@@ -179,6 +180,8 @@ class NodeAllocsResponse(Answer, frozen=True, kw_only=True):
     cluster_id: str = ""
     #: allocations that must not start yet: an allocation with the same name is still stopping on another node.
     held: tuple[str, ...] = ()
+    #: all dynamic volumes of the node.
+    volumes: tuple[DynamicVolume, ...] = ()
 
 
 class FetchAllocsRequest(Query, frozen=True, kw_only=True):

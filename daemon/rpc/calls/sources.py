@@ -29,8 +29,9 @@ class Want(Wire, frozen=True, kw_only=True):
     kind: SourceKind
     name: str = ""
     namespace: str = "default"
-    alloc_id: str
-    task: str
+    #: whose rights count for variables.
+    alloc_id: str = ""
+    task: str = ""
     #: the index of the last answer; -1: there was none.
     known_index: int = -1
 

@@ -212,6 +212,7 @@ _VOLUME_LACKS = {
     "volume_state": 'its host volume "{subject}" is not ready',
     "volume_mode": 'its host volume "{subject}" does not offer the access and attachment mode asked for',
     "volume_writer": 'another group writes to its host volume "{subject}"',
+    "single_writer": "another allocation of the group is the single writer of its host volume",
     "volume_claim": 'the volume "{subject}" that the group has a claim on is on another node',
 }
 
@@ -220,6 +221,7 @@ _SIMPLE = {
     "volume_state": 'see why host volume "{subject}" on {name} is not ready',
     "volume_mode": 'ask for host volume "{subject}" in a mode that it offers on {name}',
     "volume_writer": 'end the other group that writes to "{subject}" on {name}, or ask for it read-only',
+    "single_writer": "create the volume on another node, lower the count, or ask for another access_mode",
     "volume_claim": 'make room on the node that holds the claimed volume "{subject}"',
     "driver": "add a node with driver {subject}, or install it on {name} (only that is missing on {nodes})",
     "driver_health": "repair driver {subject} on {name} (only that is missing on {nodes})",

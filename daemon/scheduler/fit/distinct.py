@@ -25,11 +25,11 @@ _OFF = frozenset({"false", "f", "0", "False", "FALSE", "F"})
 class DistinctHosts:
     """At most one allocation of the job (or group) on a node."""
 
-    def __init__(self, scope: str, group: str) -> None:
+    def __init__(self, scope: str, group: str, reason: str = "distinct_hosts") -> None:
         self.scope = scope
         self.group = group
         self.allowed = 1
-        self.reason = "distinct_hosts"
+        self.reason = reason
 
     def open_rows(self, working: Working) -> Mask:
         """Rows that have no such allocation."""

@@ -12,6 +12,7 @@ import numpy as np
 
 from daemon.fleet.columns import Codes, Column, Mask
 from daemon.fleet.fleet import Fleet
+from daemon.model.node import Node
 from daemon.model.policies import Constraint
 from daemon.scheduler.fit.operators import canonical, holds
 
@@ -30,6 +31,18 @@ def key_of(target: str) -> str | None:
     if target.startswith("${") and target.endswith("}"):
         return target[2:-1]
     return None
+
+
+def value_on(node: Node, target: str) -> str | None:
+    """What a target or a literal is on one node; None: absent."""
+    key = key_of(target)
+    if key is None:
+        return target
+    own = (node.id, node.name, node.datacenter, node.node_class, node.node_pool)
+    kind, _, name = key.partition(".")
+    if kind in ("attr", "meta"):
+        return (node.attributes if kind == "attr" else node.meta).get(name)
+    return dict(zip(_NODE_COLUMNS, own, strict=True)).get(key)
 
 
 def escapes(constraint: Constraint) -> bool:

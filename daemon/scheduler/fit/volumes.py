@@ -19,7 +19,8 @@ from daemon.fleet.fleet import Fleet
 from daemon.model.alloc import Allocation
 from daemon.model.job import Job, TaskGroup, VolumeRequest
 from daemon.model.plan import EvalInput
-from daemon.model.volume import READY, DynamicVolume, VolumeClaim, modes, shut_out, source_of
+from daemon.model.volume import READY, SINGLE_WRITER, DynamicVolume, VolumeClaim, modes, shut_out, source_of
+from daemon.scheduler.fit.distinct import DistinctHosts
 from daemon.scheduler.fit.feasible import Check, holding, present
 
 
@@ -40,6 +41,14 @@ class GroupVolumes:
     def by_one(self, group: TaskGroup) -> bool:
         """True when the feasible nodes can differ between the group's allocations."""
         return any(request.per_alloc or request.sticky for request in group.volumes.values())
+
+    def single_writer(self, group: TaskGroup) -> list[DistinctHosts]:
+        """A group that wants to be the only writer of a dynamic volume has one allocation on a node at most."""
+        for request in group.volumes.values():
+            is_single = request.access_mode == SINGLE_WRITER and not request.read_only
+            if is_single and not request.per_alloc and request.source in self._named:
+                return [DistinctHosts("group", group.name, f'single_writer: host volume "{request.source}"')]
+        return []
 
     def checks(self, group: TaskGroup) -> list[Check]:
         """The checks that apply to every allocation of the group."""

@@ -44,7 +44,7 @@ def _network_facts(network: Network) -> tuple[Any, ...]:
         (port.label, port.value, port.to, port.host_network, port.ignore_collision)
         for port in (*network.reserved_ports, *network.dynamic_ports)
     )
-    return (network.mode, network.hostname, network.dns, network.mbits, ports)
+    return (network.mode, network.hostname, network.dns, network.cni, network.mbits, ports)
 
 
 def _merged_meta(job: Job, group: TaskGroup, task: Task) -> dict[str, str]:

@@ -45,7 +45,10 @@ from daemon.state.levels import check_level
 from daemon.state.write_table import Repeated
 
 #: requests of nodes that any server answers from its own state.
-_LOCAL = frozenset(each.name for each in (methods.NODE_ALLOCS, methods.NODE_FETCH, NODE_SOURCES, NODE_TOKENS))
+_LOCAL = frozenset(
+    each.name
+    for each in (methods.NODE_ALLOCS, methods.NODE_FETCH, methods.NODE_FETCH_DISK, NODE_SOURCES, NODE_TOKENS)
+)
 #: the feature level from which on log entries can contain the identity of a write.
 _KNOWN_SINCE = Command.newer["write_id"]
 

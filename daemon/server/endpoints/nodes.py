@@ -28,6 +28,7 @@ from daemon.server.node_times import translated
 from daemon.server.node_watch import NodeWatch
 from daemon.server.old_news import is_old_news
 from daemon.server.queries import WAIT_MAX_S, blocking, page, resolve
+from daemon.server.volumes import VolumesByNode
 from daemon.state.allocs.task_packing import pack_states
 from daemon.state.commands import AllocClientUpdate, ClientUpdate, NodeDrain, NodeEligibility
 
@@ -39,6 +40,7 @@ class NodeEndpoints:
         self._context = context
         self._watch = watch
         self._handover = handover
+        self._volumes = VolumesByNode(context.state)
 
     def register_in(self, dispatcher: Dispatcher) -> None:
         """Register the handlers."""
@@ -153,6 +155,7 @@ class NodeEndpoints:
             cluster_id=self._context.state.cluster_id,
             allocs=self._context.state.node_alloc_versions(request.node_id),
             held=self._handover.held(request.node_id),
+            volumes=self._volumes.of(request.node_id),
         )
 
     def _check_heritage(self, cluster_id: str) -> None:

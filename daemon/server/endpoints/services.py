@@ -5,16 +5,13 @@ from __future__ import annotations
 from collections import Counter
 
 from daemon.model.errors import InvalidInput
-from daemon.model.service import Health, rank
+from daemon.model.service import rank
 from daemon.rpc.calls import services as m
 from daemon.rpc.calls.base import Empty, Query
 from daemon.rpc.dispatch import Caller, Dispatcher, require
 from daemon.server.context import ServerContext
 from daemon.server.queries import blocking, namespace_of, page
 from daemon.state.commands import ServiceDelete
-
-#: what programs may be sent to.
-_USABLE = (Health.PASSING, Health.UNCHECKED)
 
 
 class ServiceEndpoints:
@@ -66,7 +63,7 @@ class ServiceEndpoints:
         def read() -> m.ServiceGetResponse:
             found = state.services.named(namespace, name)
             if request.passing:
-                found = [each for each in found if each.status in _USABLE]
+                found = [each for each in found if each.is_usable]
             chosen, token = page(found, lambda each: each.id, request)
             if choose is not None:
                 count, key = choose

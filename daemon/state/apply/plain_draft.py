@@ -159,11 +159,13 @@ class PlainDraft:
         before = self.tables.volumes.get(key)
         created = before.create_index if before else self.index
         self.tables.volumes.put(key, replace(volume, create_index=created, modify_index=self.index))
+        self.changes.volumes += (volume.node_id,)
         self.written.add("volumes")
 
     def remove_volume(self, volume: DynamicVolume) -> None:
         """Forget a dynamic host volume."""
         self.tables.volumes.pop((volume.namespace, volume.name, volume.node_id))
+        self.changes.volumes += (volume.node_id,)
         self.written.add("volumes")
 
     def put_claims(self, key: JobKey, claims: tuple[VolumeClaim, ...]) -> None:

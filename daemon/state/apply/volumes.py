@@ -10,11 +10,12 @@ from __future__ import annotations
 
 from daemon.model.alloc import Allocation
 from daemon.model.enums import JobType
-from daemon.model.errors import InvalidInput
+from daemon.model.errors import Conflict, InvalidInput
 from daemon.model.job import Job, TaskGroup
 from daemon.model.volume import (
     ACCESS_MODES,
     ATTACHMENT_MODES,
+    READY,
     VOLUME_STATES,
     DynamicVolume,
     VolumeClaim,
@@ -41,10 +42,24 @@ def apply_volumes_put(draft: Draft, command: VolumesPut) -> None:
                 f'volume "{volume.name}" ({volume.id or "without an id"}): {fault}', volume_id=volume.id
             )
             return
+        if volume.revision and (obstacle := _obstacle(draft, volume)):
+            draft.changes.result = Conflict(f'volume "{volume.name}" {obstacle}', volume_id=volume.id)
+            return
     for volume in command.volumes:
         draft.put_volume(volume)
     for evaluation in command.evaluations:
         draft.put_eval(evaluation)
+
+
+def _obstacle(draft: Draft, volume: DynamicVolume) -> str:
+    stored = draft.tables.volumes.get((volume.namespace, volume.name, volume.node_id))
+    if volume.modify_index != (stored.modify_index if stored is not None else 0):
+        return "has changed meanwhile; try again"
+    return (
+        Volumes(draft.tables).in_use(volume)
+        if stored is not None and stored.revision != volume.revision
+        else ""
+    )
 
 
 def apply_volumes_forget(draft: Draft, command: VolumesForget) -> None:
@@ -59,12 +74,16 @@ def apply_volumes_forget(draft: Draft, command: VolumesForget) -> None:
         kept = tuple(claim for claim in claims if claim.volume_id not in gone)
         if len(kept) != len(claims):
             draft.put_claims((claims[0].namespace, claims[0].job_id), kept)
+    for evaluation in command.evaluations:
+        draft.put_eval(evaluation)
 
 
 def refused(draft: Draft, job: Job, group: TaskGroup, node_id: str, index: int) -> str:
     """Why an allocation may not use the volumes of that node now; "" when it may."""
     volumes = Volumes(draft.tables)
     for request, volume in volumes.asked_for(job, group, node_id, index):
+        if volume.state != READY:
+            return f'volume "{volume.name}" ({volume.id}) is {volume.state}'
         if not request.read_only and shut_out(
             request, (job.namespace, job.id, group.name), volumes.writers(volume)
         ):

@@ -19,7 +19,6 @@ from daemon.model.node import DrainStrategy, Node, NodeEvent, NodeQuarantine
 from daemon.model.plan import AllocMark, AllocStop, InPlaceUpdate, Plan
 from daemon.model.scheduler_config import SchedulerConfig
 from daemon.model.service import ServiceInstance
-from daemon.model.volume import DynamicVolume
 from daemon.state.commands.base import Command
 from daemon.state.commands.clock import CalendarStep, LaunchesReplan
 from daemon.state.commands.cluster import (
@@ -48,6 +47,8 @@ from daemon.state.commands.variables import (
     VariableRelease,
     VariablesReseal,
 )
+from daemon.state.commands.volumes import VolumesForget as VolumesForget
+from daemon.state.commands.volumes import VolumesPut as VolumesPut
 
 
 class JobRegister(Command, frozen=True, kw_only=True):
@@ -226,19 +227,6 @@ class SchedulerConfigSet(Command, frozen=True, kw_only=True):
 
     config: SchedulerConfig
     check_index: int | None = None
-
-
-class VolumesPut(Command, frozen=True, kw_only=True):
-    """Create or change records of dynamic host volumes: all of them, or none."""
-
-    volumes: tuple[DynamicVolume, ...]
-    evaluations: tuple[Evaluation, ...] = ()
-
-
-class VolumesForget(Command, frozen=True, kw_only=True):
-    """Remove records of dynamic host volumes, with the claims on them."""
-
-    volume_ids: tuple[str, ...]
 
 
 class ClientUpdate(Strict, frozen=True, kw_only=True):

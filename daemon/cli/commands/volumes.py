@@ -1,0 +1,172 @@
+"""`encamp volume ...`: creates, shows and deletes dynamic host volumes."""
+
+from __future__ import annotations
+
+import time
+import uuid
+from contextlib import suppress
+
+import click
+from msgspec.structs import replace
+
+from daemon.cli import complete
+from daemon.cli.framework import command, json_option, option, verbose_option
+from daemon.cli.session import Session
+from daemon.cli.text import clean, short
+from daemon.cli.views import volumes as view
+from daemon.cli.with_session import with_session
+from daemon.model.base import NS_PER_S, to_json
+from daemon.model.errors import Conflict, DeadlineExceeded, InvalidInput, NotFound
+from daemon.model.volume import READY, DynamicVolume
+from daemon.rpc.calls.volumes import VOLUME_DELETE, VOLUME_GET, VOLUME_LIST, VOLUME_PUT
+
+#: a plugin has a minute, and may have to wait for others.
+_WAIT_S = 180.0
+
+_type_option = option(
+    "-type", type=click.Choice(["host"]), expose_value=False, help="All volumes have this type."
+)
+_detach_option = option("-detach", is_flag=True, help="Do not wait for the node.")
+_id_option = option(
+    "-id", "volume_id", default="", metavar="ID", help="Change this volume, and make no new one."
+)
+
+
+@command(
+    "create", example="encamp volume create data.volume.hcl\necho 'name = \"data\"' | encamp volume create -"
+)
+@click.argument("file")
+@_id_option
+@_detach_option
+@with_session
+def create(session: Session, file: str, volume_id: str, detach: bool) -> None:
+    """Make a host volume on a node, and wait until jobs can use it.
+
+    A file with an `id` changes that volume. `encamp help volumes` explains the file.
+    """
+    _put(session, file, volume_id, detach=detach, register=False)
+
+
+@command("register", example="encamp volume register photos.volume.hcl")
+@click.argument("file")
+@_id_option
+@_detach_option
+@with_session
+def register(session: Session, file: str, volume_id: str, detach: bool) -> None:
+    """Make a host volume of a directory that exists. The file names its `node_id` and `host_path`."""
+    _put(session, file, volume_id, detach=detach, register=True)
+
+
+def _put(session: Session, file: str, volume_id: str, *, detach: bool, register: bool) -> None:
+    from daemon.cli.job_file import read_file
+    from daemon.jobspec.diagnostics import render
+    from daemon.jobspec.volume_file import read_volume
+
+    name, data = read_file(file)
+    new_id = str(uuid.uuid4())
+    wanted, found = read_volume(data, name, new_id=new_id, register=register)
+    if wanted is None:
+        raise InvalidInput(f"{name} is no valid volume:\n\n{render(found)}")
+    for each in found:
+        session.console.note(each.summary)
+    namespace = wanted.namespace or session.namespace
+    if volume_id:
+        wanted = replace(wanted, id=session.call(VOLUME_GET, id=volume_id, namespace=namespace).volume.id)
+    session.call(VOLUME_PUT, volume=wanted, is_new=wanted.id == new_id, namespace=namespace)
+    if detach:
+        session.console.line(f'Volume "{wanted.name}" with ID {wanted.id} is pending.')
+        return
+    volume = _outcome(session, wanted.id, namespace)
+    if volume.state == READY:
+        place = f"node {short(volume.node_id)} at {clean(volume.host_path)}"
+        session.console.line(f'Volume "{volume.name}" with ID {volume.id} is ready on {place}.')
+        return
+    if volume.id == new_id:
+        # a record of what was never made would keep the name from the next try
+        session.call(VOLUME_DELETE, id=volume.id, force=True, namespace=namespace)
+    state = "was not made" if volume.id == new_id else f"is {volume.state}"
+    raise Conflict(f'volume "{volume.name}" {state}: {clean(volume.state_description)}')
+
+
+def _outcome(session: Session, volume_id: str, namespace: str) -> DynamicVolume:
+    """The volume when it is ready or has failed. Raises: NotFound when it is gone; DeadlineExceeded."""
+    until_s, index = time.monotonic() + _WAIT_S, 0
+    with session.console.patience("the volume's node"):
+        while time.monotonic() < until_s:
+            found = session.call(
+                VOLUME_GET,
+                id=volume_id,
+                namespace=namespace,
+                allow_stale=False,
+                min_query_index=index,
+                max_query_time_ns=5 * NS_PER_S,
+            )
+            if found.volume.state == READY or found.volume.state_description:
+                return found.volume
+            index = found.index
+    raise DeadlineExceeded(
+        f"the node is still at work; `encamp volume status {short(volume_id)}` shows how it ends"
+    )
+
+
+@command("list", example="encamp volume list\nencamp volume list -node 4d2f")
+@option("-node", default="", metavar="ID", help="Only those of this node.", shell_complete=complete.nodes)
+@_type_option
+@verbose_option
+@json_option
+@with_session
+def list_(session: Session, node: str, verbose: bool, as_json: bool) -> None:
+    """List the dynamic host volumes. `encamp node status` shows those of a node's configuration."""
+    _list(session, node, verbose, as_json)
+
+
+def _list(session: Session, node: str, verbose: bool, as_json: bool) -> None:
+    rows = [
+        row for page in session.pages(VOLUME_LIST) for row in page.volumes if row.node_id.startswith(node)
+    ]
+    if as_json:
+        session.console.json(to_json([view.plain(row) for row in rows], indent=2))
+    else:
+        session.console.lines(view.volumes(rows, verbose=verbose, color=session.console.color))
+
+
+@command("status", example="encamp volume status\nencamp volume status data")
+@click.argument("volume", default="", shell_complete=complete.volumes)
+@_type_option
+@verbose_option
+@json_option
+@with_session
+def status(session: Session, volume: str, verbose: bool, as_json: bool) -> None:
+    """List the volumes, or show one, by its name or id, with the allocations that use it."""
+    if not volume:
+        _list(session, "", verbose, as_json)
+        return
+    found = session.call(VOLUME_GET, id=volume)
+    if as_json:
+        whole = {**view.plain(found.volume), "Allocations": found.allocations, "Claims": found.claims}
+        session.console.json(to_json(whole, indent=2))
+    else:
+        session.console.lines(view.whole(found, time.time_ns(), verbose=verbose, color=session.console.color))
+
+
+@command("delete", example="encamp volume delete data\nencamp volume delete -force 8a1f03c2")
+@click.argument("volume", shell_complete=complete.volumes)
+@option("-force", is_flag=True, help="Only forget it, and leave its data: for a node that is gone.")
+@_type_option
+@_detach_option
+@with_session
+def delete(session: Session, volume: str, force: bool, detach: bool) -> None:
+    """Remove a volume that no allocation uses, with its data. The directory of a registered volume stays."""
+    found = session.call(VOLUME_GET, id=volume).volume
+    session.call(VOLUME_DELETE, id=found.id, force=force)
+    if detach and not force:
+        session.console.line(f'Volume "{found.name}" is being deleted.')
+        return
+    with suppress(NotFound):
+        why = clean(_outcome(session, found.id, session.namespace).state_description)
+        raise Conflict(
+            f'volume "{found.name}" is not deleted yet: {why}; its node tries again, or -force forgets it'
+        )
+    stays = found.host_path and (force or not found.plugin_id)
+    rest = f"; {clean(found.host_path)} stays on its node" if stays else ""
+    session.console.line(f'Deleted volume "{found.name}"{rest}.')

@@ -1,0 +1,74 @@
+"""Rules for a dynamic host volume, as an operator asks for it. Pure."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+
+from daemon.jobspec.rules.constraints import check_constraints
+from daemon.jobspec.rules.policies import one_of
+from daemon.jobspec.rules.problem import Problem, Report
+from daemon.model.volume import ACCESS_MODES, ATTACHMENT_MODES, MKDIR, DynamicVolume
+
+#: plugins make paths of these two.
+_ID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,127}(\[[0-9]{1,9}\])?")
+_NUMBER = (re.compile(r"[0-9]{1,9}"), "a number")
+_MKDIR_PARAMETERS = {
+    "mode": (re.compile(r"0?[0-7]{3,4}"), 'octal, such as "0750"'),
+    "uid": _NUMBER,
+    "gid": _NUMBER,
+}
+
+
+def check_volume(volume: DynamicVolume) -> list[Problem]:
+    """All errors and warnings."""
+    report = Report()
+    message = f'"{volume.id}" is not the whole id of a volume'
+    report.need(bool(_ID.fullmatch(volume.id)), "id", message, "leave it out for a new volume")
+    message = f'"{volume.name}" cannot name a volume' if volume.name else "a volume needs a name"
+    report.need(
+        bool(_NAME.fullmatch(volume.name)),
+        "name",
+        message,
+        "letters, digits, - _ and ., and perhaps [NUMBER]",
+    )
+    for at, (access, attachment) in enumerate(volume.capabilities):
+        one_of(report.below(f"capability[{at}]"), "access_mode", access, ACCESS_MODES)
+        one_of(report.below(f"capability[{at}]"), "attachment_mode", attachment, ATTACHMENT_MODES)
+    least, most = volume.requested_capacity_min_bytes, volume.requested_capacity_max_bytes
+    for key, size in (("capacity_min", least), ("capacity_max", most), ("capacity", volume.capacity_bytes)):
+        report.need(0 <= size < 2**62, key, f"{key} is out of range")
+    report.need(most <= 0 or least <= most, "capacity_max", "capacity_max is less than capacity_min")
+    check_constraints(volume.constraints, report, in_task=False)
+    for at, each in enumerate(volume.constraints):
+        message = f"{each.operand} is for allocations; a node never gets two volumes of one name"
+        report.need(not each.operand.startswith("distinct_"), f"constraint[{at}]", message)
+    if volume.plugin_id:
+        _check_created(volume, report)
+    else:
+        path = volume.host_path
+        is_plain = path.startswith("/") and path.isprintable() and posixpath.normpath(path) == path
+        report.need(is_plain, "host_path", "host_path is the absolute path of a directory on the node")
+        report.need(
+            bool(volume.node_id), "node_id", "node_id is missing", "`encamp node status` lists the nodes"
+        )
+    return report.problems
+
+
+def _check_created(volume: DynamicVolume, report: Report) -> None:
+    advice = "`encamp volume register` takes a directory that exists"
+    report.need(not volume.host_path, "host_path", "the plugin chooses the path of a new volume", advice)
+    report.need(not volume.capacity_bytes, "capacity", "the plugin tells the capacity", "write capacity_min")
+    if volume.plugin_id != MKDIR:
+        return
+    if volume.requested_capacity_max_bytes:
+        report.warn("capacity_max", "capacity_max has no effect: a volume of mkdir may fill its disk")
+    for key, value in volume.parameters.items():
+        if key in _MKDIR_PARAMETERS:
+            pattern, words = _MKDIR_PARAMETERS[key]
+            report.need(bool(pattern.fullmatch(value)), "parameters", f'{key} is {words}, not "{value}"')
+        else:
+            report.error(
+                "parameters", f'mkdir has no parameter "{key}"', f"it has {', '.join(_MKDIR_PARAMETERS)}"
+            )

@@ -1,0 +1,99 @@
+"""Reads the file of a dynamic host volume, in HCL or JSON. Pure."""
+
+from __future__ import annotations
+
+import re
+from decimal import Decimal
+
+from daemon.jobspec.body import Block
+from daemon.jobspec.diagnostics import Diagnostic, ordered
+from daemon.jobspec.parse import place_problem
+from daemon.jobspec.read import decode_text, read_plain
+from daemon.jobspec.rules.volumes import check_volume
+from daemon.jobspec.schema import policies
+from daemon.jobspec.schema.reader import Fields, Reader
+from daemon.jobspec.schema.tables import CONSTRAINT, BlockDef, Child, Key
+from daemon.jobspec.support import Support
+from daemon.model.volume import ACCESS_MODES, ATTACHMENT_MODES, MKDIR, DynamicVolume
+
+_TEXTS = ("type", "id", "name", "namespace", "plugin_id", "node_id", "node_pool", "host_path")
+_CAPABILITY = BlockDef("capability", (Key("access_mode", "string"), Key("attachment_mode", "string")))
+_VOLUME = BlockDef(
+    "volume",
+    tuple(Key(name, "string") for name in (*_TEXTS, "capacity", "capacity_min", "capacity_max")),
+    (
+        Child("capability", _CAPABILITY, many=True),
+        Child("constraint", CONSTRAINT, many=True),
+        Child("parameters", None),
+    ),
+)
+_SUPPORT = Support(
+    unsupported={},
+    values={("volume", "type"): ("csi",)},
+    ignored={},
+    refused={("volume", "mount_options"): "write it in the volume block of the job"},
+)
+_SIZE = re.compile(r"([0-9]{1,20}(?:\.[0-9]{1,9})?)\s*(?:([KMGTP])(I)?)?B?")
+#: what a job asks for when it names no mode: to read, or to write.
+_USUAL = tuple((mode, ATTACHMENT_MODES[0]) for mode in ACCESS_MODES[:2])
+
+
+def read_volume(
+    data: bytes, name: str, *, new_id: str, register: bool
+) -> tuple[DynamicVolume | None, tuple[Diagnostic, ...]]:
+    """The volume, or None and at least one error. It has `new_id` unless the file has one, and perhaps no namespace."""
+    source, found = decode_text(data, name)
+    if found:
+        return None, tuple(found)
+    document = read_plain(source, runtime=True)
+    if document.body is None:
+        return None, ordered(document.found)
+    reader = Reader(support=_SUPPORT)
+    fields = reader.block(_VOLUME, Block("volume", source.range(0, 0), [], document.body), ())
+    volume = _volume(fields, reader, new_id, register)
+    problems = filter(None, (place_problem(each, reader) for each in check_volume(volume)))
+    found = [*document.found, *reader.found, *problems]
+    return None if any(each.is_error for each in found) else volume, ordered(found)
+
+
+def _volume(fields: Fields, reader: Reader, new_id: str, register: bool) -> DynamicVolume:
+    given = {key: str(fields.values.get(key, "")) for key in _TEXTS}
+    if given["type"] not in ("", "host", "csi"):
+        reader.report('the type of a volume is "host"', reader.places["type",])
+    if register and given["plugin_id"]:
+        reader.report(
+            "a registered volume has no plugin", reader.places["plugin_id",], "use `encamp volume create`"
+        )
+    capabilities = tuple(
+        (
+            each.values.get("access_mode", ACCESS_MODES[1]),
+            each.values.get("attachment_mode", ATTACHMENT_MODES[0]),
+        )
+        for each in fields.blocks.get("capability", [])
+    )
+    return DynamicVolume(
+        id=given["id"] or new_id,
+        name=given["name"],
+        namespace=given["namespace"],
+        plugin_id="" if register else given["plugin_id"] or MKDIR,
+        node_id=given["node_id"],
+        node_pool=given["node_pool"],
+        host_path=given["host_path"].rstrip("/"),
+        capabilities=capabilities or _USUAL,
+        constraints=policies.constraints(fields, reader),
+        requested_capacity_min_bytes=_bytes(fields, "capacity_min", reader),
+        requested_capacity_max_bytes=_bytes(fields, "capacity_max", reader),
+        capacity_bytes=_bytes(fields, "capacity", reader),
+        parameters=reader.text_map(fields, "parameters"),
+        revision=1,
+    )
+
+
+def _bytes(fields: Fields, key: str, reader: Reader) -> int:
+    """As disks are sold: 1 GB is 1000 MB, and 1 GiB is 1024 MiB."""
+    found = _SIZE.fullmatch(fields.values.get(key, "0").strip().upper())
+    if found is None:
+        reader.report(f"{key} is not a size", reader.places[key,], 'write for example "500MB" or "1.5GiB"')
+        return 0
+    number, letter, binary = found.groups()
+    return int(Decimal(number) * (1024 if binary else 1000) ** " KMGTP".index(letter or " "))

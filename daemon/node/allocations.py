@@ -1,0 +1,178 @@
+"""The allocations of a node: gives each one a runner, and tells the runners what servers and drivers say."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Sequence
+
+from daemon.aio.scope import Scope
+from daemon.model.alloc import Allocation
+from daemon.model.base import NS_PER_S
+from daemon.model.enums import ClientStatus
+from daemon.model.errors import EncampError, NotFound
+from daemon.model.job import Job
+from daemon.model.volume import DynamicVolume
+from daemon.node.collector import Collector
+from daemon.node.elsewhere import Elsewhere
+from daemon.node.report import Reporter
+from daemon.node.runner import inputs as i
+from daemon.node.runner import words
+from daemon.node.runner.alloc_runner import AllocRunner
+from daemon.node.runner.deps import RunnerDeps
+from daemon.node.runner.exclusive import followed
+from daemon.node.runner.records import AllocRecord
+from daemon.node.runner.taskconfig import Placed
+from daemon.node.store import Stored
+from daemon.node.volumes.manager import asks_for
+from plugins.driver import DriverEvent
+
+log = logging.getLogger("encamp.node")
+
+
+#: time for drivers to clean up, after the longest kill timeout.
+_END_GRACE_S = 15.0
+_FLUSH_S = 3.0
+
+
+class Allocations:
+    """Owned by the node agent, and the owner of all runners."""
+
+    def __init__(self, runners: dict[str, AllocRunner], reporter: Reporter, collector: Collector) -> None:
+        self.runners = runners
+        self.elsewhere = Elsewhere()
+        #: set before the first allocation comes; some of its parts need this object.
+        self.deps: RunnerDeps
+        self._reporter = reporter
+        self._collector = collector
+        self._scope = Scope("runners", on_failure=self._runner_failed)
+        self._is_ending = False
+
+    def restore(self, known: Sequence[Stored]) -> None:
+        """Take over the allocations of the local state. They do nothing until `resume`."""
+        for stored in known:
+            try:
+                self._add(Placed.of(stored.alloc, stored.job), stored.record)
+            except EncampError as error:
+                log.error("stored allocation %s cannot go on: %s", stored.alloc.id, error)
+
+    def resume(self) -> None:
+        """Let the restored allocations go on."""
+        for runner in self.runners.values():
+            self._scope.spawn(self._run(runner), runner.alloc_id)
+
+    def _add(self, placed: Placed, record: AllocRecord | None) -> AllocRunner:
+        runner = AllocRunner(placed, self.deps, record)
+        self.runners[runner.alloc_id] = runner
+        return runner
+
+    def holds(self, driver_id: str) -> bool:
+        """Whether this id of a driver's task belongs to an attempt in the node's state."""
+        alloc_id, _, rest = driver_id.partition("/")
+        task, _, attempt = rest.rpartition("/")
+        runner = self.runners.get(alloc_id)
+        core = runner.core.tasks.get(task) if runner is not None else None
+        return core is not None and str(core.record.attempt) == attempt
+
+    async def _run(self, runner: AllocRunner) -> None:
+        await runner.run()
+        self._collector.wake()
+
+    def predecessors(self, placed: Placed) -> list[asyncio.Event]:
+        """Events that must be set before the allocation may start."""
+        alloc = placed.alloc
+        living = [runner for runner in self.runners.values() if not runner.done.is_set()]
+        ids = followed(alloc, ((runner.placed.alloc, runner.is_leaving) for runner in living))
+        here = [self.runners[alloc_id].done for alloc_id in ids]
+        return here + self.elsewhere.ends_before(alloc.id, placed.group.stop_limit_ns / NS_PER_S)
+
+    def user_of(self, volume: DynamicVolume) -> str:
+        """The id of an allocation that has this volume and has not ended; "": none."""
+        living = (runner.placed for runner in self.runners.values() if not runner.done.is_set())
+        return next((each.alloc.id for each in living if asks_for(each.alloc, each.group, volume)), "")
+
+    def driver_event(self, event: DriverEvent) -> None:
+        """Add a driver's message to the events of its task."""
+        alloc_id, _, rest = event.task_id.partition("/")
+        task = rest.partition("/")[0]
+        runner = self.runners.get(alloc_id)
+        if runner is not None and task in runner.core.tasks:
+            note = words.driver_note(self.deps.now_ns(), event.message, event.details)
+            runner.feed(i.ForTask(task=task, input=i.Note(event=note)))
+
+    # changes from the servers
+
+    def known(self) -> dict[str, int]:
+        """The index of the servers' last change of each allocation."""
+        return {id_: runner.placed.alloc.alloc_modify_index for id_, runner in self.runners.items()}
+
+    async def arrived(self, alloc: Allocation, job: Job | None) -> None:
+        """Handle an allocation that is new or has changed."""
+        runner = self.runners.get(alloc.id)
+        if runner is not None:
+            self._changed(runner, alloc, job)
+            return
+        if alloc.client_terminal or self._is_ending or self._reporter.is_mute:
+            return
+        if alloc.server_terminal:
+            self._reporter.refuse(
+                alloc, "It was stopped before this node had it", status=ClientStatus.COMPLETE
+            )
+            return
+        try:
+            if job is None:
+                raise NotFound(f"version {alloc.job_version} of job {alloc.job_id!r} does not exist any more")
+            placed = Placed.of(alloc, job)
+        except EncampError as error:
+            log.error("allocation %s cannot run: %s", alloc.id, error)
+            self._reporter.refuse(alloc, error.message)
+            return
+        runner = self._add(placed, None)
+        self._scope.spawn(self._run(runner), runner.alloc_id)
+        self._collector.wake()
+
+    def _changed(self, runner: AllocRunner, alloc: Allocation, job: Job | None) -> None:
+        # if the job was purged, only the node still has it; the change tells it to stop the allocation
+        placed = Placed.of(alloc, job if job is not None else runner.placed.job)
+        if runner.done.is_set():
+            runner.placed = placed
+            runner.report_again()
+        else:
+            runner.feed(placed)
+
+    async def vanished(self, alloc_ids: list[str]) -> None:
+        """End and remove allocations that the servers do not know any more."""
+        for alloc_id in alloc_ids:
+            runner = self.runners.get(alloc_id)
+            if runner is not None and not runner.done.is_set():
+                runner.stop("The servers do not know this allocation any more", force=True)
+            self._collector.vanished(alloc_id)
+
+    # end
+
+    def _runner_failed(self, name: str, error: BaseException) -> None:
+        log.critical("the runner of %s has failed; its tasks are left as they are", name, exc_info=error)
+
+    async def end_tasks(self) -> None:
+        """End all tasks, take no new ones, and tell the servers. Takes a limited time."""
+        self._is_ending = True
+        if not self.runners:
+            return
+        for runner in self.runners.values():
+            runner.stop("The agent is shutting down", force=True)
+        limit_s = self.deps.max_kill_timeout_ns / NS_PER_S + _END_GRACE_S
+        waiting = [asyncio.ensure_future(runner.done.wait()) for runner in self.runners.values()]
+        _, late = await asyncio.wait(waiting, timeout=limit_s)
+        for wait in late:
+            wait.cancel()
+        if late:
+            left = [id_ for id_, runner in self.runners.items() if not runner.done.is_set()]
+            log.error("allocations have not ended within %g s: %s", limit_s, ", ".join(left))
+        try:
+            await asyncio.wait_for(self._reporter.flush(), _FLUSH_S)
+        except TimeoutError:
+            log.warning("the servers were not told how the last tasks ended")
+
+    async def close(self) -> None:
+        """End the runners, and leave their tasks as they are."""
+        await self._scope.close()

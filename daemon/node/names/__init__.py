@@ -1,0 +1,1 @@
+"""The node's name server, which finds services by DNS."""

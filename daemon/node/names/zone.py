@@ -1,0 +1,138 @@
+"""The names below `encamp.` and their records. Pure.
+
+    [TAG.]NAME.service[.NAMESPACE].encamp     A, AAAA and SRV records of the instances that work
+    _NAME._TAG.service[.NAMESPACE].encamp     the same; `_tcp` and `_udp` stand for any tag
+    HEX.addr.encamp                           this address, because an SRV record can only lead to a name
+
+Source: RFC 1035, RFC 2782 (SRV), RFC 2308 (negative answers), RFC 8020 (names that only have others below them).
+"""
+
+from __future__ import annotations
+
+import ipaddress
+from collections.abc import Sequence
+from contextlib import suppress
+
+import dns.exception
+import dns.flags
+import dns.message
+import dns.name
+import dns.opcode
+import dns.rrset
+from dns.rcode import Rcode
+from dns.rdataclass import RdataClass
+from dns.rdatatype import RdataType
+
+from daemon.model.service import ServiceInstance
+
+Address = ipaddress.IPv4Address | ipaddress.IPv6Address
+
+_ZONE = dns.name.from_text("encamp")
+#: nobody keeps an answer: an instance may end at any moment.
+_TTL = 0
+_SOA = dns.rrset.from_text(_ZONE, _TTL, "IN", "SOA", "encamp. encamp. 1 3600 600 86400 0")
+#: the most instances in one answer.
+INSTANCES_MAX = 64
+#: the largest datagram that no network splits.
+_DATAGRAM_MAX = 1232
+
+
+class Question:
+    """One query of a client, and the answers that can be made for it."""
+
+    def __init__(self, data: bytes, *, is_stream: bool) -> None:
+        """Raises: ValueError for anything but one query, which gets no answer."""
+        try:
+            query = self._query = dns.message.from_wire(data)
+        except (dns.exception.DNSException, NotImplementedError) as error:
+            raise ValueError(f"no message of DNS: {error}") from None
+        if query.flags & dns.flags.QR or query.opcode() != dns.opcode.QUERY or len(query.question) != 1:
+            raise ValueError("not one query")
+        self._room = 65535 if is_stream else min(max(query.payload, 512), _DATAGRAM_MAX)
+        asked = query.question[0]
+        self._name = asked.name
+        self._type = asked.rdtype if asked.rdclass == RdataClass.IN else RdataType.NONE
+        self.is_ours = self._name.is_subdomain(_ZONE)
+        self._words = [each.decode("latin-1") for each in self._name.labels[:-2]]
+        #: "": the name is not that of a service.
+        self.service, self.namespace, self._tag = _service_in(self._words)
+
+    def refusal(self) -> bytes:
+        """The client should ask another server."""
+        return self._wire(self._response(Rcode.REFUSED))
+
+    def failure(self) -> bytes:
+        """The answer is not known at the moment."""
+        return self._wire(self._response(Rcode.SERVFAIL))
+
+    def answer(self, instances: Sequence[ServiceInstance]) -> bytes:
+        """The answer for a name of ours. `instances`: those of its service; of many, the first ones are named."""
+        found = [
+            each
+            for each in instances
+            if each.is_usable and (not self._tag or self._tag in map(str.lower, each.tags))
+        ][:INSTANCES_MAX]
+        addresses = [address for each in found if (address := _address(each.address))]
+        words = [each.lower() for each in self._words]
+        if words[1:] == ["addr"]:
+            with suppress(ValueError):
+                addresses.append(ipaddress.ip_address(bytes.fromhex(words[0])))
+        is_branch = len(words) < 2 or words[0] in ("service", "_tcp", "_udp")
+        response = self._response(Rcode.NOERROR if found or addresses or is_branch else Rcode.NXDOMAIN)
+        response.flags |= dns.flags.AA
+        if self._type in (RdataType.SRV, RdataType.ANY):
+            for each in found:
+                self._add_place(response, each)
+        records = (_record(self._name, each) for each in dict.fromkeys(addresses))
+        response.answer += [each for each in records if self._type in (each.rdtype, RdataType.ANY)]
+        if not response.answer:
+            response.authority.append(_SOA)
+        return self._wire(response)
+
+    def _add_place(self, response: dns.message.Message, instance: ServiceInstance) -> None:
+        address = _address(instance.address)
+        # a job may have any text as its address
+        with suppress(dns.exception.DNSException, ValueError):
+            target = dns.name.from_text(
+                f"{address.packed.hex()}.addr.encamp" if address else instance.address
+            )
+            response.answer.append(
+                dns.rrset.from_text(self._name, _TTL, "IN", "SRV", f"1 1 {instance.port} {target}")
+            )
+            if address and all(each.name != target for each in response.additional):
+                response.additional.append(_record(target, address))
+
+    def _response(self, code: Rcode) -> dns.message.Message:
+        response = dns.message.make_response(
+            self._query, recursion_available=True, our_payload=_DATAGRAM_MAX, pad=0
+        )
+        response.set_rcode(code)
+        return response
+
+    def _wire(self, response: dns.message.Message) -> bytes:
+        return response.to_wire(max_size=self._room, prefer_truncation=True, want_shuffle=False)
+
+
+def _service_in(words: list[str]) -> tuple[str, str, str]:
+    """Name, namespace and tag."""
+    namespace = "default"
+    if words and words[-1].lower() != "service":
+        *words, namespace = words
+    if len(words) < 2 or words[-1].lower() != "service":
+        return "", "", ""
+    *before, name, _ = words
+    tag = ".".join(before)
+    if tag.startswith("_") and name.startswith("_"):
+        name, tag = tag[1:], "" if name.lower() in ("_tcp", "_udp") else name[1:]
+    return name, namespace, tag.lower()
+
+
+def _address(text: str) -> Address | None:
+    try:
+        return ipaddress.ip_address(text.partition("%")[0])
+    except ValueError:
+        return None
+
+
+def _record(name: dns.name.Name, address: Address) -> dns.rrset.RRset:
+    return dns.rrset.from_text(name, _TTL, "IN", "A" if address.version == 4 else "AAAA", str(address))

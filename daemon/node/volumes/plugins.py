@@ -1,0 +1,188 @@
+"""Makes and removes the directories of dynamic volumes: with the built-in `mkdir`, or a program of the operator.
+
+A program gets the operation as its argument and the volume in variables DHV_*, and prints JSON, as Nomad's do.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import logging
+import os
+import signal
+import tempfile
+from contextlib import suppress
+from pathlib import Path
+from typing import IO, Annotated
+
+import msgspec
+
+from daemon.aio.threads import in_thread
+from daemon.model.volume import MKDIR, PENDING, DynamicVolume
+from daemon.node.config import NodeConfig
+from daemon.node.disk.prepare import remove_tree
+from plugins.folder import Folder
+
+log = logging.getLogger("encamp.volumes")
+
+_FINGERPRINT_S = 5.0
+WORK_S = 60.0
+_AT_ONCE = 4
+_ANSWER_BYTES_MAX = 65536
+_ERROR_MAX = 500
+
+
+class VolumeProblem(Exception):
+    """A volume cannot be made or removed. The text is for people."""
+
+
+class _Said(msgspec.Struct):
+    version: Annotated[str, msgspec.Meta(max_length=64)] = ""
+    path: str = ""
+    bytes: Annotated[int, msgspec.Meta(ge=0, lt=2**62)] = 0
+    error: str = ""
+
+
+class VolumePlugins:
+    """Owned by the node's machine."""
+
+    def __init__(self, config: NodeConfig) -> None:
+        self._volumes_dir = config.host_volumes_dir or config.data_dir / "host_volumes"
+        self._plugin_dir = config.host_volume_plugin_dir or config.data_dir / "host_volume_plugins"
+        self._roots = config.host_volume_roots
+        self._version = config.version or "1"
+        self._running = asyncio.Semaphore(_AT_ONCE)
+
+    async def find(self) -> dict[str, str]:
+        """The versions of the plugins that work, by name."""
+        found = {MKDIR: self._version}
+        for path in sorted(self._plugin_dir.glob("*")) if os.path.isdir(self._plugin_dir) else ():
+            if path.name != MKDIR and os.path.isfile(path) and os.access(path, os.X_OK):
+                try:
+                    found[path.name] = (await self._run(path.name, "fingerprint", {}, _FINGERPRINT_S)).version
+                except (VolumeProblem, OSError) as error:
+                    log.warning("%s is not used for volumes: %s", path, error)
+        return found
+
+    async def create(self, volume: DynamicVolume) -> tuple[str, int]:
+        """Make what is missing of a volume. Returns its path and capacity. Raises: VolumeProblem, OSError."""
+        if not volume.plugin_id:
+            await asyncio.to_thread(self._check_registered, volume.host_path)
+            return volume.host_path, volume.capacity_bytes
+        await in_thread(self._make_root)
+        if volume.plugin_id == MKDIR:
+            return await in_thread(self._mkdir, volume), 0
+        said = await self._run(volume.plugin_id, "create", self._facts(volume), WORK_S)
+        if not said.path.startswith("/") or not await asyncio.to_thread(os.path.exists, said.path):
+            raise VolumeProblem(
+                f"plugin {volume.plugin_id} names the path {said.path!r}, which does not exist"
+            )
+        return said.path, said.bytes
+
+    async def delete(self, volume: DynamicVolume) -> None:
+        """Remove a volume with its data, unless it was registered. Raises: VolumeProblem, OSError."""
+        if volume.plugin_id == MKDIR:
+            await in_thread(remove_tree, self._path(volume))
+        elif volume.plugin_id and volume.host_path:
+            # without a path, the plugin may have failed because the name is that of somebody else's data
+            await self._run(
+                volume.plugin_id, "delete", {**self._facts(volume), "CREATED_PATH": volume.host_path}, WORK_S
+            )
+
+    def _check_registered(self, path: str) -> None:
+        if not any(Path(path).is_relative_to(os.path.realpath(root)) for root in self._roots):
+            known = ", ".join(self._roots) or "none"
+            raise VolumeProblem(f"{path} is not below client.host_volume_roots of the node's agent ({known})")
+        if not os.path.isdir(path):
+            raise VolumeProblem(f"the node has no directory {path}")
+        if (real := os.path.realpath(path)) != path:
+            raise VolumeProblem(f"{path} leads through a symbolic link; register {real}")
+
+    def _make_root(self) -> None:
+        self._volumes_dir.parent.mkdir(parents=True, exist_ok=True)
+        with Folder.at(self._volumes_dir.parent) as parent:
+            if not self._volumes_dir.exists():
+                parent.make(self._volumes_dir.name, 0o711).close()
+
+    def _path(self, volume: DynamicVolume) -> Path:
+        """Where mkdir has made it, or makes it."""
+        return (
+            Path(volume.host_path).parent if volume.host_path else self._volumes_dir.resolve()
+        ) / volume.id
+
+    def _mkdir(self, volume: DynamicVolume) -> str:
+        path = self._path(volume)
+        if volume.host_path and volume.state != PENDING:
+            # owner and mode stay as its tasks have set them, and an empty directory would hide that the data is gone
+            if not path.is_dir():
+                raise VolumeProblem(f"its directory {path} is gone; is the disk mounted?")
+            return str(path)
+        given = volume.parameters
+        with Folder.at(path.parent) as parent, parent.make(path.name, 0o700) as folder:
+            try:
+                os.fchown(folder.fd, int(given.get("uid", -1)), int(given.get("gid", -1)))
+                if "mode" in given:
+                    os.fchmod(folder.fd, int(given["mode"], 8))
+            except OSError as error:
+                if not volume.host_path:
+                    path.rmdir()
+                raise VolumeProblem(f"the agent cannot set this owner or mode: {error.strerror}") from error
+            os.fsync(parent.fd)
+        return str(path)
+
+    def _facts(self, volume: DynamicVolume) -> dict[str, str]:
+        return {
+            "VOLUMES_DIR": str(self._volumes_dir),
+            "PLUGIN_DIR": str(self._plugin_dir),
+            "NAMESPACE": volume.namespace,
+            "VOLUME_NAME": volume.name,
+            "VOLUME_ID": volume.id,
+            "NODE_ID": volume.node_id,
+            "NODE_POOL": volume.node_pool,
+            "CAPACITY_MIN_BYTES": str(volume.requested_capacity_min_bytes),
+            "CAPACITY_MAX_BYTES": str(volume.requested_capacity_max_bytes),
+            "PARAMETERS": json.dumps(volume.parameters),
+        }
+
+    async def _run(self, name: str, operation: str, facts: dict[str, str], limit_s: float) -> _Said:
+        async with self._running:
+            # no pipes: a plugin may leave a process behind that serves its file system, and would keep them open
+            with tempfile.TemporaryFile() as out, tempfile.TemporaryFile() as errors:
+                process = await asyncio.create_subprocess_exec(
+                    self._plugin_dir / os.path.basename(name),
+                    operation,
+                    env={f"DHV_{key}": value for key, value in {**facts, "OPERATION": operation}.items()},
+                    stdin=asyncio.subprocess.DEVNULL,
+                    stdout=out,
+                    stderr=errors,
+                    start_new_session=True,
+                )
+                try:
+                    async with asyncio.timeout(limit_s):
+                        code = await process.wait()
+                except TimeoutError:
+                    raise VolumeProblem(f"`{name} {operation}` has not ended within {limit_s:g} s") from None
+                finally:
+                    if process.returncode is None:
+                        with suppress(ProcessLookupError):
+                            os.killpg(process.pid, signal.SIGKILL)
+                        await process.wait()
+                return _answer(name, operation, code, _end(out, _ANSWER_BYTES_MAX), _end(errors, _ERROR_MAX))
+
+
+def _end(file: IO[bytes], count: int) -> str:
+    file.seek(max(0, file.seek(0, os.SEEK_END) - count))
+    return file.read(count).decode(errors="replace").strip()
+
+
+def _answer(name: str, operation: str, code: int, out: str, errors: str) -> _Said:
+    said = _Said()
+    try:
+        said = msgspec.json.decode(out, type=_Said)
+    except (msgspec.DecodeError, RecursionError) as error:
+        if not code and operation != "delete":
+            raise VolumeProblem(f"the answer of `{name} {operation}` cannot be read: {error}") from None
+    if code:
+        why = said.error[:_ERROR_MAX] or errors or "it did not say why"
+        raise VolumeProblem(f"`{name} {operation}` failed with exit code {code}: {why}")
+    return said

@@ -1,0 +1,52 @@
+"""Node.FetchDisk: passes the data of an allocation on to the node of its replacement, and to no other."""
+
+from __future__ import annotations
+
+from daemon.model.enums import NodeStatus
+from daemon.model.errors import NotFound, PermissionDenied
+from daemon.rpc.calls.disks import (
+    ALLOC_READ_DISK,
+    NODE_FETCH_DISK,
+    DiskPage,
+    FetchDiskRequest,
+    ReadDiskRequest,
+)
+from daemon.rpc.dispatch import Caller, Dispatcher
+from daemon.server.context import ServerContext
+from daemon.server.forward import Forwarder
+from daemon.server.node_secret import authenticate
+
+
+class DiskEndpoints:
+    """The handler."""
+
+    def __init__(self, context: ServerContext, forwarder: Forwarder) -> None:
+        self._context = context
+        self._forwarder = forwarder
+
+    def register_in(self, dispatcher: Dispatcher) -> None:
+        """Register the handler."""
+        dispatcher.serve(NODE_FETCH_DISK, self.fetch)
+
+    async def fetch(self, request: FetchDiskRequest, caller: Caller) -> DiskPage:
+        """One page. Raises: PermissionDenied; NotFound when the data is lost; Unavailable when it may still come."""
+        await self._context.catch_up(request.state_index)
+        state = self._context.state
+        authenticate(state, request.node_id, request.secret_id)
+        alloc = state.alloc(request.alloc_id)
+        if alloc is None or alloc.node_id != request.node_id or alloc.terminal:
+            raise PermissionDenied(f"node {request.node_id} does not run allocation {request.alloc_id!r}")
+        job = state.job_version(alloc.namespace, alloc.job_id, alloc.job_version)
+        group = job.group(alloc.task_group) if job is not None else None
+        if group is None or not group.ephemeral_disk.migrate:
+            raise PermissionDenied(f"the job of allocation {alloc.id} does not ask for its data to migrate")
+        previous = state.alloc(alloc.previous_allocation)
+        node = state.node(previous.node_id) if previous is not None else None
+        if previous is None or node is None:
+            raise NotFound("the servers have forgotten it, or its node")
+        if node.status in (NodeStatus.DOWN, NodeStatus.DISCONNECTED):
+            raise NotFound(f"its node {node.name} is {node.status}")
+        page: DiskPage = await self._forwarder.call(
+            ALLOC_READ_DISK, ReadDiskRequest(id=previous.id, start=request.start), caller
+        )
+        return page

@@ -1,0 +1,157 @@
+"""HostVolume.*: what operators ask of dynamic host volumes, and what nodes report about them."""
+
+from __future__ import annotations
+
+import asyncio
+
+from msgspec.structs import replace
+
+from daemon.jobspec.rules.volumes import check_volume
+from daemon.jobspec.validate import errors
+from daemon.model.enums import Trigger
+from daemon.model.errors import Conflict, InvalidInput, NotFound
+from daemon.model.volume import DELETING, READY, UNAVAILABLE, DynamicVolume, settled
+from daemon.rpc.calls import volumes as m
+from daemon.rpc.calls.base import Empty, IdQuery, Query
+from daemon.rpc.dispatch import Caller, Dispatcher
+from daemon.server import node_evals
+from daemon.server.context import ServerContext
+from daemon.server.node_secret import authenticate
+from daemon.server.queries import blocking, namespace_of, page, resolve
+from daemon.server.volumes import changed, out_of_reach, placed
+from daemon.state.commands import VolumesForget, VolumesPut
+
+#: as lists show ids. A name such as `db` must not stand for another volume whose id begins with it.
+_ID_MIN = 8
+
+
+class VolumeEndpoints:
+    """Handlers about volumes."""
+
+    def __init__(self, context: ServerContext) -> None:
+        self._context = context
+        #: two new volumes of one name would otherwise choose the same node.
+        self._placing = asyncio.Lock()
+
+    def register_in(self, dispatcher: Dispatcher) -> None:
+        """Register the handlers."""
+        dispatcher.serve(m.VOLUME_PUT, self.put)
+        dispatcher.serve(m.VOLUME_DELETE, self.delete)
+        dispatcher.serve(m.VOLUME_LIST, self.list)
+        dispatcher.serve(m.VOLUME_GET, self.get)
+        dispatcher.serve(m.NODE_REPORT_VOLUME, self.report)
+
+    async def put(self, request: m.VolumePutRequest, caller: Caller) -> Empty:
+        """Write what is wanted; the volume is pending until its node has reported. Raises: InvalidInput, Conflict."""
+        state = self._context.state
+        wanted = replace(request.volume, namespace=namespace_of(request.namespace), state_description="")
+        if problems := errors(check_volume(wanted)):
+            raise InvalidInput(f'volume "{wanted.name}" is not valid: {"; ".join(map(str, problems))}')
+        if state.scopes.namespace(wanted.namespace) is None:
+            raise InvalidInput(f"there is no namespace {wanted.namespace!r}")
+        if wanted.node_id:
+            wanted = replace(wanted, node_id=resolve(state, "nodes", wanted.node_id, "node"))
+        if not request.is_new:
+            stored = self._find(wanted.namespace, wanted.id)
+            if why := out_of_reach(state, stored):
+                raise Conflict(f'volume "{stored.name}" cannot be changed: {why}')
+            return await self._write(changed(stored, wanted))
+        async with self._placing:
+            if state.volumes.find(wanted.id):
+                return Empty(index=state.index)  # a copy of this request was here first
+            return await self._write(placed(state, wanted))
+
+    async def delete(self, request: m.VolumeDeleteRequest, caller: Caller) -> Empty:
+        """Tell the node to remove a volume, or forget it. Raises: NotFound, Conflict."""
+        state = self._context.state
+        volume = self._find(request.namespace, request.id)
+        if why := state.volumes.in_use(volume):
+            raise Conflict(f'volume "{volume.name}" {why}')
+        if request.force:
+            return await self._forget(volume)
+        if why := out_of_reach(state, volume):
+            raise Conflict(
+                f'volume "{volume.name}" cannot be deleted: {why}; -force forgets it and leaves its data'
+            )
+        return await self._write(
+            replace(volume, state=DELETING, state_description="", revision=volume.revision + 1)
+        )
+
+    async def report(self, request: m.VolumeReportRequest, caller: Caller) -> Empty:
+        """Note what a node has done with one of its own volumes."""
+        state = self._context.state
+        node = authenticate(state, request.node_id, request.secret_id)
+        for volume in state.volumes.find(request.id):
+            after = settled(volume, request.outcome)
+            if (volume.id, volume.node_id) == (request.id, node.id) and after != volume:
+                return await (self._forget(volume) if after is None else self._write(after))
+        return Empty(index=state.index)
+
+    async def _write(self, volume: DynamicVolume) -> Empty:
+        context = self._context
+        node = context.state.node(volume.node_id)
+        evaluations = node_evals.for_system_jobs(context, node) if node and volume.state == READY else ()
+        command = VolumesPut(time_ns=context.clock.now_ns(), volumes=(volume,), evaluations=evaluations)
+        return Empty(index=(await context.propose(command)).index)
+
+    async def _forget(self, volume: DynamicVolume) -> Empty:
+        context = self._context
+        # groups that waited for this volume may take another one now
+        keys = sorted({(each.namespace, each.job_id) for each in context.state.volumes.claims_on(volume)})
+        jobs = filter(None, (context.state.job(*key) for key in keys))
+        evaluations = tuple(context.evaluation(job, Trigger.QUEUED_ALLOCS) for job in jobs if not job.stop)
+        command = VolumesForget(
+            time_ns=context.clock.now_ns(), volume_ids=(volume.id,), evaluations=evaluations
+        )
+        return Empty(index=(await context.propose(command)).index)
+
+    async def list(self, request: Query, caller: Caller) -> m.VolumeListResponse:
+        """The volumes of a namespace, or of all of them (`*`)."""
+        state, namespace = self._context.state, namespace_of(request.namespace)
+
+        def read() -> m.VolumeListResponse:
+            rows = (
+                each
+                for each in state.volumes.all()
+                if namespace in ("*", each.namespace) and each.id.startswith(request.prefix)
+            )
+            found, token = page(rows, lambda each: f"{each.namespace}\0{each.name}\0{each.node_id}", request)
+            index = max(state.table_index("volumes"), 1)
+            return m.VolumeListResponse(index=index, volumes=tuple(map(self._shown, found)), next_token=token)
+
+        return await blocking(self._context, request, read, "volumes")
+
+    async def get(self, request: IdQuery, caller: Caller) -> m.VolumeResponse:
+        """One volume. Raises: NotFound, InvalidInput."""
+        state = self._context.state
+
+        def read() -> m.VolumeResponse:
+            volume = self._find(request.namespace, request.id)
+            return m.VolumeResponse(
+                index=volume.modify_index,
+                volume=self._shown(volume),
+                allocations=tuple({alloc.id: alloc for alloc, _ in state.volumes.uses(volume)}.values()),
+                claims=tuple(state.volumes.claims_on(volume)),
+            )
+
+        return await blocking(self._context, request, read, "volumes")
+
+    def _shown(self, volume: DynamicVolume) -> DynamicVolume:
+        why = out_of_reach(self._context.state, volume)
+        state = DELETING if volume.state == DELETING else UNAVAILABLE
+        return replace(volume, state=state, state_description=why) if why else volume
+
+    def _find(self, namespace: str, text: str) -> DynamicVolume:
+        """The only volume with this name, or with an id that begins like this."""
+        found = [
+            each
+            for each in self._context.state.volumes.all()
+            if each.namespace == namespace_of(namespace)
+            and (each.name == text or (len(text) >= _ID_MIN and each.id.startswith(text)))
+        ]
+        if not found:
+            raise NotFound(f"no volume has the name or id {text!r}; `encamp volume list` lists all")
+        if len(found) > 1:
+            ids = ", ".join(each.id[:_ID_MIN] for each in found[:5])
+            raise InvalidInput(f"{text!r} stands for {len(found)} volumes; give one of their ids: {ids}")
+        return found[0]
