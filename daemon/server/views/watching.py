@@ -2,15 +2,16 @@
 
 Theory: any server answers from its own state. All watchers together may use BUDGET of a core: after a frame has cost
 so much, the next one waits accordingly. So the agent works on however many people watch, and in a small cluster they
-still see four frames a second. Watchers of the same thing share its frames.
+still see four frames a second. Watchers of the same thing share the work: each takes what another has found since its
+own last frame, and searches only if there is nothing new.
 """
 
 from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable, Generator, Mapping
-from contextlib import suppress
+from collections.abc import Callable, Generator, Iterator, Mapping
+from contextlib import contextmanager, suppress
 from typing import Any, NamedTuple, TypeVar
 
 import re2
@@ -25,7 +26,7 @@ from daemon.model.base import decode, encode
 from daemon.model.errors import NotLeader
 from daemon.model.server import ServerRecord
 from daemon.rpc.access import Role
-from daemon.rpc.calls.views import VIEW_STREAM, ViewFrame, ViewRequest, ViewSpec
+from daemon.rpc.calls.views import VIEW_STREAM, Overview, ViewFrame, ViewRequest, ViewSpec
 from daemon.rpc.dispatch import Caller, Dispatcher
 from daemon.rpc.stream import Stream
 from daemon.server.context import ServerContext
@@ -41,8 +42,8 @@ R = TypeVar("R")
 PERIOD_S = 0.25
 #: seconds after which a frame is sent although nothing has changed, so that the client knows how old its data is.
 SILENCE_S = 5.0
-#: the share of a core that all watchers together may use.
-BUDGET = 0.04
+#: the share of a core that the frames of all watchers together may use. Waking and sending add about a third.
+BUDGET = 0.03
 #: seconds of work after which other tasks get a turn.
 SLICE_S = 0.005
 #: rows in one frame.
@@ -119,16 +120,25 @@ class Views:
 
     async def _send(self, watcher: _Watcher, stream: Stream) -> None:
         loop, signal = asyncio.get_running_loop(), self._context.index_signal
-        sent, at = None, 0.0
+        sent, at, seen, asked = None, 0.0, 0, -1
         while True:
-            seen, asked = signal.value, watcher.changed.value
-            began = loop.time()
-            frame = replace(await self._frame(watcher.spec), read_only=watcher.is_reader)
-            if sent is None or _differs(frame, sent) or loop.time() - at > SILENCE_S:
+            index = self._context.state.index
+            oldest = min(seen + 1, index) if watcher.changed.value == asked else index
+            asked, spec, began = watcher.changed.value, watcher.spec, loop.time()
+            # one at a time: others who look at the same thing get what the first one has found
+            async with self._reading:
+                found = await self._read(replace(spec, serial=0, start=0, count=0, key=""), oldest)
+                overview = await self._drive(self._counts.read())
+            seen = found.at_index
+            with self._charged():
+                frame = replace(self._frame(spec, found, overview), read_only=watcher.is_reader)
+                is_due = sent is None or _differs(frame, sent) or loop.time() - at > SILENCE_S
+                data = encode(frame) if is_due else b""
+            if data:
                 sent, at = frame, loop.time()
-                await stream.send(encode(frame))
+                await stream.send(data)
             await self._rest(watcher, asked, began)
-            if signal.value == seen and watcher.changed.value == asked:
+            if signal.value <= seen and watcher.changed.value == asked:
                 await _first(signal, seen, watcher.changed, asked, SILENCE_S)
 
     async def _rest(self, watcher: _Watcher, asked: int, began: float) -> None:
@@ -143,18 +153,14 @@ class Views:
 
     # ---- frames ----
 
-    async def _frame(self, spec: ViewSpec) -> ViewFrame:
+    def _frame(self, spec: ViewSpec, found: Found, overview: Overview) -> ViewFrame:
         day_ns = self._context.state.calendar.day_ns
-        # one at a time: others who look at the same thing get what the first one has found
-        async with self._reading:
-            found = await self._read(replace(spec, serial=0, start=0, count=0, key=""))
-            overview = await self._drive(self._counts.read())
         count = min(max(spec.count, 0), ROWS_MAX)
         keys = (at for at, row in enumerate(found.rows) if row[0] == spec.key)
         position = next(keys, -1) if spec.key else -1
         return ViewFrame(
             serial=spec.serial,
-            index=self._context.state.index,
+            index=found.at_index,
             server=self._name,
             region=self._context.region,
             leader=self._leader_name(),
@@ -174,28 +180,31 @@ class Views:
     async def _drive(
         self, steps: Generator[Any, None, R], take: Callable[[Any], None] = lambda step: None
     ) -> R:
-        """The result of a generator. All SLICE_S, other tasks get a turn. What it costs counts for the budget."""
-        loop = asyncio.get_running_loop()
-        began = time.perf_counter()
+        """The result of a generator. All SLICE_S, other tasks get a turn."""
         while True:
-            try:
-                take(next(steps))
-                result = None
-            except StopIteration as end:
-                result = end
-            used_s = time.perf_counter() - began
-            if result is not None or used_s > SLICE_S:
-                self._free_at = max(self._free_at, loop.time()) + used_s / BUDGET
-                if result is not None:
-                    return result.value  # type: ignore[no-any-return]
-                await asyncio.sleep(0)
-                began = time.perf_counter()
+            with self._charged() as began:
+                try:
+                    take(next(steps))
+                    while time.perf_counter() - began < SLICE_S:
+                        take(next(steps))
+                except StopIteration as end:
+                    return end.value  # type: ignore[no-any-return]
+            await asyncio.sleep(0)
 
-    async def _read(self, spec: ViewSpec) -> Found:
-        """The table as it is now; the one of before, if the state has not changed."""
+    @contextmanager
+    def _charged(self) -> Iterator[float]:
+        """What the block costs counts for the budget. Gives the time at which it began."""
+        began = time.perf_counter()
+        yield began
+        self._free_at = (
+            max(self._free_at, asyncio.get_running_loop().time()) + (time.perf_counter() - began) / BUDGET
+        )
+
+    async def _read(self, spec: ViewSpec, oldest: int) -> Found:
+        """The table, at this index of the state or a later one."""
         index = self._context.state.index
         known = self._found.get(spec)
-        if known is None or known.at_index != index:
+        if known is None or known.at_index < oldest:
             if len(self._found) > 4 * self._watchers:
                 self._found.clear()
             known = self._found[spec] = await self._search(spec, index)
@@ -219,7 +228,8 @@ class Views:
         total = await self._drive(table.read(self._context.state, spec, self._fleet), take)
         if spec.sort in table.columns:
             at = table.columns.index(spec.sort)
-            rows.sort(key=lambda row: row[at], reverse=spec.reverse)
+            with self._charged():
+                rows.sort(key=lambda row: row[at], reverse=spec.reverse)
         elif spec.reverse:
             rows.reverse()
         return Found(index, rows, searched, total)
