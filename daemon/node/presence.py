@@ -2,7 +2,8 @@
 
 Theory: this is one loop. It registers the node when it starts, when the node's record has changed, and when a server
 does not know the node. In between it sends heartbeats, at the interval that the server sets. After a failure it retries
-quickly, because the servers replace the work of a node whose heartbeats are missing.
+quickly, because the servers replace the work of a node whose heartbeats are missing. Where the interval is long, the
+node is more patient: thousands that gave up and retried sooner than they usually ask would keep a busy server busy.
 """
 
 from __future__ import annotations
@@ -60,6 +61,7 @@ class Presence:
         self._registered: Node | None = None
         self._random = random.Random()
         self._writer = Writer(f"{self._random.getrandbits(64):016x}")
+        self._interval_s = BEAT_S
         self._heard_at = time.monotonic()
         #: since when the servers say that another agent is this node; 0: they do not say so.
         self._refused_at = 0.0
@@ -89,7 +91,9 @@ class Presence:
                 tries += 1
                 if tries in (1, 5) or tries % 50 == 0:
                     log.warning("no server takes this node's heartbeat (try %d): %s", tries, error)
-                wait_s = backoff_s(tries, first_s=0.1, max_s=_RETRY_MAX_S, random_=self._random)
+                wait_s = self._patience * backoff_s(
+                    tries, first_s=0.1, max_s=_RETRY_MAX_S, random_=self._random
+                )
             else:
                 if tries:
                     log.info("a server takes this node's heartbeat again after %d tries", tries)
@@ -97,6 +101,11 @@ class Presence:
                 self._refused_at = 0.0
                 wait_s = 0.0 if answer.register_again else answer.heartbeat_ttl_ns / 1e9
             await self._wait(wait_s)
+
+    @property
+    def _patience(self) -> float:
+        """The factor for timeouts and for waits after a failure. Both together stay below a long interval."""
+        return max(1.0, self._interval_s / (2 * BEAT_S))
 
     def _judge(self, error: EncampError) -> None:
         """Raises Twin when the servers have refused this agent for long enough to be sure."""
@@ -117,18 +126,20 @@ class Presence:
             self._registered = node
             self._on_answer(answer)
         request = self._writer.sign(NodeHeartbeatRequest(node_id=node.id, secret_id=node.secret_id))
-        answer = await self._server.call(NODE_HEARTBEAT, request, timeout_s=NODE_BEAT_CALL_S)
+        answer = await self._server.call(NODE_HEARTBEAT, request, timeout_s=self._patience * NODE_BEAT_CALL_S)
         if answer.register_again:
             self._registered = None
             return answer
         self._on_answer(answer)
-        self._heard_at = time.monotonic() + max(0.0, answer.heartbeat_ttl_ns / NS_PER_S - BEAT_S)
+        self._interval_s = answer.heartbeat_ttl_ns / NS_PER_S
+        self._heard_at = time.monotonic() + max(0.0, self._interval_s - BEAT_S)
         self.ready.set()
         return answer
 
     async def _wait(self, wait_s: float) -> None:
         try:
-            await asyncio.wait_for(self._changed.wait(), wait_s)
+            async with asyncio.timeout(wait_s):
+                await self._changed.wait()
         except TimeoutError:
             return
         self._changed.clear()

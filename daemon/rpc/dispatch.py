@@ -1,7 +1,7 @@
 """The table of handlers: which one serves which method.
 
 Theory: handlers are typed coroutines and know nothing of the wire format. Requests start in turns
-(daemon/aio/turns.py), however many arrive at once and whatever their sender.
+(daemon/aio/turns.py), however many arrive at once and whatever their sender; only heartbeats go first.
 """
 
 from __future__ import annotations
@@ -125,7 +125,8 @@ class Dispatcher:
         handler = self._unary.get(name)
         if handler is None:
             raise NotFound(f"this agent does not serve {name}: it has not the role for it")
-        await self._turns.take()
+        if not METHODS[name].urgent:
+            await self._turns.take()
         method, request = METHODS[name], self._admitted(name, body, caller)
         if self._router is None:
             return encode(await handler(request, caller))

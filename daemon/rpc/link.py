@@ -50,8 +50,8 @@ class Link:
         self._socket.setsockopt(zmq.MAXMSGSIZE, MESSAGE_BYTES_MAX)
         self._socket.setsockopt(zmq.RECONNECT_IVL, -1)
         self._socket.setsockopt(zmq.HEARTBEAT_IVL, 2_000)
-        # over TCP we measure the silence ourselves: ZeroMQ takes a large frame that arrives slowly for silence
-        self._socket.setsockopt(zmq.HEARTBEAT_TIMEOUT, 600_000 if address.transport == "tcp" else 4_000)
+        # over TCP we measure the silence ourselves (silence.py)
+        self._socket.setsockopt(zmq.HEARTBEAT_TIMEOUT, 0 if address.transport == "tcp" else 4_000)
         self._silence: Silence | None = None
         self._look: asyncio.TimerHandle | None = None
         if credentials is not None:

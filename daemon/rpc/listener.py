@@ -23,11 +23,12 @@ from daemon.rpc.address import Address
 from daemon.rpc.dispatch import Caller, Dispatcher
 from daemon.rpc.doorstep import Doorstep
 from daemon.rpc.frames import MESSAGE_BYTES_MAX, PARTS_MAX, Header, Kind, encode_header, frames_of
+from daemon.rpc.parts import read_parts
 from daemon.rpc.peer import Peer
 from daemon.rpc.pump import Pump
 from daemon.rpc.security import Credentials, Gate, read_proof, receive
 from daemon.rpc.sever import sever
-from daemon.rpc.silence import SILENT_S, Silences
+from daemon.rpc.silence import Silences
 from daemon.rpc.stream import SendFrame
 
 log = logging.getLogger("encamp.rpc")
@@ -82,7 +83,7 @@ class Listener:
         self._by_fd: dict[int, _Connection] = {}
         self._by_key: dict[str, dict[int, _Connection]] = {}
         self._doorstep: Doorstep | None = None
-        #: finds nodes that have lost their power or their line: such a connection does not end by itself.
+        #: finds peers that have lost their power or their line: such a connection does not end by itself.
         self._silences: Silences | None = None
         #: called with the caller of each connection that has ended; not for those that `close` ends.
         self.on_gone: Callable[[Caller], None] = lambda caller: None
@@ -109,7 +110,7 @@ class Listener:
         if not guarded:
             address.need_keys()
         socket = self._context.socket(zmq.ROUTER)
-        _set_options(socket)
+        _set_options(socket, guarded=guarded)
         if guarded and self._credentials is not None:
             self._gate = Gate(self._context, self._credentials, lambda key: self._judge(key) is not None)
             self._gate.guard(socket)
@@ -126,12 +127,12 @@ class Listener:
         self.address = str(socket.get_string(zmq.LAST_ENDPOINT)).rstrip("\0")
 
         def read(flags: int) -> list[bytes]:
-            return receive(socket, flags) if guarded else [b"", *socket.recv_multipart(flags)]
+            return receive(socket, flags) if guarded else [b"", *read_parts(socket, flags)]
 
         self._pump = Pump(socket, self._on_message, on_unreachable=self._on_unreachable, receive=read)
         if address.transport == "tcp":
             self._doorstep = Doorstep(socket, self.address, self._on_left, guarded=guarded)
-            self._silences = Silences(self.address, self._on_silent)
+            self._silences = Silences(self._on_silent)
         return self.address
 
     def _bind(self, socket: zmq.Socket[bytes], address: Address) -> None:
@@ -222,8 +223,8 @@ class Listener:
         return connection
 
     def _watch(self, connection: _Connection) -> None:
-        if connection.caller.role is Role.NODE and self._silences is not None:
-            self._silences.watch(connection.fd)
+        if self._silences is not None:
+            self._silences.watch(connection.fd, is_node=connection.caller.role is Role.NODE)
 
     def _send(self, identity: bytes, head: bytes, body: bytes) -> None:
         """Queue a frame. All frames for one peer in one turn of the loop leave in one message."""
@@ -258,7 +259,7 @@ class Listener:
     def _on_silent(self, fd: int) -> None:
         connection = self._by_fd.get(fd)
         if connection is not None:
-            self._drop(connection.identity, Unavailable(f"the peer was silent for {SILENT_S:g} s"))
+            self._drop(connection.identity, Unavailable("the peer was silent for too long"))
 
     def _on_unreachable(self, identity: bytes) -> None:
         self._drop(identity, Unavailable("the peer has gone away"), cut=False)
@@ -305,14 +306,15 @@ class Listener:
             self._path.unlink(missing_ok=True)
 
 
-def _set_options(socket: zmq.Socket[bytes]) -> None:
+def _set_options(socket: zmq.Socket[bytes], *, guarded: bool) -> None:
     socket.setsockopt(zmq.LINGER, 200)
     socket.setsockopt(zmq.ROUTER_MANDATORY, 1)
     socket.setsockopt(zmq.MAXMSGSIZE, MESSAGE_BYTES_MAX)
     socket.setsockopt(zmq.BACKLOG, 4096)
     socket.setsockopt(zmq.RCVHWM, 10_000)
     socket.setsockopt(zmq.SNDHWM, 10_000)
-    socket.setsockopt(zmq.HEARTBEAT_IVL, 5_000)
-    socket.setsockopt(zmq.HEARTBEAT_TIMEOUT, 15_000)
+    socket.setsockopt(zmq.HEARTBEAT_IVL, 10_000)
+    # where thousands connect, we measure the silence ourselves (silence.py)
+    socket.setsockopt(zmq.HEARTBEAT_TIMEOUT, 0 if guarded else 15_000)
     # a peer that does not finish its handshake must not block others
     socket.setsockopt(zmq.HANDSHAKE_IVL, 30_000)

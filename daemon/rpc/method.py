@@ -39,6 +39,8 @@ class Method(msgspec.Struct, Generic[Q, A], frozen=True):
     server_only: bool = False
     #: a key that may only read may not call it, although it writes nothing to the log.
     full_access: bool = False
+    #: it does not wait behind a burst of other requests: it costs little, and a late one does harm.
+    urgent: bool = False
 
 
 #: methods by name. Only those whose module of `daemon.rpc.calls` is loaded; `daemon.rpc.methods` loads all.

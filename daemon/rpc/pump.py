@@ -12,8 +12,11 @@ import asyncio
 import time
 from collections import deque
 from collections.abc import Callable
+from functools import partial
 
 import zmq
+
+from daemon.rpc.parts import read_parts, send_parts
 
 #: seconds of reading in one turn of the loop.
 BUDGET_S = 0.005
@@ -32,9 +35,9 @@ class Pump:
         on_unreachable: Callable[[bytes], None] | None = None,
         receive: Callable[[int], list[bytes]] | None = None,
     ) -> None:
-        """`receive` reads one message with the given flags; the default is the socket's `recv_multipart`."""
+        """`receive` reads one message with the given flags; the default is `read_parts`."""
         self._socket = socket
-        self._receive = receive or socket.recv_multipart
+        self._receive = receive or partial(read_parts, socket)
         self._on_message = on_message
         self._on_unreachable = on_unreachable
         self._loop = asyncio.get_running_loop()
@@ -64,7 +67,7 @@ class Pump:
         """Send now. False when the socket does not accept the message yet. An unreachable peer is reported, and its
         message dropped."""
         try:
-            self._socket.send_multipart(parts, zmq.NOBLOCK)
+            send_parts(self._socket, parts)
         except zmq.Again:
             return False
         except zmq.ZMQError as error:

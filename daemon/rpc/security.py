@@ -31,6 +31,7 @@ from zmq.utils import z85
 
 from daemon.model.errors import InvalidInput
 from daemon.rpc.keys import read_keys
+from daemon.rpc.parts import read_parts
 
 log = logging.getLogger("encamp.security")
 
@@ -158,7 +159,7 @@ def receive(socket: zmq.Socket[bytes], flags: int) -> list[bytes]:
     """Read a message of a guarded ROUTER socket. The first part returned is a line that identifies the connection."""
     first = socket.recv(flags, copy=False)
     line = f"{first.get('User-Id')} {first.get('__fd')}".encode()
-    return [line, first.bytes, *socket.recv_multipart(flags)]
+    return [line, first.bytes, *read_parts(socket, flags)]
 
 
 def read_proof(line: bytes) -> Proof:

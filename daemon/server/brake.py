@@ -61,18 +61,18 @@ class Brake:
         if changes.reset:
             self._read_all()
             return
+        was_on = bool(self._held)
         for before, after in changes.nodes:
             if after is not None and after.held:
                 self._held.add(after.id)
-                self._wakeup.notify()
             elif before is not None and before.held:
                 self._held.discard(before.id)
-                self._wakeup.notify()
                 if after is not None and after.lost:
                     self._released += 1
                 else:
                     self._returned += 1
-        if self._held and "settings" in changes.tables:
+        # in between it looks by the clock: each look goes over all nodes, and thousands may return one by one
+        if was_on != bool(self._held) or (self._held and "settings" in changes.tables):
             self._wakeup.notify()
 
     def _read_all(self) -> None:

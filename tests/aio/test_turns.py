@@ -91,3 +91,21 @@ async def test_without_a_crowd_nobody_waits() -> None:
         waiting = asyncio.ensure_future(turns.take())
         await asyncio.sleep(0)
         assert waiting.done()
+
+
+async def test_other_work_that_fills_each_turn_does_not_starve_the_queue(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    clock, turns = Clock(monkeypatch), Turns()
+
+    async def handle() -> None:
+        await turns.take()
+        clock.work(TURN_S / 100)
+
+    async with Scope("test") as scope:
+        for _ in range(1000):
+            scope.spawn(handle(), "job")
+        for _ in range(40):
+            clock.work(2 * TURN_S)
+            await asyncio.sleep(0)
+        assert not len(scope)

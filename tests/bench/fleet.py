@@ -11,6 +11,7 @@ import signal
 import time
 
 import psutil
+from msgspec.structs import replace
 
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.policies import EphemeralDisk, LogRotation
@@ -29,8 +30,11 @@ NODES, DYING = 10_000, 0.01
 #: how long the servers are watched at rest, and how long before that they are left alone.
 REST_S, SETTLE_S = 30.0, 10.0
 #: nothing here takes longer, even on a busy machine.
-LIMIT_S = 600.0
+LIMIT_S = 900.0
 JOB = "everywhere"
+#: allocations of one job. The jobs come one after the other: nodes that all got work at once would need more processor
+#: time than a small machine has left beside the servers.
+JOB_SIZE = 250
 
 
 def run(scale: float) -> list[Figure]:
@@ -69,7 +73,7 @@ async def measure(scale: float) -> list[Figure]:
             better="lower",
             includes=f"from the first connection until the last node has enrolled its key, registered and sent a "
             f"heartbeat: {size}, each of which lets {AT_ONCE} in at a time, beside three servers",
-            phases={"then a job on all nodes, until all run (s)": started_s},
+            phases={f"then work for all nodes, {JOB_SIZE} at a time (s)": started_s},
         ),
         Figure(
             name="fleet.down",
@@ -131,12 +135,15 @@ async def _everywhere(client: Client, nodes: int) -> float:
     config = m.SchedulerConfigRequest(scheduler_config=SchedulerConfig(scheduler_algorithm=SPREAD))
     await client.call(methods.SCHEDULER_SET_CONFIG, config)
     began = time.monotonic()
-    await client.call(methods.JOB_REGISTER, m.JobRegisterRequest(job=make_job(nodes)), timeout_s=60)
     running = 0
-    while running < nodes:
-        await asyncio.sleep(0.1)
-        (job,) = (await client.call(methods.JOB_LIST, m.JobListRequest(), timeout_s=60)).jobs
-        running = sum(group.running for group in job.job_summary.values())
+    for first in range(0, nodes, JOB_SIZE):
+        count = min(JOB_SIZE, nodes - first)
+        job = replace(make_job(count), id=f"{JOB}-{first}")
+        await client.call(methods.JOB_REGISTER, m.JobRegisterRequest(job=job), timeout_s=60)
+        while running < first + count:
+            await asyncio.sleep(0.1)
+            jobs = (await client.call(methods.JOB_LIST, m.JobListRequest(), timeout_s=60)).jobs
+            running = sum(group.running for each in jobs for group in each.job_summary.values())
     return time.monotonic() - began
 
 

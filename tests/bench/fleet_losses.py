@@ -62,7 +62,8 @@ class Losses:
                 self.down_at = now
         elif row.get("PreviousAllocation") in self._lost:
             self._lost.discard(row["PreviousAllocation"])
-            self._starting.add(row["ID"])
+            # the successor may be on a dead node that is not known as down yet
+            (self._lost if row["NodeID"] in self._killed else self._starting).add(row["ID"])
             self.placed_at = now
         elif row["ID"] in self._starting and row["ClientStatus"] == "running":
             self._starting.discard(row["ID"])

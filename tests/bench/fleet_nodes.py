@@ -12,6 +12,7 @@ its own.
 from __future__ import annotations
 
 import asyncio
+import gc
 import os
 import secrets
 import sys
@@ -182,6 +183,8 @@ def _end(name: str, error: BaseException) -> None:
 async def main(crowd: Crowd) -> None:
     """Make the nodes, wait for the word, and let them live."""
     allow_files()
+    # a real node does not stop for a search through the objects of a thousand others
+    gc.set_threshold(50_000, 20, 1000)
     keys = read_keys(Path(crowd.key_file))
     nodes = [FleetNode(number, crowd, keys) for number in range(crowd.first, crowd.first + crowd.count)]
     print("made", flush=True)

@@ -93,3 +93,28 @@ async def test_a_node_that_reports_less_often_is_not_silent_in_between() -> None
         scope.spawn(presence.run(), "presence")
         await ready.wait()
         assert presence.silent_s < -50
+
+
+@pytest.mark.parametrize(("interval_s", "least_s"), [(3, 4), (20, 13)])
+async def test_busy_servers_are_asked_hardly_more_often_than_they_want(interval_s: int, least_s: int) -> None:
+    spans: list[float] = []
+
+    class Busy(Servers):
+        async def call(self, method: Any, request: Any, *, timeout_s: float) -> Any:
+            spans.append(timeout_s)
+            return await super().call(method, request, timeout_s=timeout_s)
+
+    class Impatient(Presence):
+        async def _wait(self, wait_s: float) -> None:
+            spans[-1] += wait_s
+            servers.lose_answers = True
+            if len(spans) == 20:
+                raise EOFError
+
+    servers = Busy()
+    servers.interval_ns = interval_s * 10**9
+    with pytest.raises(EOFError):
+        await Impatient(
+            servers, lambda: Node(id="n", name="n"), on_answer=lambda _: None, ready=asyncio.Event()
+        ).run()
+    assert all(least_s <= each <= max(interval_s, 5.5) for each in spans[10:])

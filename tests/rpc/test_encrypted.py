@@ -495,3 +495,13 @@ async def test_a_node_that_falls_silent_is_gone_and_comes_back(
             peers = {caller.peer for caller in server.callers if caller.role is Role.OPERATOR}
             assert gone[0] == "n1" and len(peers) == 1
         server.listener.on_gone = lambda caller: None
+
+
+async def test_any_other_caller_that_falls_silent_is_gone_later(cluster, monkeypatch) -> None:
+    monkeypatch.setattr(silence, "IDLE_S", 0.3)
+    operator, gone = pair(cluster), asyncio.Event()
+    async with serving(cluster, {operator.public: Standing(Role.OPERATOR)}.get) as server:
+        server.listener.on_gone = lambda caller: gone.set()
+        async with calling(server, credentials=operator) as client:
+            await ask(client)
+            await asyncio.wait_for(gone.wait(), 30)

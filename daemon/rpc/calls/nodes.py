@@ -229,13 +229,11 @@ NODE_REGISTER = method(
     node_only=True,
 )
 NODE_HEARTBEAT = method(
-    "Node.UpdateStatus",
-    NodeHeartbeatRequest,
-    NodeHeartbeatResponse,
-    write=True,
-    node_only=True,
+    "Node.UpdateStatus", NodeHeartbeatRequest, NodeHeartbeatResponse, write=True, node_only=True, urgent=True
 )
-NODE_BEATS = method("Node.UpdateStatuses", BeatsRequest, BeatsResponse, target="agent", server_only=True)
+NODE_BEATS = method(
+    "Node.UpdateStatuses", BeatsRequest, BeatsResponse, target="agent", server_only=True, urgent=True
+)
 NODES_LEFT = method("Node.Left", NodesLeftRequest, Empty, target="agent", server_only=True)
 NODE_ALLOCS = method("Node.GetClientAllocs", NodeAllocsRequest, NodeAllocsResponse, node_only=True)
 NODE_FETCH = method("Alloc.GetAllocs", FetchAllocsRequest, FetchAllocsResponse, node_only=True)
