@@ -25,11 +25,12 @@ from daemon.node.network.programs import why_unable
 from tests.bench.bridge import bridged
 from tests.bench.hosted import hosted
 from tests.bench.report import Figure
-from tests.e2e.conftest import BOTH_ROLES
+from tests.e2e.conftest import BOTH_ROLES, WITH_RAW_EXEC
 from tests.e2e.harness import Agent, wait_for
 from tests.e2e.jobs import service
 from tests.engine import api, running_endpoint, shared_engine, why_no_engine
 from tests.images import busybox_tar
+from tests.own_network import neighbour, own_network
 
 TASKS = 100
 IMAGE = "busybox:1"
@@ -42,7 +43,7 @@ def run(scale: float) -> list[Figure]:
     if why := why_unable(Bridge()):
         print(f"bridge: not measured: {why}")
     else:
-        figures.append(bridged(count))
+        figures += [bridged(count), _with_networks(5 * count)]
     if os.geteuid() == 0 and shutil.which("runc"):
         with _agent("") as agent:
             figures.append(_figure("exec", agent, count, _runc_loop(count), "`runc run --detach`"))
@@ -84,10 +85,28 @@ def _figure(driver: str, agent: Agent, count: int, bare_s: float, loop: str) -> 
     )
 
 
-def _starts(agent: Agent, driver: str, count: int) -> float:
+def _with_networks(count: int) -> Figure:
+    seconds = {}
+    for mode in ("host", "bridge"):
+        with own_network(), neighbour(), _agent(WITH_RAW_EXEC) as agent:
+            seconds[mode] = _starts(
+                agent, "raw_exec", count, f'network {{\nmode = "{mode}"\nport "http" {{}}\n}}'
+            )
+    return Figure(
+        name="node.networks",
+        value=100 * seconds["host"] / seconds["bridge"],
+        unit="%",
+        better="higher",
+        includes=f"how fast {count} allocations of raw_exec with a port start in mode bridge, of the rate in mode host "
+        "(aim: at least 50%)",
+        phases={f"{mode} (starts/s)": count / each for mode, each in seconds.items()},
+    )
+
+
+def _starts(agent: Agent, driver: str, count: int, network: str = "") -> float:
     """Seconds from the job's registration until all tasks are reported running."""
     disk = "ephemeral_disk {\n  size = 10\n}"
-    job = service("bench", type_="batch", driver=driver, count=count, memory=10, group=disk,
+    job = service("bench", type_="batch", driver=driver, count=count, memory=10, group=f"{disk}\n{network}",
                   command="/bin/sleep", args='["600"]')  # fmt: skip
     if driver == "docker":
         job = job.replace('command = "/bin/sleep"', f'image = "{IMAGE}"\n        command = "/bin/sleep"')

@@ -24,6 +24,7 @@ from daemon.model.node import Node, NodeNetwork
 from daemon.model.resources import AllocatedPort
 from daemon.node.network import programs
 from daemon.node.network.plan import (
+    INSIDE,
     MARK_MAX,
     Bridge,
     Lease,
@@ -38,15 +39,14 @@ from daemon.node.network.plan import (
     namespace_name,
     plug,
     port_name,
+    quiet,
 )
-from daemon.node.network.programs import NetworkProblem, has_link
+from daemon.node.network.programs import NAMESPACES, NetworkProblem, has_link
 from daemon.node.network.rules import fewer_ports, forwarding, more_ports, no_forwarding, no_rules, ruleset
 from plugins.private import private_directory
 
 log = logging.getLogger("encamp.node")
 
-#: where `ip netns` keeps namespaces.
-NAMESPACES = Path("/run/netns")
 _LEASE = "lease.json"
 #: between two checks of what other programs may have removed.
 _REPAIR_S = 10.0
@@ -209,8 +209,14 @@ class Networks:
             lines.append(f"netns add {namespace.name}")
         if has_link(port):
             lines.append(f"link delete dev {port}")
-        programs.ip([*lines, *cable(self.bridge, lease.alloc_id)])
-        programs.ip(inside_links(self.bridge, lease.address), namespace=namespace.name)
+        lines.append(cable(self.bridge, lease.alloc_id))
+        inside = inside_links(self.bridge, lease.address)
+        if Path("/proc/sys/net/ipv6").exists():
+            lines.append(quiet(port))
+            if not self.bridge.subnet_ipv6:
+                inside.insert(0, quiet(INSIDE))
+        programs.ip([*lines, *plug(self.bridge, lease.alloc_id)])
+        programs.ip(inside, namespace=namespace.name)
 
     def detach(self, alloc_id: str) -> None:
         """Remove all that was made for an allocation. Its tasks have ended. Raises: NetworkProblem, OSError."""

@@ -170,13 +170,14 @@ def bridge_links(bridge: Bridge, owner: str) -> list[str]:
     ]
 
 
-def cable(bridge: Bridge, alloc_id: str) -> list[str]:
-    """Lines for `ip -batch` that connect the allocation's namespace with the bridge."""
-    port = port_name(alloc_id)
-    return [
-        f"link add name {port} type veth peer name {INSIDE} netns {namespace_name(bridge, alloc_id)}",
-        *plug(bridge, alloc_id),
-    ]
+def cable(bridge: Bridge, alloc_id: str) -> str:
+    """The line for `ip -batch` that makes a pair of interfaces, with one end in the allocation's namespace."""
+    return f"link add name {port_name(alloc_id)} type veth peer name {INSIDE} netns {namespace_name(bridge, alloc_id)}"
+
+
+def quiet(device: str) -> str:
+    """The line that keeps an interface from making up an IPv6 address, and from announcing it to all allocations."""
+    return f"link set dev {device} addrgenmode none"
 
 
 def plug(bridge: Bridge, alloc_id: str) -> list[str]:

@@ -10,6 +10,7 @@ import subprocess
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from itertools import product
+from pathlib import Path
 from types import MappingProxyType
 from typing import Any
 
@@ -20,7 +21,9 @@ _TIMEOUT_S = 20.0
 #: services often have a PATH without the directories of these programs.
 _PATH = f"{os.environ.get('PATH', os.defpath)}:/usr/local/sbin:/usr/sbin:/sbin"
 #: program -> Debian's package.
-_NEEDED = {"ip": "iproute2", "nft": "nftables", "unshare": "util-linux"}
+_NEEDED = {"ip": "iproute2", "nft": "nftables", "unshare": "util-linux", "nsenter": "util-linux"}
+#: where `ip netns` keeps namespaces.
+NAMESPACES = Path("/run/netns")
 
 
 class NetworkProblem(Exception):
@@ -54,8 +57,9 @@ def run(*words: str, text: str = "", more: Mapping[str, str] = MappingProxyType(
 
 def ip(lines: Sequence[str], *, namespace: str = "") -> None:
     """Carry out these lines, up to the first that fails. Raises: NetworkProblem."""
-    where = ("-n", namespace) if namespace else ()
-    run("ip", *where, "-batch", "-", text="\n".join(lines) + "\n")
+    # `ip -n` would copy all mounts of the machine, and each allocation has some
+    where = ("nsenter", f"--net={NAMESPACES / namespace}") if namespace else ()
+    run(*where, "ip", "-batch", "-", text="\n".join(lines) + "\n")
 
 
 def nft(script: str) -> None:
