@@ -8,20 +8,20 @@ list of objects) can serve as that block.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass, field
 from typing import Any
+
+from msgspec import Struct
 
 from daemon.jobspec.source import Range
 
 
-@dataclass(slots=True, eq=False)
-class Value:
+class Value(Struct, eq=False, gc=False):
     """A value and its place. `data` is None, bool, int, float, str, list[Value] or dict[str, Value]."""
 
     data: Any
     range: Range
     #: places of the keys of a dict, if they are known.
-    keys: dict[str, Range] = field(default_factory=dict)
+    keys: dict[str, Range] = {}
 
     def plain(self) -> Any:
         """The value without its places."""
@@ -59,8 +59,7 @@ def wrap(data: Any, range_: Range) -> Value:
     return Value(data, range_)
 
 
-@dataclass(slots=True, eq=False)
-class Attribute:
+class Attribute(Struct, eq=False, gc=False):
     """`name = value`."""
 
     name: str
@@ -68,8 +67,7 @@ class Attribute:
     value: Value
 
 
-@dataclass(slots=True, eq=False)
-class Block:
+class Block(Struct, eq=False, gc=False):
     """`type "label" { ... }`."""
 
     type: str
@@ -78,17 +76,16 @@ class Block:
     body: Body
 
 
-@dataclass(slots=True, eq=False)
-class Body:
+class Body(Struct, eq=False, gc=False):
     """The content of a file, or between two braces. `range`: where a missing key is reported."""
 
     range: Range
-    attributes: list[Attribute] = field(default_factory=list)
-    blocks: list[Block] = field(default_factory=list)
+    attributes: list[Attribute] = []
+    blocks: list[Block] = []
     loose: bool = False
     #: attributes whose value could not be evaluated. Their errors are reported already, so they do not count as
     #: missing.
-    broken: dict[str, Range] = field(default_factory=dict)
+    broken: dict[str, Range] = {}
 
     def names(self) -> Iterator[tuple[str, Range]]:
         """The names of all attributes and blocks, with their places."""

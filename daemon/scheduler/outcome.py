@@ -201,7 +201,8 @@ class Outcome(msgspec.Struct):
         if self.input.job is not None and _escaped(self.input.job, self.failed):
             return {"class_eligibility": {}, "escaped_computed_class": True}
         merged: dict[str, bool] = {}
-        for checks in self.eligibility:
+        # groups that ask for the same share one list
+        for checks in {id(each): each for each in self.eligibility}.values():
             for word, good in class_eligibility(self.fleet, checks).items():
                 merged[word] = merged.get(word, False) or good
         return {"class_eligibility": merged, "escaped_computed_class": False}

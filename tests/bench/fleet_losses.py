@@ -11,6 +11,8 @@ from daemon.rpc import messages as m
 from daemon.rpc import methods
 from daemon.rpc.client import Client
 
+LIMIT_S = 50.0
+
 
 class Losses:
     """`expect` before the nodes are killed, then `follow` until all their work runs elsewhere. Times are monotonic."""
@@ -42,8 +44,13 @@ class Losses:
     async def follow(self) -> None:
         """Read the event stream until every lost allocation has a successor that runs."""
         request = m.EventStreamRequest(topics=("Node", "Allocation"), index=self._index)
+        until = time.monotonic() + LIMIT_S
         async with self._client.stream(methods.EVENT_STREAM, request) as stream:
             while self._up or self._lost or self._starting:
+                assert time.monotonic() < until, (
+                    f"after {LIMIT_S:g} s, not down: {self._up}; not replaced: {self._lost}; not running: "
+                    f"{self._starting}; {self.mistakes} others were taken for down"
+                )
                 line = await stream.recv()
                 assert line is not None, "the event stream has ended"
                 for event in json.loads(line).get("Events", ()):

@@ -27,7 +27,7 @@ def picture(held):
         # the grammar has a sign before one digit as an operator, before several as a part of the number
         return ("Literal", {"value": picture(-held.operand.value), "range": picture(held.range)})
     if isinstance(held, Node | RawBody | RawBlock | RawAttribute):
-        fields = [name for kind in type(held).__mro__ for name in getattr(kind, "__slots__", ())]
+        fields = held.__struct_fields__
         return (type(held).__name__, {name: picture(getattr(held, name)) for name in fields})
     if isinstance(held, list | tuple):
         return [picture(each) for each in held]

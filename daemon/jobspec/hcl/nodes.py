@@ -5,40 +5,36 @@ Theory: python-hcl2's tree is made for writing files; these nodes are made for e
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
 from typing import Any
+
+from msgspec import Struct
 
 from daemon.jobspec.diagnostics import Diagnostic
 from daemon.jobspec.source import Range
 
 
-@dataclass(slots=True, eq=False)
-class Node:
+class Node(Struct, eq=False, gc=False):
     """Any expression."""
 
     range: Range
 
 
-@dataclass(slots=True, eq=False)
 class Literal(Node):
     """A number, true, false, null, or a string without interpolation."""
 
     value: Any
 
 
-@dataclass(slots=True, eq=False)
 class Broken(Node):
     """An expression that could not be parsed. Its error is in `RawBody.found`."""
 
 
-@dataclass(slots=True, eq=False)
 class Template(Node):
     """A string with interpolations and directives. `parts` are strings, expressions, TemplateIf, TemplateFor."""
 
     parts: list[str | Node]
 
 
-@dataclass(slots=True, eq=False)
 class TemplateIf(Node):
     """`%{ if c }..%{ else }..%{ endif }`."""
 
@@ -47,7 +43,6 @@ class TemplateIf(Node):
     otherwise: list[str | Node]
 
 
-@dataclass(slots=True, eq=False)
 class TemplateFor(Node):
     """`%{ for k, v in c }..%{ endfor }`."""
 
@@ -56,14 +51,12 @@ class TemplateFor(Node):
     body: list[str | Node]
 
 
-@dataclass(slots=True, eq=False)
 class Name(Node):
     """The first name of a reference: `var`, `local`, `each`, an iterator, or a name that is resolved at run time."""
 
     name: str
 
 
-@dataclass(slots=True, eq=False)
 class GetAttr(Node):
     """`object.name`."""
 
@@ -72,7 +65,6 @@ class GetAttr(Node):
     name_range: Range
 
 
-@dataclass(slots=True, eq=False)
 class Index(Node):
     """`object[key]`, and `object.0`."""
 
@@ -80,7 +72,6 @@ class Index(Node):
     key: Node
 
 
-@dataclass(slots=True, eq=False)
 class Splat(Node):
     """`list[*].a.b` and `list.*.a`: applies the steps to each element."""
 
@@ -88,7 +79,6 @@ class Splat(Node):
     steps: list[tuple[Range, str | Node]]
 
 
-@dataclass(slots=True, eq=False)
 class Call(Node):
     """`name(arguments)`. With `expand`, the last argument is a list of further arguments."""
 
@@ -98,21 +88,18 @@ class Call(Node):
     expand: bool
 
 
-@dataclass(slots=True, eq=False)
 class TupleNode(Node):
     """`[a, b]`."""
 
     items: list[Node]
 
 
-@dataclass(slots=True, eq=False)
 class ObjectNode(Node):
     """`{ key = value }`."""
 
     items: list[tuple[Node, Node]]
 
 
-@dataclass(slots=True, eq=False)
 class For(Node):
     """`[for ...]` (key is None) and `{for ... : key => value}`."""
 
@@ -124,7 +111,6 @@ class For(Node):
     group: bool
 
 
-@dataclass(slots=True, eq=False)
 class Unary(Node):
     """`-x`, `!x`."""
 
@@ -132,7 +118,6 @@ class Unary(Node):
     operand: Node
 
 
-@dataclass(slots=True, eq=False)
 class Binary(Node):
     """`first op operand op operand ...`: operators of one precedence, evaluated from the left."""
 
@@ -140,7 +125,6 @@ class Binary(Node):
     rest: list[tuple[str, Node]]
 
 
-@dataclass(slots=True, eq=False)
 class Conditional(Node):
     """`c ? a : b`."""
 
@@ -149,8 +133,7 @@ class Conditional(Node):
     otherwise: Node
 
 
-@dataclass(slots=True, eq=False)
-class RawAttribute:
+class RawAttribute(Struct, eq=False, gc=False):
     """`name = expression`."""
 
     name: str
@@ -158,8 +141,7 @@ class RawAttribute:
     expression: Node
 
 
-@dataclass(slots=True, eq=False)
-class RawBlock:
+class RawBlock(Struct, eq=False, gc=False):
     """`type label { ... }`."""
 
     type: str
@@ -168,13 +150,12 @@ class RawBlock:
     body: RawBody
 
 
-@dataclass(slots=True, eq=False)
-class RawBody:
+class RawBody(Struct, eq=False, gc=False):
     """Attributes and blocks in the order of the text."""
 
     range: Range
-    attributes: list[RawAttribute] = field(default_factory=list)
-    blocks: list[RawBlock] = field(default_factory=list)
+    attributes: list[RawAttribute] = []
+    blocks: list[RawBlock] = []
     loose: bool = False
     #: only in the top-level body: errors in strings, labels and heredocs, which the grammar does not detect.
-    found: list[Diagnostic] = field(default_factory=list)
+    found: list[Diagnostic] = []

@@ -7,9 +7,9 @@ to the text.
 
 from __future__ import annotations
 
-from collections import Counter
-from dataclasses import dataclass, field
 from typing import Any
+
+from msgspec import Struct, field
 
 from daemon.jobspec.body import Attribute, Block, Body, Value, freeform
 from daemon.jobspec.diagnostics import Diagnostic, error, nearest, warning
@@ -22,8 +22,7 @@ from daemon.jobspec.support import JOB, Support
 Path = tuple[str, ...]
 
 
-@dataclass(slots=True)
-class Fields:
+class Fields(Struct, gc=False):
     """The content of a block. Only keys that are in the text are included."""
 
     path: Path
@@ -45,6 +44,8 @@ class Fields:
 
     def pick(self, *names: str, **renamed: str) -> dict[str, Any]:
         """The values of these keys, under their own or under other names."""
+        if not self.values:
+            return {}
         wanted = {name: name for name in names} | renamed
         return {field_: self.values[key] for field_, key in wanted.items() if key in self.values}
 
@@ -87,14 +88,15 @@ class Reader:
         result = Fields(path, block.range, list(block.labels))
         place = block.labels[0][1] if block.labels else block.range
         self.places[path] = block.range.to(place) if place.source is block.range.source else place
-        self.broken |= {(*path, name) for name in body.broken}
+        if body.broken:
+            self.broken |= {(*path, name) for name in body.broken}
         for attribute in body.attributes:
             self.attribute(definition, attribute, body, result)
         for inner in body.blocks:
             if definition.child(inner.type) is None:
                 self.stray_block(definition, inner)
         # most blocks have only a few of their possible inner blocks
-        present = {name for name, _ in body.names()}
+        present = {name for name, _ in body.names()} if definition.children else ()
         for child in definition.children:
             if child.name in present:
                 self.children(definition, child, body, result)
@@ -205,11 +207,11 @@ class Reader:
             for extra in blocks[1:]:
                 self.report(f'only one block "{child.name}" may stand in a {definition.name}', extra.range)
             blocks = blocks[:1]
-        named: Counter[str] = Counter()
+        named: dict[str, int] = {}
         for block in blocks:
             if self.labels_fit(child, block):
                 label = block.labels[0][0] if block.labels else ""
-                named[label] += 1
+                named[label] = named.get(label, 0) + 1
                 at = f"{child.name}[{len(read)}]" if child.many else child.name
                 path = (*result.path, step(child.name, label, named[label]) if block.labels else at)
                 read.append(self.block(child.block, block, path))

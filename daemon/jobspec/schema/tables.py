@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from functools import cached_property
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,7 +26,7 @@ class Child:
     labels: int = 0
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class BlockDef:
     """A block with its keys and inner blocks."""
 
@@ -35,11 +36,19 @@ class BlockDef:
 
     def key(self, name: str) -> Key | None:
         """The attribute with this name."""
-        return next((key for key in self.keys if key.name == name), None)
+        return self._keys_by_name.get(name)
 
     def child(self, name: str) -> Child | None:
         """The inner block with this name."""
-        return next((child for child in self.children if child.name == name), None)
+        return self._children_by_name.get(name)
+
+    @cached_property
+    def _keys_by_name(self) -> dict[str, Key]:
+        return {key.name: key for key in self.keys}
+
+    @cached_property
+    def _children_by_name(self) -> dict[str, Child]:
+        return {child.name: child for child in self.children}
 
 
 def _keys(**kinds: str) -> tuple[Key, ...]:

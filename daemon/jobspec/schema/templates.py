@@ -28,8 +28,9 @@ def secrets(task: Fields, *outer: Fields) -> tuple[Secret, ...]:
     """All secret blocks of a task, and those of its group and job whose names it does not use itself."""
     found = task.blocks.get("secret", [])
     for layer in outer:
-        names = {each.label for each in found}
-        found = [*found, *(each for each in layer.blocks.get("secret", []) if each.label not in names)]
+        if inherited := layer.blocks.get("secret"):
+            names = {each.label for each in found}
+            found = [*found, *(each for each in inherited if each.label not in names)]
     return tuple(Secret(name=each.label, **each.pick("provider", "path")) for each in found)
 
 
