@@ -248,6 +248,13 @@ def test_out_of_memory_is_told_as_such(tmp_path):
     play(tmp_path, story)
 
 
+def keeps_soft_limits(directories):
+    """Recent kernels accept a soft limit of version 1 and forget it. This overwrites the one that is set."""
+    [file] = [file for each in directories for file in Path(each).glob("memory.soft_limit_in_bytes")]
+    file.write_text(str(2**20))
+    return int(file.read_text()) == 2**20
+
+
 def test_limits_are_in_the_cgroup(tmp_path):
     async def story(bench):
         machine, _ = bench.supervisor.cgroups()
@@ -262,12 +269,9 @@ def test_limits_are_in_the_cgroup(tmp_path):
                     with open(f"{path}/{name}") as file:
                         read[name] = int(file.read())
         mib = 1024 * 1024
-        assert read == {
-            "cpu.shares": 300,
-            "memory.limit_in_bytes": 96 * mib,
-            "memory.soft_limit_in_bytes": 48 * mib,
-            "pids.max": 77,
-        }
+        soft = read.pop("memory.soft_limit_in_bytes")
+        assert soft == 48 * mib or not keeps_soft_limits(handle.state["cgroup"]["dirs"])
+        assert read == {"cpu.shares": 300, "memory.limit_in_bytes": 96 * mib, "pids.max": 77}
         stats = await bench.driver.stats(task.id)
         assert stats.pids >= 1 and stats.memory_rss_bytes + stats.memory_cache_bytes > 0
         await bench.driver.destroy(task.id)
