@@ -7,6 +7,7 @@ import pytest
 
 from daemon.evaluation.plan_check import check_plan
 from daemon.model.enums import ClientStatus, JobType
+from daemon.model.levels import ATTRIBUTE, LEVEL
 from daemon.model.node import DriverInfo
 from daemon.model.policies import Constraint, EphemeralDisk, ReschedulePolicy, UpdateStrategy
 from daemon.model.resources import Network, Port
@@ -48,13 +49,14 @@ def test_a_system_job_does_not_miss_what_distinct_property_leaves_out() -> None:
 
 @pytest.mark.parametrize("disk", [{"sticky": True}, {"migrate": True}])
 def test_data_keeps_a_failed_allocation_on_its_node(disk: dict[str, bool]) -> None:
-    world = MiniWorld([make_node("a"), make_node("b", cpu=3000)])
+    recent = {ATTRIBUTE: str(LEVEL)}
+    world = MiniWorld([make_node("a", attributes=recent), make_node("b", cpu=3000, attributes=recent)])
     policy = ReschedulePolicy(unlimited=True, delay_ns=0)
     job = make_job(make_group(ephemeral_disk=EphemeralDisk(size_mb=100, **disk), reschedule_policy=policy))
     world.run(job)
     world.all_running()
     [first] = world.live()
-    world.set_node(make_node("a", cpu=2000))  # which packs better now
+    world.set_node(make_node("a", cpu=2000, attributes=recent))  # which packs better now
     world.change(first.id, client_status=ClientStatus.FAILED, modify_time_ns=world.now - 10 * SECOND)
     world.run(job)
     assert [alloc.node_id for alloc in world.live()] == [first.node_id]

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import uuid
 from collections.abc import AsyncIterator
 
 import pytest
 from msgspec.structs import replace
 
+from daemon.jobspec.volume_file import read_volume
 from daemon.model.autopilot import AutopilotConfig
 from daemon.model.deployment import Deployment
 from daemon.model.errors import Unavailable
@@ -16,6 +18,7 @@ from daemon.model.policies import PeriodicConfig, UpdateStrategy
 from daemon.model.scheduler_config import SchedulerConfig
 from daemon.model.service import ServiceInstance
 from daemon.model.variable import VariableLock
+from daemon.model.volume import MKDIR, plugin_attribute
 from daemon.model.write import WriteId
 from daemon.rpc import messages as m
 from daemon.rpc import methods
@@ -152,7 +155,8 @@ async def test_while_servers_of_two_versions_work_together_no_entry_bears_an_ide
 
 async def requests(kit: Kit) -> dict[str, m.Write]:
     """A request for each write that takes effect once, against a server with all that they need."""
-    node = await kit.node("n1")
+    node = await kit.node("n1", attributes={plugin_attribute(MKDIR): "1"})
+    volume, _ = read_volume(b'name = "data"', "data.hcl", new_id=str(uuid.uuid4()), register=False)
     update = UpdateStrategy(canary=1, max_parallel=1)
     await kit.run_and_settle(make_job("web", update=update))
     await kit.run_and_settle(replace(make_job("web", update=update), meta={"v": "1"}))
@@ -184,6 +188,8 @@ async def requests(kit: Kit) -> dict[str, m.Write]:
         "Variables.AcquireLock": m.VariableAcquireRequest(path="a", lock=VariableLock(id="me")),
         "Variables.ReleaseLock": m.VariableReleaseRequest(path="a", lock_id="me"),
         "Variables.Delete": m.VariableDeleteRequest(path="a"),
+        "HostVolume.Put": m.VolumePutRequest(volume=volume, is_new=True),
+        "HostVolume.Delete": m.VolumeDeleteRequest(id="data", force=True),
         "Keyring.Rotate": m.RootKeyRotateRequest(),
         "Keyring.Delete": m.RootKeyRemoveRequest(id=old_key),
         "Node.UpdateEligibility": m.NodeEligibilityRequest(node_id=node.id, eligibility="ineligible"),
