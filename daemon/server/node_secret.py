@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hmac
 
+from daemon.model.alloc import Allocation
 from daemon.model.errors import NotFound, PermissionDenied
 from daemon.model.node import Node
 from daemon.rpc.dispatch import require
@@ -23,3 +24,12 @@ def authenticate(state: State, node_id: str, secret_id: str) -> Node:
             f"the secret is not that of node {node_id}; was its data_dir copied or restored?"
         )
     return node
+
+
+def own_alloc(state: State, node_id: str, secret_id: str, alloc_id: str) -> Allocation:
+    """The allocation, if the node with this secret runs it now. Raises: NotFound, PermissionDenied."""
+    authenticate(state, node_id, secret_id)
+    alloc = state.alloc(alloc_id)
+    if alloc is None or alloc.node_id != node_id or alloc.terminal:
+        raise PermissionDenied(f"node {node_id} does not run allocation {alloc_id!r}")
+    return alloc

@@ -14,7 +14,7 @@ from daemon.rpc.calls.disks import (
 from daemon.rpc.dispatch import Caller, Dispatcher
 from daemon.server.context import ServerContext
 from daemon.server.forward import Forwarder
-from daemon.server.node_secret import authenticate
+from daemon.server.node_secret import own_alloc
 
 
 class DiskEndpoints:
@@ -32,10 +32,7 @@ class DiskEndpoints:
         """One page. Raises: PermissionDenied; NotFound when the data is lost; Unavailable when it may still come."""
         await self._context.catch_up(request.state_index)
         state = self._context.state
-        authenticate(state, request.node_id, request.secret_id)
-        alloc = state.alloc(request.alloc_id)
-        if alloc is None or alloc.node_id != request.node_id or alloc.terminal:
-            raise PermissionDenied(f"node {request.node_id} does not run allocation {request.alloc_id!r}")
+        alloc = own_alloc(state, request.node_id, request.secret_id, request.alloc_id)
         job = state.job_version(alloc.namespace, alloc.job_id, alloc.job_version)
         group = job.group(alloc.task_group) if job is not None else None
         if group is None or not group.ephemeral_disk.migrate:

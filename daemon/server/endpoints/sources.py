@@ -11,7 +11,7 @@ import asyncio
 from collections.abc import Callable
 
 from daemon.model.alloc import Allocation
-from daemon.model.errors import NotFound, PermissionDenied
+from daemon.model.errors import NotFound
 from daemon.model.variable import SealedVariable, paths_of_job
 from daemon.rpc.calls.sources import (
     NODE_SOURCES,
@@ -30,7 +30,7 @@ from daemon.rpc.calls.sources import (
 from daemon.rpc.dispatch import Caller, Dispatcher
 from daemon.server.context import ServerContext
 from daemon.server.leader import Leader
-from daemon.server.node_secret import authenticate
+from daemon.server.node_secret import authenticate, own_alloc
 from daemon.server.parked import Topic
 from daemon.server.queries import WAIT_MAX_S
 from daemon.server.variables.encrypter import Encrypter
@@ -60,10 +60,7 @@ class SourceEndpoints:
         """New tokens for a task that the node runs. Raises: PermissionDenied."""
         await self._context.catch_up(request.state_index)
         state = self._context.state
-        authenticate(state, request.node_id, request.secret_id)
-        alloc = state.alloc(request.alloc_id)
-        if alloc is None or alloc.node_id != request.node_id or alloc.terminal:
-            raise PermissionDenied(f"node {request.node_id} does not run allocation {request.alloc_id!r}")
+        alloc = own_alloc(state, request.node_id, request.secret_id, request.alloc_id)
         job = state.job_version(alloc.namespace, alloc.job_id, alloc.job_version)
         group = job.group(alloc.task_group) if job is not None else None
         task = group.task(request.task) if group is not None else None
