@@ -295,9 +295,8 @@ def test_fork_bomb_is_bounded(tmp_path):
     play(tmp_path / "b", story_bounded, pids_limit=50)
 
 
-def test_the_weight_of_cpu_is_ours_whatever_the_runtime():
-    """Runtimes before runc 1.3.2 would give 39 where raw_exec has 99."""
-    wanted = Wanted(
+def container(limits):
+    return Wanted(
         argv=["true"],
         env={},
         work_dir="/",
@@ -308,13 +307,23 @@ def test_the_weight_of_cpu_is_ours_whatever_the_runtime():
         host_pid=False,
         host_ipc=False,
         network="host",
-        limits=Limits(cpu_mhz=1000),
+        limits=limits,
         pids_limit=0,
         cgroup_path="/x",
         has_weight=True,
         has_swap=False,
         has_recursive_read_only=False,
     )
+
+
+def test_the_runtime_is_asked_to_reserve_memory_whatever_the_kernel():
+    found = configuration(container(Limits(memory_mb=48, memory_max_mb=96)))["linux"]["resources"]
+    assert found["memory"] == {"limit": 96 * 2**20, "reservation": 48 * 2**20}
+
+
+def test_the_weight_of_cpu_is_ours_whatever_the_runtime():
+    """Runtimes before runc 1.3.2 would give 39 where raw_exec has 99."""
+    wanted = container(Limits(cpu_mhz=1000))
     found = configuration(wanted)["linux"]["resources"]
     assert (found["cpu"], found["unified"]) == ({}, {"cpu.weight": "99"})
     found = configuration(wanted._replace(has_weight=False))["linux"]["resources"]
