@@ -35,10 +35,38 @@ _PR_SET_CHILD_SUBREAPER = 36
 #: open files that an agent may need: one for each connected agent and command, two for each task, and some of its own.
 _FILES_MAX = 65_536
 _FILES_MIN = 512
+_STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM)
+
+
+class _Stop:
+    """The request to stop, by SIGINT or SIGTERM. A second signal ends the process at once.
+
+    A signal that comes before the event loop runs is only noted, so that nothing is left half built.
+    """
+
+    def __init__(self) -> None:
+        self._name = ""
+        self._asked = asyncio.Event()
+        for number in _STOP_SIGNALS:
+            signal.signal(number, self._note)
+
+    def _note(self, number: int, frame: object = None) -> None:
+        if self._name:
+            os._exit(130)
+        self._name = signal.Signals(number).name
+        self._asked.set()
+
+    async def wait(self) -> None:
+        """Let the running loop handle the signals, and return when one has come."""
+        for number in _STOP_SIGNALS:
+            asyncio.get_running_loop().add_signal_handler(number, self._note, number)
+        await self._asked.wait()
+        log.info("caught %s, shutting down", self._name)
 
 
 def run_agent(config: AgentConfig, read_again: Callable[[], AgentConfig] | None = None) -> int:
     """Run an agent until it is told to stop. Returns the exit code: 0, or 1 after an error that was printed."""
+    stop = _Stop()
     with contextlib.ExitStack() as stack:
         if not config.data_dir:
             # only -dev may run without a data_dir: nothing of it shall remain
@@ -64,7 +92,7 @@ def run_agent(config: AgentConfig, read_again: Callable[[], AgentConfig] | None 
                 )
             agent = Agent(config, data_dir, monitor, notifier)
             # asyncio's own loop: uvloop was no faster with a busy server
-            return asyncio.run(_main(agent, notifier, read_again))
+            return asyncio.run(_main(agent, notifier, read_again, stop))
         except (EncampError, OSError) as error:
             log.error("the agent cannot start: %s", error)
             print(f"Error: {error}", file=sys.stderr)
@@ -99,19 +127,12 @@ def _reload(agent: Agent, notifier: Notifier, read_again: Callable[[], AgentConf
     notifier.ready()
 
 
-async def _main(agent: Agent, notifier: Notifier, read_again: Callable[[], AgentConfig] | None) -> int:
-    """Start the agent, wait for the end, close it. A second signal during the shutdown ends the process at once."""
+async def _main(
+    agent: Agent, notifier: Notifier, read_again: Callable[[], AgentConfig] | None, asked: _Stop
+) -> int:
+    """Start the agent, wait for the end, close it."""
     loop = asyncio.get_running_loop()
-    stop: asyncio.Future[Any] = loop.create_future()
-
-    def on_signal(name: str) -> None:
-        if stop.done():
-            os._exit(130)
-        log.info("caught %s, shutting down", name)
-        stop.set_result(name)
-
-    for number in (signal.SIGINT, signal.SIGTERM):
-        loop.add_signal_handler(number, on_signal, number.name)
+    stop: asyncio.Future[Any] = asyncio.ensure_future(asked.wait())
     loop.add_signal_handler(signal.SIGHUP, log.info, "SIGHUP: the agent is still starting")
     loop.add_signal_handler(
         signal.SIGUSR1, lambda: log.warning("SIGUSR1: what the agent is doing\n%s", stacks())

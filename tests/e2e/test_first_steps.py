@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import os
 import signal
 import socket
+import subprocess
+import sys
+import tempfile
 import urllib.request
 
 import pytest
@@ -111,3 +115,46 @@ def test_sigterm_during_start_up_ends_clean(make_agent: AgentFactory, number: in
     assert code in (0, -signal.SIGTERM)
     wait_for("all its processes to be gone", lambda: not agent.relatives(), 30)
     assert "Traceback" not in agent.tail()
+
+
+#: runs an agent that gets a signal just when a certain function is called for the first time
+SIGNALLED = """
+import os, pkgutil, sys
+owner, name, number = pkgutil.resolve_name(sys.argv[1]), sys.argv[2], int(sys.argv[3])
+real = getattr(owner, name)
+def signalled(*args, **named):
+    setattr(owner, name, real)
+    os.kill(os.getpid(), number)
+    return real(*args, **named)
+setattr(owner, name, signalled)
+sys.argv[1:] = ["agent", "-dev", "-config", sys.argv[4]]
+from daemon.cli.main import main
+main()
+"""
+
+
+@pytest.mark.parametrize(
+    ("owner", "function", "number"),
+    [
+        ("daemon.config.load", "load_config", signal.SIGTERM),
+        ("tempfile", "mkdtemp", signal.SIGTERM),
+        ("faulthandler", "enable", signal.SIGINT),
+        ("asyncio.selector_events:BaseSelectorEventLoop", "_make_self_pipe", signal.SIGTERM),
+        ("asyncio:BaseEventLoop", "run_forever", signal.SIGINT),
+    ],
+)
+def test_a_signal_before_the_loop_runs_ends_clean(tmp_path, owner, function, number) -> None:
+    config = tmp_path / "agent.hcl"
+    config.write_text("ports {\n  rpc = 0\n}\n")
+    with tempfile.TemporaryDirectory() as temporary:
+        done = subprocess.run(
+            [sys.executable, "-c", SIGNALLED, owner, function, str(int(number)), str(config)],
+            env={**os.environ, "TMPDIR": temporary},
+            capture_output=True,
+            text=True,
+            timeout=60,
+            check=False,
+        )
+        assert (done.returncode, os.listdir(temporary)) == (0, []), done.stderr
+    assert "Traceback" not in done.stderr
+    assert "Warning" not in done.stderr

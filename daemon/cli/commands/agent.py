@@ -5,8 +5,8 @@ This is the only command that does not ask a running agent: it calls `daemon.age
 
 from __future__ import annotations
 
+import os
 import signal
-import sys
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -156,7 +156,8 @@ def agent(ctx: click.Context, /, dev: bool, config: tuple[str, ...], **flags: An
 
 
 def _leave(number: int, frame: object) -> None:
-    sys.exit(0)
+    # an exception would arrive at any place, also in a finalizer, which prints it and goes on
+    os._exit(0)
 
 
 def start(config: AgentConfig, read_again: Callable[[], AgentConfig]) -> int:
