@@ -36,11 +36,11 @@ quick: $(VENV)/.dev  ## the tests that start no cluster, in a few minutes
 
 test: $(VENV)/.dev  ## everything but the long forms, about 25 minutes on 2 cores
 	@contrib/dev/prepare-machine
-	@$(BIN)/python -m pytest -q -n $(JOBS) --dist loadgroup -m "not long" -rs tests
+	@$(BIN)/python -m pytest -q -n $(JOBS) --dist loadgroup -m "not long" -rsfE tests
 
 long: $(VENV)/.dev  ## the full forms, an hour or more
 	@contrib/dev/prepare-machine
-	@$(BIN)/python -m pytest -q -n $(JOBS) --dist loadgroup -rs --timeout 3600 --hypothesis-profile new tests
+	@$(BIN)/python -m pytest -q -n $(JOBS) --dist loadgroup -rsfE --timeout 3600 --hypothesis-profile new tests
 
 check: $(VENV)/.dev  ## format, lint, types, layers, dead code, rules of the house; changes nothing
 	@$(BIN)/ruff format --check $(SOURCES) tests contrib
