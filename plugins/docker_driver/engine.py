@@ -69,7 +69,9 @@ class Engine:
 
     def _ask(self, question: Callable[[Any], T]) -> T:
         """Runs in a thread: one call, with its failures translated."""
+        import docker
         import docker.errors
+        import requests
         import requests.exceptions
 
         self._check_listening()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import sys
 from graphlib import CycleError, TopologicalSorter
 from pathlib import Path
 
@@ -50,3 +51,37 @@ def test_a_circle_is_seen_inside_a_function_and_for_types(tmp_path: Path) -> Non
     (tmp_path / "daemon/two.py").write_text("if TYPE_CHECKING:\n    from daemon.one import f\n")
     with pytest.raises(CycleError):
         TopologicalSorter(imports(tmp_path)).prepare()
+
+
+def late_submodules(text: str) -> list[str]:
+    """Submodules of libraries that a function imports before the library itself is imported."""
+    tree = ast.parse(text)
+    ours = {"daemon", "plugins", "gossip", "tui", *sys.stdlib_module_names}
+
+    def names(node: ast.AST) -> list[str]:
+        if isinstance(node, ast.Import):
+            return [each.name for each in node.names]
+        return [node.module] if isinstance(node, ast.ImportFrom) and node.module else []
+
+    at_top = {name.split(".")[0] for node in tree.body for name in names(node)}
+    found = []
+    for function in ast.walk(tree):
+        if isinstance(function, ast.FunctionDef | ast.AsyncFunctionDef):
+            inside = [name for node in ast.walk(function) for name in names(node)]
+            known = ours | at_top
+            found += [
+                name
+                for at, name in enumerate(inside)
+                if name.split(".")[0] not in {*known, *inside[: at + 1]}
+            ]
+    return found
+
+
+def test_a_function_imports_a_library_before_its_submodules() -> None:
+    """Python locks the submodule first, so two threads that enter a library at different places get half of it."""
+    assert late_submodules("def f():\n    from hcl.lexer import Lexer\n") == ["hcl.lexer"]
+    assert late_submodules("def f():\n    import hcl\n    import hcl.lexer\n") == []
+    found = {
+        name: late for name, path in modules(ROOT).items() if (late := late_submodules(path.read_text()))
+    }
+    assert found == {}

@@ -15,6 +15,8 @@ import re
 import threading
 from typing import Any, NoReturn
 
+from hcl.parser import HclParser
+
 from daemon.jobspec.body import Attribute, Block, Body, Value, freeform
 from daemon.jobspec.diagnostics import DiagnosticError, error
 from daemon.jobspec.hcl.classictokens import Token, tokens
@@ -52,8 +54,6 @@ def read_classic(source: Source, *, forced: bool) -> Body:
 
 def _judge(source: Source) -> None:
     global _parser
-    from hcl.parser import HclParser
-
     with _lock:
         if _parser is None:
             _parser = HclParser()

@@ -12,6 +12,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
+from hcl.lexer import Lexer
+
 from daemon.jobspec.hcl.scan import scan
 from daemon.jobspec.source import Range, Source
 
@@ -38,8 +40,6 @@ class Token:
 
 def tokens(source: Source, refuse: Refuse) -> list[Token]:
     """All tokens, followed by END."""
-    from hcl.lexer import Lexer
-
     lexer = Lexer()
     lexer.input(source.text)
     result: list[Token] = []

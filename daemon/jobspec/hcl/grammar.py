@@ -56,6 +56,7 @@ def cache_file() -> str:
 
 def _tree(text: str) -> Any:
     global _prepared
+    import hcl2
     import hcl2.parser
     from hcl2.api import parses_to_tree
 
@@ -72,7 +73,7 @@ def parse_tree(source: Source, text: str, shift: int = 0) -> Any:
 
     Raises: SyntaxFault with one error.
     """
-    from lark.exceptions import LarkError, UnexpectedInput
+    from lark import LarkError, UnexpectedInput
 
     heredocs: list[tuple[int, int]] = []
     found = scan(text, heredocs=heredocs)
