@@ -1,7 +1,7 @@
 """Drains a ZeroMQ socket from the asyncio loop, within a time budget for each turn of the loop.
 
 Theory: the file descriptor of a ZeroMQ socket is edge-triggered and signals changes of state only. So after every
-wake-up the socket is read until it is empty. After every send it is read again, because sending may consume the edge.
+wake-up the socket is read until it is empty. Every send, also one that fails, may consume the edge, so a read follows.
 Reading stops when the budget is used up and continues in the next turn, so that no peer starves the loop. Measured:
 51,000 messages/s, compared with 26,000 with zmq.asyncio.
 """
@@ -20,7 +20,7 @@ from daemon.rpc.parts import read_parts, send_parts
 
 #: seconds of reading in one turn of the loop.
 BUDGET_S = 0.005
-#: messages that may queue for a slow peer before the peer is given up.
+#: messages that may queue for all slow peers together. Beyond that, a slow peer that is sent more is given up.
 BACKLOG_MAX = 20_000
 
 
@@ -42,7 +42,10 @@ class Pump:
         self._on_unreachable = on_unreachable
         self._loop = asyncio.get_running_loop()
         self._fd = int(socket.getsockopt(zmq.FD))
-        self._backlog: deque[list[bytes]] = deque()
+        self._is_router = socket.getsockopt(zmq.TYPE) == zmq.ROUTER
+        #: routing id (empty for a socket with one peer) -> what the socket has not accepted yet, in order.
+        self._backlogs: dict[bytes, deque[list[bytes]]] = {}
+        self._queued = 0
         self._retry: asyncio.TimerHandle | None = None
         self._scheduled: asyncio.Handle | None = None
         self.closed = False
@@ -53,19 +56,20 @@ class Pump:
         """Queue or send a message. False when the backlog is full: the peer does not read."""
         if self.closed:
             return False
-        if self._backlog:
-            if len(self._backlog) >= BACKLOG_MAX:
-                return False
-            self._backlog.append(parts)
+        peer = parts[0] if self._is_router else b""
+        if peer not in self._backlogs and self._try(parts):
             return True
-        if not self._try(parts):
-            self._backlog.append(parts)
-            self._arm_retry()
+        if self._queued >= BACKLOG_MAX:
+            return False
+        self._backlogs.setdefault(peer, deque()).append(parts)
+        self._queued += 1
+        self._arm_retry()
         return True
 
     def _try(self, parts: list[bytes]) -> bool:
         """Send now. False when the socket does not accept the message yet. An unreachable peer is reported, and its
         message dropped."""
+        self._schedule()
         try:
             send_parts(self._socket, parts)
         except zmq.Again:
@@ -75,7 +79,6 @@ class Pump:
                 self._loop.call_soon(self._on_unreachable, parts[0])
                 return True
             raise
-        self._schedule()
         return True
 
     def _arm_retry(self) -> None:
@@ -84,11 +87,13 @@ class Pump:
 
     def _flush(self) -> None:
         self._retry = None
-        for _ in range(len(self._backlog)):
-            parts = self._backlog.popleft()
-            if not self._try(parts):
-                self._backlog.append(parts)
-        if self._backlog:
+        for peer, backlog in list(self._backlogs.items()):
+            while backlog and self._try(backlog[0]):
+                backlog.popleft()
+                self._queued -= 1
+            if not backlog:
+                del self._backlogs[peer]
+        if self._backlogs:
             self._arm_retry()
 
     def _schedule(self) -> None:
