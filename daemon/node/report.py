@@ -23,7 +23,7 @@ from daemon.model.service import ServiceInstance
 from daemon.node.identity import Identity
 from daemon.node.ports import ServerPort
 from daemon.rpc.calls.nodes import NODE_UPDATE_ALLOC, NodeUpdateAllocRequest
-from daemon.rpc.limits import NODE_REPORT_CALL_S
+from daemon.rpc.limits import NODE_REPORT_CALL_S, REPORT_S
 from daemon.rpc.writer import Writer
 
 log = logging.getLogger("encamp.node")
@@ -52,7 +52,7 @@ class Reporter:
         self._sending: dict[str, _State] = {}
         self._woken = asyncio.Event()
         #: seconds between two batches; the server sets it.
-        self.interval_s = 0.2
+        self.interval_s = REPORT_S
         self._random = random.Random()
         self._writer = Writer(f"{self._random.getrandbits(64):016x}")
         self._one_at_a_time = asyncio.Lock()

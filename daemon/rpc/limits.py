@@ -16,6 +16,9 @@ EXPIRY_S = 10.0
 #: more nodes, each of them sends its heartbeats less often. It then counts as down so much later, unless a server has
 #: seen the end of its connection: from that moment on, a node has EXPIRY_S to return.
 BEATS_PER_S = 500
+#: the shortest and the longest time between two reports of a node about its allocations.
+REPORT_S = 0.2
+REPORT_MAX_S = 1.0
 #: calls of a node: a heartbeat, its registration, its reports.
 NODE_BEAT_CALL_S = 2.5
 NODE_REGISTER_CALL_S = 5.0
@@ -51,6 +54,11 @@ _SHARE_MAX_S = 1.0
 def beat_interval_s(nodes: int) -> float:
     """Seconds between two heartbeats of a node, in a cluster of so many nodes."""
     return max(BEAT_S, math.ceil(2 * nodes / BEATS_PER_S) / 2)
+
+
+def report_interval_s(beat_s: float) -> float:
+    """Seconds between two reports of a node. It grows as the interval of heartbeats does: each report is a write."""
+    return min(max(REPORT_S, REPORT_S * beat_s / BEAT_S), REPORT_MAX_S)
 
 
 def inner_s(outer_s: float) -> float:

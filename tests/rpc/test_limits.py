@@ -22,3 +22,8 @@ def test_questions_have_time_for_the_waits_of_their_answers():
     assert limits.NODE_WATCH_S + limits.CATCH_UP_S < limits.inner_s(limits.NODE_WATCH_CALL_S)
     assert limits.CATCH_UP_S < limits.inner_s(limits.NODE_FETCH_CALL_S)
     assert limits.TO_NODE_CALL_S < limits.inner_s(limits.ANSWER_S)
+
+
+@pytest.mark.parametrize(("nodes", "seconds"), [(1, 0.2), (1500, 0.2), (3000, 0.4), (7500, 1), (100_000, 1)])
+def test_the_nodes_of_a_large_cluster_report_less_often(nodes, seconds):
+    assert limits.report_interval_s(limits.beat_interval_s(nodes)) == pytest.approx(seconds)

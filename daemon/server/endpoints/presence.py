@@ -16,7 +16,7 @@ from daemon.model.scopes import ALL
 from daemon.rpc import messages as m
 from daemon.rpc import methods
 from daemon.rpc.dispatch import Caller, Dispatcher, require
-from daemon.rpc.limits import BEAT_S
+from daemon.rpc.limits import BEAT_S, report_interval_s
 from daemon.server import node_evals
 from daemon.server.context import ServerContext
 from daemon.server.leader import Leader
@@ -116,10 +116,12 @@ class PresenceEndpoints:
         self, index: int, node: Node, status: NodeStatus, report_all: bool = False
     ) -> m.NodeHeartbeatResponse:
         ready, ttl_s = status == NodeStatus.READY, self._interval_s(node, status)
+        report_s = report_interval_s(self._leader().heartbeats.interval_s)
         servers = (server.rpc_address for server in self._context.state.servers())
         return m.NodeHeartbeatResponse(
             index=index,
             heartbeat_ttl_ns=int(ttl_s * NS_PER_S),
+            report_interval_ns=round(report_s * NS_PER_S),
             report_all=report_all or not ready,
             servers=tuple(filter(None, servers)),
         )
