@@ -5,7 +5,10 @@ from __future__ import annotations
 import subprocess
 import tempfile
 import time
+from contextlib import suppress
 from pathlib import Path
+
+import psutil
 
 from tests.bench.report import Figure
 from tests.e2e.harness import Agent, wait_for
@@ -44,14 +47,16 @@ def starts(agent: Agent, count: int) -> list[Figure]:
 
     wait_for("all tasks to run", running, 600, agent.tail)
     seconds = time.monotonic() - start
-    processes = [p for p in agent.relatives() if "sleep" not in " ".join(p.cmdline())]
+    processes = []
+    for each in agent.relatives():
+        with suppress(psutil.Error):
+            processes.append((" ".join(each.cmdline()), each.memory_info().rss))
     phases = {"bare fork+exec+wait (1/s)": count / bare_s}
-    for process in processes:
-        words = " ".join(process.cmdline())
+    for words, size in processes:
         for name in ("plugins.supervisor", "evaluation.worker", "cli.main agent"):
             if name in words:
                 # the supervisor and its witness have the same command line
-                key, megabytes = f"memory {name} (MB)", process.memory_info().rss / 1e6
+                key, megabytes = f"memory {name} (MB)", size / 1e6
                 phases[key] = max(phases.get(key, 0.0), megabytes)
     agent.run("job", "stop", "-yes", "-purge", "bench", limit_s=300)
     return [

@@ -21,6 +21,7 @@ from tests.bench.fleet_site import Site, processor_s, site
 from tests.bench.list import COUNT, make_job
 from tests.bench.placing import register_jobs
 from tests.bench.report import Figure
+from tests.e2e.harness import with_word
 
 NODES, JOBS, FOLLOWERS, CHANGES = 100, 100, 1_000, 200
 REST_S, BACK_S, SETTLE_S, LIMIT_S = 30.0, 60.0, 5.0, 600.0
@@ -127,7 +128,7 @@ async def _waiting(here: Site, port: int, names: Iterable[str]) -> AsyncIterator
 
 async def _change(here: Site, names: Iterable[str]) -> float:
     """Remove the only instance of each service. Returns the processor time of all who have to do with it."""
-    http = next(each for each in psutil.Process().children() if "daemon.http" in each.cmdline())
+    http = with_word("daemon.http", psutil.Process().children())[0]
     before = here.processor_s()["leader"] + processor_s(http.pid)
     for name in names:
         (found,) = (await here.client.call(methods.SERVICE_GET, m.ServiceGetRequest(name=name))).instances

@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+import psutil
 import pytest
 
 from contrib.cluster.local import ENCAMP, LocalCluster, Member
@@ -97,11 +98,12 @@ class Reader:
 
     def pids(self) -> set[int]:
         """Of the job's only task."""
-        found = subprocess.run(
-            ["pgrep", "-fx", "/bin/sleep 3600"], capture_output=True, text=True, check=False
-        )
-        ours = str(self.directory)
-        return {int(pid) for pid in found.stdout.split() if ours in os.readlink(f"/proc/{pid}/cwd")}
+        return {
+            each.pid
+            for each in psutil.process_iter(["cmdline", "cwd"])
+            if each.info["cmdline"] == ["/bin/sleep", "3600"]
+            and str(self.directory) in (each.info["cwd"] or "")
+        }
 
     def lose(self, *members: Member) -> None:
         """Machines that are gone with their disks."""

@@ -8,7 +8,8 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -34,6 +35,16 @@ def wait_for(
             more = f"\n{detail()}" if detail is not None else ""
             raise AssertionError(f"waited {limit_s:g} s for {what}{more}")
         time.sleep(0.05)
+
+
+def with_word(word: str, processes: Iterable[psutil.Process]) -> list[psutil.Process]:
+    """Those with this word in their command line. Any of them may end while it is looked at."""
+    found = []
+    for process in processes:
+        with suppress(psutil.Error):
+            if word in process.cmdline():
+                found.append(process)
+    return found
 
 
 class Agent:

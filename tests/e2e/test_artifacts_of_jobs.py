@@ -11,7 +11,7 @@ import psutil
 import pytest
 
 from tests.e2e.conftest import BOTH_ROLES, WITH_RAW_EXEC
-from tests.e2e.harness import Agent, wait_for
+from tests.e2e.harness import Agent, wait_for, with_word
 from tests.e2e.jobs import service
 from tests.fetch.webkit import Web, git_server, repository, serving
 from tests.node.artifactkit import tarball
@@ -113,7 +113,7 @@ def test_a_download_ends_with_its_agent_and_begins_again_with_the_next_one(make_
         wait_for("the download", lambda: web.asked)
         assert agent.process is not None
         children = psutil.Process(agent.process.pid).children()
-        (process,) = [each for each in children if "daemon.fetch" in each.cmdline()]
+        (process,) = with_word("daemon.fetch", children)
         agent.kill()
         wait_for("its end", lambda: has_ended(process))
         web.pages["/file"] = b"here"

@@ -64,12 +64,12 @@ def job(number: int, stamp: int, marker: str) -> Job:
 def running(marker: str) -> dict[int, list[int]]:
     """Job number -> stamps of its processes, by the environment that they were given."""
     found: dict[int, list[int]] = {}
-    for process in psutil.process_iter():
+    for process in psutil.process_iter(["name"]):
         try:
             said = process.environ().get("STAMP", "")
         except (psutil.NoSuchProcess, psutil.AccessDenied, OSError):
             continue
-        if said.startswith(marker) and process.name() == "sleep":
+        if said.startswith(marker) and process.info["name"] == "sleep":
             _, number, stamp = said.split("/")
             found.setdefault(int(number), []).append(int(stamp))
     return found

@@ -7,7 +7,7 @@ import shutil
 import pytest
 
 from tests.e2e.conftest import AgentFactory
-from tests.e2e.harness import Agent, wait_for
+from tests.e2e.harness import Agent, wait_for, with_word
 from tests.e2e.jobs import service
 from tests.e2e.test_drain_nodes import joined, own_id
 
@@ -35,7 +35,7 @@ def test_a_copied_node_is_refused_and_runs_nothing(make_agent: AgentFactory) -> 
     assert second.process is not None
     assert second.process.wait(90) == 1, second.tail()
     assert "is a copy of its data_dir" in second.tail()
-    assert not [process for process in second.relatives() if "sleep" in process.cmdline()]
+    assert not with_word("sleep", second.relatives())
     wait_for("the first one's word", lambda: state_of(first) == before, detail=first.tail)
     second.start(wait=False)
     assert second.process.wait(60) == 1, "it stays away until its data is moved"

@@ -11,7 +11,7 @@ import pytest
 
 from plugins.supervisor import launch
 from tests.e2e.conftest import BOTH_ROLES, WITH_RAW_EXEC, AgentFactory
-from tests.e2e.harness import Agent, wait_for
+from tests.e2e.harness import Agent, wait_for, with_word
 from tests.e2e.jobs import service
 
 pytestmark = pytest.mark.slow
@@ -109,17 +109,8 @@ def lines(agent: Agent) -> int:
 
 def test_a_worker_killed_at_work_delays_and_nothing_more(dev_agent: Agent) -> None:
     def worker() -> psutil.Process:
-        return wait_for(
-            "a worker",
-            lambda: next(
-                (
-                    p
-                    for p in psutil.Process(dev_agent.process.pid).children()
-                    if "daemon.evaluation.worker" in " ".join(p.cmdline())
-                ),  # type: ignore[union-attr]
-                None,
-            ),
-        )
+        agent = psutil.Process(dev_agent.process.pid)
+        return wait_for("a worker", lambda: with_word("daemon.evaluation.worker", agent.children()))[0]
 
     victim = worker()
     victim.send_signal(signal.SIGSTOP)

@@ -5,8 +5,8 @@ from __future__ import annotations
 import os
 import pwd
 import threading
-from pathlib import Path
 
+import psutil
 import pytest
 
 from daemon.model.enums import ClientStatus, JobType
@@ -123,11 +123,16 @@ async def test_one_job_reads_nothing_of_another_even_with_all_processes_in_sight
         await until(lambda: who.exists() and who.read_text())
         uid, *names = who.read_text().split()
         assert 80000 <= int(uid) <= 89999 and names == ["nobody", "nogroup"]
-        pid = next(
-            int(entry.name)
-            for entry in Path("/proc").iterdir()
-            if entry.name.isdecimal() and entry.stat().st_uid == int(uid)
-        )
+
+        def keepers():
+            return [
+                each.pid
+                for each in psutil.process_iter(["name", "environ"])
+                if each.info["name"] == "sleep" and (each.info["environ"] or {}).get("PASSWORD") == "precious"
+            ]
+
+        await until(keepers)
+        (pid,) = keepers()
         thief = shell(
             f"id -u; cat /proc/{pid}/environ /proc/{pid}/cwd/secrets/key 2>&1; kill {pid} 2>&1; true",
             config={"pid_mode": "host"},

@@ -8,7 +8,6 @@ import io
 import os
 import tarfile
 import zipfile
-from contextlib import suppress
 from pathlib import Path
 
 import psutil
@@ -19,6 +18,7 @@ from daemon.model.errors import InvalidInput
 from daemon.node.artifacts.hand import ArtifactTrouble
 from daemon.node.artifacts.staging import Inspection, leaves
 from plugins.folder import Folder
+from tests.e2e.harness import with_word
 from tests.fetch.webkit import Answer, Web, git, git_server, repository, serving
 from tests.node.artifactkit import a_node, tarball
 from tests.node.nodekit import until
@@ -156,13 +156,7 @@ async def test_a_server_that_stalls_is_given_up_and_its_process_ends(tmp_path, w
 
 def downloads():
     """Processes that download for this test."""
-    found = []
-    for each in psutil.Process().children(recursive=True):
-        # the process of the tests may still have dead children of others
-        with suppress(psutil.Error):
-            if "daemon.fetch" in each.cmdline():
-                found.append(each)
-    return found
+    return with_word("daemon.fetch", psutil.Process().children(recursive=True))
 
 
 async def test_a_download_has_no_rights_and_no_secrets_and_ends_with_its_task(place, web, monkeypatch):

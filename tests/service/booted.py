@@ -13,7 +13,7 @@ import shutil
 import signal
 import subprocess
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import psutil
@@ -138,8 +138,13 @@ class Booted:
 
     def tasks(self) -> set[int]:
         """Process ids of the shells that jobs run, as seen from outside."""
-        inside = psutil.Process(self.init).children(recursive=True)
-        return {each.pid for each in inside if each.name() == "sh" and "NOMAD_ALLOC_ID" in each.environ()}
+        parents = {}
+        for each in psutil.Process(self.init).children(recursive=True):
+            with suppress(psutil.Error):
+                if each.name() == "sh" and "NOMAD_ALLOC_ID" in each.environ():
+                    parents[each.pid] = each.ppid()
+        # a command of such a shell is a shell, too, for its first moment
+        return {pid for pid, parent in parents.items() if parent not in parents}
 
     def journal(self) -> str:
         """What the agent's service has written since the machine was switched on."""
