@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import random
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import Any, Protocol
 from weakref import WeakKeyDictionary
 
@@ -114,6 +114,8 @@ class ServerContext:
         self.admit: Callable[[str, bool], None] = lambda what, stopping: None
         #: whether this server leads now.
         self.is_leader: Callable[[], bool] = lambda: True
+        #: returns when the state has all that any server has applied: followers can be quicker than a busy leader.
+        self.read_barrier: Callable[[], Awaitable[None]] = lambda: asyncio.sleep(0)
         #: raised to the state's index after each entry.
         self.index_signal = Signal()
         #: blocking queries.

@@ -136,6 +136,7 @@ class Server:
         self.context = ServerContext(log_.state, log_.propose, clock, ids, region=self.config.region)
         resume(clock, log_.state)
         self.context.is_leader = lambda: log_.is_leader
+        self.context.read_barrier = log_.read_barrier
         self.context.admit = lambda what, stopping: self.leader.admission.check(what, stopping=stopping)
         self.keyring = Keyring(log_.state)
         self.encrypter = Encrypter(log_.state, ids, self.ports.wrapping_keys, self.ports.signing_key)

@@ -170,6 +170,9 @@ BUGS = {
     "answer for another region": Bug(
         Regions, "elsewhere", lambda real: lambda *_: "", "was written in region", 2, "two_regions"
     ),
+    "drop the report of a node that is ahead": Bug(
+        Log, "read_barrier", lambda real: _read_at_once, "is pending", 10, "busy_leader"
+    ),
     "read without asking the others": Bug(
         Log, "read_barrier", lambda real: _read_at_once, "no order of the answers", 5, "forgotten_leaders"
     ),

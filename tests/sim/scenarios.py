@@ -6,6 +6,9 @@ that it cannot quietly become a story about nothing. What is seen is noted by th
 
 from __future__ import annotations
 
+from collections import deque
+from functools import partial
+
 import msgspec
 
 from daemon.consensus.port import EntryKind
@@ -72,6 +75,25 @@ def slow_disk_on_the_leader(cluster):
     world.at(15.0, slow)
     world.at(60.0, slow)
     return ("the leader's disk is slow",)
+
+
+def busy_leader(cluster):
+    """The leader applies each entry a second after its followers: their nodes speak of what it does not know yet."""
+    world, waiting = cluster.world, deque()
+
+    def late(real, what):
+        if what:
+            waiting.append(partial(real, what))
+            world.loop.call_later(1.0, lambda: waiting.popleft()())
+
+    def slow():
+        if cluster.leader is not None:
+            applier = cluster.leader.server._log.seat.member.applier
+            applier.put, applier.install = partial(late, applier.put), partial(late, applier.install)
+            world.saw("the leader applies late")
+
+    world.at(10.0, slow)
+    return ("the leader applies late",)
 
 
 def flapping_node(cluster):
@@ -296,6 +318,7 @@ SCENARIOS = {
         one_way_links,
         late_copies,
         slow_disk_on_the_leader,
+        busy_leader,
         flapping_node,
         clock_jumps,
         pauses,

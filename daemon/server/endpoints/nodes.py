@@ -192,10 +192,13 @@ class NodeEndpoints:
 
     async def update_alloc(self, request: m.NodeUpdateAllocRequest, caller: Caller) -> m.Empty:
         """Task states and health of the node's allocations. Refused while the node counts as down."""
+        state = self._context.state
+        if any(update.alloc_modify_index > state.index for update in request.updates):
+            # the node has its work from a quicker server, and does not repeat a report that was accepted
+            await self._context.read_barrier()
         node = authenticate(self._context.state, request.node_id, request.secret_id)
         if node.status in (NodeStatus.DOWN, NodeStatus.DISCONNECTED):
             raise InvalidInput(f"node {node.id} is {node.status} for the servers; send a heartbeat first")
-        state = self._context.state
         stored = state.allocs_by_id([update.id for update in request.updates])
         services = {
             alloc.id: _owned(request.services[alloc.id], alloc, node)

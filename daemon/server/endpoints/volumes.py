@@ -79,6 +79,8 @@ class VolumeEndpoints:
 
     async def report(self, request: m.VolumeReportRequest, caller: Caller) -> Empty:
         """Note what a node has done with one of its own volumes."""
+        # the node may know the volume from a quicker server
+        await self._context.read_barrier()
         state = self._context.state
         node = authenticate(state, request.node_id, request.secret_id)
         for volume in state.volumes.find(request.id):
