@@ -46,6 +46,10 @@ class WellKnownName:
         try:
             self._link.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
             self._entry.parent.mkdir(mode=0o700, exist_ok=True)
+            for entry in self._entry.parent.iterdir():
+                # an agent that was killed has left its entry, and every command would try it
+                if not agents.answers(entry):
+                    entry.unlink(missing_ok=True)
             self._point(self._entry)
             if self._link.is_symlink() and agents.answers(self._link):
                 return False

@@ -64,3 +64,10 @@ def test_a_command_says_which_agent_it_asks(
     with connect.session(Settings(), is_typed=is_typed):
         said = capsys.readouterr().err
     assert ("the agent at ipc:///one" in said and "`-address ipc:///two`" in said) == is_typed
+
+
+def test_the_next_agent_removes_the_entry_of_one_that_was_killed(claimed: tuple[Path, list[Path]]) -> None:
+    link, (one, two) = claimed
+    for target in (one, one.with_name("killed.sock"), two):
+        WellKnownName(target, link).claim()
+    assert {entry.resolve() for entry in (link.parent / "agents").iterdir()} == {one, two}
