@@ -32,7 +32,7 @@ def eval_input(
     versions = state.job_versions(namespace, job_id)
     job = versions[0] if versions else None
     is_batch = job is not None and job.type in _BATCH
-    allocs = tuple(state.allocs_by_job(namespace, job_id))
+    allocs = tuple(state.allocs_by_job(namespace, job_id, brief=not _compares_starts(job)))
     if allocs and not is_batch:
         allocs = _that_matter(allocs)
     in_use = {alloc.job_version for alloc in allocs}
@@ -59,6 +59,12 @@ def eval_input(
         seed=seed,
         attempt=attempt,
     )
+
+
+def _compares_starts(job: Job | None) -> bool:
+    """Whether the job uses the only rule of the scheduler that looks at the tasks of a running allocation."""
+    groups = job.task_groups if job is not None else ()
+    return any(each.disconnect and each.disconnect.reconcile == "longest_running" for each in groups)
 
 
 def node_view(node: Node, *, asked: bool = False) -> NodeView:

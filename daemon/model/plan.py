@@ -151,7 +151,7 @@ class EvalInput(Wire, frozen=True, kw_only=True):
     #: older versions that live allocations refer to.
     old_jobs: tuple[Job, ...] = ()
     #: allocations of the job that are not terminal on both sides, and those that a rule may need (batch: all; service:
-    #: failed ones that are not replaced yet).
+    #: failed ones that are not replaced yet). Running ones have task states only if a rule of the job needs them.
     allocs: tuple[Allocation, ...] = ()
     nodes: tuple[NodeView, ...] = ()
     #: node id -> allocations that this job may preempt; only for nodes that an earlier attempt asked for.

@@ -345,9 +345,9 @@ class State:
         """Failed allocations that changed after that time."""
         return failed_since(self._tables.allocs, time_ns)
 
-    def allocs_by_job(self, namespace: str, job_id: str) -> Iterator[Allocation]:
-        """A job's allocations, each created as it is read."""
-        return self._tables.allocs.by_job((namespace, job_id))
+    def allocs_by_job(self, namespace: str, job_id: str, *, brief: bool = False) -> Iterator[Allocation]:
+        """A job's allocations, each created as it is read. `brief`: running ones come without their task states."""
+        return self._tables.allocs.by_job((namespace, job_id), brief)
 
     def allocs_by_node(self, node_id: str) -> Iterator[Allocation]:
         """A node's allocations, ended ones too."""

@@ -13,8 +13,10 @@ from daemon.model.base import encode, to_plain
 from daemon.model.enums import ClientStatus, JobType, NodeStatus
 from daemon.model.errors import InvalidInput
 from daemon.model.job import Job
-from daemon.model.policies import RestartPolicy
+from daemon.model.policies import DisconnectStrategy, RestartPolicy
+from daemon.model.tasks import TaskState
 from daemon.state.allocs.runs import Runs
+from daemon.state.allocs.task_packing import pack_states
 from daemon.state.commands import (
     AllocClientUpdate,
     ClientUpdate,
@@ -190,6 +192,22 @@ def test_the_view_for_the_scheduler(kind, expected):
         (away.id, NodeStatus.DOWN, False),
     }
     assert (found.index, found.now_ns, found.seed, found.attempt) == (world.state.index, 123, 7, 2)
+
+
+@pytest.mark.parametrize(("reconcile", "expected"), [("best_score", {1}), ("longest_running", {0, 1})])
+def test_the_view_has_the_tasks_of_running_allocations_only_where_a_rule_needs_them(reconcile, expected):
+    world = World()
+    on = world.node(1)
+    group = msgspec.structs.replace(job().task_groups[0], disconnect=DisconnectStrategy(reconcile=reconcile))
+    world.apply(JobRegister(time_ns=1, job=msgspec.structs.replace(job(), task_groups=(group,))))
+    of = world.state.job("default", "web")
+    world.apply(plan(of, blocks=(block([0, 1], [on], of),)))
+    for number, status in enumerate((ClientStatus.RUNNING, ClientStatus.FAILED)):
+        states = pack_states({"t": TaskState(started_at_ns=5)})
+        update = ClientUpdate(alloc_id=uid(number, 3), client_status=status, task_states=states)
+        world.apply(AllocClientUpdate(time_ns=20, node_id=on.id, updates=(update,)))
+    found = eval_input(world.state, evaluation(9), 123, 7, 2)
+    assert {each.id for each in found.allocs if each.began} == {uid(number, 3) for number in expected}
 
 
 def test_the_view_of_a_purged_job():

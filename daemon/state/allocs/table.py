@@ -9,13 +9,13 @@ Not here: rules about who may change what; they are in daemon/state/apply.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 
 from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation, AllocBlock
-from daemon.model.enums import CLIENT_TERMINAL
+from daemon.model.enums import CLIENT_TERMINAL, ClientStatus
 from daemon.state.allocs.job_allocs import JobAllocs
 from daemon.state.allocs.node_codes import NodeCodes
 from daemon.state.allocs.row_order import RowOrder
@@ -88,11 +88,14 @@ class AllocTable:
             if row.slot == NO_SLOT:
                 yield self._read(row)
 
-    def by_job(self, key: JobKey) -> Iterator[Allocation]:
-        """A job's allocations: blocks in the order of placement, then the others by id."""
+    def by_job(self, key: JobKey, brief: bool = False) -> Iterator[Allocation]:
+        """A job's allocations: blocks in the order of placement, then the others by id.
+
+        `brief`: running ones come without their task states, which take most of the time.
+        """
         found = self._jobs.get(key)
         if found is not None:
-            yield from self._of(found.blocks, found.rows)
+            yield from self._of(found.blocks, found.rows, brief)
 
     def by_eval(self, eval_id: str) -> Iterator[Allocation]:
         """Allocations that an evaluation placed."""
@@ -333,7 +336,7 @@ class AllocTable:
         entry = self.blocks.get(slot >> ROW_BITS)
         return None if entry is None else self.row_of(entry, slot & ROW_MASK)
 
-    def row_of(self, entry: StoredBlock, number: int) -> Allocation | None:
+    def row_of(self, entry: StoredBlock, number: int, brief: bool = False) -> Allocation | None:
         """A row of a block as it is now; None when it was collected."""
         mark = entry.state_of(number)
         if mark == COLLECTED:
@@ -341,28 +344,30 @@ class AllocTable:
         if mark == CHANGED:
             row = self.rows.get(entry.facts.alloc_id(number))
             assert row is not None, f"row {number} of block {entry.number} is missing"
-            return self._read(row)
+            return self._read(row, brief)
         return self._as_placed(entry, number)
 
-    def _of_block(self, entry: StoredBlock) -> Iterator[Allocation]:
+    def _of_block(self, entry: StoredBlock, brief: bool = False) -> Iterator[Allocation]:
         for number in range(entry.facts.count):
-            alloc = self.row_of(entry, number)
+            alloc = self.row_of(entry, number, brief)
             if alloc is not None:
                 yield alloc
 
-    def _of(self, blocks: list[int] | tuple[int, ...], rows: dict[str, None]) -> Iterator[Allocation]:
+    def _of(self, blocks: Iterable[int], rows: dict[str, None], brief: bool = False) -> Iterator[Allocation]:
         for number in blocks:
             entry = self.blocks.get(number)
             if entry is not None:
-                yield from self._of_block(entry)
+                yield from self._of_block(entry, brief)
         for alloc_id in sorted(rows):
             row = self.rows.get(alloc_id)
             if row is not None:
-                yield self._read(row)
+                yield self._read(row, brief)
 
-    def _read(self, row: Row) -> Allocation:
+    def _read(self, row: Row, brief: bool = False) -> Allocation:
         alloc = self._read_bare(row)
-        return replace(alloc, task_states=unpack_states(row.task_states)) if row.task_states else alloc
+        if not row.task_states or (brief and alloc.client_status == ClientStatus.RUNNING):
+            return alloc
+        return replace(alloc, task_states=unpack_states(row.task_states))
 
     def _read_bare(self, row: Row) -> Allocation:
         return patched(self._from_block(row.slot), row) if isinstance(row, Patch) else row.alloc
