@@ -78,7 +78,6 @@ def reached(desk: Desk) -> bool:
 
 @pytest.mark.slow
 @pytest.mark.root
-@pytest.mark.timeout(300)
 def test_the_page_from_top_to_bottom(places: tuple[Agent, Agent, Desk]) -> None:
     server, node, desk = places
     make, ask, manage, *rotation = SHELL

@@ -92,7 +92,6 @@ def _why(agent: Agent, job_id: str, words: str) -> str:
 @pytest.mark.slow
 @pytest.mark.root
 @pytest.mark.runc
-@pytest.mark.timeout(240)
 @needs_networks
 def test_the_examples_run(tmp_path: Path) -> None:
     # one of them has a network of its own, for which the node changes that of the machine

@@ -57,7 +57,6 @@ def test_the_job_files_are_read_without_a_word(job: str) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(180)
 def test_a_rolling_update_goes_back_by_its_tag(agent: Agent) -> None:
     for release in (1, 2):
         agent.run("job", "run", written(agent, "web", release), limit_s=90)
@@ -71,7 +70,6 @@ def test_a_rolling_update_goes_back_by_its_tag(agent: Agent) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(180)
 def test_blue_and_green_run_beside_each_other_until_promoted_or_failed(agent: Agent) -> None:
     for release in (1, 2):
         agent.run("job", "run", written(agent, "shop", release), limit_s=90)

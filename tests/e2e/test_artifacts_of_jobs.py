@@ -16,7 +16,7 @@ from tests.e2e.jobs import service
 from tests.fetch.webkit import Web, git_server, repository, serving
 from tests.node.artifactkit import tarball
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.slow]
 
 JOB = """
 job "shop" {

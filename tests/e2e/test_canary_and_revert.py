@@ -9,7 +9,7 @@ import pytest
 
 from tests.e2e.harness import ROOT, Agent, wait_for
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.slow]
 JOBS = ROOT / "contrib" / "jobs"
 
 

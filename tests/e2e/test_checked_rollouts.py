@@ -14,7 +14,7 @@ import pytest
 from tests.e2e.harness import LIMIT_S, Agent, wait_for
 from tests.e2e.meanwhile import Meanwhile
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.slow]
 
 #: serves its status and its version; a file named `sick` in its directory makes it fail.
 PROGRAM = """

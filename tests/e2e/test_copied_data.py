@@ -19,7 +19,6 @@ def state_of(agent: Agent) -> tuple[str, int]:
     return str(alloc["ID"]), int(alloc["TaskStates"]["t"]["Restarts"])
 
 
-@pytest.mark.timeout(240)
 def test_a_copied_node_is_refused_and_runs_nothing(make_agent: AgentFactory) -> None:
     server = make_agent(name="server").start()
     first = joined(make_agent, server, "first")

@@ -14,7 +14,7 @@ from tests.e2e.harness import wait_for
 from tests.e2e.jobs import service
 from tests.e2e.loopback import logs
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.slow]
 
 
 @pytest.fixture

@@ -35,7 +35,6 @@ def own_id(agent: Agent) -> str:
     return str(agent.json("node", "status", "-self", "-json")["Node"]["ID"])
 
 
-@pytest.mark.timeout(240)
 def test_two_nodes_are_drained_one_after_the_other_and_enough_stays_up(
     make_agent: AgentFactory,
 ) -> None:

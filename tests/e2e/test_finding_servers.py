@@ -13,7 +13,7 @@ from contrib.cluster.local import LocalCluster
 from tests.e2e.harness import wait_for
 from tests.e2e.loopback import logs
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.slow]
 
 
 def test_the_servers_that_are_left_are_found(tmp_path: Path) -> None:

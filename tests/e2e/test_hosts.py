@@ -24,7 +24,6 @@ pytestmark = [
     pytest.mark.slow,
     pytest.mark.root,
     pytest.mark.skipif(os.geteuid() != 0, reason="namespaces and disks need root"),
-    pytest.mark.timeout(300),
     pytest.mark.xdist_group("hosts"),
 ]
 

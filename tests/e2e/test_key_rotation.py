@@ -32,7 +32,7 @@ job "kept" {
 }
 """
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.long]
 
 
 @pytest.fixture

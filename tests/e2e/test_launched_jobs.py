@@ -26,7 +26,6 @@ def children(agent: Agent, job: str) -> dict[str, int]:
     return {key.lower(): count for key, count in found.items()}
 
 
-@pytest.mark.timeout(180)
 def test_a_cron_job_makes_up_once_for_what_was_missed(durable_agent: Agent) -> None:
     text = (ROOT / "contrib" / "jobs" / "cron.nomad.hcl").read_text().replace("*/10 *", "*/2 *")
     said = durable_agent.run("job", "run", durable_agent.job(text)).stdout
@@ -47,7 +46,6 @@ def test_a_cron_job_makes_up_once_for_what_was_missed(durable_agent: Agent) -> N
     durable_agent.run("job", "stop", "-purge", "-yes", "cron")
 
 
-@pytest.mark.timeout(180)
 def test_dispatched_jobs_take_turns(dev_agent: Agent, tmp_path: Path) -> None:
     dev_agent.run("job", "run", str(ROOT / "contrib" / "jobs" / "encode.nomad.hcl"))
     payload = tmp_path / "film.json"

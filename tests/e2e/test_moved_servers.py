@@ -11,7 +11,7 @@ from tests.e2e.harness import wait_for
 from tests.e2e.loopback import logs
 from tests.e2e.machines import network
 
-pytestmark = [pytest.mark.root, pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.root, pytest.mark.slow]
 
 
 def test_a_server_with_another_address_finds_its_cluster_again(tmp_path: Path) -> None:

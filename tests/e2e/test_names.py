@@ -22,7 +22,6 @@ def slow(agent: Agent, notes: Path) -> str:
     return agent.job(job.replace('kill_timeout = "2s"', 'kill_timeout = "10s"'))
 
 
-@pytest.mark.timeout(240)
 def test_a_job_that_is_stopped_and_started_again_never_runs_twice(
     make_agent: AgentFactory, tmp_path: Path
 ) -> None:

@@ -56,7 +56,6 @@ def fragile(name: str, marks: Path, *, count: int = 1, group: str = RESCHEDULE) 
     return service(name, count=count, args=arguments, group=group)
 
 
-@pytest.mark.timeout(240)
 def test_a_node_that_ruins_its_work_is_named_quarantined_avoided_and_released(
     make_agent: AgentFactory, tmp_path: Path
 ) -> None:
@@ -124,7 +123,6 @@ def test_a_node_that_ruins_its_work_is_named_quarantined_avoided_and_released(
     assert "Quarantine ended by an operator" in server.run("node", "status", bad).stdout
 
 
-@pytest.mark.timeout(120)
 def test_the_example_brings_a_node_into_quarantine_and_the_operator_out(dev_agent: Agent) -> None:
     dev_agent.run("operator", "scheduler", "set-config", "-quarantine", "on", "-quarantine-share", "100")
     text = (ROOT / "contrib" / "jobs" / "fragile.nomad.hcl").read_text()

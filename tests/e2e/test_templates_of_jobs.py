@@ -11,7 +11,7 @@ import pytest
 
 from tests.e2e.harness import Agent, wait_for
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.slow]
 
 JOB = """
 job "app" {

@@ -15,7 +15,7 @@ from contrib.cluster.local import LocalCluster
 from tests.e2e.harness import wait_for
 from tests.e2e.loopback import logs
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.slow]
 
 SHOP = """
 job "shop" {

@@ -35,7 +35,7 @@ def test_the_wheel_runs_jobs_and_plugins(tmp_path: Path) -> None:
     python = clean / "bin" / "python"
     examples = [sources / "contrib/example-driver", sources / "contrib/example-fingerprinter"]
     subprocess.run(
-        [python, "-m", "pip", "install", "-q", str(wheel), *examples, "pytest"],
+        [python, "-m", "pip", "install", "-q", "--no-compile", str(wheel), *examples, "pytest"],
         check=True,
         capture_output=True,
         timeout=300,

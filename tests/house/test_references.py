@@ -48,6 +48,8 @@ def test_no_reference_leads_nowhere() -> None:
         f"{name}:{line}: {found}"
         for name in names
         if name.endswith((".py", ".md"))
+        # most files name nothing unknown at all, and need not be parsed
+        if not ends.issuperset(FILE.findall((ROOT / name).read_text()))
         for line, text in prose(name)
         for found in FILE.findall(text)
         if found not in ends and not ELSEWHERE.match(found)

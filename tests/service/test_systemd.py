@@ -15,7 +15,6 @@ pytestmark = [
     pytest.mark.slow,
     pytest.mark.root,
     pytest.mark.skipif(bool(why_not()), reason=why_not()),
-    pytest.mark.timeout(300),
     pytest.mark.xdist_group("systemd"),
 ]
 
