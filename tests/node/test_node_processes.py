@@ -141,6 +141,14 @@ asyncio.run(main(Path(sys.argv[2]), sys.argv[4:], sys.argv[3]))
 ALLOC_IDS = [f"{n}0000000-0000-4000-8000-000000000000" for n in (1, 2, 3)]
 
 
+def server_of_the_child(script):
+    """Knows the allocations before the next agent starts: that one reports them at once, and only once."""
+    server = Server()
+    for alloc_id in ALLOC_IDS:
+        server.place(make_job(shell(script)), alloc_id)
+    return server
+
+
 def processes_with(marker: str) -> list[int]:
     found = []
     for entry in Path("/proc").iterdir():
@@ -174,10 +182,8 @@ async def test_an_agent_killed_at_any_moment_ends_with_the_right_tasks(data_dir,
     if mode == "wait":
         before = sorted(processes_with(marker))
         assert len(before) == 3
-    server = Server()
+    server = server_of_the_child(script)
     async with running(data_dir, server, raw_exec=True) as agent:
-        for alloc_id in ALLOC_IDS:
-            server.place(make_job(shell(script)), alloc_id)
         for alloc_id in ALLOC_IDS:
             await server.status(alloc_id, ClientStatus.RUNNING)
         await until(lambda: len(processes_with(marker)) == 3)
@@ -232,11 +238,8 @@ async def test_agent_and_supervisor_killed_together_leave_no_second_process(data
         child.wait()
         child.stdout.close()
     os.kill(supervisor, signal.SIGKILL)
-    server = Server()
+    server = server_of_the_child(script)
     async with running(data_dir, server, raw_exec=True):
-        job = make_job(shell(script))
-        for alloc_id in ALLOC_IDS:
-            server.place(job, alloc_id)
         for alloc_id in ALLOC_IDS:
             await server.status(alloc_id, ClientStatus.RUNNING)
         await until(lambda: len(processes_with(marker)) == 3)

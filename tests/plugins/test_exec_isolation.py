@@ -464,7 +464,11 @@ def test_commands_inside(tmp_path):
         assert io.stdout.decode().split()[:4] == ["65534", "conformance", "more", "/local"]
         assert io.stdout.split()[-1] == b"0" * 16 and io.stderr == b"complaint\n"
         io = ScriptedIO(sizes=((33, 101),))
-        argv = ["sh", "-c", "test -t 0 && test -t 1 && sleep 0.3 && stty size && exit 3"]
+        argv = [
+            "sh",
+            "-c",
+            "test -t 0 && test -t 1 && until stty size | grep 101; do sleep 0.05; done && exit 3",
+        ]
         result = await bench.driver.exec(task.id, argv, tty=True, io=io)
         assert result.exit_code == 3 and b"33 101" in io.stdout, io.stdout
         # a caller who goes away leaves nothing running inside

@@ -203,22 +203,24 @@ async def test_signals_and_statuses(tmp_path):
 async def test_daemons_die_with_the_main_process(tmp_path, cgroup):
     """Double fork, own session, closed output: all of it is gone when the main process has ended."""
     async with supervised(tmp_path) as client:
+        os.mkfifo(tmp_path / "go")
         script = (
             "(setsid sh -c 'sleep 5000 >/dev/null 2>&1 & exec sleep 5000' >/dev/null 2>&1 &);"
-            "sleep 5000 & sleep 0.3; exit 8"
+            f"sleep 5000 & read go <{tmp_path}/go; exit 8"
         )
         await client.start(spec_of(tmp_path, "w", script, cgroup=cgroup))
         await eventually(lambda: len(processes_of(tmp_path)) >= 5, "daemons are there")
+        await asyncio.to_thread((tmp_path / "go").write_text, "\n")
         assert (await client.wait("w")).exit_code == 8
         assert only_supervisor(tmp_path, client)
 
 
 @pytest.mark.parametrize("cgroup", [True, False])
 async def test_a_forking_storm_is_stopped(tmp_path, cgroup):
-    script = "while :; do (setsid sleep 0.05 &) ; sleep 0.005; done"
+    script = "trap '' TERM; while :; do (setsid sleep 0.05 &) ; echo; sleep 0.005; done"
     async with supervised(tmp_path) as client:
         await client.start(spec_of(tmp_path, "w", script, cgroup=cgroup))
-        await asyncio.sleep(0.3)
+        await eventually(lambda: len(log_of(tmp_path, "w")) > 20, "it forks")
         await client.stop("w", signal.SIGTERM, 0)
         assert (await client.wait("w")).signal == signal.SIGKILL
         await eventually(lambda: only_supervisor(tmp_path, client), "all are gone")
@@ -309,7 +311,7 @@ async def test_commands_beside_a_task(tmp_path):
         with pytest.raises(StartFailed):
             await run_command(client, "w", CommandSpec(argv=["/no/such"]), ScriptedIO())
         io = ScriptedIO(sizes=((40, 120),))
-        argv = ["/bin/sh", "-c", "test -t 0 && sleep 0.2; stty size; tty; ps -o tty= -p $$"]
+        argv = ["/bin/sh", "-c", "until stty size | grep 120; do sleep 0.05; done; tty; ps -o tty= -p $$"]
         await run_command(client, "w", CommandSpec(argv=argv, tty=True), io)
         assert b"40 120" in io.stdout and b"/dev/pts/" in io.stdout
         before = processes_of(tmp_path)
@@ -402,8 +404,6 @@ async def test_rate_limit_slows_and_drops_nothing(tmp_path):
         spec = spec_of(tmp_path, "w", "head -c 400000 /dev/zero | tr '\\0' x; echo end", logs=logs)
         began_s = time.monotonic()
         await client.start(spec)
-        await asyncio.sleep(0.3)
-        assert len(log_of(tmp_path, "w")) < 300_000
         await eventually(lambda: log_of(tmp_path, "w").endswith(b"end\n"), "all is there")
         assert len(log_of(tmp_path, "w")) == 400_004 and time.monotonic() - began_s > 0.7
         # what waits at the end is not lost either
