@@ -8,6 +8,7 @@ marked allocation, with the stop and the placement in one plan.
   healthy, unmarked allocations must not fall below count - max_parallel. An allocation whose health is not known yet
   does not count, so replacements that are not up yet delay the rest.
 - Batch work may finish until the deadline; then it is stopped for good.
+- The drain lasts while a replacement may still fetch a migrating disk: people turn the machine off after it.
 - System work is marked when everything else has ended.
 - At the deadline everything that is left is marked, and the drain is done at once.
 
@@ -120,7 +121,9 @@ def _wait(
     """Collect what the migrate blocks may move. When only system work is left, the drain is done."""
     assert node.drain_strategy is not None
     system = [alloc for alloc in live if _kind(state, alloc) == JobType.SYSTEM]
-    if len(system) == len(live):
+    if len(system) == len(live) and not any(
+        _data_is_awaited(state, alloc) for alloc in state.allocs_by_node(node.id)
+    ):
         if not node.drain_strategy.ignore_system_jobs:
             for alloc in system:
                 _mark_once(alloc, MOVE, result)
@@ -136,6 +139,18 @@ def _wait(
             result.concerned.add(key)
             if not alloc.terminal and not alloc.desired_transition.migrate:
                 paced.setdefault((key, alloc.task_group), []).append(alloc)
+
+
+def _data_is_awaited(state: State, alloc: Allocation) -> bool:
+    """Whether its replacement takes over its disk and has not started yet."""
+    heir = state.alloc(alloc.next_allocation) if alloc.next_allocation else None
+    if heir is None or heir.terminal or heir.client_status != ClientStatus.PENDING:
+        return False
+    if any(task.started_at_ns for task in heir.task_states.values()):
+        return False  # it waits for a restart
+    job = state.job_version(heir.namespace, heir.job_id, heir.job_version)
+    group = job.group(heir.task_group) if job is not None else None
+    return group is not None and group.ephemeral_disk.migrate
 
 
 def to_move(

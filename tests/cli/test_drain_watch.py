@@ -94,3 +94,13 @@ def test_many_changes_are_counted_not_listed() -> None:
 )
 def test_deadlines_in_words(drain: DrainStrategy, words: str) -> None:
     assert deadline_words(drain, NOW) == words
+
+
+def test_a_drain_that_outlasts_its_allocations_says_what_it_waits_for():
+    watch = DrainWatch()
+    replaced = msgspec.structs.replace(GONE, next_allocation="bbbb")
+    texts(watch, NODE, STOPPING)
+    assert len(texts(watch, NODE, replaced, after_s=40)) == 1, "most drains end in the next moment"
+    [line] = texts(watch, NODE, replaced, after_s=46)
+    assert "Leave the machine on" in line
+    assert texts(watch, NODE, replaced, after_s=47) == []

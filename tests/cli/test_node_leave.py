@@ -9,7 +9,7 @@ import msgspec
 import pytest
 
 from daemon.model.errors import NotFound, PermissionDenied
-from daemon.model.node import DrainMetadata, Node
+from daemon.model.node import DrainMetadata, DrainStrategy, Node
 from daemon.rpc import messages as m
 from daemon.rpc import methods
 from tests.cli.conftest import Encamp
@@ -87,3 +87,12 @@ def test_a_server_that_is_no_node_has_nothing_to_move(encamp: Encamp, agent: Scr
     agent.on(methods.AGENT_SELF, m.AgentSelfResponse(node_id=""))
     assert "nothing to move" in encamp("node", "leave").out
     assert not agent.called(methods.NODE_DRAIN)
+
+
+def test_the_machine_stays_until_the_drain_is_over_although_nothing_runs(encamp, agent, node):
+    draining = msgspec.structs.replace(node, drain_strategy=DrainStrategy())
+    answers = [node, draining, node]
+    agent.on(methods.NODE_LIST, m.NodeListResponse(nodes=(stub("other"),)))
+    agent.on(methods.NODE_GET, lambda _: m.NodeResponse(node=answers.pop(0)))
+    assert encamp("node", "leave").code == 0
+    assert not answers

@@ -53,7 +53,9 @@ def test_data_follows_a_drain_without_secrets_but_neither_a_stop_nor_a_dead_node
     job.write_text(service(group="ephemeral_disk { migrate = true }"))
     do("job", "run", "-detach", str(job))
     first, _ = following()
-    do("node", "drain", "-enable", "-detach", first["NodeID"])
+    do("node", "drain", "-enable", first["NodeID"])
+    for old in list(tmp_path.rglob(f"alloc/{first['ID']}/**/kept")):
+        old.unlink()  # after a drain, nothing of the machine is needed
     second, found = following()
     assert second["NodeID"] != first["NodeID"] and found == {"alloc/data": True, "t/local": True}
     do("node", "drain", "-disable", first["NodeID"])

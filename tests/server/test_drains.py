@@ -14,7 +14,7 @@ from daemon.model.base import NS_PER_S
 from daemon.model.enums import ClientStatus, DesiredStatus, Eligibility, JobType, NodeStatus
 from daemon.model.errors import Conflict, EncampError
 from daemon.model.node import DrainStrategy, Node
-from daemon.model.policies import MigrateStrategy, UpdateStrategy
+from daemon.model.policies import EphemeralDisk, MigrateStrategy, UpdateStrategy
 from daemon.rpc import messages as m
 from daemon.rpc import methods
 from daemon.server.drains import END, MOVE, Step, step, to_move
@@ -38,10 +38,12 @@ class Drained(World):
         assert found is not None
         return found
 
-    def service(self, max_parallel: int = 1, count: int = 10, **facts: Any) -> Any:
+    def service(self, max_parallel: int = 1, count: int = 10, moves_data: bool = False, **facts: Any) -> Any:
         made = job(facts.pop("job_id", "web"), count=count, **facts)
         group = msgspec.structs.replace(
-            made.task_groups[0], migrate=MigrateStrategy(max_parallel=max_parallel)
+            made.task_groups[0],
+            migrate=MigrateStrategy(max_parallel=max_parallel),
+            ephemeral_disk=EphemeralDisk(migrate=moves_data),
         )
         self.apply(c.JobRegister(time_ns=1, job=msgspec.structs.replace(made, task_groups=(group,))))
         stored = self.state.job("default", made.id)
@@ -95,6 +97,29 @@ def test_replacements_of_unknown_health_hold_the_rest_back(unset: int, failed: i
         world.place(web, other, deployment_status=AllocHealth(healthy=False))
     world.drain(node)
     assert len(world.step().marks) == marked
+
+
+@pytest.mark.parametrize(
+    ("moves_data", "status", "after_s", "done"),
+    [
+        (True, ClientStatus.PENDING, 0, False),
+        (True, ClientStatus.PENDING, 3600, True),
+        (True, ClientStatus.RUNNING, 0, True),
+        (True, ClientStatus.FAILED, 0, True),
+        (False, ClientStatus.PENDING, 0, True),
+    ],
+)
+def test_a_drain_lasts_until_replacements_have_their_data(moves_data, status, after_s, done):
+    world = Drained()
+    node, other, web = world.node(1), world.node(2), world.service(count=1, moves_data=moves_data)
+    old = world.place(web, node)
+    world.place(world.service(job_id="network", type=JobType.SYSTEM), node)
+    world.drain(node)
+    world.place(web, other, previous_allocation=old.id, client_status=status)
+    world.report(old, ClientStatus.COMPLETE)
+    found = world.step(after_s)
+    assert bool(found.done) == done
+    assert bool(found.marks) == done, "system jobs stay: the data may need them to get through"
 
 
 @given(

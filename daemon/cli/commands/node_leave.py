@@ -51,9 +51,11 @@ def leave(session: Session, deadline_s: float, undo: bool) -> int:
         meta={MARK: str(taking).lower(), "message": "the machine shuts down"},
     )
     until_s = time.monotonic() + max(length_s, 0.0) + STOPPING_S
-    while left := _get(session, node_id).allocations:
+    while (found := _get(session, node_id)).allocations or found.node.drain_strategy is not None:
         if time.monotonic() > until_s:
-            session.console.warn(f"{left} allocations have not stopped in time")
+            session.console.warn(
+                f"The drain has not ended in time; {found.allocations} allocations still run"
+            )
             return 1
         time.sleep(LOOK_S)
     session.console.line("Nothing runs on this node any more")

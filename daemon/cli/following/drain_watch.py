@@ -32,6 +32,8 @@ class DrainWatch:
         #: allocation that must move -> time since when it waits for a new place.
         self._since_s: dict[str, float] = {}
         self._stuck = 0
+        #: when to say that the drain waits for data; None: something still runs.
+        self._data_due_s: float | None = None
         #: the drain is over, whatever its outcome.
         self.drained = False
         #: everything that must stop on the node has stopped.
@@ -53,7 +55,17 @@ class DrainWatch:
             self.empty = not leaving
         elif leaving:
             lines += self._remind(node, leaving, now_ns)
+        elif any(alloc.next_allocation for alloc in allocs):
+            lines += self._remind_of_data(now_ns / NS_PER_S)
         return lines
+
+    def _remind_of_data(self, now_s: float) -> list[Line]:
+        if self._data_due_s is None:
+            self._data_due_s = now_s + STUCK_S
+        if now_s < self._data_due_s:
+            return []
+        self._data_due_s = now_s + REMIND_S
+        return [Line("Leave the machine on: replacements that get their disks from it have not started yet")]
 
     def _node(self, node: Node, now_ns: int) -> list[Line]:
         before, self._strategy = self._strategy, node.drain_strategy
