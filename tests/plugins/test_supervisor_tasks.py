@@ -404,7 +404,13 @@ async def test_rate_limit_slows_and_drops_nothing(tmp_path):
         spec = spec_of(tmp_path, "w", "head -c 400000 /dev/zero | tr '\\0' x; echo end", logs=logs)
         began_s = time.monotonic()
         await client.start(spec)
-        await eventually(lambda: log_of(tmp_path, "w").endswith(b"end\n"), "all is there")
+
+        def is_complete():
+            log = log_of(tmp_path, "w")
+            assert len(log) < 300_000 + 200_000 * max(0, time.monotonic() - began_s - 0.3)
+            return log.endswith(b"end\n")
+
+        await eventually(is_complete, "all is there")
         assert len(log_of(tmp_path, "w")) == 400_004 and time.monotonic() - began_s > 0.7
         # what waits at the end is not lost either
         await client.start(

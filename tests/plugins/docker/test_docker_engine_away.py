@@ -113,6 +113,6 @@ async def test_a_frozen_engine_is_unhealthy_in_time(private_engine: Dockerd, awa
         began = loop.time()
         found = await driver.fingerprint()
         assert found.health == "unhealthy"
-        assert loop.time() - began < 10
+        assert loop.time() - began < 5.5
     finally:
         private_engine.signal(signal.SIGCONT)
