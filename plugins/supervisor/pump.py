@@ -84,8 +84,10 @@ class Pump:
         if self.fd < 0:
             return
         left = _TURN_BYTES
+        # read once: a bucket that fills during the turn is never empty, and the turn would go on byte by byte
+        now_s = time.monotonic()
         while left > 0:
-            allowed = self._bucket.allowed(left, time.monotonic())
+            allowed = self._bucket.allowed(left, now_s)
             if allowed == 0:
                 self._pause(self._bucket.delay_s())
                 return

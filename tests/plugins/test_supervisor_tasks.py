@@ -13,6 +13,7 @@ import threading
 import time
 from pathlib import Path
 
+import psutil
 import pytest
 
 from plugins import openfiles
@@ -424,6 +425,17 @@ async def test_rate_limit_slows_and_drops_nothing(tmp_path):
         await client.wait("v")
         await client.destroy("v")
         assert len(log_of(tmp_path, "v")) == 900_000
+
+
+@pytest.mark.parametrize("rate", [10_000, 1_000_000, 5_000_000])
+async def test_a_task_at_its_rate_limit_leaves_the_supervisor_idle(tmp_path, rate):
+    async with supervised(tmp_path) as client:
+        logs = LogTarget(dir=str(tmp_path / "logs"), name="w", rate_limit_bytes=rate)
+        await client.start(spec_of(tmp_path, "w", "yes", logs=logs))
+        supervisor = psutil.Process(client.pid)
+        before_s = sum(supervisor.cpu_times()[:2])
+        await eventually(lambda: len(log_of(tmp_path, "w")) > 2 * rate, "a second at the limit")
+        assert sum(supervisor.cpu_times()[:2]) - before_s < 0.3
 
 
 async def test_logs_may_vanish_or_be_disabled(tmp_path):
