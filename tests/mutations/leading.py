@@ -34,7 +34,7 @@ _TEXTS: list[tuple[tuple[str, tuple[str, ...]], str, str]] = [
     (_DRAINS, "        horizon += COALESCE_NS\n", "        pass\n"),
     (_DRAINS, "        if kind == JobType.SERVICE:\n", "        if True:\n"),
     (_DRAINS, "        if not node.drain_strategy.ignore_system_jobs:\n", "        if True:\n"),
-    (_DRAINS, "    if len(system) == len(live):", "    if not live:"),
+    (_DRAINS, "    if len(system) == len(live) and", "    if not live and"),
     (_APPLY, "        scheduling_eligibility=Eligibility.INELIGIBLE,\n", ""),
     (_APPLY, "elif stored.drain_strategy.started_at_ns != started_at_ns:", "elif False:"),
     (_APPLY, "running.started_at_ns if running is not None else draft.time_ns", "draft.time_ns"),
