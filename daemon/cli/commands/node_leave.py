@@ -31,9 +31,9 @@ LOOK_S = 0.5
 def leave(session: Session, deadline_s: float, undo: bool) -> int:
     """Drain the node of this machine and wait until its tasks have stopped.
 
-    Services move to other nodes step by step. What is left at the deadline is stopped in order. If there is no other
-    node, everything is stopped at once. systemd calls this command before the machine shuts down, and with -undo after
-    it has started; -undo changes nothing if the node was drained in another way.
+    Services move to other nodes step by step, with the disks that migrate. What is left at the deadline is stopped in
+    order. If there is no other node, everything is stopped at once. systemd calls this command before the machine shuts
+    down, and with -undo after it has started; -undo changes nothing if the node was drained in another way.
     """
     node_id = session.call(AGENT_SELF).node_id
     if not node_id:
