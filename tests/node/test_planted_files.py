@@ -27,6 +27,7 @@ from plugins.folder import Folder
 from plugins.logs.rotate import RotatingFile
 from tests.node.nodekit import Server, make_job, make_task, running
 from tests.node.test_node_processes import read_logs
+from tests.plugins.supervisorkit import descriptors
 
 pytestmark = pytest.mark.root
 
@@ -159,7 +160,7 @@ def in_time(work, *args) -> None:
 @pytest.mark.parametrize("trap", TRAPS, ids=str)
 def test_nothing_planted_is_followed_opened_or_waited_for(data_dir, outside, trap, work):
     before = picture(outside)
-    held = len(os.listdir("/proc/self/fd"))
+    held = descriptors()
     for place in PLACES:
         layout = AllocLayout(data_dir, "before")
         prepare(layout, TASKS)
@@ -169,7 +170,7 @@ def test_nothing_planted_is_followed_opened_or_waited_for(data_dir, outside, tra
         remove(layout)
         assert not layout.root.exists()
     assert picture(outside) == before
-    assert len(os.listdir("/proc/self/fd")) == held
+    assert not descriptors() - held
 
 
 def test_a_payload_takes_the_place_of_what_is_no_directory(data_dir, outside):

@@ -84,7 +84,7 @@ async def assert_nothing_left(root: Path) -> None:
 
 
 def descriptors() -> set[str]:
-    """What this process has open."""
+    """What this process has open. A leak is a new entry: old ones go whenever garbage of earlier tests is collected."""
     found = set()
     for name in os.listdir("/proc/self/fd"):
         with contextlib.suppress(OSError):

@@ -7,14 +7,15 @@ import os
 import pytest
 
 from plugins.folder import Folder
+from tests.plugins.supervisorkit import descriptors
 
 
 @pytest.fixture
 def folder(tmp_path):
-    before = len(os.listdir("/proc/self/fd"))
+    before = descriptors()
     with Folder.at(tmp_path) as found:
         yield found
-    assert len(os.listdir("/proc/self/fd")) == before
+    assert not descriptors() - before
 
 
 def test_a_tree_deeper_than_any_path_and_any_number_of_descriptors_is_removed(folder):

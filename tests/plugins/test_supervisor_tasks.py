@@ -100,7 +100,7 @@ async def test_a_start_that_fails_says_where(tmp_path, changes, stage, words):
         assert caught.value.stage == stage
         assert await client.list() == [] and cgroups_of(tmp_path) == []
         assert os.listdir(tmp_path / "sup/tasks") == []
-        assert descriptors() == before
+        assert not descriptors() - before
         # the id is free again
         await client.start(spec_of(tmp_path, "w", "exit 3"))
         assert (await client.wait("w")).exit_code == 3
@@ -254,7 +254,7 @@ async def test_descriptors_do_not_leak(tmp_path):
             await client.wait(f"t{number}")
             await client.destroy(f"t{number}")
         await eventually(lambda: open_there() == before, "the supervisor has closed everything")
-        assert descriptors() == ours
+        assert not descriptors() - ours
 
 
 async def test_exit_is_kept_until_destroyed(tmp_path):
