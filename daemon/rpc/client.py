@@ -2,8 +2,8 @@
 
 Theory: there is one connection at a time. When it is lost, its calls in flight fail at once. The client then tries the
 next server after a short wait with jitter. A call that comes in the meantime waits for a few seconds at most. The
-client also leaves a server that has no leader to ask. On each new connection `greet` runs first, then the client calls
-`on_connect`, so that a node can register again.
+client also leaves a server that does not serve it (stay.py). On each new connection `greet` runs first, then the client
+calls `on_connect`, so that a node can register again.
 """
 
 from __future__ import annotations
@@ -21,13 +21,15 @@ from daemon.aio.retry import backoff_s
 from daemon.aio.scope import Scope
 from daemon.aio.signal import Signal
 from daemon.model.base import decode, encode
-from daemon.model.errors import EncampError, PermissionDenied, Unavailable
+from daemon.model.errors import DeadlineExceeded, EncampError, PermissionDenied, Unavailable
 from daemon.rpc.address import Address
 from daemon.rpc.dispatch import Dispatcher
+from daemon.rpc.limits import STAY_MAX_S
 from daemon.rpc.link import Link
-from daemon.rpc.method import Method
+from daemon.rpc.method import METHODS, Method
 from daemon.rpc.peer import Peer
 from daemon.rpc.security import Credentials
+from daemon.rpc.stay import Stay
 from daemon.rpc.stream import Stream
 
 log = logging.getLogger("encamp.rpc")
@@ -35,19 +37,13 @@ log = logging.getLogger("encamp.rpc")
 Q = TypeVar("Q")
 A = TypeVar("A")
 
-#: seconds in which a server must accept a connection before the client tries the next one, and the most that this time
-#: grows to.
+#: seconds in which a server must accept a connection before the client tries the next one, at first.
 CONNECT_S = 3.0
-_CONNECT_MAX_S = 30.0
 #: default of how many seconds a call waits for a connection.
 READY_S = 5.0
 _BACKOFF_MAX_S = 2.0
 #: longest wait after a server has refused our key: an operator has to fix that first.
 _REFUSED_MAX_S = 10.0
-#: how long the client stays with a server that has lost the leader. The first time it leaves at once, then it stays
-#: longer and longer: when no server has a leader, changing servers only costs them time.
-_STAY_S = 1.0
-_STAY_MAX_S = 60.0
 
 
 def patience_s(round_: int) -> float:
@@ -56,7 +52,7 @@ def patience_s(round_: int) -> float:
     When thousands of clients connect at once, a server needs longer for each. If they all gave up after the same short
     time, it would never finish a handshake.
     """
-    return min(CONNECT_S * 2.0 ** min(round_ - 1, 10), _CONNECT_MAX_S)
+    return min(CONNECT_S * 2.0 ** min(round_ - 1, 10), STAY_MAX_S)
 
 
 class Client:
@@ -92,8 +88,7 @@ class Client:
         self._link: Link | None = None
         self._changed = Signal()
         self._why = "no server has answered yet"
-        self._stay_s = 0.0
-        self._left_at = 0.0
+        self._stay = Stay()
         self._scope = Scope("rpc client", on_failure=self._failed)
         self._closing = Scope("closed connections")
 
@@ -126,30 +121,39 @@ class Client:
 
     async def call_raw(self, name: str, body: bytes, *, timeout_s: float = 10.0) -> bytes:
         """The same as `call`, for a body that the caller has encoded. The answer stays encoded, too."""
+        loop, method = asyncio.get_running_loop(), METHODS.get(name)
         if self._link is not None and self.connected:
             peer = self._link.peer
         else:
-            loop = asyncio.get_running_loop()
             until = loop.time() + timeout_s
             peer = await self._ready(timeout_s)
             timeout_s = until - loop.time()
         try:
-            return await peer.call_raw(name, body, timeout_s=timeout_s)
+            answer = await peer.call_raw(name, body, timeout_s=timeout_s)
         except Unavailable as error:
             if error.details.get("no_leader"):
-                self._leave(peer, error)
+                self._judge(peer, self._stay.refused, error)
             raise
+        except DeadlineExceeded as error:
+            if method is not None and method.urgent:
+                self._judge(peer, self._stay.unanswered, error)
+            raise
+        if method is not None and method.write:
+            self._stay.served()
+        return answer
 
-    def _leave(self, peer: Peer, why: EncampError) -> None:
-        """Move to the next server, unless the last move was a short while ago."""
+    def _judge(self, peer: Peer, must_leave: Callable[[float], bool], why: EncampError) -> None:
+        """A call has failed. That counts only if its connection is still the one in use."""
         link, now = self._link, asyncio.get_running_loop().time()
-        if link is None or link.peer is not peer or link.lost.done() or len(self._addresses) == 1:
-            return
-        if now - self._left_at > 2 * _STAY_MAX_S:
-            self._stay_s = 0.0
-        if now - self._left_at >= self._stay_s:
-            self._left_at = now
-            self._stay_s = min(max(_STAY_S, 2 * self._stay_s), _STAY_MAX_S)
+        if link is not None and link.peer is peer and not link.lost.done() and must_leave(now):
+            self._closing.spawn(self._leave(link, why), "change of server")
+
+    async def _leave(self, link: Link, why: EncampError) -> None:
+        """Move to the next server, if there is one. Others may have become known since the last look."""
+        known: Sequence[Address] = self._addresses
+        if len(known) == 1 and self._look is not None:
+            known = await self._look()
+        if not link.lost.done() and any(address != link.address for address in known):
             link.lost.set_result(Unavailable(f"{link.address} was left: {why}", retry_after_s=1))
 
     def use(self, addresses: Sequence[Address]) -> None:

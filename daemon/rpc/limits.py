@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import math
 
-#: how often a node sends a heartbeat, and after how long a silence it counts as down. The silence leaves time for a
-#: failed heartbeat and a change of server, twice.
+#: how often a node sends a heartbeat, and after how long a silence it counts as down. The silence leaves time for two
+#: failed heartbeats and a change of server.
 BEAT_S = 3.0
 EXPIRY_S = 10.0
 #: the most heartbeats that all nodes together send in a second: a tenth of what one processor can take. If there are
@@ -28,6 +28,9 @@ NODE_WATCH_S = 60.0
 NODE_WATCH_CALL_S = 75.0
 NODE_FETCH_CALL_S = 30.0
 CATCH_UP_S = 5.0
+#: the longest time that a client spends on one server that cannot serve it, before it tries the next one. After a long
+#: time without a leader, the new one waits so long for each other server before it counts a node's silence.
+STAY_MAX_S = 30.0
 
 #: how long a server looks for the leader, if its caller gives it the time.
 LEADER_WAIT_S = 8.0

@@ -25,6 +25,9 @@ log = logging.getLogger("encamp.rpc")
 
 #: the shortest time between two checks.
 _LOOK_S = 0.1
+#: a machine must accept the TCP connection in this time. The kernel would ask less and less often, and so find a
+#: machine that has just started only after many seconds.
+_TCP_CONNECT_MS = 4_000
 
 
 class Link:
@@ -49,6 +52,7 @@ class Link:
         self._socket.setsockopt(zmq.LINGER, 200)
         self._socket.setsockopt(zmq.MAXMSGSIZE, MESSAGE_BYTES_MAX)
         self._socket.setsockopt(zmq.RECONNECT_IVL, -1)
+        self._socket.setsockopt(zmq.CONNECT_TIMEOUT, _TCP_CONNECT_MS)
         self._socket.setsockopt(zmq.HEARTBEAT_IVL, 2_000)
         # over TCP we measure the silence ourselves (silence.py)
         self._socket.setsockopt(zmq.HEARTBEAT_TIMEOUT, 0 if address.transport == "tcp" else 4_000)

@@ -2,7 +2,7 @@
 
 Theory: the table has one last-seen time per node. If the server's event loop was late, all nodes get this time as a
 credit. So a server that was stopped or overloaded does not declare its nodes down. After a start, every known node gets
-one full expiry time.
+one full expiry time, and more if there was no leader for a while (outages.py).
 
 In a very large cluster, nodes send heartbeats less often. The table adds the extra time to the last-seen time: what
 counts is the interval that the node was told. A node whose connection has ended loses the extra time.
@@ -24,13 +24,15 @@ class Heartbeats:
         self._seen: dict[str, float] = {}
         #: the same for nodes that have lost their connection: when that was, minus the credit given until then.
         self._left: dict[str, float] = {}
+        #: the same for nodes that have not been heard since an outage: when their grace ends.
+        self._awaited: dict[str, float] = {}
         self._credit_s = 0.0
 
     def __len__(self) -> int:
-        return len(self._seen) + len(self._left)
+        return len(self._seen) + len(self._left) + len(self._awaited)
 
     def __contains__(self, node_id: str) -> bool:
-        return node_id in self._seen or node_id in self._left
+        return node_id in self._seen or node_id in self._left or node_id in self._awaited
 
     @property
     def interval_s(self) -> float:
@@ -42,9 +44,11 @@ class Heartbeats:
         """After how long a silence a node counts as down."""
         return self.expiry_s + self.interval_s - BEAT_S
 
-    def start(self, node_ids: Iterable[str], now_s: float) -> None:
-        """Begin with these nodes, as if each had just given a sign of life."""
-        self._seen, self._left = dict.fromkeys(node_ids, now_s), {}
+    def start(self, node_ids: Iterable[str], now_s: float, grace_s: float = 0.0) -> None:
+        """Begin with these nodes. Their silence counts from now, or after `grace_s`."""
+        known = dict.fromkeys(node_ids, now_s + grace_s)
+        self._seen, self._awaited = ({}, known) if grace_s else (known, {})
+        self._left = {}
         self.credit(self.interval_s - BEAT_S)
 
     def beat(self, node_id: str, now_s: float) -> None:
@@ -63,6 +67,7 @@ class Heartbeats:
         """Stop watching a node: it is down or gone."""
         self._seen.pop(node_id, None)
         self._left.pop(node_id, None)
+        self._awaited.pop(node_id, None)
 
     def credit(self, late_s: float) -> None:
         """Give all nodes the time by which this process was late."""
@@ -70,7 +75,7 @@ class Heartbeats:
 
     def expired(self, now_s: float) -> list[str]:
         """Nodes silent for longer than the expiry, in the order of their ids; they are no longer watched."""
-        return self._expired(self._seen, now_s)
+        return sorted(self._expired(self._seen, now_s) + self._expired(self._awaited, now_s))
 
     def not_back(self, now_s: float) -> list[str]:
         """The same for nodes that have lost their connection, and have not returned."""

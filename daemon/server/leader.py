@@ -115,15 +115,15 @@ class Leader:
         self.keeper.observe(changes)
         self.locks.observe(changes)
 
-    async def start(self) -> None:
-        """Read the state and start the services. Every node gets one full expiry time to find this server."""
+    async def start(self, grace_s: float) -> None:
+        """Read the state and start the services. Every node gets `grace_s` and one expiry time to find this server."""
         self.observe(self._context.state.reset_changes())
         await self.evaluation.start()
         restored_index = self._context.state.restored_index
         nodes = list(self._context.state.nodes())
         self._doubted.update(node.id for node in nodes if node.modify_index <= restored_index)
         living = (node.id for node in nodes if node.status != NodeStatus.DOWN)
-        self.heartbeats.start(living, self._context.clock.mono_s())
+        self.heartbeats.start(living, self._context.clock.mono_s(), grace_s)
         self._scope.spawn(Timekeeper(self._context).run(), "clock")
         self._scope.spawn(self._watch_heartbeats(), "heartbeats")
         self._scope.spawn(self.launcher.run(), "launcher")

@@ -38,35 +38,27 @@ from daemon.server.cluster.transport import ServerTransport
 from daemon.server.collect import Ages
 from daemon.server.config import ServerConfig, ServerPorts
 from daemon.server.context import ServerContext
-from daemon.server.dryrun import DryRunner
 from daemon.server.endpoints.allocs import AllocEndpoints
-from daemon.server.endpoints.deployments import DeploymentEndpoints
 from daemon.server.endpoints.disks import DiskEndpoints
-from daemon.server.endpoints.evals import EvalEndpoints
-from daemon.server.endpoints.job_list import JobListEndpoints
-from daemon.server.endpoints.jobs import JobEndpoints
 from daemon.server.endpoints.keys import KeyEndpoints
-from daemon.server.endpoints.launches import LaunchEndpoints
 from daemon.server.endpoints.nodes import NodeEndpoints
 from daemon.server.endpoints.operator import OperatorEndpoints
 from daemon.server.endpoints.pool import PoolEndpoints
 from daemon.server.endpoints.presence import PresenceEndpoints
 from daemon.server.endpoints.regions import RegionEndpoints
-from daemon.server.endpoints.scaling import ScalingEndpoints
 from daemon.server.endpoints.servers import ServerEndpoints
-from daemon.server.endpoints.services import ServiceEndpoints
 from daemon.server.endpoints.snapshots import SnapshotEndpoints
 from daemon.server.endpoints.sources import SourceEndpoints
 from daemon.server.endpoints.system import SystemEndpoints
 from daemon.server.endpoints.variables import VariableEndpoints
-from daemon.server.endpoints.versions import VersionEndpoints
-from daemon.server.endpoints.volumes import VolumeEndpoints
+from daemon.server.endpoints.workloads import register_workloads
 from daemon.server.forward import Forwarder
 from daemon.server.handover import Handover
 from daemon.server.keyring import Keyring
 from daemon.server.leader import Leader
 from daemon.server.links import NodeLinks
 from daemon.server.node_watch import NodeWatch
+from daemon.server.outages import Outages
 from daemon.server.ring import ChangeRing
 from daemon.server.variables.encrypter import Encrypter
 from daemon.server.variables.sealing import WrappingKeys
@@ -133,6 +125,7 @@ class Server:
             sources=Sources(clock.now_ns, ids.new, ids.below),
         )
         self.directory.log = log_
+        self._outages = Outages(has_restarted=bool(log_.cluster_id))
         self.context = ServerContext(log_.state, log_.propose, clock, ids, region=self.config.region)
         resume(clock, log_.state)
         self.context.is_leader = lambda: log_.is_leader
@@ -177,19 +170,12 @@ class Server:
         context = self.context
         allocs = AllocEndpoints(context)
         allocs.register_in(dispatcher)
-        JobEndpoints(context, DryRunner(context, self.get_leader)).register_in(dispatcher)
-        JobListEndpoints(context).register_in(dispatcher)
-        LaunchEndpoints(context, self.get_leader).register_in(dispatcher)
-        EvalEndpoints(context).register_in(dispatcher)
-        ScalingEndpoints(context).register_in(dispatcher)
+        register_workloads(dispatcher, context, self.get_leader)
         OperatorEndpoints(context).register_in(dispatcher)
         to_leader = self.directory.leader
         check = self.encrypter.check_backup
         SnapshotEndpoints(context, log_, to_leader, self.without_services, check).register_in(dispatcher)
         KeyEndpoints(context, self.keyring).register_in(dispatcher)
-        DeploymentEndpoints(context).register_in(dispatcher)
-        VersionEndpoints(context).register_in(dispatcher)
-        ServiceEndpoints(context).register_in(dispatcher)
         SourceEndpoints(context, self.encrypter, self.get_leader).register_in(dispatcher)
         VariableEndpoints(context, self.encrypter, self.get_leader).register_in(dispatcher)
         NodeEndpoints(context, self.watch, self._handover).register_in(dispatcher)
@@ -201,7 +187,6 @@ class Server:
         self.forwarder.register_in(dispatcher)
         self.forwarder.register_in(self.back)
         DiskEndpoints(context, self.forwarder).register_in(dispatcher)
-        VolumeEndpoints(context).register_in(dispatcher)
 
     def _join_cluster(self, dispatcher: Dispatcher, log_: Log) -> None:
         """Make the parts that deal with other servers."""
@@ -288,7 +273,7 @@ class Server:
         )
         self._leader = leader
         self._served_term.raise_to(log_.term)
-        await leader.start()
+        await leader.start(self._outages.grace_s(self.ports.clock.mono_s(), len(log_.state.servers())))
 
     async def _follow_leadership(self, log_: Log) -> None:
         """Start and stop the leader's services as the log says. One leadership is one term."""
@@ -296,6 +281,7 @@ class Server:
         while True:
             seen = log_.changed.value
             async with self._turning:
+                self._outages.note(self.ports.clock.mono_s(), has_leader=bool(log_.leader))
                 if self._leader is not None and not (log_.is_leader and log_.term == term):
                     log.info("this server leads no more")
                     await self._rest()

@@ -24,9 +24,11 @@ from daemon.node import allocations
 from daemon.node.migration import Migration
 from daemon.node.store import NodeStore
 from daemon.node.volumes.manager import VolumeManager
+from daemon.rpc.stay import Stay
 from daemon.server.brake import Brake
 from daemon.server.clock import Clock
 from daemon.server.cluster.regions import Regions
+from daemon.server.outages import Outages
 from daemon.state.apply import plan as apply_plan
 from daemon.state.apply.draft import Draft
 from daemon.state.write_table import WriteTable
@@ -141,6 +143,13 @@ BUGS = {
     ),
     "replace the work of held nodes": Bug(
         view, "node_view", _unheld, "before the turn of its node", 3, "mass_loss"
+    ),
+    "stay longer with each server that fails": Bug(
+        Stay, "served", _drop, "is healthy", 1, "servers_part_often"
+    ),
+    "stay with a server that hangs": Bug(Stay, "unanswered", _drop, "is healthy", 1, "servers_fall_silent"),
+    "count silence at once after an outage": Bug(
+        Outages, "grace_s", lambda real: lambda *_: 0.0, "is healthy", 5, "a_majority_returns"
     ),
     "take a copy for a new write": Bug(WriteTable, "fault", _all_new, "took effect twice", 5, "late_copies"),
     "skip an fsync": Bug(SimLogStore, "sync", _skip_fsync, "was something else", 5, "blackouts"),

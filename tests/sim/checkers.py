@@ -41,6 +41,8 @@ class Checkers:
         self.abroad = set()
         #: lost node -> when its work was given up.
         self.given_up = {}
+        #: set by scenarios that harm only servers.
+        self.nodes_are_healthy = False
 
     @contextlib.contextmanager
     def watching(self):
@@ -97,6 +99,7 @@ class Checkers:
             self._check_names(state, changes)
             self._check_nodes(state, changes)
             self._check_writes(command, changes)
+            self._check_healthy(changes)
             self._check_losses(changes)
             self._check_held(state, changes)
 
@@ -121,6 +124,12 @@ class Checkers:
                     f"entry {changes.index}: write {mark} of job {command.job.id} took effect twice"
                 )
             self.marks.add(mark)
+
+    def _check_healthy(self, changes):
+        """A node that can reach every working server is never given up, whatever happens to the servers."""
+        for _, after in changes.nodes if self.nodes_are_healthy else ():
+            if after is not None and after.lost:
+                self.world.violated(f"{after.name} is healthy, and was taken for {after.status}")
 
     def _check_losses(self, changes):
         """When many nodes vanish at once, their work is given up little by little."""

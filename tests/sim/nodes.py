@@ -189,7 +189,13 @@ class SimNode:
         self.alloc_disk = SimAllocDisk(self.machine)
         self.volumes = SimVolumes()
         self._servers = servers
+        self._client = None
         self.agent = None
+
+    @property
+    def server(self):
+        """The server that it is connected to, or tries first."""
+        return self._client.address.target
 
     def boot(self):
         self.machine.boot(self._main)
@@ -198,7 +204,7 @@ class SimNode:
         process = CURRENT.get()
         dispatcher = Dispatcher()
         places = Whereabouts(self._servers, random_=process.random, resolve=as_they_are)
-        client = sim_client(places.configured, dispatcher, look=places.look)
+        client = self._client = sim_client(places.configured, dispatcher, look=places.look)
         await client.start()
         config = NodeConfig(
             data_dir=Path("/simulated") / self.name, name=self.name, dev=True, gc=GcLimits(allocs_max=10)

@@ -32,5 +32,8 @@ PLANS = {
     "tight": Plan(node_size=4000),
     **{name: Plan(scenario=name, faults=3) for name in SCENARIOS},
     "mass_loss": Plan(scenario="mass_loss", nodes=12, faults=0, operations=60),
+    "servers_part_often": Plan(scenario="servers_part_often", virtual_s=200.0, faults=0, operations=10),
+    "servers_fall_silent": Plan(scenario="servers_fall_silent", virtual_s=190.0, faults=0, operations=10),
+    "a_majority_returns": Plan(scenario="a_majority_returns", virtual_s=600.0, faults=0, operations=10),
     "forgotten_leaders": Plan(scenario="forgotten_leaders", faults=0, operations=1500, users=25),
 }

@@ -84,6 +84,7 @@ class Process:
         self.random = Random(f"{machine.world.seed} {name}")
         self.alive = True
         self._paused_at = None
+        self._answers_pings = False
         #: set by SIGTERM; the program looks at it.
         self.terminated = asyncio.Event()
         self.connections = {}
@@ -103,9 +104,10 @@ class Process:
         return self._paused_at is not None
 
     @property
-    def paused_s(self):
-        """For how long it has been paused."""
-        return self.machine.world.loop.time() - self._paused_at if self.paused else 0.0
+    def silent_s(self):
+        """For how long its connections have given no sign of life."""
+        is_silent = self.paused and not self._answers_pings
+        return self.machine.world.loop.time() - self._paused_at if is_silent else 0.0
 
     def may_run(self, handle):
         if self.paused and self.alive:
@@ -150,7 +152,9 @@ class Process:
 
     # what happens to it
 
-    def pause(self):
+    def pause(self, *, answers_pings=False):
+        """`answers_pings`: only the event loop hangs; ZeroMQ's own thread goes on."""
+        self._answers_pings = answers_pings
         self.machine.world.note(self.name, "pauses")
         self._paused_at = self.machine.world.loop.time()
 

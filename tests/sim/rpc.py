@@ -15,11 +15,12 @@ from daemon.rpc.access import Role
 from daemon.rpc.client import Client
 from daemon.rpc.dispatch import Caller, Dispatcher
 from daemon.rpc.peer import Peer
+from daemon.rpc.silence import SILENT_S
 from tests.sim.network import Pipe
 from tests.sim.process import CURRENT
 
 #: seconds without a sign of life after which each side gives a connection up (the heartbeats of daemon.rpc).
-CLIENT_PATIENCE_S = 9.0
+CLIENT_PATIENCE_S = SILENT_S
 SERVER_PATIENCE_S = 15.0
 
 
@@ -46,12 +47,11 @@ class SimLink:
         if self.lost.done() or not self.process.alive:
             return
         listener = self.world.listeners.get(self.address.target)
-        if listener is None:
+        here, there = self.process.machine.name, self.world.hosts.get(self.address.target)
+        is_open = self.world.network.is_open(here, there) and self.world.network.is_open(there, here)
+        if is_open and listener is None:
             self.world.into(self.process, self._over)(Unavailable(f"{self.address} refuses the connection"))
-            return
-        here, there = self.process.machine.name, listener.process.machine.name
-        network = self.world.network
-        if network.is_open(here, there) and network.is_open(there, here) and not listener.process.paused:
+        elif is_open and not listener.process.paused:
             self._wire = Connection(self.world, self, listener)
             self.world.into(self.process, self._stands)()
         else:
@@ -113,12 +113,14 @@ class Connection:
             return
         here, there = self._names
         silent_s = self.world.network.silent_s
-        client_waits = max(silent_s(there, here), self.listener.process.paused_s)
-        server_waits = max(silent_s(here, there), self.link.process.paused_s)
-        if client_waits > CLIENT_PATIENCE_S or server_waits > SERVER_PATIENCE_S:
+        client_waits = max(silent_s(there, here), self.listener.process.silent_s)
+        server_waits = max(silent_s(here, there), self.link.process.silent_s)
+        if client_waits >= CLIENT_PATIENCE_S:
+            self.world.into(self.link.process, self.link.on_lost)()
+        if client_waits >= CLIENT_PATIENCE_S or server_waits > SERVER_PATIENCE_S:
             self.end()
         else:
-            self.world.later(1.0, self._beat)
+            self.world.later(min(1.0, CLIENT_PATIENCE_S - client_waits + 0.001), self._beat)
 
     def end(self, *, silently=False):
         """One side has closed it, or died. `silently`: with its machine, so that nobody says goodbye."""
@@ -156,6 +158,7 @@ class SimListener:
         self._closing = Scope("rpc listener")
         self.on_gone = lambda caller: None
         world.listeners[target] = self
+        world.hosts[target] = self.process.machine.name
         self.process.on_death.append(self._vanish)
 
     def peer(self, number):

@@ -27,6 +27,9 @@ QUICKLY_CAUGHT = (
     "take a copy for a new write",
     "count by the wall clock",
     "give up all nodes at once",
+    "stay longer with each server that fails",
+    "stay with a server that hangs",
+    "count silence at once after an outage",
     "take the first page for all of the data",
 )
 
@@ -48,6 +51,11 @@ def test_a_cluster_keeps_its_promises(seed):
     "name", ["lost_quorum", "rolling_restart", "clock_jumps", "late_copies", "mass_loss", "data_on_the_move"]
 )
 def test_a_cluster_survives(name):
+    check(0, name)
+
+
+@pytest.mark.parametrize("name", ["servers_part_often", "servers_fall_silent", "a_majority_returns"])
+def test_no_healthy_node_goes_down_when(name):
     check(0, name)
 
 

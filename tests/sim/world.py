@@ -39,6 +39,8 @@ class World:
         self.wires = {}
         self.gossip = {}
         self.machines = {}
+        #: RPC address -> the name of its machine, also while nobody listens there.
+        self.hosts = {}
         #: of dead processes, kept from the garbage collector: it would unwind them in the middle of the run.
         self.tasks = []
         self.is_over = False
