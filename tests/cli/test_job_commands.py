@@ -410,6 +410,17 @@ def test_a_job_that_does_not_stop_is_not_purged(
     assert [request.purge for request in agent.called(methods.JOB_DEREGISTER)] == [False]
 
 
+def test_stop_waits_beyond_its_limit_while_allocations_go_on_ending(agent, encamp, monkeypatch):
+    # each round of waiting then ends after its first look at the allocations
+    monkeypatch.setattr("daemon.cli.following.follow.stop_limit_s", lambda _: -1.0)
+    agent.on(methods.JOB_LIST, m.JobListResponse(jobs=(make_stub(),)))
+    steps = [[running(id=f"{n:08}", desired_status="stop") for n in range(left)] for left in range(9, 0, -1)]
+    serve_run(agent, allocs=itertools.chain(steps, itertools.repeat([make_alloc(client_status="complete")])))
+    agent.on(methods.JOB_DEREGISTER, m.EvalIdResponse(eval_id=EVAL))
+    result = encamp("stop", "web")
+    assert result.code == 0 and 'Job "web" has stopped' in result.out
+
+
 def test_stop_without_waiting_purges_at_once(agent: ScriptedAgent, encamp: Encamp) -> None:
     agent.on(methods.JOB_LIST, m.JobListResponse(jobs=(make_stub(),)))
     serve_run(agent, allocs=itertools.repeat([running()]))

@@ -219,12 +219,19 @@ class Follower:
 
         return self._until(job.id, step, limit_s) or self._late(job.id, "complete", limit_s)
 
-    def stopping(self, job: Job, limit_s: float | None = None) -> Verdict:
-        """Follow a job until none of its allocations runs."""
-        limit_s = stop_limit_s(job) if limit_s is None else limit_s
-        return self._until(job.id, lambda: judge_stopped(job.id, self.allocs)[1], limit_s) or self._late(
-            job.id, "stopped", limit_s
-        )
+    def stopping(self, job: Job) -> Verdict:
+        """Follow a job until none of its allocations runs. The time limit starts again while they become fewer.
+
+        The limit is that of one allocation; a node that has to end hundreds of them needs longer.
+        """
+        limit_s, began_s = stop_limit_s(job), time.monotonic()
+        before = sum(not each.client_terminal for each in self.fetch(ALLOC_LIST, job=job.id).allocations)
+        while not (verdict := self._until(job.id, lambda: judge_stopped(job.id, self.allocs)[1], limit_s)):
+            left = sum(not each.client_terminal for each in self.allocs)
+            if left >= before:
+                return self._late(job.id, "stopped", time.monotonic() - began_s)
+            before = left
+        return verdict
 
     def _late(self, job_id: str, wanted: str, limit_s: float) -> Verdict:
         left = [each for each in self.allocs if not each.client_terminal]
