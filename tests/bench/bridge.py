@@ -24,8 +24,8 @@ def bridged(count: int) -> Figure:
         try:
             # the first one also makes the bridge
             names = [f"a{number}" for number in range(count + 1)]
-            made = [_timed(partial(networks.attach, name, _ports(at))) for at, name in enumerate(names)][1:]
-            removed = [_timed(partial(networks.detach, name)) for name in names][:-1]
+            made = [_timed(partial(networks.attach, {name: _ports(at)})) for at, name in enumerate(names)][1:]
+            removed = [_timed(partial(networks.detach, [name])) for name in names][:-1]
         finally:
             networks.keep_only(())
             networks.close()

@@ -13,8 +13,8 @@ import pytest
 from daemon.model.node import Node
 from daemon.model.resources import AllocatedPort, AllocatedResources, AllocatedShared, CNIConfig, Network
 from daemon.node.network.cni import CniLease, CniNetworks, address_in, read_chain, request_for
-from daemon.node.network.networks import NAMESPACES, is_namespace
-from daemon.node.network.programs import NetworkProblem
+from daemon.node.network.links import is_namespace
+from daemon.node.network.programs import NAMESPACES, NetworkProblem
 from tests.node.nodekit import Server, make_job, make_task, running, until
 from tests.own_network import needs_networks, own_network, run
 

@@ -11,9 +11,10 @@ import pytest
 from daemon.model.node import Node
 from daemon.model.resources import AllocatedPort
 from daemon.node.network import networks, programs
-from daemon.node.network.networks import NAMESPACES, Networks, is_namespace
-from daemon.node.network.plan import Bridge
-from daemon.node.network.programs import NetworkProblem
+from daemon.node.network.links import is_namespace
+from daemon.node.network.networks import Networks
+from daemon.node.network.plan import Bridge, port_name
+from daemon.node.network.programs import NAMESPACES, NetworkProblem
 from tests.own_network import needs_networks, own_network, run
 
 pytestmark = [pytest.mark.root, needs_networks]
@@ -33,6 +34,10 @@ def opened(directory: Path, bridge: Bridge = Bridge()) -> Networks:  # noqa: B00
     made = Networks(bridge, directory)
     made.open()
     return made
+
+
+def attach(made, alloc_id, ports):
+    return made.attach({alloc_id: ports})[0]
 
 
 def left() -> tuple[list[str], str, str]:
@@ -61,7 +66,7 @@ def test_a_crash_after_any_step_leaves_nothing_that_the_next_agent_does_not_comp
         killed = opened(tmp_path / str(allowed))
         monkeypatch.setattr(programs, "run", dies)
         try:
-            killed.attach(A, PORTS)
+            attach(killed, A, PORTS)
             is_done = True
         except KeyboardInterrupt:
             is_done = False
@@ -69,7 +74,7 @@ def test_a_crash_after_any_step_leaves_nothing_that_the_next_agent_does_not_comp
         killed.close()
         completing = opened(tmp_path / str(allowed))
         assert completing.problem == ""
-        network = completing.attach(A, PORTS)
+        network = attach(completing, A, PORTS)
         inside = run("ip", "-n", Path(network.namespace).name, "-4", "-o", "address", "show", "eth0")
         assert f" {network.address}/20 " in inside
         assert f"{network.address} . 80" in run("nft", "list", "map", "ip", "encamp-nat", "everywhere")
@@ -86,7 +91,7 @@ def test_a_crash_after_any_step_leaves_nothing_that_the_next_agent_does_not_comp
 
 def test_a_reboot_takes_the_networks_and_they_are_made_again_with_their_addresses(tmp_path: Path) -> None:
     before = opened(tmp_path)
-    first, second = before.attach(A, PORTS), before.attach(B, ())
+    first, second = attach(before, A, PORTS), attach(before, B, ())
     before.close()
     for network in (first, second):
         run("ip", "netns", "delete", Path(network.namespace).name)
@@ -96,7 +101,7 @@ def test_a_reboot_takes_the_networks_and_they_are_made_again_with_their_addresse
     Path(first.namespace).touch()
     after = opened(tmp_path)
     after.keep_only({A, B})
-    assert (after.attach(B, ()), after.attach(A, PORTS)) == (second, first)
+    assert (attach(after, B, ()), attach(after, A, PORTS)) == (second, first)
     assert is_namespace(Path(first.namespace))
     after.keep_only(())
     after.close()
@@ -106,12 +111,12 @@ def test_a_reboot_takes_the_networks_and_they_are_made_again_with_their_addresse
 def test_the_bridge_is_accepted_where_the_node_drops_what_it_should_forward(tmp_path: Path) -> None:
     run("iptables", "-P", "FORWARD", "DROP")
     made = opened(tmp_path)
-    made.attach(A, PORTS)
+    attach(made, A, PORTS)
     assert left()[2].count("encamp") == 2
     run("iptables", "-F", "FORWARD")
     made.repair()
     assert left()[2].count("encamp") == 2
-    made.detach(A)
+    made.detach([A])
     made.close()
     assert left() == NOTHING
 
@@ -119,7 +124,7 @@ def test_the_bridge_is_accepted_where_the_node_drops_what_it_should_forward(tmp_
 def test_a_second_agent_on_the_machine_leaves_the_bridge_to_the_first_one(tmp_path: Path) -> None:
     first = opened(tmp_path / "one")
     assert "another agent" in opened(tmp_path / "two").problem
-    first.attach(A, PORTS)
+    attach(first, A, PORTS)
     first.close()
     # the first agent is only being restarted
     second = opened(tmp_path / "two")
@@ -138,16 +143,16 @@ def test_a_second_agent_on_the_machine_leaves_the_bridge_to_the_first_one(tmp_pa
 
 def test_running_allocations_keep_their_bridge_when_the_configuration_names_another(tmp_path: Path) -> None:
     before = opened(tmp_path)
-    network = before.attach(A, ())
+    network = attach(before, A, ())
     before.close()
     other = Bridge(name="other", subnet="10.9.0.0/24")
     after = opened(tmp_path, other)
-    assert after.attach(A, ()) == network
-    after.detach(A)
+    assert attach(after, A, ()) == network
+    after.detach([A])
     after.close()
     new = opened(tmp_path, other)
-    assert new.attach(B, ()).address == "10.9.0.2"
-    new.detach(B)
+    assert attach(new, B, ()).address == "10.9.0.2"
+    new.detach([B])
     new.close()
 
 
@@ -163,7 +168,7 @@ def test_a_node_without_networks_says_why(tmp_path: Path, monkeypatch: pytest.Mo
     taken.close()
     assert "overlaps 172.26.65.0/24 of lan" in taken.problem
     with pytest.raises(NetworkProblem, match="overlaps"):
-        taken.attach(A, ())
+        attach(taken, A, ())
     monkeypatch.setattr(programs, "_PATH", "/nowhere")
     poor = opened(tmp_path)
     assert "not installed (Debian: iproute2)" in poor.problem
@@ -178,14 +183,14 @@ def test_a_removal_that_fails_is_repeated_by_the_next_agent(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     made = opened(tmp_path)
-    made.attach(A, PORTS)
+    attach(made, A, PORTS)
 
     def fails(lines: object, **_: object) -> None:
         raise NetworkProblem("not now")
 
     monkeypatch.setattr(networks.programs, "ip", fails)
     with pytest.raises(NetworkProblem):
-        made.detach(A)
+        made.detach([A])
     monkeypatch.undo()
     made.close()
     after = opened(tmp_path)
@@ -197,8 +202,8 @@ def test_a_removal_that_fails_is_repeated_by_the_next_agent(
 def test_a_port_at_an_ipv6_address_is_refused_and_leaves_nothing(tmp_path: Path) -> None:
     made = opened(tmp_path)
     with pytest.raises(NetworkProblem, match="'http' is at fd::1"):
-        made.attach(A, (AllocatedPort(label="http", value=20001, host_ip="fd::1"),))
-    made.detach(A)
+        attach(made, A, (AllocatedPort(label="http", value=20001, host_ip="fd::1"),))
+    made.detach([A])
     made.close()
     assert left() == NOTHING
 
@@ -208,3 +213,57 @@ def test_a_range_of_ipv6_that_the_machine_uses_is_refused(tmp_path: Path) -> Non
     made = opened(tmp_path, Bridge(subnet_ipv6="fd00:a1::/80"))
     made.close()
     assert "overlaps fd00:a1::/64 of lo" in made.problem
+
+
+def count_runs(monkeypatch):
+    real, runs = programs.run, []
+
+    def counted(*words, text=""):
+        runs.append(words[0])
+        return real(*words, text=text)
+
+    monkeypatch.setattr(programs, "run", counted)
+    return runs
+
+
+def test_allocations_that_come_and_go_together_share_the_runs_of_programs(tmp_path, monkeypatch):
+    made = opened(tmp_path)
+    attach(made, A, PORTS)
+    wanted = {f"{B}-{n}": (AllocatedPort(label="http", value=21000 + n, to=80),) for n in range(5)}
+    runs = count_runs(monkeypatch)
+    given = made.attach(wanted)
+    assert runs == ["ip", *5 * ["nsenter"], "nft"]
+    rules = run("nft", "list", "map", "ip", "encamp-nat", "everywhere")
+    for number, network in enumerate(given):
+        assert f" {network.address}/20 " in run("nsenter", f"--net={network.namespace}", "ip", "address")
+        assert f"tcp . {21000 + number} : {network.address} . 80" in rules
+    runs.clear()
+    made.detach(wanted)
+    assert runs == ["ip", "nft"]
+    assert left()[0] == ["lo", "encamp", port_name(A)]
+    assert not list(NAMESPACES.glob(f"encamp-{B}-*"))
+    assert "21000" not in run("nft", "list", "map", "ip", "encamp-nat", "everywhere")
+    made.detach([A])
+    made.close()
+    assert left() == NOTHING
+
+
+def test_a_network_that_was_only_half_made_again_is_completed_by_the_next_try(tmp_path, monkeypatch):
+    made = opened(tmp_path)
+    network = attach(made, A, PORTS)
+    run("ip", "link", "delete", port_name(A))
+    real = programs.ip
+
+    def fails_inside(lines, namespace=""):
+        if namespace:
+            raise NetworkProblem("not now")
+        real(lines)
+
+    monkeypatch.setattr(programs, "ip", fails_inside)
+    with pytest.raises(NetworkProblem):
+        attach(made, A, PORTS)
+    monkeypatch.undo()
+    assert attach(made, A, PORTS) == network
+    assert f" {network.address}/20 " in run("nsenter", f"--net={network.namespace}", "ip", "address")
+    made.detach([A])
+    made.close()

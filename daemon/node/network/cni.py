@@ -27,7 +27,8 @@ from daemon.model.node import Node, NodeNetwork
 from daemon.model.resources import AllocatedPort
 from daemon.node.env.interpolate import Interpolator
 from daemon.node.network import programs
-from daemon.node.network.networks import AllocNetwork, is_namespace
+from daemon.node.network.links import is_namespace
+from daemon.node.network.networks import AllocNetwork
 from daemon.node.network.plan import INSIDE
 from daemon.node.network.programs import NAMESPACES, NetworkProblem
 from plugins.private import private_directory

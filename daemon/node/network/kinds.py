@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+import asyncio
+from collections.abc import Callable, Collection, Sequence
 from pathlib import Path
 
+from daemon.aio.batches import Batches
 from daemon.model.alloc import Allocation
 from daemon.model.job import Job, TaskGroup
 from daemon.model.node import Node
+from daemon.model.resources import AllocatedPort
 from daemon.node.config import NodeConfig
 from daemon.node.env.interpolate import Interpolator
 from daemon.node.network.cni import CniNetworks, arguments
@@ -15,9 +18,15 @@ from daemon.node.network.networks import AllocNetwork, Networks
 from daemon.node.network.plan import Bridge
 from daemon.node.network.programs import NetworkProblem
 
+#: the first allocation of a batch waits for the last one, some 5 ms for each.
+_BATCH_MAX = 50
+
 
 class AllNetworks:
-    """Owned by the node's machine. Each method does the same as that of the two kinds."""
+    """Owned by the node's machine. Each method does the same as that of the two kinds.
+
+    Allocations that come or go at the same time share the runs of `ip` and `nft`, which cost more than their work.
+    """
 
     def __init__(self, config: NodeConfig) -> None:
         state = config.state_path
@@ -25,6 +34,9 @@ class AllNetworks:
         self._cni = CniNetworks(
             state / "cni-networks", config_dir=Path(config.cni_config_dir), path=config.cni_path
         )
+        turn = asyncio.Lock()
+        self._attaching = Batches(self._attach_all, turn, most=_BATCH_MAX)
+        self._detaching = Batches(self._detach_all, turn, most=_BATCH_MAX)
 
     def open(self) -> None:
         """Find out what this machine can do. Raises: OSError."""
@@ -35,16 +47,17 @@ class AllNetworks:
         """The node's record, with all networks."""
         return self._cni.offer(self._bridge.offer(node))
 
-    def attach(
+    async def attach(
         self, alloc: Allocation, job: Job, group: TaskGroup, texts: Callable[[], Interpolator]
     ) -> AllocNetwork:
         """Make the network of an allocation. Raises: NetworkProblem, OSError."""
         ports = alloc.allocated_resources.shared.ports
         kind, _, name = group.networks[0].mode.partition("/")
         if kind == "cni":
-            network = self._cni.attach(alloc.id, ports, name, arguments(job, group, texts()))
+            given = arguments(job, group, texts())
+            network = await asyncio.to_thread(self._cni.attach, alloc.id, ports, name, given)
         else:
-            network = self._bridge.attach(alloc.id, ports)
+            network = await self._attaching.do((alloc.id, ports))
         modes = [each.address_mode for each in group.services]
         modes += [check.address_mode for each in group.services for check in each.checks]
         if "alloc_ipv6" in modes and not network.address_ipv6:
@@ -53,6 +66,13 @@ class AllNetworks:
             )
             raise NetworkProblem(f'it has no IPv6 address, which address_mode = "alloc_ipv6" needs; {advice}')
         return network
+
+    def _attach_all(self, wanted: Sequence[tuple[str, Collection[AllocatedPort]]]) -> list[AllocNetwork]:
+        return self._bridge.attach(dict(wanted))
+
+    def _detach_all(self, alloc_ids: Sequence[str]) -> list[None]:
+        self._bridge.detach(alloc_ids)
+        return [None] * len(alloc_ids)
 
     @property
     def bridge(self) -> Bridge | None:
@@ -63,10 +83,10 @@ class AllNetworks:
         """Let allocations on the bridge ask the name server at this port of the bridge's address."""
         self._bridge.dns_port = port
 
-    def detach(self, alloc_id: str) -> None:
+    async def detach(self, alloc_id: str) -> None:
         """Remove the network of an allocation. Raises: NetworkProblem, OSError."""
-        self._bridge.detach(alloc_id)
-        self._cni.detach(alloc_id)
+        await self._detaching.do(alloc_id)
+        await asyncio.to_thread(self._cni.detach, alloc_id)
 
     def keep_only(self, alloc_ids: Collection[str]) -> None:
         """Remove the networks of all other allocations."""

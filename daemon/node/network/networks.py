@@ -10,38 +10,31 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import os
 import shutil
 import socket
 import threading
-from collections.abc import Callable, Collection
-from contextlib import suppress
+from collections.abc import Callable, Collection, Iterable, Mapping
 from pathlib import Path
 
 import msgspec
 
 from daemon.model.node import Node, NodeNetwork
 from daemon.model.resources import AllocatedPort
-from daemon.node.network import programs
+from daemon.node.network import links, programs
 from daemon.node.network.plan import (
-    INSIDE,
     MARK_MAX,
     Bridge,
     Lease,
     bridge_links,
-    cable,
     conflict,
     conflict_ipv6,
     free_address,
-    inside_links,
     mappings,
     mark_of,
-    namespace_name,
     plug,
     port_name,
-    quiet,
 )
-from daemon.node.network.programs import NAMESPACES, NetworkProblem, has_link
+from daemon.node.network.programs import NetworkProblem, has_link
 from daemon.node.network.rules import fewer_ports, forwarding, more_ports, no_forwarding, no_rules, ruleset
 from plugins.private import private_directory
 
@@ -145,30 +138,39 @@ class Networks:
         attributes = {**node.attributes, "network.bridge": self.bridge.subnet}
         return msgspec.structs.replace(node, attributes=attributes, node_resources=total)
 
-    # one allocation
+    # allocations
 
-    def attach(self, alloc_id: str, ports: Collection[AllocatedPort]) -> AllocNetwork:
-        """Make what is missing of an allocation's network. Raises: NetworkProblem, OSError."""
+    def attach(self, wanted: Mapping[str, Collection[AllocatedPort]]) -> list[AllocNetwork]:
+        """Make what is missing of the networks of these allocations, with their ports.
+
+        Raises: NetworkProblem, OSError.
+        """
         if self.problem:
             raise NetworkProblem(self.problem)
         with self._lock:
-            lease = self._leases.get(alloc_id) or self._lease(alloc_id, ports)
+            leases = [self._leases.get(each) or self._lease(each, ports) for each, ports in wanted.items()]
             self._make_bridge()
-        namespace = self._namespace(alloc_id)
-        is_new = not (lease.is_complete and is_namespace(namespace) and has_link(port_name(alloc_id)))
-        if is_new:
-            self._connect(lease)
-            self._store(msgspec.structs.replace(lease, is_complete=True))
-        self._show()
-        if is_new:
-            programs.forget_flows(self.bridge, [port.value for port in ports if port.static])
-        return AllocNetwork(
-            address=lease.address,
-            namespace=str(namespace),
-            directory=str(self._directory / alloc_id),
-            address_ipv6=self.bridge.ipv6_of(lease.address),
-            name_server=self.bridge.gateway if self.dns_port else "",
-        )
+            new = [
+                each
+                for each in leases
+                if not (each.is_complete and links.is_connected(self.bridge, each.alloc_id))
+            ]
+            self._mark(new, is_complete=False)
+            links.connect(self.bridge, new)
+            self._show()
+            static = [port.value for each in new for port in wanted[each.alloc_id] if port.static]
+            programs.forget_flows(self.bridge, static)
+            self._mark(new, is_complete=True)
+        return [
+            AllocNetwork(
+                address=lease.address,
+                namespace=str(links.namespace_of(self.bridge, lease.alloc_id)),
+                directory=str(self._directory / lease.alloc_id),
+                address_ipv6=self.bridge.ipv6_of(lease.address),
+                name_server=self.bridge.gateway if self.dns_port else "",
+            )
+            for lease in leases
+        ]
 
     def _lease(self, alloc_id: str, ports: Collection[AllocatedPort]) -> Lease:
         address = free_address(self.bridge, {each.address for each in self._leases.values()}, self._last)
@@ -196,47 +198,30 @@ class Networks:
         fresh.replace(directory / _LEASE)
         self._leases[lease.alloc_id] = lease
 
-    def _namespace(self, alloc_id: str) -> Path:
-        return NAMESPACES / namespace_name(self.bridge, alloc_id)
+    def _mark(self, leases: Iterable[Lease], *, is_complete: bool) -> None:
+        for lease in leases:
+            if self._leases[lease.alloc_id].is_complete != is_complete:
+                self._store(msgspec.structs.replace(lease, is_complete=is_complete))
 
-    def _connect(self, lease: Lease) -> None:
-        """Make the namespace, unless it exists, and connect it with the bridge."""
-        namespace, port = self._namespace(lease.alloc_id), port_name(lease.alloc_id)
-        lines = []
-        if not is_namespace(namespace):
-            # a crash, or a reboot where /run is on a disk, leaves a file that is no namespace
-            namespace.unlink(missing_ok=True)
-            lines.append(f"netns add {namespace.name}")
-        if has_link(port):
-            lines.append(f"link delete dev {port}")
-        lines.append(cable(self.bridge, lease.alloc_id))
-        inside = inside_links(self.bridge, lease.address)
-        if Path("/proc/sys/net/ipv6").exists():
-            lines.append(quiet(port))
-            if not self.bridge.subnet_ipv6:
-                inside.insert(0, quiet(INSIDE))
-        programs.ip([*lines, *plug(self.bridge, lease.alloc_id)])
-        programs.ip(inside, namespace=namespace.name)
-
-    def detach(self, alloc_id: str) -> None:
-        """Remove all that was made for an allocation. Its tasks have ended. Raises: NetworkProblem, OSError."""
-        if alloc_id not in self._leases:
-            return
-        namespace, port = self._namespace(alloc_id), port_name(alloc_id)
-        lines = [f"link delete dev {port}"] if has_link(port) else []
-        if is_namespace(namespace):
-            lines.append(f"netns delete {namespace.name}")
-        if lines:
-            programs.ip(lines)
-        namespace.unlink(missing_ok=True)
+    def detach(self, alloc_ids: Iterable[str]) -> None:
+        """Remove all that was made for allocations whose tasks have ended. Raises: NetworkProblem, OSError."""
         with self._lock:
-            ended = self._leases.pop(alloc_id)
-            if self._leases:
-                self._change(fewer_ports(self.bridge, ended, self._leases.values()))
-            else:
-                self._clear()
+            known = [each for each in dict.fromkeys(alloc_ids) if each in self._leases]
+            if not known:
+                return
+            links.disconnect(self.bridge, known)
+            ended = {each: self._leases.pop(each) for each in known}
+            try:
+                if self._leases:
+                    self._change(fewer_ports(self.bridge, ended.values(), self._leases.values()))
+                else:
+                    self._clear()
+            except NetworkProblem:
+                self._leases.update(ended)
+                raise
             # last, so that an agent which starts after a crash repeats all of this
-            shutil.rmtree(self._directory / alloc_id)
+            for alloc_id in known:
+                shutil.rmtree(self._directory / alloc_id)
 
     # what all allocations share
 
@@ -259,31 +244,18 @@ class Networks:
 
     def _clear(self) -> None:
         """Remove the bridge with everything that is still plugged in, and the rules."""
-        name = self.bridge.name
-        if has_link(name):
-            ports = {str(link["ifname"]) for link in programs.links("master", name)}
-            left = [
-                each.name
-                for each in NAMESPACES.glob(f"{name}-*")
-                if port_name(each.name.removeprefix(f"{name}-")) in ports
-            ]
-            lines = [
-                *(f"link delete dev {port}" for port in ports),
-                *(f"netns delete {each}" for each in left),
-            ]
-            programs.ip([*lines, f"link delete dev {name}"])
+        links.remove_bridge(self.bridge)
         programs.nft(no_rules(self.bridge))
         self._shown = set()
         programs.change_filter_rules(self.bridge, no_forwarding)
 
     def _show(self) -> None:
         """Let the rules know all allocations that have come meanwhile."""
-        with self._lock:
-            new = [lease for alloc_id, lease in self._leases.items() if alloc_id not in self._shown]
-            if new and self._shown:
-                self._change(more_ports(self.bridge, new))
-            elif new:
-                self._replace()
+        new = [lease for alloc_id, lease in self._leases.items() if alloc_id not in self._shown]
+        if new and self._shown:
+            self._change(more_ports(self.bridge, new))
+        elif new:
+            self._replace()
 
     def _change(self, script: str) -> None:
         """Change the rules by this script. If another program has removed them, or if a port still leads to an
@@ -303,8 +275,7 @@ class Networks:
 
     def keep_only(self, alloc_ids: Collection[str]) -> None:
         """Remove the networks of all other allocations, and put back what the machine has lost of these."""
-        for alloc_id in set(self._leases) - set(alloc_ids):
-            self._try(lambda alloc_id=alloc_id: self.detach(alloc_id))  # type: ignore[misc]
+        self._try(lambda: self.detach(set(self._leases) - set(alloc_ids)))
         self.repair()
 
     def repair(self) -> None:
@@ -342,13 +313,6 @@ class Networks:
         if self._claim is not None:
             self._claim.close()
             self._claim = None
-
-
-def is_namespace(path: Path) -> bool:
-    """Whether a namespace is mounted there."""
-    with suppress(FileNotFoundError):
-        return path.stat().st_dev == os.stat("/proc/self/ns/net").st_dev
-    return False
 
 
 def _switch_on(setting: Path) -> None:

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import hashlib
 import ipaddress
+import zlib
 from collections.abc import Collection, Iterable
 
 import msgspec
@@ -188,6 +189,18 @@ def plug(bridge: Bridge, alloc_id: str) -> list[str]:
         f"link set dev {port} master {bridge.name} up",
         f"link set dev {port} type bridge_slave hairpin {hairpin}",
     ]
+
+
+def unplug(bridge: Bridge, ports: Collection[str]) -> list[str]:
+    """Lines for `ip -batch` that remove these interfaces.
+
+    The kernel pauses for some 40 ms after each removal, and only once for a whole group of interfaces.
+    """
+    if not ports:
+        return []
+    # far above the numbers that people give to groups of their own
+    group = 1 << 30 | zlib.crc32(bridge.name.encode()) >> 2
+    return [*(f"link set dev {port} group {group}" for port in ports), f"link delete group {group}"]
 
 
 def inside_links(bridge: Bridge, address: str) -> list[str]:

@@ -57,6 +57,8 @@ def run(*words: str, text: str = "", more: Mapping[str, str] = MappingProxyType(
 
 def ip(lines: Sequence[str], *, namespace: str = "") -> None:
     """Carry out these lines, up to the first that fails. Raises: NetworkProblem."""
+    if not lines:
+        return
     # `ip -n` would copy all mounts of the machine, and each allocation has some
     where = ("nsenter", f"--net={NAMESPACES / namespace}") if namespace else ()
     run(*where, "ip", "-batch", "-", text="\n".join(lines) + "\n")

@@ -76,9 +76,9 @@ def more_ports(bridge: Bridge, leases: Iterable[Lease]) -> str:
     return "".join(f"add element {port} : {target} }}\n" for port, target in _targets(bridge, leases).items())
 
 
-def fewer_ports(bridge: Bridge, ended: Lease, others: Iterable[Lease]) -> str:
-    """The same for the removal of an allocation. A port that another one has already stays."""
-    ports = _targets(bridge, [ended]).keys() - _targets(bridge, others).keys()
+def fewer_ports(bridge: Bridge, ended: Iterable[Lease], others: Iterable[Lease]) -> str:
+    """The same for the removal of allocations. A port that another one has already stays."""
+    ports = _targets(bridge, ended).keys() - _targets(bridge, others).keys()
     return "".join(f"delete element {port} }}\n" for port in sorted(ports))
 
 

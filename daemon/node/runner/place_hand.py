@@ -67,12 +67,8 @@ class PlaceHand:
         await asyncio.to_thread(self._prepare_disk, placed, self._task_dirs(placed, node), again)
         if not placed.group.has_own_network:
             return None
-        return await asyncio.to_thread(
-            self._deps.networks.attach,
-            placed.alloc,
-            placed.job,
-            placed.group,
-            lambda: texts_of(placed, None, node),
+        return await self._deps.networks.attach(
+            placed.alloc, placed.job, placed.group, lambda: texts_of(placed, None, node)
         )
 
     def _task_dirs(self, placed: Placed, node: NodeView) -> tuple[TaskDirs, ...]:
@@ -114,7 +110,7 @@ class PlaceHand:
             log.error("allocation %s: its directory cannot be cleared: %s", placed.alloc.id, error)
         if placed.group.has_own_network:
             try:
-                await asyncio.to_thread(self._deps.networks.detach, placed.alloc.id)
+                await self._deps.networks.detach(placed.alloc.id)
             except (OSError, NetworkProblem) as error:
                 log.error("allocation %s: its network cannot be removed: %s", placed.alloc.id, error)
 

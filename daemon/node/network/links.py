@@ -1,0 +1,92 @@
+"""Makes and removes the namespaces of allocations and their links to the bridge, for many at once. Blocking.
+
+Each function raises NetworkProblem or OSError, and may then be called again.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Collection, Iterable
+from contextlib import suppress
+from pathlib import Path
+
+from daemon.node.network import programs
+from daemon.node.network.plan import (
+    INSIDE,
+    Bridge,
+    Lease,
+    cable,
+    inside_links,
+    namespace_name,
+    plug,
+    port_name,
+    quiet,
+    unplug,
+)
+from daemon.node.network.programs import NAMESPACES, has_link
+
+
+def namespace_of(bridge: Bridge, alloc_id: str) -> Path:
+    """Where the namespace of an allocation is mounted."""
+    return NAMESPACES / namespace_name(bridge, alloc_id)
+
+
+def is_namespace(path: Path) -> bool:
+    """Whether a namespace is mounted there."""
+    with suppress(FileNotFoundError):
+        return path.stat().st_dev == os.stat("/proc/self/ns/net").st_dev
+    return False
+
+
+def is_connected(bridge: Bridge, alloc_id: str) -> bool:
+    """Whether the allocation has its namespace and its link."""
+    return is_namespace(namespace_of(bridge, alloc_id)) and has_link(port_name(alloc_id))
+
+
+def connect(bridge: Bridge, leases: Collection[Lease]) -> None:
+    """Make the namespaces that do not exist, and connect all of them anew with the bridge."""
+    has_ipv6 = Path("/proc/sys/net/ipv6").exists()
+    lines = unplug(bridge, _ports(lease.alloc_id for lease in leases))
+    for lease in leases:
+        namespace = namespace_of(bridge, lease.alloc_id)
+        if not is_namespace(namespace):
+            # a crash, or a reboot where /run is on a disk, leaves a file that is no namespace
+            namespace.unlink(missing_ok=True)
+            lines.append(f"netns add {namespace.name}")
+        lines.append(cable(bridge, lease.alloc_id))
+        if has_ipv6:
+            lines.append(quiet(port_name(lease.alloc_id)))
+        lines += plug(bridge, lease.alloc_id)
+    programs.ip(lines)
+    first = [quiet(INSIDE)] if has_ipv6 and not bridge.subnet_ipv6 else []
+    for lease in leases:
+        inside = [*first, *inside_links(bridge, lease.address)]
+        programs.ip(inside, namespace=namespace_name(bridge, lease.alloc_id))
+
+
+def disconnect(bridge: Bridge, alloc_ids: Collection[str]) -> None:
+    """Remove the links and the namespaces of these allocations, as far as they exist."""
+    namespaces = [namespace_of(bridge, each) for each in alloc_ids]
+    lines = [f"netns delete {each.name}" for each in namespaces if is_namespace(each)]
+    programs.ip([*unplug(bridge, _ports(alloc_ids)), *lines])
+    for namespace in namespaces:
+        namespace.unlink(missing_ok=True)
+
+
+def remove_bridge(bridge: Bridge) -> None:
+    """Remove the bridge, if it exists, with everything that is still plugged in."""
+    name = bridge.name
+    if not has_link(name):
+        return
+    ports = {str(link["ifname"]) for link in programs.links("master", name)}
+    lines = [
+        f"netns delete {each.name}"
+        for each in NAMESPACES.glob(f"{name}-*")
+        if port_name(each.name.removeprefix(f"{name}-")) in ports
+    ]
+    programs.ip([*unplug(bridge, sorted(ports)), *lines, f"link delete dev {name}"])
+
+
+def _ports(alloc_ids: Iterable[str]) -> list[str]:
+    """The interfaces that these allocations have on the node."""
+    return list(filter(has_link, map(port_name, alloc_ids)))
