@@ -19,6 +19,8 @@ from daemon.model.tasks import EventType
 from daemon.node.client_stop import passed_s
 from daemon.node.config import GcLimits
 from daemon.node.gc import DiskUse, Ended, collectable, reason
+from daemon.node.runner.alloc_runner import AllocRunner
+from daemon.node.runner.inputs import Prepared
 from daemon.node.runner.records import AllocPhase, AllocRecord
 from daemon.node.store import Contact, NodeStore
 from plugins import mounts
@@ -200,6 +202,29 @@ async def test_a_full_state_disk_starts_nothing_and_says_so(data_dir):
             assert len(agent.runners) == 7
     finally:
         mounts.unmount_below(state)
+
+
+async def test_a_start_that_a_full_disk_prevents_while_it_is_called_off_ends_the_allocation(
+    data_dir, monkeypatch
+):
+    real_feed, real_put = AllocRunner.feed, NodeStore.put_record
+
+    def feed(runner, input):
+        real_feed(runner, input)
+        if isinstance(input, Prepared):
+            runner.stop("not needed")
+
+    async def put_record(store, alloc_id, record):
+        if record.phase == AllocPhase.KILLING:
+            raise sqlite3.OperationalError("database or disk is full")
+        await real_put(store, alloc_id, record)
+
+    monkeypatch.setattr(AllocRunner, "feed", feed)
+    monkeypatch.setattr(NodeStore, "put_record", put_record)
+    server = Server()
+    async with running(data_dir, server):
+        ended = await server.status(server.place(JOB), ClientStatus.COMPLETE)
+        assert not ended.task_states["web"].started_at_ns
 
 
 async def test_after_a_reboot_what_ran_starts_again_without_a_server(data_dir):

@@ -22,6 +22,7 @@ from daemon.fleet import view
 from daemon.model.plan import PlanResult
 from daemon.node import allocations
 from daemon.node.migration import Migration
+from daemon.node.runner.alloc_runner import AllocRunner
 from daemon.node.store import NodeStore
 from daemon.node.volumes.manager import VolumeManager
 from daemon.rpc.stay import Stay
@@ -138,6 +139,9 @@ def _unheld(real):
 
 
 BUGS = {
+    "crash in the runner of an allocation": Bug(
+        AllocRunner, "_report", lambda real: lambda *_: {}["gone"], "has hit a bug", 1, "short"
+    ),
     "give up all nodes at once": Bug(
         Brake, "holds", _hold_nobody, "given up within a minute", 1, "mass_loss"
     ),

@@ -77,7 +77,7 @@ def _logging(world):
     handler = StoryHandler(world)
     before = root.handlers[:], root.level, logging.raiseExceptions
     root.handlers[:] = [handler]
-    root.setLevel(logging.INFO if world.story is not None else logging.CRITICAL + 1)
+    root.setLevel(logging.INFO if world.story is not None else logging.ERROR)
     try:
         with warnings.catch_warnings():
             yield

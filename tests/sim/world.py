@@ -11,9 +11,11 @@ import contextlib
 import contextvars
 import hashlib
 import logging
+import sqlite3
 import warnings
 from random import Random
 
+from daemon.model.errors import EncampError, InvariantBroken
 from tests.sim.loop import VirtualLoop
 from tests.sim.network import Network
 from tests.sim.process import CURRENT, Machine
@@ -140,7 +142,10 @@ class World:
 
 
 class StoryHandler(logging.Handler):
-    """Log lines of the simulated programs, as part of the story and not of the digest."""
+    """Log lines of the simulated programs, as part of the story and not of the digest.
+
+    A line about an exception that only a bug can raise breaks a rule, even if the cluster gets over it.
+    """
 
     def __init__(self, world):
         super().__init__()
@@ -148,11 +153,17 @@ class StoryHandler(logging.Handler):
 
     def emit(self, record):
         process = CURRENT.get()
-        if self._world.story is None or process is None:
+        if process is None:
             return
-        words = record.getMessage()
-        if record.exc_info and record.exc_info[1] is not None:
-            words += f" [{record.exc_info[1]!r}]"
-        self._world.story.append(
-            f"{self._world.loop.time():.6f} {process.name} {record.levelname.lower()} {record.name}: {words}"
+        words, error = record.getMessage(), record.exc_info[1] if record.exc_info else None
+        if error is not None:
+            words += f" [{error!r}]"
+        if self._world.story is not None:
+            self._world.story.append(
+                f"{self._world.loop.time():.6f} {process.name} {record.levelname.lower()} {record.name}: {words}"
+            )
+        is_bad_luck = isinstance(error, EncampError | OSError | sqlite3.Error) and not isinstance(
+            error, InvariantBroken
         )
+        if error is not None and not is_bad_luck and not self._world.is_over:
+            self._world.violated(f"{process.name} has hit a bug: {words}")

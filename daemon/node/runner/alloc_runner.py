@@ -223,14 +223,7 @@ class AllocRunner:
         allowed: list[Effect] = []
         for effect in effects:
             if isinstance(effect, Launch):
-                failed = i.LaunchFailed(
-                    attempt=effect.attempt,
-                    message=message,
-                    recoverable=True,
-                    setup=True,
-                    jitter=self._deps.random_.random(),
-                )
-                self.feed(i.ForTask(task=effect.task, input=failed))
+                self._hands[effect.task].refuse(effect, message)
             else:
                 allowed.append(effect)
         return allowed

@@ -82,6 +82,11 @@ class TaskHand:
             self._launch.cancel()
         self._queue.put_nowait(effect)
 
+    def refuse(self, effect: Launch, why: str) -> None:
+        """Answer a launch with a failure, without trying it. An Abort that follows then needs no answer."""
+        self._answered = effect.attempt
+        self._feed(self._failed(effect.attempt, why, recoverable=True, setup=True))
+
     def driver(self) -> RemoteDriver:
         """The task's driver, whatever its health. Raises DriverError when the node does not have it (any more)."""
         name = self._placed().task(self._name).driver
