@@ -236,9 +236,10 @@ def _next(job: Job, group: TaskGroup, alloc: Allocation, due: set[str]) -> str:
 
 
 def _last_word(alloc: Allocation) -> str:
-    """The most important task event; of several, the newest."""
+    """The most important task event; of several, the newest. If a task has failed, the others do not count."""
+    states = sorted(alloc.task_states.items())
     for kind in _TELLING:
-        for name, state in sorted(alloc.task_states.items()):
+        for name, state in [(name, state) for name, state in states if state.failed] or states:
             for event in reversed(state.events):
                 if event.type == kind:
                     return f"task {name!r}: {event.type}: {event.display_message or event.message}"

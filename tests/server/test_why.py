@@ -239,3 +239,19 @@ async def test_work_that_seems_to_end_its_nodes_waits(kit: Kit) -> None:
         )
     assert [each.id for each in kit.live("web")] == [alloc.id], "no third node is tried"
     assert "the work may end its nodes" in await words(kit)
+
+
+async def test_the_task_that_failed_is_blamed_and_not_one_that_was_stopped_for_it(kit: Kit) -> None:
+    def ended(code, **facts):
+        event = TaskEvent(type=EventType.TERMINATED, time_ns=1, display_message=f"Exit Code: {code}")
+        return TaskState(state="dead", events=(event,), **facts)
+
+    node = await kit.node()
+    await kit.run_and_settle(make_job())
+    states = {"a-sidecar": ended(0), "t": ended(3, failed=True)}
+    update = msgspec.structs.replace(
+        kit.live("web")[0], client_status=ClientStatus.FAILED, task_states=states
+    )
+    request = m.NodeUpdateAllocRequest(node_id=node.id, secret_id=node.secret_id, updates=(update,))
+    await kit.call(methods.NODE_UPDATE_ALLOC, request)
+    assert "failed: task 't': Terminated: Exit Code: 3" in await words(kit)
