@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from daemon.model.server import ServerRecord
-from daemon.server.cluster.presence import objection, objection_across, presence_of, tags_of
+from daemon.server.cluster.presence import health_of, objection, objection_across, presence_of, tags_of
 from gossip import Member, Status
 from gossip.core.tags import encode_tags
 
@@ -28,10 +28,16 @@ def member(record=RECORD, cluster="", status=Status.ALIVE, **more):
 
 def test_a_server_is_read_as_it_was_told():
     found = presence_of(member(cluster="c1", region="west"))
-    assert found == (RECORD, "c1", Status.ALIVE, False, "west")
+    assert found == (RECORD, "c1", Status.ALIVE, False, "west", False)
     assert presence_of(member(is_faulty=True)).is_faulty
     assert presence_of(member(status=Status.SUSPECT)).is_here
     assert not presence_of(member(status=Status.FAILED)).is_here
+
+
+def test_a_server_of_another_region_is_shown_as_its_leader_while_it_is_there():
+    assert health_of(presence_of(member(is_leader=True))).leader
+    assert not health_of(presence_of(member())).leader
+    assert not health_of(presence_of(member(is_leader=True, status=Status.FAILED))).leader
 
 
 @pytest.mark.parametrize("level", ["", "x", "²", "-1"])
@@ -42,7 +48,9 @@ def test_strange_tags_do_no_harm(level):
 
 def test_long_names_fit_into_the_tags():
     long = "é" * 300
-    tags = tags_of(ServerRecord(id=RECORD.id, name=long, datacenter=long), "c" * 36)
+    tags = tags_of(
+        ServerRecord(id=RECORD.id, name=long, datacenter=long), "c" * 36, is_faulty=True, is_leader=True
+    )
     assert encode_tags(tags)
 
 

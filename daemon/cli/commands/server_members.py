@@ -12,7 +12,7 @@ from daemon.rpc.calls.autopilot import SERVER_MEMBERS
 
 
 @command("members", example="encamp server members")
-@wan_option("List the servers of all regions. Which one leads is known only for the region that answers.")
+@wan_option("List the servers of all regions.")
 @verbose_option
 @json_option
 @with_session

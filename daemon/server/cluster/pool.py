@@ -151,10 +151,16 @@ class Pool:
 
     def _tags(self) -> dict[str, str]:
         is_faulty = self._log.fault is not None
-        return tags_of(self._record, self._log.cluster_id, self._region, is_faulty=is_faulty)
+        return tags_of(
+            self._record,
+            self._log.cluster_id,
+            self._region,
+            is_faulty=is_faulty,
+            is_leader=self._log.is_leader,
+        )
 
     async def _announce(self, gossip: Gossip) -> None:
-        """Tell the others when this server gets a cluster, or its log a fault."""
+        """Tell the others when this server gets a cluster, begins or ceases to lead, or its log has a fault."""
         told = self._tags()
         while True:
             seen = self._log.changed.value

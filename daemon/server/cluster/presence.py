@@ -18,6 +18,8 @@ from gossip import Member, Status
 _NAME_BYTES_MAX = 80
 #: a server whose log cannot be written any more.
 _FAULTY = "faulty"
+#: a server that leads its region. This is for people; no decision depends on it.
+_LEADER = "leader"
 
 
 class Presence(NamedTuple):
@@ -30,6 +32,7 @@ class Presence(NamedTuple):
     #: its log cannot be written, so that it takes no part in the consensus.
     is_faulty: bool
     region: str
+    is_leader: bool = False
 
     @property
     def is_here(self) -> bool:
@@ -38,7 +41,12 @@ class Presence(NamedTuple):
 
 
 def tags_of(
-    record: ServerRecord, cluster_id: str, region: str = "", *, is_faulty: bool = False
+    record: ServerRecord,
+    cluster_id: str,
+    region: str = "",
+    *,
+    is_faulty: bool = False,
+    is_leader: bool = False,
 ) -> dict[str, str]:
     """What a server tells the others about itself."""
     tags = {
@@ -52,6 +60,7 @@ def tags_of(
         "level": str(record.feature_level),
         "cluster": cluster_id,
         _FAULTY: "1" if is_faulty else "",
+        _LEADER: "1" if is_leader else "",
     }
     return {key: value for key, value in tags.items() if value}
 
@@ -73,11 +82,18 @@ def presence_of(member: Member) -> Presence:
         version=tags.get("build", ""),
         feature_level=int(level) if level.isascii() and level.isdigit() else 1,
     )
-    return Presence(record, tags.get("cluster", ""), member.status, _FAULTY in tags, tags.get("region", ""))
+    return Presence(
+        record,
+        tags.get("cluster", ""),
+        member.status,
+        _FAULTY in tags,
+        tags.get("region", ""),
+        _LEADER in tags,
+    )
 
 
 def health_of(presence: Presence) -> ServerHealth:
-    """The same for people. Gossip does not say which server leads another region, or how far its log is."""
+    """The same for people. Gossip does not say which servers of another region vote, or how far their logs are."""
     record, status = presence.record, presence.status
     words = {Status.FAILED: "failed", Status.LEFT: "left"}
     return ServerHealth(
@@ -88,6 +104,7 @@ def health_of(presence: Presence) -> ServerHealth:
         raft_address=record.raft_address,
         version=record.version,
         status=words.get(status, "alive"),
+        leader=presence.is_leader and presence.is_here,
         healthy=presence.is_here and not presence.is_faulty,
         region=presence.region,
         gossip=status.value,
