@@ -31,8 +31,10 @@ class Action(NamedTuple):
     foot: str = ""
 
 
-def _change(id_: str, keys: str, words: str, needs: str, command: str, asks: str = "") -> Action:
-    return Action(id_, keys, words, needs=needs, command=tuple(command.split()), asks=asks, changes=True)
+def _change(
+    id_: str, keys: str, words: str, needs: str, command: str, asks: str = "", foot: str = ""
+) -> Action:
+    return Action(id_, keys, words, "", needs, tuple(command.split()), asks, changes=True, foot=foot)
 
 
 ACTIONS: tuple[Action, ...] = (
@@ -59,13 +61,18 @@ ACTIONS: tuple[Action, ...] = (
     Action("wrap", "w", "wrap long lines", "lines", foot="wrap"),
     Action("follow", "f", "follow the end", "lines"),
     Action("output", "o", "stdout, stderr, or both", "logs", foot="output"),
+    Action("line_down", "j,down", "one line down", "map"),
+    Action("line_up", "k,up", "one line up", "map"),
+    Action("left", "left", "to the left", "map"),
+    Action("right", "right", "to the right", "map"),
+    Action("choose", "enter", "open", "map", foot="open"),
     Action("measure", "s", "CPU or memory", "map", foot="CPU/memory"),
     # all pages
     Action("back", "escape", "back"),
     Action("search", "slash", "search", foot="search"),
     Action("invert", "exclamation_mark", "show what does not match"),
     Action("prompt", "colon", "type a command or a page"),
-    Action("next_tab", "tab,right_square_bracket", "next tab"),
+    Action("next_tab", "tab,right_square_bracket", "next tab", foot="tabs"),
     Action("previous_tab", "shift+tab,left_square_bracket", "tab before"),
     Action("next_sort", "greater_than_sign", "sort by the next column"),
     Action("previous_sort", "less_than_sign", "sort by the column before"),
@@ -76,6 +83,7 @@ ACTIONS: tuple[Action, ...] = (
     Action("save", "ctrl+o", "save what is shown to a file"),
     Action("menu", "m,X", "menu of all actions", foot="menu"),
     Action("region", "at", "look at another region"),
+    Action("connection", "C", "connect to another server"),
     Action("theme", "T", "light or dark"),
     Action("help", "question_mark,f1", "help", foot="help"),
     Action("leave", "q", "back; on the first page: quit"),
@@ -96,10 +104,10 @@ ACTIONS: tuple[Action, ...] = (
     Action("why", "x", "why it does not run", needs="job", foot="why"),
     Action("edit", "e", "edit and run the job", needs="job", changes=True, foot="edit"),
     Action("files", "F", "files", needs="alloc", foot="files"),
-    Action("shell", "E,s", "a shell in the task", needs="alloc", changes=True),
+    Action("shell", "E,s", "a shell in the task", needs="alloc", changes=True, foot="shell"),
     Action("node", "N", "its node", needs="node"),
     # changing it
-    _change("stop_job", "K", "stop the job", "job", "job stop -detach -yes {job}", "Stop job {job}?"),
+    _change("stop_job", "K", "stop the job", "job", "job stop -detach -yes {job}", "Stop job {job}?", "stop"),
     _change("purge_job", "", "stop and delete the job", "job", "job stop -detach -yes -purge {job}",
             "Stop job {job}, and delete it with its history?"),
     _change("start_job", "", "start the stopped job again", "job", "job start -detach {job}"),
@@ -109,12 +117,12 @@ ACTIONS: tuple[Action, ...] = (
     _change("stop_alloc", "", "stop the allocation, and replace it", "alloc", "alloc stop -detach {alloc}",
             "Stop {name}, and let the servers replace it?"),
     _change("drain", "D", "drain the node", "node", "node drain -enable -detach -yes {node}",
-            "Move all work off node {node_name}?"),
+            "Move all work off node {node_name}?", "drain"),
     _change("undrain", "", "end the drain", "node", "node drain -disable -yes {node}"),
     _change("ineligible", "", "no new work on the node", "node", "node eligibility -disable {node}"),
     _change("eligible", "U", "allow new work on the node", "node", "node eligibility -enable {node}"),
     _change("promote", "P", "promote the canaries", "deployment", "deployment promote -detach {deployment}",
-            "Promote the canaries of job {job}?"),
+            "Promote the canaries of job {job}?", "promote"),
     _change("fail", "", "fail the rollout", "deployment", "deployment fail {deployment}",
             "Fail the rollout of job {job}?"),
     _change("pause_rollout", "", "pause the rollout", "deployment", "deployment pause {deployment}"),
@@ -122,13 +130,27 @@ ACTIONS: tuple[Action, ...] = (
 )  # fmt: skip
 
 
-def bindings_of(where: str, *, read_only: bool = False) -> list[BindingType]:
-    """The key bindings of a widget, or of all pages (""). The ids are those of a user's keymap."""
+def bindings_of(where: str) -> list[BindingType]:
+    """The key bindings of a widget, or of all pages (""). The ids are those of a user's keymap.
+
+    An action without keys is bound to one that no keyboard has, because a keymap can only change bindings.
+    """
     return [
-        Binding(action.keys, call_of(action), action.words, show=bool(action.foot), id=action.id)
+        Binding(
+            action.keys or f"none_{action.id}",
+            call_of(action),
+            action.words,
+            show=False,
+            id=action.id,
+            priority=action.id in TAKE_TEXT,
+        )
         for action in ACTIONS
-        if action.where == where and action.keys and not (read_only and action.changes)
+        if action.where == where
     ]
+
+
+#: what is typed right after these must reach the prompt, and must not count as further actions.
+TAKE_TEXT = ("search", "prompt")
 
 
 def call_of(action: Action) -> str:
@@ -140,7 +162,7 @@ def call_of(action: Action) -> str:
 
 
 #: actions on the whole application. Those on the selected object are, too.
-_OF_THE_APP = frozenset({"page", "region", "theme", "help", "pause", "save", "menu", "quit"})
+_OF_THE_APP = frozenset({"page", "region", "connection", "theme", "help", "pause", "save", "menu", "quit"})
 
 
 def possible(target: Mapping[str, str], *, read_only: bool) -> list[Action]:

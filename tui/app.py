@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import shlex
 import subprocess
 import threading
@@ -11,44 +10,45 @@ from collections import deque
 from collections.abc import Callable, Mapping
 from datetime import tzinfo
 from functools import partial
+from os.path import expanduser
 from pathlib import Path
 from typing import Any, ClassVar
 
 from textual.app import App
 from textual.binding import Binding, BindingType
-from textual.command import DiscoveryHit, Hit, Hits, Provider
 
+from daemon.cli.alloc_choice import task_names
 from daemon.cli.settings import Settings
+from daemon.cli.text import clean
 from daemon.model.errors import EncampError
-from daemon.rpc.calls.views import ViewFrame
-from tui.actions import ACTIONS, by_id, call_of, possible
+from daemon.rpc.calls.allocs import ALLOC_GET
+from daemon.rpc.calls.views import ViewFrame, ViewSpec
+from tui.actions import by_id, call_of, possible
 from tui.commands import Runner
 from tui.dialogs import Confirm, Menu, help_text, keys_of
 from tui.editor import EditorPage
 from tui.events import EventsPage
 from tui.feed import Feed
+from tui.files import FilesPage
+from tui.frame import counts_of
 from tui.grid import Grid
 from tui.keymap import read_keys
 from tui.lines import Lines
+from tui.output import Pane
 from tui.page import Page
-from tui.pages import (
-    LISTS,
-    FilesPage,
-    FollowPage,
-    LogsPage,
-    OverviewPage,
-    ServersPage,
-    TopologyPage,
-    alloc_page,
-    job_page,
-    list_page,
-    node_page,
-    text_page,
-)
+from tui.pages import LISTS, LogsPage, OverviewPage, list_page, node_page, page_of, text_page
+from tui.palette import Actions
+from tui.servers import ServersPage
+from tui.switching import choose_region, choose_server
+from tui.topology import TopologyPage
+from tui.words import ON_LIGHT
 
 #: seconds between two points of a trend, and how many there are.
 TREND_S = 5.0
 TREND_MAX = 60
+#: table -> the status whose count is followed.
+_TRENDS = {"servers": "alive", "nodes": "ready", "jobs": "running", "allocs": "running", "evals": "pending",
+           "deployments": "running"}  # fmt: skip
 PAGES: dict[str, Callable[[], Page]] = {
     "overview": OverviewPage,
     "topology": TopologyPage,
@@ -56,35 +56,6 @@ PAGES: dict[str, Callable[[], Page]] = {
     "events": EventsPage,
     **{name: partial(list_page, name) for name in LISTS},
 }
-
-
-class Actions(Provider):
-    """The palette: all actions that are possible now."""
-
-    async def discover(self) -> Hits:
-        """Everything, before something is typed."""
-        for words, work in self._all():
-            yield DiscoveryHit(words, work)
-
-    async def search(self, query: str) -> Hits:
-        """What matches."""
-        matcher = self.matcher(query)
-        for words, work in self._all():
-            if (score := matcher.match(words)) > 0:
-                yield Hit(score, matcher.highlight(words), work)
-
-    def _all(self) -> list[tuple[str, Callable[[], Any]]]:
-        app = self.app
-        assert isinstance(app, Tui)
-        page = app.page
-        if page is None:
-            return []
-        found: list[tuple[str, Callable[[], Any]]] = []
-        for action in ACTIONS:
-            if action.where or not page.check_action(action.id, ()):
-                continue
-            found.append((action.words, partial(page.run_action, call_of(action))))
-        return found
 
 
 class Tui(App[None]):
@@ -100,7 +71,11 @@ class Tui(App[None]):
     def __init__(self, settings: Settings, *, read_only: bool = False, first: str = "overview") -> None:
         super().__init__()
         self.runner = self.make_runner(settings)
-        self.read_only = read_only
+        self.read_only = self._shall_only_read = read_only
+        #: the address and the key file with which it was started.
+        self.first_connection = settings.address, settings.key_file
+        #: action -> the user's own keys.
+        self.own_keys: dict[str, str] = {}
         self.namespace = settings.namespace or "*"
         self.frame: ViewFrame | None = None
         #: why there is no connection; "" while there is one.
@@ -124,7 +99,7 @@ class Tui(App[None]):
 
     def on_mount(self) -> None:
         """Show the first page at once, and begin to connect."""
-        self.theme = "textual-dark"
+        self.theme, self.ansi_theme_light = "textual-dark", ON_LIGHT
         self._read_keys()
         self.push_screen(PAGES[self._first]())
         self.feed.start()
@@ -138,18 +113,19 @@ class Tui(App[None]):
 
     def _read_keys(self) -> None:
         """Use the keys of the user's own file."""
-        keys, problem = read_keys()
+        self.own_keys, problem = read_keys()
         if problem:
             self.tell(problem, is_error=True)
-        self.set_keymap(keys)
+        self.set_keymap(self.own_keys)
 
     def now_ns(self) -> int:
         """The time of day."""
         return time.time_ns()
 
-    def clock(self) -> float:
-        """Seconds that pass."""
-        return time.monotonic()
+    @property
+    def index(self) -> int:
+        """Of the cluster's state, as far as it is known."""
+        return self.frame.index if self.frame is not None else 0
 
     @property
     def age_s(self) -> float:
@@ -188,7 +164,7 @@ class Tui(App[None]):
             return
         self._heard_at = time.monotonic()
         self.frame = frame
-        self.read_only = self.read_only or frame.read_only
+        self.read_only = self._shall_only_read or frame.read_only
         page = self.page
         # a page that is being closed has lost its widgets
         if page is not None and page.is_mounted and page.query(".body > *"):
@@ -206,10 +182,9 @@ class Tui(App[None]):
     def _note_trends(self) -> None:
         if self.frame is None or self.lost:
             return
-        for table, busy in (("nodes", "ready"), ("jobs", "running"), ("allocs", "running"), ("evals", "pending"),
-                            ("deployments", "running")):  # fmt: skip
+        for table, busy in _TRENDS.items():
             points = self._points.setdefault(table, deque(maxlen=TREND_MAX))
-            points.append(getattr(self.frame.overview, table).get(busy, 0))
+            points.append(counts_of(self.frame, table).get(busy, 0))
             self.trends[table] = list(points)
 
     # ---- what pages ask for ----
@@ -224,21 +199,16 @@ class Tui(App[None]):
         """Ask before something dangerous."""
         self.push_screen(Confirm(question), answered)
 
-    def open(self, table: str, target: Mapping[str, str]) -> None:
-        """Open an object of a table."""
-        if table == "jobs":
-            self.push_screen(job_page(target))
-        elif table == "allocs":
-            self.push_screen(alloc_page(target))
-        elif table == "nodes":
-            self.push_screen(node_page(target))
-        elif table == "evals":
-            self.push_screen(text_page("evaluation", ("eval", "status", target["eval"]), target))
-        elif table == "services":
-            name = target["service"]
-            self.push_screen(text_page(name, ("service", "info", "-verbose", name), target))
-        elif table == "deployments":
-            self.push_screen(text_page("rollout", ("deployment", "status", target["deployment"]), target))
+    def open(self, target: Mapping[str, str]) -> None:
+        """Open the object of a row."""
+        if (page := page_of(target)) is not None:
+            self.push_screen(page)
+
+    def connect(self, address: str, key_file: str, region: str = "") -> None:
+        """Look somewhere else. What is on the screen would not be true there."""
+        self.feed.reconnect(address, key_file, region)
+        self.frame, self.lost, self.is_paused, self.trends, self._points = None, "", False, {}, {}
+        self.action_page("overview")
 
     def go_back(self) -> None:
         """Close this page; the first one stays."""
@@ -246,62 +216,56 @@ class Tui(App[None]):
             self.pop_screen()
 
     def names(self) -> list[str]:
-        """The pages that can be typed."""
-        return sorted(PAGES)
+        """What can be typed besides commands."""
+        return [*sorted(PAGES), "connect"]
 
     def order(self, line: str) -> None:
-        """A typed page or command."""
-        if line in PAGES:
-            self.action_page(line)
-        elif line in ("q", "quit"):
+        """A typed page with what to search for there, another connection, or a command."""
+        try:
+            first, *rest = shlex.split(line) or [""]
+        except ValueError as error:
+            self.tell(f"this cannot be read: {error}", is_error=True)
+            return
+        if first in PAGES:
+            self.action_page(first, " ".join(rest))
+        elif first in ("q", "quit"):
             self.exit()
-        elif line and self.read_only:
+        elif first == "connect" and len(rest) in (1, 2):
+            self.connect(rest[0], expanduser(rest[1]) if rest[1:] else self.runner.settings.key_file)
+        elif first == "connect":
+            self.tell("write it as: connect ADDRESS [KEY_FILE]", is_error=True)
+        elif first and self.read_only:
             self.tell("read only: `:` opens pages here, and runs no commands", is_error=True)
-        elif line:
-            try:
-                words = tuple(shlex.split(line))
-            except ValueError as error:
-                self.tell(f"this cannot be read: {error}", is_error=True)
-                return
-            self.push_screen(FollowPage(line, words, {}))
+        elif first:
+            self.push_screen(Page(line, [Pane(line, command=(first, *rest), again="never")]))
 
     # ---- actions on the whole ----
 
-    def action_page(self, name: str) -> None:
+    def action_page(self, name: str, search: str = "") -> None:
         """Go to one of the main pages."""
         while len(self.screen_stack) > 2:
             self.pop_screen()
-        self.switch_screen(PAGES[name]())
+        page = PAGES[name]()
+        page.spec = ViewSpec(search=search)
+        self.switch_screen(page)
 
     def action_help(self) -> None:
         """All keys."""
-        page = text_page("Help", (), {})
-        self.push_screen(page)
-        page.call_after_refresh(lambda: _fill(page, help_text()))
+        self.push_screen(
+            Page("Help", [Pane("Help", text=help_text(self.own_keys, read_only=self.read_only))])
+        )
 
     def action_theme(self) -> None:
         """Dark on light, or light on dark."""
         self.theme = "textual-light" if self.theme == "textual-dark" else "textual-dark"
 
-    async def action_region(self) -> None:
+    def action_region(self) -> None:
         """Look at another region."""
-        try:
-            found = json.loads(await self.runner.read(("region", "list", "-json")))
-        except EncampError as error:
-            self.tell(str(error), is_error=True)
-            return
-        choices = [
-            (each["Name"], f"{each['Name']:<30} {each['Alive']} of {each['Servers']} servers")
-            for each in found
-        ]
+        self.run_worker(choose_region(self), group="menu", exclusive=True)
 
-        def chosen(name: str | None) -> None:
-            if name:
-                self.runner.settings.region = name
-                self.feed.reconnect()
-                self.action_page("overview")
-
-        self.push_screen(Menu("Regions", choices), chosen)
+    def action_connection(self) -> None:
+        """Connect to another server."""
+        choose_server(self)
 
     def action_pause(self) -> None:
         """Stop or go on showing what changes."""
@@ -334,7 +298,7 @@ class Tui(App[None]):
             return
         target = page.target
         choices = [
-            (action.id, f"{action.words:<42} {keys_of(action) if action.keys else ''}")
+            (action.id, f"{action.words:<42} {keys_of(action, self.own_keys)}")
             for action in possible(target, read_only=self.read_only)
         ]
         if not choices:
@@ -349,20 +313,38 @@ class Tui(App[None]):
 
     def action_logs(self) -> None:
         """The output of the allocation, or of all tasks of the job."""
-        page = self.page
-        target = page.target if page is not None else {}
+        target = self.page.target if self.page is not None else {}
+
+        def of_task(task: str) -> None:
+            command = ("alloc", "logs", "-f", "-n", "1000", "-task", task, target["alloc"])
+            self.push_screen(LogsPage(f"logs of {task} in {target['name']}", command, target))
+
         if target.get("alloc"):
-            command: tuple[str, ...] = ("alloc", "logs", "-f", "-n", "1000", target["alloc"])
+            self.run_worker(self._with_task(target, of_task), group="menu", exclusive=True)
         elif target.get("job"):
             command = ("job", "logs", "-f", "-n", "200", target["job"])
-        else:
+            self.push_screen(LogsPage(f"logs of {target['job']}", command, target))
+
+    async def _with_task(self, target: Mapping[str, str], work: Callable[[str], None]) -> None:
+        """Do something with a task of the allocation. If it has several, ask which."""
+        try:
+            found = await self.runner.ask(ALLOC_GET, target["namespace"], id=target["alloc"])
+        except EncampError as error:
+            self.tell(str(error), is_error=True)
             return
-        self.push_screen(LogsPage(f"logs of {target.get('name', '')}", command, target))
+        names, states = task_names(found.allocation, found.job), found.allocation.task_states
+        if len(names) == 1:
+            work(names[0])
+            return
+        choices = [
+            (name, f"{clean(name):<40} {states[name].state if name in states else ''}") for name in names
+        ]
+        self.push_screen(Menu("Which task?", choices), lambda name: work(name) if name else None)
 
     def action_why(self) -> None:
         """Why the job does not run."""
         target = self.page.target if self.page is not None else {}
-        self.push_screen(text_page("why", ("job", "why", target["job"]), target))
+        self.push_screen(text_page("why", target, "job", "why", target["job"], is_prose=True))
 
     def action_edit(self) -> None:
         """Edit the job."""
@@ -377,20 +359,22 @@ class Tui(App[None]):
     def action_node(self) -> None:
         """The node of the allocation."""
         if self.page is not None:
-            self.push_screen(node_page(self.page.target))
+            self.push_screen(
+                node_page({key: self.page.target[key] for key in ("node", "node_name")} | {"kind": "node"})
+            )
 
     def action_shell(self) -> None:
         """A shell in the task; the UI comes back when it ends."""
         target = self.page.target if self.page is not None else {}
-        words = self.runner.command(("alloc", "exec", target["alloc"], "/bin/sh"), target["namespace"])
-        with self.suspend():
-            print(f"A shell in {target.get('name', 'the task')}; `exit` or ~. goes back.")
-            code = subprocess.run(words, check=False).returncode
-        if code:
-            self.tell(f"the shell has ended with {code}", is_error=True)
 
+        def in_task(task: str) -> None:
+            command = ("alloc", "exec", "-task", task, target["alloc"], "/bin/sh")
+            with self.suspend():
+                print(f"A shell in {clean(task)} of {clean(target['name'])}; `exit` or ~. goes back.")
+                code = subprocess.run(
+                    self.runner.command(command, target["namespace"]), check=False
+                ).returncode
+            if code:
+                self.tell(f"the shell has ended with {code}", is_error=True)
 
-def _fill(page: Page, text: str) -> None:
-    found = page.content
-    if isinstance(found, Lines):
-        found.show(text)
+        self.run_worker(self._with_task(target, in_task), group="menu", exclusive=True)

@@ -11,9 +11,10 @@ import inspect
 import os
 import sys
 import threading
-from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
+from typing import Any, TypeVar
 
 import click
 
@@ -23,12 +24,19 @@ from daemon.cli.framework import load
 from daemon.cli.registry import TABLE, Entry
 from daemon.cli.session import ConnectionPort, Session
 from daemon.cli.settings import Settings
-from daemon.model.errors import EncampError, Unavailable
+from daemon.model.errors import DeadlineExceeded, EncampError, Unavailable
+from daemon.rpc.method import Method
+
+A = TypeVar("A")
 
 #: bytes that one line of a followed log may have.
 LINE_BYTES_MAX = 1 << 20
 #: commands that run at the same time.
 THREADS = 3
+
+
+class Failed(EncampError):
+    """A command has ended with an exit code other than 0. The text is what it has printed."""
 
 
 class Recorder(Console):
@@ -94,13 +102,13 @@ class Runner:
         try:
             context = command.make_context(entry.path, list(rest), obj=settings)
         except click.UsageError as error:
-            raise Unavailable(error.format_message(), retry_after_s=None) from error
+            raise Failed(error.format_message()) from error
         with context:
             assert command.callback is not None
             work = inspect.unwrap(command.callback)
             code = work(self._session(recorder, settings), **context.params)
         if code and isinstance(code, int):
-            raise Unavailable("\n".join(recorder.said) or f"exit code {code}", retry_after_s=None)
+            raise Failed("\n".join(recorder.said) or f"exit code {code}")
         return "\n".join(recorder.said)
 
     def _settings(self, namespace: str) -> Settings:
@@ -121,14 +129,23 @@ class Runner:
         return Session(held[1], settings, recorder)
 
     async def read(self, words: Sequence[str], namespace: str = "") -> str:
-        """The same in a thread. The connection is not used again after an error of the network."""
+        """The same in a thread."""
+        return await self._in_thread(lambda: self.call(words, namespace))
 
-        def work() -> str:
+    async def ask(self, method: Method[Any, A], namespace: str = "", **fields: Any) -> A:
+        """The answer to one call. Raises: EncampError."""
+        return await self._in_thread(
+            lambda: self._session(Recorder(), self._settings(namespace)).call(method, **fields)
+        )
+
+    async def _in_thread(self, asking: Callable[[], A]) -> A:
+        """The connection is not used again after an error of the network."""
+
+        def work() -> A:
             try:
-                return self.call(words, namespace)
-            except EncampError as error:
-                if isinstance(error, Unavailable):
-                    self._forget()
+                return asking()
+            except (Unavailable, DeadlineExceeded):
+                self._forget()
                 raise
 
         return await asyncio.get_running_loop().run_in_executor(self._threads, work)
@@ -190,4 +207,4 @@ def _split(words: Sequence[str]) -> tuple[Entry, Sequence[str]]:
         for entry in TABLE:
             if entry.path == path and entry.target:
                 return entry, words[length:]
-    raise Unavailable(f"there is no command {' '.join(words[:2])!r}", retry_after_s=None)
+    raise Failed(f"there is no command {' '.join(words[:2])!r}")

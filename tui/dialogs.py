@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import ClassVar
 
 from rich.text import Text
@@ -89,9 +89,9 @@ class Menu(ModalScreen[str]):
         self.query_one(OptionList).action_cursor_up()
 
 
-def keys_of(action: Action) -> str:
-    """The keys as they are on a keyboard."""
-    return " ".join(_KEY_WORDS.get(key, key) for key in action.keys.split(","))
+def keys_of(action: Action, keymap: Mapping[str, str]) -> str:
+    """The keys as they are on a keyboard. `keymap`: the user's own ones."""
+    return " ".join(_KEY_WORDS.get(key, key) for key in keymap.get(action.id, action.keys).split(","))
 
 
 _KEY_WORDS = {
@@ -104,32 +104,29 @@ _KEY_WORDS = {
     "less_than_sign": "<",
     "right_square_bracket": "]",
     "left_square_bracket": "[",
+    "ctrl+backslash": "ctrl+\\",
     "escape": "esc",
     "pagedown": "pgdn",
     "pageup": "pgup",
 }
 
 
-def help_text() -> str:
-    """All keys, in groups."""
-    groups = (
-        ("Tables and text", [each for each in ACTIONS if each.where == "grid"]),
-        ("In text", [each for each in ACTIONS if each.where == "lines"][6:]),
-        ("In logs, and on the map of nodes", [each for each in ACTIONS if each.where in ("logs", "map")]),
-        ("Pages", [each for each in ACTIONS if each.id.startswith("page(")]),
-        (
-            "Everywhere",
-            [each for each in ACTIONS if not each.where and not each.needs and "page(" not in each.id],
-        ),
-        ("The selected object", [each for each in ACTIONS if each.needs and each.keys]),
-    )
-    lines = []
-    for title, actions in groups:
-        lines += [f"\x1b[1m{title}\x1b[0m"]
-        lines += [f"  {keys_of(action):<22} {action.words}" for action in actions]
-        lines += [""]
+def help_text(keymap: Mapping[str, str], *, read_only: bool) -> str:
+    """All keys, in groups, each with the id of its action."""
+    titles = {"grid": "Tables and text", "lines": "In text", "logs": "In logs", "map": "On the map of nodes"}
+    groups: dict[str, list[str]] = {"Pages": [], "The selected object": [], "Everywhere": []}
+    seen = set()
+    for action in ACTIONS:
+        if action.id in seen or (read_only and action.changes):
+            continue
+        seen.add(action.id)
+        of_all = "Pages" if "page(" in action.id else "The selected object" if action.needs else "Everywhere"
+        line = f"  {keys_of(action, keymap):<19} {action.words:<36} \x1b[2m{action.id}\x1b[0m"
+        groups.setdefault(titles.get(action.where, of_all), []).append(line)
+    lines = [line for title, found in groups.items() for line in (f"\x1b[1m{title}\x1b[0m", *found, "")]
     lines += [
-        "Dangerous actions ask first. `m` lists all that can be done with the selected object.",
-        "`:` takes the name of a page, or any command, such as `:job why web`.",
+        "Dangerous actions ask first. `m` lists all actions on the selected object.",
+        "`:` takes a page and a search, as in `:jobs web`, or any command.",
+        'Own keys are lines like logs = "L" in ~/.config/encamp/keys.toml.',
     ]
     return "\n".join(lines)

@@ -1,11 +1,17 @@
-"""The editor: change a job file, check it, see what it would change, and run it."""
+"""The editor: change a job file, check it, see what it would change, and run it.
+
+Theory: the servers keep the text of a job and its `-var` values, but not what came from other files or from the
+environment, and a job may have been scaled since. So the unchanged text is planned once. If that would change the job,
+running asks first.
+"""
 
 from __future__ import annotations
 
-import os
+import asyncio
+import json
 import tempfile
-from collections.abc import Mapping
-from pathlib import Path
+from collections.abc import AsyncIterator, Mapping
+from contextlib import suppress
 from typing import ClassVar
 
 from rich.text import Text
@@ -14,10 +20,17 @@ from textual.containers import Vertical
 from textual.widget import Widget
 from textual.widgets import TextArea
 
-from daemon.model.errors import EncampError
-from daemon.rpc.calls.views import ViewSpec
+from daemon.model.errors import EncampError, NotFound
+from daemon.model.job import JobSource
+from daemon.rpc.calls.jobs import JOB_SOURCE
+from tui.dialogs import Confirm
 from tui.lines import Lines
-from tui.page import Page, Pane
+from tui.output import Pane
+from tui.page import NO_ROWS, Page
+
+_DIFFERS = (
+    "The job is not what its text says: it was scaled, or got values from files or from the environment."
+)
 
 
 class EditorPage(Page):
@@ -40,19 +53,26 @@ class EditorPage(Page):
     def __init__(self, target: Mapping[str, str]) -> None:
         super().__init__(f"edit {target['job']}", [Pane("Editor")], target)
         self._written = ""
+        #: the options with which the job was read.
+        self._flags: tuple[str, ...] = ()
+        #: the job is what its text says, or the user wants it to become that.
+        self._is_as_written = False
+        self._compared = asyncio.Event()
 
     def body(self) -> Widget:
         """Both parts."""
-        return Vertical(TextArea.code_editor("", language=None, show_line_numbers=True), Lines(follows=True))
+        said = Lines()
+        said.wraps = True
+        return Vertical(TextArea.code_editor("", language=None, show_line_numbers=True), said)
 
     def begin(self) -> None:
         """Read the job's source once."""
-        self.look(ViewSpec(table="jobs", count=0))
+        self.look(NO_ROWS)
         self.draw()
         self.query_one(TextArea).focus()
         if not self._written:
             # once: what was typed stays
-            self.run_worker(self._read_source(), group="source")
+            self.run_worker(self._open(), group="source", exclusive=True)
 
     def foot(self) -> Text:
         """Here, letters are text."""
@@ -64,42 +84,77 @@ class EditorPage(Page):
             ("F7", "select all"),
             ("esc", "back"),
         ):
-            text.append(key, "bold cyan").append(f" {words}   ")
+            text.append(key, "bold cyan").append(f" {words}  ")
         return text
 
-    async def _read_source(self) -> None:
-        namespace = self.subject.get("namespace", "")
+    async def _open(self) -> None:
         try:
-            text = await self.app.runner.read(("job", "inspect", "-hcl", self.subject["job"]), namespace)
-        except EncampError as error:
-            self.query_one(Lines).add(
-                [str(error), "This job was not submitted as a file: edit its JSON instead."]
-            )
-            text = await self.app.runner.read(("job", "inspect", self.subject["job"]), namespace)
-        self._written = f"{text.rstrip()}\n"
-        self.query_one(TextArea).text = self._written
+            await self._read_source()
+        finally:
+            self._compared.set()
 
-    async def action_order(self, command: str) -> None:
+    async def _read_source(self) -> None:
+        job, namespace, said = self.subject["job"], self.subject.get("namespace", ""), self.query_one(Lines)
+        try:
+            try:
+                kept = await self._source()
+            except NotFound:
+                text = await self.app.runner.read(("job", "inspect", job), namespace)
+                self._is_as_written = True
+                said.show("The servers have no text of this version of the job, so this is its JSON.")
+            else:
+                text = kept.source
+                self._flags = ("-hcl1",) if kept.format == "hcl1" else ()
+                self._flags += tuple(f"-var={name}={value}" for name, value in kept.variables.items())
+        except EncampError as error:
+            said.show(str(error))
+            return
+        self.query_one(TextArea).text = self._written = f"{text.rstrip()}\n"
+        if not self._is_as_written:
+            await self._compare(said)
+
+    async def _compare(self, said: Lines) -> None:
+        """Find out whether the unchanged text is the job."""
+        printed = [
+            line async for lines in self._command(self._written, "plan", "-json-output") for line in lines
+        ]
+        # warnings come before the document, and there is none if the text was refused
+        with suppress(ValueError):
+            plan = json.loads("\n".join(printed[printed.index("{") : printed.index("}") + 1]))
+            self._is_as_written = plan["Diff"]["Type"] == "None"
+        if not self._is_as_written and not said.plain:
+            said.show(f"\x1b[33m{_DIFFERS} F3 shows what running it would change.\x1b[0m")
+
+    def action_order(self, command: str) -> None:
         """Check, plan or run what is written."""
-        area, said = self.query_one(TextArea), self.query_one(Lines)
+        self.run_worker(
+            self._run_if_sure() if command == "run" else self._order(command), group="order", exclusive=True
+        )
+
+    async def _run_if_sure(self) -> None:
+        await self._compared.wait()
+        if not self._is_as_written:
+            question = f"{_DIFFERS} Run job {self.subject['job']} as it is written here?"
+            self._is_as_written = await self.app.push_screen_wait(Confirm(question))
+        if self._is_as_written:
+            await self._order("run")
+
+    async def _order(self, command: str) -> None:
+        text, said = self.query_one(TextArea).text, self.query_one(Lines)
         # a plan is read from its beginning, a rollout is followed
         said.follows = command == "run"
-        said.show("")
-        said.add([f"\x1b[2mencamp job {command} ...\x1b[0m"])
-        self.run_worker(self._order(command, area.text, said), group="order", exclusive=True)
+        said.show(f"\x1b[2mencamp job {command} ...\x1b[0m")
+        async for lines in self._command(text, command):
+            said.add(lines)
 
-    async def _order(self, command: str, text: str, said: Lines) -> None:
-        number, name = tempfile.mkstemp(prefix="encamp-", suffix=".hcl")
-        try:
-            os.write(number, text.encode())
-            os.close(number)
-            flags = ("-json",) if text.lstrip().startswith("{") else ()
-            async for lines in self.app.runner.follow(("job", command, *flags, name)):
-                said.add([line.replace(name, "the text") for line in lines])
-        finally:
-            Path(name).unlink(missing_ok=True)
-        if command == "run":
-            self._written = text
+    async def _command(self, text: str, *words: str) -> AsyncIterator[list[str]]:
+        """What `encamp job ...` prints about this text."""
+        flags = ("-json",) if text.lstrip().startswith("{") else self._flags
+        with tempfile.NamedTemporaryFile(prefix="encamp-", suffix=".hcl", buffering=0) as file:
+            file.write(text.encode())
+            command = ("job", *words, *flags, file.name)
+            async for lines in self.app.runner.follow(command, self.subject.get("namespace", "")):
+                yield [line.replace(file.name, "the text") for line in lines]
 
     def action_select_all(self) -> None:
         """Select the whole text."""
@@ -107,11 +162,20 @@ class EditorPage(Page):
 
     def action_leave(self) -> None:
         """Go back; ask first if something would be lost."""
-        if self.query_one(TextArea).text == self._written:
-            self.app.go_back()
-        else:
-            self.app.ask("Leave, and forget what you have changed?", self._leave_if)
+        self.run_worker(self._leave(), group="leave", exclusive=True)
 
-    def _leave_if(self, yes: bool | None) -> None:
-        if yes:
+    async def _leave(self) -> None:
+        text = self.query_one(TextArea).text
+        is_kept = text == self._written
+        if not is_kept:
+            with suppress(EncampError):
+                is_kept = text.strip() == (await self._source()).source.strip()
+        if is_kept or await self.app.push_screen_wait(Confirm("Leave, and forget what you have changed?")):
             self.app.go_back()
+
+    async def _source(self) -> JobSource:
+        """What the servers keep of the newest version. Raises: EncampError."""
+        namespace = self.subject.get("namespace", "")
+        return (
+            await self.app.runner.ask(JOB_SOURCE, namespace, id=self.subject["job"], version=-1)
+        ).submission

@@ -5,15 +5,17 @@ from __future__ import annotations
 import json
 import threading
 import time
-from collections import deque
+from collections import defaultdict, deque
+from collections.abc import Mapping
 from typing import Any
 
 from daemon.cli import connect
 from daemon.cli.settings import Settings
 from daemon.model.errors import EncampError, Unavailable
 from daemon.rpc.calls.agent import EVENT_STREAM, EventStreamRequest
-from daemon.rpc.calls.views import ViewFrame, ViewSpec
-from tui.page import Page, Pane
+from tui.output import Pane
+from tui.own_rows import OwnRowsPage
+from tui.tables import Row
 
 #: events that are kept.
 KEPT = 2000
@@ -22,24 +24,60 @@ PERIOD_S = 0.25
 SILENCE_S = 25.0
 
 
-class EventsPage(Page):
+_TABLES = {
+    "Job": "jobs",
+    "Allocation": "allocs",
+    "Node": "nodes",
+    "Evaluation": "evals",
+    "Deployment": "deployments",
+}
+
+
+def row_of(event: Mapping[str, Any], time_ns: int) -> Row:
+    """An event in words, with the cells that its object has in its own table. Pure."""
+    topic, type_, key = event["Topic"], event["Type"], event["Key"]
+    found = defaultdict(str, event.get("Payload", {}).get(topic, {}))
+    status, details = found["Status"], found["StatusDescription"]
+    if topic == "Allocation":
+        status, details = found["ClientStatus"], f"on {found['NodeName']}"
+        if said := found["DesiredDescription"] or found["ClientDescription"]:
+            details += f": {said}"
+    elif topic == "Job":
+        status, details = "stopped" if found["Stop"] else status, f"version {found['Version']}"
+    elif topic == "Evaluation":
+        details = details or f"because of {found['TriggeredBy']}"
+    elif topic == "Node" and status == "ready" and found["SchedulingEligibility"] == "ineligible":
+        status = "draining" if found["DrainStrategy"] else "ineligible"
+    return {
+        "id": f"{event['Index']} {topic} {key}",
+        "time": time_ns,
+        "topic": topic,
+        "name": found["JobID"] if topic in ("Evaluation", "Deployment") else found["Name"] or key,
+        "status": "removed" if type_.endswith(("Collected", "NodeDeregistration")) else status,
+        "details": details,
+        "table": _TABLES.get(topic, ""),
+        "key": key,
+        "namespace": event.get("Namespace", ""),
+        "job": found["JobID"],
+        "node": found["NodeName"],
+        "node_id": found["NodeID"],
+    }
+
+
+class EventsPage(OwnRowsPage):
     """The newest event first."""
 
     def __init__(self) -> None:
         super().__init__("Events", [Pane("Events", "events")])
-        self._events: deque[dict[str, Any]] = deque(maxlen=KEPT)
+        self._events: deque[Row] = deque(maxlen=KEPT)
         self._is_over = threading.Event()
-        self._has_new = False
+        self._has_new = True
+        #: of the newest event. After a new connection the server sends earlier ones again.
+        self._index = 0
         self._problem = "no event yet"
-
-    def begin(self) -> None:
-        """Events come by themselves."""
-        self.look(ViewSpec(table="jobs", count=0))
-        self.draw()
 
     def on_mount(self) -> None:
         """Begin to listen."""
-        super().on_mount()
         self.app.listen(self)
         self.call_after_refresh(self._show)
         self.set_interval(PERIOD_S, self._show)
@@ -48,18 +86,16 @@ class EventsPage(Page):
         """End the thread."""
         self._is_over.set()
 
-    def on_frame(self, frame: ViewFrame) -> None:
-        """Only the frame changes."""
-        self.draw()
-
     def _show(self) -> None:
-        grid = self.grid
-        if grid is not None and (self._has_new or not grid.count) and not self.app.is_paused:
+        if self._has_new and not self.app.is_paused:
             self._has_new = False
             rows = list(self._events)
-            grid.feed(rows, 0, len(rows), note=self._problem)
-            self._note = f"the last {len(rows)}"
-            self.draw()
+            grid = self.grid
+            # on the first row the cursor waits for news; on any other it stays with its event
+            is_waiting = grid is not None and not grid.cursor
+            self.have(rows, f"the last {len(rows):,}", self._problem)
+            if grid is not None and is_waiting:
+                grid.move_to(0)
 
     def listen(self, settings: Settings) -> None:
         """In a thread: take events until the page is closed."""
@@ -71,6 +107,8 @@ class EventsPage(Page):
                     with connection.stream(EVENT_STREAM, request) as stream:
                         heard_at = time.monotonic()
                         while not self._is_over.is_set():
+                            if connection.was_closed():
+                                raise Unavailable("the agent has closed the connection")
                             if stream.poll([], 0.5)[0]:
                                 data = stream.recv(0)
                                 if data is None:
@@ -82,21 +120,14 @@ class EventsPage(Page):
                 finally:
                     connection.close()
             except EncampError as error:
-                self._problem = str(error)
+                self._problem, self._has_new = str(error), True
             self._is_over.wait(1.0)
 
     def take(self, data: bytes) -> None:
         """One message of the event stream."""
         for line in data.splitlines():
             batch = json.loads(line)
-            for each in batch.get("Events", ()):
-                self._events.appendleft(
-                    {
-                        "id": f"{batch['Index']} {each.get('Topic')} {each.get('Key')} {len(self._events)}",
-                        "index": batch["Index"],
-                        "topic": each.get("Topic", ""),
-                        "type": each.get("Type", ""),
-                        "key": each.get("Key", ""),
-                    }
-                )
+            if batch.get("Index", 0) > self._index:
+                self._index = batch["Index"]
+                self._events.extendleft([row_of(each, batch.get("Time", 0)) for each in batch["Events"]])
                 self._has_new = True

@@ -1,4 +1,8 @@
-"""Feed: the view stream in a thread of its own, which connects again for as long as the UI runs."""
+"""Feed: the view stream in a thread of its own, which connects again for as long as the UI runs.
+
+Theory: each frame names the servers of its region. When the connection is lost, they are tried in turn, if the user
+has a key for them. The one that answers becomes the address of all commands.
+"""
 
 from __future__ import annotations
 
@@ -36,6 +40,8 @@ class Feed:
         os.set_blocking(self._wake, False)
         self._is_over = False
         self._must_reconnect = False
+        #: addresses of the servers that the last frame has named.
+        self._known: tuple[str, ...] = ()
         self._thread = threading.Thread(target=self._run, name="feed", daemon=True)
 
     def start(self) -> None:
@@ -50,9 +56,11 @@ class Feed:
         self._poke()
         return serial
 
-    def reconnect(self) -> None:
-        """Connect with changed settings."""
-        self._must_reconnect = True
+    def reconnect(self, address: str, key_file: str, region: str) -> None:
+        """Connect somewhere else, and change the settings of all commands."""
+        with self._lock:
+            self.settings.address, self.settings.key_file, self.settings.region = address, key_file, region
+            self._known, self._must_reconnect = (), True
         self._poke()
 
     def _poke(self) -> None:
@@ -65,27 +73,51 @@ class Feed:
 
     def _run(self) -> None:
         while not self._is_over:
-            try:
-                self._stream()
-            except EncampError as error:
-                if not self._is_over:
-                    self._on_lost(str(error))
-            except TimeoutError:
-                self._on_lost("the agent does not answer any more")
+            self._must_reconnect = False
+            first = self.settings.address
+            others = (
+                [each for each in self._known if each != first.removeprefix("tcp://")]
+                if self.settings.key_file
+                else []
+            )
+            for address in (first, *others):
+                if self._is_over or self._must_reconnect:
+                    break
+                try:
+                    self._stream(address)
+                except EncampError as error:
+                    self._lose(str(error))
+                except TimeoutError:
+                    self._lose("the agent does not answer any more")
+                if self.settings.address != first:
+                    break
             if not (self._is_over or self._must_reconnect):
                 time.sleep(RETRY_S)
 
-    def _stream(self) -> None:
+    def _lose(self, why: str) -> None:
+        if not (self._is_over or self._must_reconnect):
+            self._on_lost(why)
+
+    def _take(self, frame: ViewFrame, address: str) -> None:
+        with self._lock:
+            if self._must_reconnect:
+                return
+            self.settings.address = address
+            self._known = tuple(each.address for each in frame.servers if each.address)
+        self._on_frame(frame)
+
+    def _stream(self, address: str) -> None:
         """Show frames until the connection ends."""
-        self._must_reconnect = False
         settings = self.settings
-        connection = connect.connect(settings.address, settings.key_file)
+        connection = connect.connect(address, settings.key_file)
         try:
             sent = self._spec
             request = ViewRequest(region=settings.region, spec=sent)
             with connection.stream(VIEW_STREAM, request) as stream:
                 heard_at = time.monotonic()
                 while not (self._is_over or self._must_reconnect):
+                    if connection.was_closed():
+                        raise Unavailable("the agent has closed the connection")
                     ready, woken = stream.poll([self._wake], 1.0)
                     if woken:
                         self._drain()
@@ -97,7 +129,7 @@ class Feed:
                         if data is None:
                             raise Unavailable("the server has ended the stream")
                         heard_at = time.monotonic()
-                        self._on_frame(decode(data, ViewFrame))
+                        self._take(decode(data, ViewFrame), address)
                     elif time.monotonic() - heard_at > SILENCE_S:
                         raise TimeoutError
         finally:

@@ -2,19 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime, tzinfo
 
 from rich.text import Text
 
 from daemon.cli.text import clean, span
 from daemon.rpc.calls.views import ViewFrame
-from tui.actions import ACTIONS
+from tui.actions import ACTIONS, Action
 from tui.dialogs import keys_of
 from tui.words import status, trend
 
 #: keys in the footer, at most.
 FOOT_MAX = 8
+_SHORT = {"allocations": "allocs", "topology": "map", "evaluations": "evals", "deployments": "rollouts"}
 
 
 def head(frame: ViewFrame | None, lost: str, age_s: float, *, is_paused: bool, read_only: bool) -> Text:
@@ -43,7 +45,7 @@ def head(frame: ViewFrame | None, lost: str, age_s: float, *, is_paused: bool, r
 def crumbs(titles: Sequence[str], counted: str, search: str, *, inverted: bool) -> Text:
     """The second line: the way to this page, the search, and how many rows there are."""
     text = Text(no_wrap=True, overflow="ellipsis")
-    text.append(" › ".join(titles), "bold")
+    text.append(clean(" › ".join(titles)), "bold")
     if search:
         text.append(f"  {'without' if inverted else 'with'} /{search}/", "cyan")
     if counted:
@@ -60,24 +62,39 @@ def counted(frame: ViewFrame) -> str:
     )
 
 
-def foot(target: Mapping[str, str], places: Collection[str], *, read_only: bool) -> Text:
-    """The last line: what one would do next here. `places`: whose actions there are, besides those of all pages."""
-    text = Text(no_wrap=True, overflow="ellipsis")
+def foot(actions: Iterable[Action], target: Mapping[str, str], keymap: Mapping[str, str], width: int) -> Text:
+    """The last line: what one would do next here, of these possible actions. The ways to all others always stay."""
+    # a change of another object than the selected one would be a surprise
     chosen = [
-        action
-        for action in ACTIONS
-        if action.foot
-        and (not action.where or action.where in places)
-        and (not action.needs or target.get(action.needs))
-        and not (read_only and action.changes)
-        # where one is already
-        and action.id not in places
+        each for each in actions if each.foot and (not each.command or each.needs == target.get("kind"))
     ]
-    # what belongs to the object comes first
-    chosen.sort(key=lambda action: (not action.where, not action.needs))
-    for action in chosen[:FOOT_MAX]:
-        text.append(keys_of(action).split()[0], "bold cyan")
-        text.append(f" {action.foot}   ")
+    # the ways into the page come first, then what belongs to the object
+    chosen.sort(
+        key=lambda action: (action.id not in ("choose", "next_tab"), not action.needs, not action.where)
+    )
+    parts = [(keys_of(action, keymap).split()[0], f" {action.foot}  ") for action in chosen]
+    while len(parts) > FOOT_MAX or (
+        len(parts) > 2 and sum(len(key + word) for key, word in parts) > width + 2
+    ):
+        del parts[-3]
+    text = Text(no_wrap=True, overflow="ellipsis")
+    for key, word in parts:
+        text.append(key, "bold cyan").append(word)
+    text.rstrip()
+    return text
+
+
+def ways(keymap: Mapping[str, str], width: int) -> Text:
+    """The keys of the pages, for the first page. A narrow screen has their short names."""
+    pages = [action for action in ACTIONS if action.id.startswith("page(")][1:]
+    for names, gap in (({}, "  "), (_SHORT, "  "), (_SHORT, " ")):
+        parts = []
+        for action in pages:
+            key = Text(keys_of(action, keymap).split()[0], "bold cyan")
+            parts.append(Text.assemble(key, " ", names.get(action.words, action.words.split()[0])))
+        text = Text(gap, no_wrap=True, overflow="ellipsis").join(parts)
+        if text.cell_len <= width:
+            break
     return text
 
 
@@ -91,6 +108,7 @@ def tabs(titles: Sequence[str], active: int) -> Text:
 
 
 _ROWS = (
+    ("Servers", "servers", ("alive", "suspect", "failed", "left")),
     ("Nodes", "nodes", ("ready", "draining", "ineligible", "quarantined", "disconnected", "down")),
     ("Jobs", "jobs", ("running", "pending", "dead", "stopped")),
     ("Allocations", "allocs", ("running", "pending", "queued", "unknown", "lost", "failed", "complete")),
@@ -99,11 +117,19 @@ _ROWS = (
 )
 
 
+def counts_of(frame: ViewFrame, table: str) -> Mapping[str, int]:
+    """How many rows of a table have each status."""
+    if table == "servers":
+        return Counter(each.status for each in frame.servers)
+    counts: Mapping[str, int] = getattr(frame.overview, table)
+    return counts
+
+
 def overview(frame: ViewFrame, trends: Mapping[str, list[int]], width: int) -> list[Text]:
     """The counts of all tables, with their course over the last minutes."""
     lines = []
     for title, table, order in _ROWS:
-        counts: Mapping[str, int] = getattr(frame.overview, table)
+        counts = counts_of(frame, table)
         text = Text(no_wrap=True, overflow="ellipsis")
         text.append(f"{title:<12}", "bold")
         if width >= 100 and trends:

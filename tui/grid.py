@@ -17,6 +17,7 @@ from textual.message import Message
 from textual.scroll_view import ScrollView
 from textual.strip import Strip
 
+from daemon.cli.text import clean
 from tui.actions import bindings_of
 from tui.tables import Column, Row, lay_out
 from tui.words import fit
@@ -53,36 +54,37 @@ class Grid(ScrollView, can_focus=True):
         #: how many rows there are, loaded or not.
         self.count = 0
         self.cursor = 0
-        #: first cell of the row under the cursor.
-        self.key = ""
+        #: what tells the row under the cursor from all others.
+        self._identity = ("", "")
+        #: the column by which the rows are sorted, and whether from high to low.
+        self.order = ("", False)
         self.is_old = False
         self.note = "loading ..."
         #: the rows that the next action is for, by their keys; none: the one under the cursor.
-        self.marked: dict[str, Row] = {}
+        self.marked: dict[tuple[str, str], Row] = {}
 
     # ---- data ----
 
     def feed(self, rows: Sequence[Row], start: int, count: int, position: int = -1, note: str = "") -> None:
         """Show these rows. `position`: where the row of the cursor is now, if that is known."""
         self.rows, self.start, self.count, self.note = rows, start, count, note
-        found = next((start + at for at, row in enumerate(rows) if _key(row) == self.key), position)
+        found = next(
+            (start + at for at, row in enumerate(rows) if _identity(row) == self._identity), position
+        )
         before = self.cursor
         if self.key and found >= 0:
             self.cursor = found
         self.cursor = max(0, min(self.cursor, count - 1))
         self.virtual_size = Size(0, count + 1)
         if self.cursor != before and self.key:
-            self.scroll_to(y=self.scroll_offset.y + self.cursor - before, animate=False)
+            self.scroll_to(y=self.scroll_offset.y + self.cursor - before, animate=False, immediate=True)
         self._note_key()
         self.refresh()
 
-    def clear(self) -> None:
-        """Forget all rows: something else will be shown."""
-        self.rows, self.start, self.count, self.cursor, self.key = [], 0, 0, 0, ""
-        self.marked = {}
-        self.note = "loading ..."
-        self.scroll_to(y=0, animate=False, immediate=True)
-        self.refresh()
+    @property
+    def key(self) -> str:
+        """First cell of the row under the cursor."""
+        return self._identity[0]
 
     @property
     def selected(self) -> Row | None:
@@ -93,12 +95,15 @@ class Grid(ScrollView, can_focus=True):
     def _note_key(self) -> None:
         row = self.selected
         if row is not None:
-            self.key = _key(row)
+            self._identity = _identity(row)
 
     # ---- drawing ----
 
     def render_line(self, y: int) -> Strip:
-        """The titles, or one row."""
+        """The titles, or one row, in the colours of the theme."""
+        return self._line(y).apply_style(self.rich_style)
+
+    def _line(self, y: int) -> Strip:
         width = self.scrollable_content_region.width
         # marks have a place of their own, while there are any
         laid = lay_out(self.columns, width - 2 if self.marked else width)
@@ -106,26 +111,33 @@ class Grid(ScrollView, can_focus=True):
             bold = Style(bold=True, dim=self.is_old)
             titles = [
                 Segment("  " if self.marked else "", bold),
-                *(Segment(f"{fit(column.title, size, right=column.right)}  ", bold) for column, size in laid),
+                *(Segment(self._title(column, size), bold) for column, size in laid),
             ]
             return Strip(titles).crop_extend(0, width, Style())
         index = int(self.scroll_offset.y) + y - 1
         at = index - self.start
         if not self.count:
             text = self.note if y == 2 else ""
-            return Strip([Segment(text.ljust(width), Style(dim=True))], width)
+            return Strip([Segment(fit(clean(text), width), Style(dim=True))], width)
         if index >= self.count:
             return Strip([Segment(" " * width)], width)
         if not 0 <= at < len(self.rows):
             return Strip([Segment("·".ljust(width), Style(dim=True))], width)
         return self._row(self.rows[at], laid, width, is_cursor=index == self.cursor)
 
+    def _title(self, column: Column, size: int) -> str:
+        """With the gap after it, which has room for the sign of the order."""
+        source, is_reversed = self.order
+        sign = ("▼" if is_reversed else "▲") if source == column.source else ""
+        title = fit(column.title, size, right=column.right)
+        return f"{title.rstrip()}{sign}".ljust(size + 2)
+
     def _row(self, row: Row, laid: list[tuple[Column, int]], width: int, *, is_cursor: bool) -> Strip:
         now = self.app.now_ns()
         segments: list[Segment] = []
         base = Style(reverse=is_cursor and self.has_focus, bold=is_cursor, dim=self.is_old)
         if self.marked:
-            segments.append(Segment("✓ " if _key(row) in self.marked else "  ", base))
+            segments.append(Segment("✓ " if _identity(row) in self.marked else "  ", base))
         for column, size in laid:
             look = column.look(row, now)
             # colours on a reversed row are hard to read; the signs say the same
@@ -139,7 +151,7 @@ class Grid(ScrollView, can_focus=True):
     def move_to(self, index: int) -> None:
         """Put the cursor on a row, and make it visible."""
         self.cursor = max(0, min(index, self.count - 1))
-        self.key = ""
+        self._identity = ("", "")
         self._note_key()
         top, height = int(self.scroll_offset.y), max(1, self.size.height - 1)
         if self.cursor < top:
@@ -196,8 +208,8 @@ class Grid(ScrollView, can_focus=True):
         """Mark the row or take its mark away, and go to the next one."""
         row = self.selected
         if row is not None:
-            if self.marked.pop(_key(row), None) is None:
-                self.marked[_key(row)] = row
+            if self.marked.pop(_identity(row), None) is None:
+                self.marked[_identity(row)] = row
             self.move_to(self.cursor + 1)
 
     def action_unmark(self) -> None:
@@ -213,5 +225,6 @@ class Grid(ScrollView, can_focus=True):
                 self.action_choose()
 
 
-def _key(row: Row) -> str:
-    return str(next(iter(row.values()), ""))
+def _identity(row: Row) -> tuple[str, str]:
+    """Jobs of two namespaces may have the same id."""
+    return str(next(iter(row.values()), "")), row.get("namespace", "")

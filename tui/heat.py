@@ -1,78 +1,151 @@
-"""The heat map of a cluster: one cell for one node, or for several where there are too many. Pure."""
+"""The heat map of a cluster: one cell for one node, or for several where there are too many. Pure.
+
+Theory: each datacenter and class has its label on the left, and its cells beside it. The cells are as large as the
+screen allows: with the node's name, as a square, as one sign, or one sign for several nodes.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
-from typing import Any, NamedTuple
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
 
-from daemon.cli.text import many
-from tui.words import Look
+from daemon.cli.text import clean, many
+from tui.tables import Row
+from tui.words import Look, bar, fit, status
 
-#: load in percent -> sign and colour, from low to high.
-STEPS = ((10, "░", "green"), (40, "▒", "green"), (70, "▓", "yellow"), (90, "█", "yellow"), (101, "█", "red"))
+#: load in percent -> sign and colour, from low to high. The signs alone tell the steps apart.
+STEPS = ((10, "·", "green"), (40, "░", "green"), (70, "▒", "yellow"), (90, "▓", "yellow"), (101, "█", "red"))
 BAD = Look("✖", "red")
 CLOSED = Look("◐", "cyan")
+#: the most characters of the name of a place, and of a node.
+_NAME_MAX = 20
+#: widths of cells: a square with a gap, and what a cell with a name needs besides the name.
+_SQUARE, _BESIDE_NAME = 3, 10
 
 
-class Place(NamedTuple):
-    """The nodes of one datacenter and class."""
+class Cell(NamedTuple):
+    """One cell, and the nodes for which it stands."""
 
-    name: str
-    nodes: list[Mapping[str, Any]]
+    look: Look
+    nodes: Sequence[Row]
 
 
-def places(rows: Iterable[Mapping[str, Any]]) -> list[Place]:
+class Line(NamedTuple):
+    """One line of the map. Only the first line of a place has words in its label."""
+
+    label: Look
+    cells: Sequence[Cell] = ()
+
+
+class Map(NamedTuple):
+    """`each`: how many nodes share a cell."""
+
+    lines: Sequence[Line] = ()
+    each: int = 1
+
+
+def is_away(node: Row) -> bool:
+    """Whether the servers do not hear of it."""
+    return node["status"] in ("down", "disconnected")
+
+
+def places(rows: Iterable[Row]) -> dict[str, list[Row]]:
     """The nodes by datacenter and class, in the order of their names."""
-    found: dict[str, list[Mapping[str, Any]]] = {}
+    found: dict[str, list[Row]] = {}
     for row in rows:
-        name = f"{row['datacenter']} {row['class']}".strip()
-        found.setdefault(name, []).append(row)
-    return [Place(name, found[name]) for name in sorted(found)]
+        found.setdefault(f"{row['datacenter']} {row['class']}".strip(), []).append(row)
+    return dict(sorted(found.items()))
 
 
-def cell(nodes: list[Mapping[str, Any]], source: str) -> Look:
-    """One cell: the worst news first, else the average load."""
-    if any(node["status"] in ("down", "disconnected") for node in nodes):
+def sign_of(nodes: Sequence[Row], source: str) -> Look:
+    """The worst news first, else the average load."""
+    if any(map(is_away, nodes)):
         return BAD
     if all(node["status"] != "ready" for node in nodes):
         return CLOSED
-    load = sum(node[source] for node in nodes) / len(nodes)
+    load = _load(nodes, source)
     return next(Look(sign, style) for limit, sign, style in STEPS if load < limit)
 
 
-def per_cell(count: int, groups: int, width: int, height: int) -> int:
-    """How many nodes share a cell, so that all places fit on the screen."""
-    room = max(1, (height - 3 * groups) * max(1, width))
-    return max(1, -(-count // room))
+def _load(nodes: Sequence[Row], source: str) -> float:
+    return float(sum(node[source] for node in nodes)) / len(nodes)
 
 
-def heat_map(rows: list[Mapping[str, Any]], source: str, width: int, height: int) -> list[list[Look]]:
-    """The lines of the map. `source`: cpu or memory."""
+def _cell(nodes: Sequence[Row], source: str, width: int) -> Cell:
+    sign, style = sign_of(nodes, source)
+    if width > _SQUARE:
+        name = fit(clean(nodes[0]["name"]), width - _BESIDE_NAME)
+        return Cell(Look(f"{sign} {name} {nodes[0][source]:>3}%   ", style), nodes)
+    return Cell(Look(f"{sign}{sign} " if width == _SQUARE else sign, style), nodes)
+
+
+def _size(counts: Sequence[int], name_width: int, room: int, height: int) -> tuple[int, int]:
+    """The width of a cell and the nodes in it, so that all places fit. If they never do, each gets one line."""
+
+    def lines(width: int, each: int) -> int:
+        return sum(-(-count // (each * max(1, room // width))) for count in counts)
+
+    for width in (name_width + _BESIDE_NAME, _SQUARE):
+        if width <= room and lines(width, 1) + len(counts) - 1 <= height:
+            return width, 1
+    each = max(1, sum(counts) // (room * height))
+    while lines(1, each) > max(height, len(counts)):
+        each += 1
+    return 1, each
+
+
+def heat_map(rows: Sequence[Row], source: str, width: int, height: int) -> Map:
+    """The map for so many columns and lines. `source`: cpu or memory."""
     found = places(rows)
-    each = per_cell(len(rows), len(found), width, height)
-    lines: list[list[Look]] = []
-    for place in found:
-        load = sum(node[source] for node in place.nodes) / len(place.nodes)
-        away = sum(node["status"] in ("down", "disconnected") for node in place.nodes)
-        title = [Look(place.name, "bold"), Look(f"  {many(len(place.nodes), 'node')}, {load:.0f}% used")]
-        if away:
-            title.append(Look(f", {away} away", "red"))
-        cells = [cell(place.nodes[at : at + each], source) for at in range(0, len(place.nodes), each)]
-        lines.append(title)
-        lines += [cells[at : at + width] for at in range(0, len(cells), width)]
-        lines.append([])
-    return lines
+    if not found:
+        return Map()
+    place_width = min(_NAME_MAX, max(map(len, found)))
+    labels = [
+        f"{fit(clean(name), place_width)} {len(nodes):>6,} {_load(nodes, source):>3.0f}%  "
+        for name, nodes in found.items()
+    ]
+    indent = " " * (place_width + len(" 10,000 100%  "))
+    room, height = max(1, width - len(indent)), max(1, height)
+    name_width = min(_NAME_MAX, max(len(row["name"]) for row in rows))
+    cell_width, each = _size([len(nodes) for nodes in found.values()], name_width, room, height)
+    in_a_line = max(1, room // cell_width)
+    blocks = []
+    for label, nodes in zip(labels, found.values(), strict=True):
+        cells = [_cell(nodes[at : at + each], source, cell_width) for at in range(0, len(nodes), each)]
+        blocks.append(
+            [
+                Line(Look(indent if at else label, "bold"), cells[at : at + in_a_line])
+                for at in range(0, len(cells), in_a_line)
+            ]
+        )
+    gap = [Line(Look(""))] if sum(map(len, blocks)) + len(blocks) - 1 <= height else []
+    return Map([line for block in blocks for line in (*gap, *block)][len(gap) :], each)
 
 
-def legend(source: str, each: int) -> list[Look]:
+def worst(cell: Cell, source: str) -> Row:
+    """The node of a cell that is most worth a look."""
+    return max(cell.nodes, key=lambda node: (is_away(node), node[source]))
+
+
+def about(cell: Cell, source: str) -> list[Look]:
+    """The line about the cell under the cursor."""
+    node = worst(cell, source)
+    others = f"  worst of {len(cell.nodes)}" if len(cell.nodes) > 1 else ""
+    return [
+        Look(f"{clean(node['name'])}  ", "bold"),
+        status(node["status"]),
+        Look("  CPU "),
+        bar(node["cpu"], 5),
+        Look("  memory "),
+        bar(node["memory"], 5),
+        Look(f"  {many(node['allocs'], 'alloc')}"),
+        Look(others, "dim"),
+    ]
+
+
+def legend(source: str) -> list[Look]:
     """What the signs mean."""
-    found = [Look(f"{'CPU' if source == 'cpu' else 'Memory'} ")]
-    low = 0
+    found = [Look(f"{'CPU' if source == 'cpu' else 'Memory'}  ", "bold")]
     for limit, sign, style in STEPS:
-        found.append(Look(f"{sign} ", style))
-        found.append(Look(f"{low}-{min(limit, 100)}%  "))
-        low = limit
-    found += [CLOSED, Look(" no new work  "), BAD, Look(" away")]
-    if each > 1:
-        found.append(Look(f"   each sign: {each} nodes"))
-    return found
+        found += [Look(f"{sign} ", style), Look(f"<{limit}%  " if limit < 100 else "full  ")]
+    return [*found, CLOSED, Look(" no new work  "), BAD, Look(" away")]

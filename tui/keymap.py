@@ -6,6 +6,7 @@ import os
 import tomllib
 from pathlib import Path
 
+from daemon.model.text import NotText, read_text
 from tui.actions import ACTIONS
 
 
@@ -14,12 +15,18 @@ def read_keys() -> tuple[dict[str, str], str]:
     home = os.environ.get("XDG_CONFIG_HOME") or str(Path.home() / ".config")
     path = Path(home, "encamp", "keys.toml")
     try:
-        keys = tomllib.loads(path.read_text())
+        given = tomllib.loads(read_text(path.read_bytes()))
     except FileNotFoundError:
         return {}, ""
-    except (OSError, UnicodeDecodeError, tomllib.TOMLDecodeError) as error:
+    except (OSError, NotText, tomllib.TOMLDecodeError) as error:
         return {}, f"{path} cannot be used: {error}"
     known = {action.id for action in ACTIONS}
-    unknown = [name for name in keys if name not in known]
-    problem = f"{path}: there is no action {unknown[0]!r}; `?` lists them" if unknown else ""
-    return {name: str(key) for name, key in keys.items() if name in known}, problem
+    keys, problems = {}, []
+    for name, key in given.items():
+        if name not in known:
+            problems.append(f"there is no action {name!r}; `?` lists them")
+        elif not isinstance(key, str) or not all(map(str.strip, key.split(","))):
+            problems.append(f'{name} needs keys in quotes, such as "L" or "L,ctrl+l"')
+        else:
+            keys[name] = ",".join(map(str.strip, key.split(",")))
+    return keys, f"{path}: {problems[0]}" if problems else ""

@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 from typing import Any, ClassVar
 
-from rich.segment import Segment
 from rich.style import Style
 from rich.text import Text
 from textual.binding import BindingType
@@ -14,6 +13,7 @@ from textual.scroll_view import ScrollView
 from textual.strip import Strip
 
 from tui.actions import bindings_of
+from tui.words import pattern_of
 
 #: lines that are kept of what a task goes on writing.
 KEPT = 20_000
@@ -31,6 +31,7 @@ class Lines(ScrollView, can_focus=True):
         self.wraps = False
         self.is_old = False
         self._texts: list[Text] = []
+        self._problem: list[Text] = []
         #: what is drawn: the texts, or their parts when they are wrapped.
         self._drawn: list[Text] = []
         self._search: re.Pattern[str] | None = None
@@ -43,6 +44,12 @@ class Lines(ScrollView, can_focus=True):
     def show(self, text: str) -> None:
         """Replace all lines. The place of the reader stays."""
         self._texts = [_line(line) for line in text.splitlines()]
+        self._problem = []
+        self._draw()
+
+    def show_problem(self, problem: str) -> None:
+        """Say above the lines why they may be old, until the next `show`."""
+        self._problem = [_line(f"\x1b[33m{problem}\x1b[0m")]
         self._draw()
 
     def add(self, lines: list[str]) -> None:
@@ -53,11 +60,12 @@ class Lines(ScrollView, can_focus=True):
 
     def _draw(self) -> None:
         width = max(10, self.scrollable_content_region.width)
+        texts = [*self._problem, *self._texts]
         if self.wraps:
             console = self.app.console
-            self._drawn = [part for text in self._texts for part in text.wrap(console, width) or [Text("")]]
+            self._drawn = [part for text in texts for part in text.wrap(console, width) or [Text("")]]
         else:
-            self._drawn = self._texts
+            self._drawn = texts
         longest = max((text.cell_len for text in self._drawn), default=0)
         self.virtual_size = Size(longest, len(self._drawn))
         if self.follows:
@@ -75,22 +83,19 @@ class Lines(ScrollView, can_focus=True):
         left, top = self.scroll_offset
         index, width = int(top) + y, self.scrollable_content_region.width
         if index >= len(self._drawn):
-            return Strip([Segment(" " * width)], width)
+            return Strip.blank(width, self.rich_style)
         text = self._drawn[index]
         if self._search is not None:
             text = text.copy()
             text.highlight_regex(self._search, "reverse")
         strip = Strip(text.render(self.app.console)).crop_extend(int(left), int(left) + width, Style())
-        return strip.apply_style(Style(dim=True)) if self.is_old else strip
+        return strip.apply_style(self.rich_style + Style(dim=self.is_old or None))
 
     # ---- searching ----
 
     def search(self, words: str) -> None:
         """Mark a regular expression, or plain text, and go to the next place."""
-        try:
-            self._search = re.compile(words, re.IGNORECASE) if words else None
-        except re.error:
-            self._search = re.compile(re.escape(words), re.IGNORECASE)
+        self._search = pattern_of(words) if words else None
         if self._search is not None:
             self._go(1, include_here=True)
         self.refresh()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple
+from typing import TYPE_CHECKING, ClassVar
 
 from msgspec.structs import replace
 from rich.text import Text
@@ -11,35 +11,26 @@ from textual.app import ComposeResult
 from textual.binding import BindingType
 from textual.containers import Container
 from textual.screen import Screen
-from textual.suggester import SuggestFromList
 from textual.widget import Widget
-from textual.widgets import Input, Static
+from textual.widgets import Input, Static, TextArea
 
 from daemon.cli.registry import TABLE
 from daemon.model.errors import EncampError
 from daemon.rpc.calls.views import ViewFrame, ViewSpec
 from tui import frame as draw
-from tui.actions import ACTIONS, bindings_of, by_id
+from tui.actions import ACTIONS, TAKE_TEXT, bindings_of, by_id
 from tui.grid import MARGIN, Grid
 from tui.lines import Lines
+from tui.output import Output, Pane
+from tui.prompt import Prompt
 from tui.tables import TABLES
 from tui.targets import question_for, target_of
 
 if TYPE_CHECKING:
     from tui.app import Tui
 
-#: seconds between two readings of a text that may have changed.
-READ_S = 1.5
-
-
-class Pane(NamedTuple):
-    """One tab: a table of the view stream, or the output of a command."""
-
-    title: str
-    table: str = ""
-    #: what belongs to the spec: job, node, sort, ...
-    spec: Mapping[str, Any] = {}
-    command: tuple[str, ...] = ()
+#: for pages that need only the frame around them.
+NO_ROWS = ViewSpec(table="jobs", count=0)
 
 
 class Page(Screen[None]):
@@ -52,8 +43,6 @@ class Page(Screen[None]):
     Page { layout: vertical; }
     Page > Static { height: 1; }
     Page > .body { height: 1fr; }
-    Page > Input { display: none; height: 1; border: none; padding: 0; }
-    Page > Input.open { display: block; }
     """
     app: Tui
     #: the actions that only this page has, as the registry names their place.
@@ -68,10 +57,8 @@ class Page(Screen[None]):
         self.active = 0
         self.spec = ViewSpec()
         self._serial = -1
-        self._prompting = ""
-        self._read_at = 0.0
-        self._read_index = -1
         self._note = ""
+        self.prompt = Prompt()
 
     # ---- layout ----
 
@@ -83,30 +70,37 @@ class Page(Screen[None]):
             yield Static(id="tabs")
         with Container(classes="body"):
             yield self.body()
-        yield Input(id="prompt", select_on_focus=False)
+        yield self.prompt
         yield Static(id="foot")
 
     def body(self) -> Widget:
         """The widget of the active pane."""
         pane = self.panes[self.active]
-        return Grid(TABLES[pane.table]) if pane.table else Lines()
+        return Grid(TABLES[pane.table]) if pane.table else Output(pane, self.subject.get("namespace", ""))
 
-    def on_mount(self) -> None:
-        """Subclasses start here what goes on while the page is open."""
+    def on_resize(self) -> None:
+        """The frame depends on the width."""
+        self.draw()
 
     def on_screen_resume(self) -> None:
         """The page is visible, for the first time or again."""
-        self.content.focus()
+        (self.prompt if self.prompt.kind else self.content).focus()
         self.begin()
 
     def begin(self) -> None:
-        """Look at what the active pane shows."""
-        pane = self.panes[self.active] if self.panes else None
-        if pane is not None and pane.table:
-            self.look(ViewSpec(table=pane.table, namespace=self.app.namespace, count=3 * MARGIN, **pane.spec))
+        """Look at what the active pane shows. The search and the order stay when the user comes back."""
+        pane, found = self.panes[self.active], self.content
+        if not pane.table:
+            self.look(NO_ROWS)
+        elif self.spec.table == pane.table and self._serial >= 0:
+            self.look(self.spec)
         else:
-            self.look(ViewSpec(table="jobs", count=0))
-            self._read_index = -1
+            # jobs of other namespaces may have the same name
+            namespace = self.subject.get("namespace", "") if "job" in pane.spec else ""
+            wanted = {"count": 3 * MARGIN, "search": self.spec.search, **pane.spec}
+            self.look(ViewSpec(table=pane.table, namespace=namespace or self.app.namespace, **wanted))
+        if isinstance(found, Output):
+            found.look()
         self.draw()
 
     @property
@@ -132,8 +126,6 @@ class Page(Screen[None]):
         grid = self.grid
         if grid is not None and frame.serial == self._serial:
             self.feed(grid, frame)
-        elif grid is None:
-            self.refresh_text(frame)
         self.draw()
 
     def feed(self, grid: Grid, frame: ViewFrame) -> None:
@@ -143,30 +135,14 @@ class Page(Screen[None]):
         grid.feed(rows, frame.start, frame.matching, frame.position, note)
         self._note = draw.counted(frame)
 
-    def refresh_text(self, frame: ViewFrame) -> None:
-        """Read the text of the pane again, if something has changed since."""
-        if self.panes and self.panes[self.active].command and frame.index != self._read_index:
-            now = self.app.clock()
-            if now - self._read_at >= READ_S or self._read_index < 0:
-                self._read_at, self._read_index = now, frame.index
-                self.run_worker(self._read(self.panes[self.active]), group="text", exclusive=True)
-
-    async def _read(self, pane: Pane) -> None:
-        try:
-            text = await self.app.runner.read(pane.command, self.subject.get("namespace", ""))
-        except EncampError as error:
-            text = f"\x1b[31m{error}\x1b[0m"
-        found = self.content
-        if pane is self.panes[self.active] and isinstance(found, Lines):
-            found.show(text)
-
     def draw(self) -> None:
         """Write the frame again."""
         app, found = self.app, self.content
-        is_old = bool(app.lost)
-        if isinstance(found, Grid | Lines) and found.is_old != is_old:
-            found.is_old = is_old
+        if getattr(found, "is_old", None) is (not app.lost):
+            found.is_old = bool(app.lost)  # type: ignore[attr-defined]
             found.refresh()
+        if isinstance(found, Grid):
+            found.order = self.spec.sort, self.spec.reverse
         head = draw.head(app.frame, app.lost, app.age_s, is_paused=app.is_paused, read_only=app.read_only)
         self.query_one("#head", Static).update(head)
         way = [each.heading for each in app.screen_stack if isinstance(each, Page)]
@@ -182,7 +158,16 @@ class Page(Screen[None]):
         """The last line."""
         found = self.content
         where = "grid" if isinstance(found, Grid) else "lines" if isinstance(found, Lines) else ""
-        return draw.foot(self.target, {where, self.place}, read_only=self.app.read_only)
+        actions = [
+            action
+            for action in ACTIONS
+            if action.foot
+            and action.where in ("", where, self.place)
+            # a log has enough keys of its own
+            and not (self.place == "logs" and action.needs)
+            and (action.id in TAKE_TEXT or self.check_action(action.id, ()))
+        ]
+        return draw.foot(actions, self.target, self.app.own_keys, self.size.width)
 
     # ---- the selected object ----
 
@@ -191,8 +176,7 @@ class Page(Screen[None]):
         """The object that actions are about, by kind: that of the row, else that of the page."""
         grid = self.grid
         row = grid.selected if grid is not None else None
-        pane = self.panes[self.active] if self.panes else None
-        return {**self.subject, **target_of(pane.table if pane is not None else "", row or {})}
+        return {**self.subject, **target_of(self.panes[self.active].table, row or {})}
 
     @property
     def targets(self) -> list[dict[str, str]]:
@@ -210,6 +194,12 @@ class Page(Screen[None]):
             return True
         if known.changes and self.app.read_only:
             return False
+        if id_ in TAKE_TEXT:
+            return not isinstance(self.focused, Input | TextArea)
+        if id_ == "next_tab":
+            return len(self.panes) > 1
+        if id_ == "choose" and self.grid is not None:
+            return self.grid.selected is not None and bool(self.target)
         return not known.needs or bool(self.is_mounted and self.target.get(known.needs))
 
     async def action_run(self, id_: str) -> None:
@@ -227,14 +217,15 @@ class Page(Screen[None]):
                     before = f"{done} of {len(targets)} are done, then: " if len(targets) > 1 else ""
                     self.app.tell(f"{before}{error}", is_error=True)
                     return
-            if self.grid is not None:
+            if self.is_attached and self.grid is not None:
                 self.grid.action_unmark()
             last = said.strip().splitlines()[-1:] if len(targets) == 1 else []
             self.app.tell(last[0] if last else f"done: {action.words}")
 
         def answered(yes: bool | None) -> None:
             if yes:
-                self.run_worker(work(), group="actions")
+                # it belongs to the application, so that it goes on when the page is closed
+                self.app.run_worker(work(), group="actions")
 
         if question:
             self.app.ask(question, answered)
@@ -262,6 +253,8 @@ class Page(Screen[None]):
 
     def action_reload(self) -> None:
         """Read everything again."""
+        if isinstance(self.content, Output):
+            self.content.restart()
         self.begin()
 
     async def action_next_tab(self) -> None:
@@ -278,7 +271,7 @@ class Page(Screen[None]):
             body = self.query_one(".body")
             await body.remove_children()
             await body.mount(self.body())
-            self._note = ""
+            self._note, self._serial, self.spec = "", -1, ViewSpec()
             self.content.focus()
             self.begin()
 
@@ -298,12 +291,12 @@ class Page(Screen[None]):
         at = sources.index(self.spec.sort) if self.spec.sort in sources else 0
         chosen = sources[(at + step) % len(sources)]
         self.look(replace(self.spec, sort=chosen, start=0, key=grid.key))
-        title = next((column.title for column in grid.columns if column.source == chosen), "the usual order")
-        self.app.tell(f"sorted by {title}")
+        self.draw()
 
     def action_reverse(self) -> None:
         """The other way round."""
-        self.look(replace(self.spec, reverse=not self.spec.reverse, start=0))
+        key = self.grid.key if self.grid is not None else ""
+        self.look(replace(self.spec, reverse=not self.spec.reverse, start=0, key=key))
 
     def action_invert(self) -> None:
         """Show what does not match the search."""
@@ -319,7 +312,12 @@ class Page(Screen[None]):
 
     def on_grid_chosen(self, message: Grid.Chosen) -> None:
         """Open the selected row."""
-        self.app.open(self.panes[self.active].table, self.target)
+        if self.grid is not None:
+            self.open_row(self.grid)
+
+    def open_row(self, grid: Grid) -> None:
+        """Open the object of the row."""
+        self.app.open(self.target)
 
     def action_copy(self) -> None:
         """Copy the id of the row, or the text."""
@@ -332,51 +330,23 @@ class Page(Screen[None]):
 
     def action_search(self) -> None:
         """Ask what to search for."""
-        self._open("search", "/", self.spec.search, [])
+        self.prompt.open("search", "/ regular expression", self.spec.search)
 
     def action_prompt(self) -> None:
         """Ask for a page or a command."""
         names = [*self.app.names(), *(entry.path for entry in TABLE if entry.target)]
-        self._open("command", ":", "", names)
-
-    def _open(self, kind: str, sign: str, value: str, known: list[str]) -> None:
-        self._prompting = kind
-        prompt = self.query_one("#prompt", Input)
-        prompt.placeholder = f"{sign} {'regular expression' if kind == 'search' else 'page or command'}"
-        prompt.suggester = SuggestFromList(known, case_sensitive=False) if known else None
-        prompt.value = value
-        prompt.add_class("open")
-        prompt.focus()
-
-    def close_prompt(self) -> None:
-        """Hide it."""
-        self._prompting = ""
-        self.query_one("#prompt", Input).remove_class("open")
-        self.content.focus()
+        self.prompt.open("command", ": page or command", known=names)
 
     def on_input_changed(self, event: Input.Changed) -> None:
         """A table shows the matches while one types."""
-        if self._prompting == "search" and self.grid is not None and event.value != self.spec.search:
+        if self.prompt.kind == "search" and self.panes[self.active].table and event.value != self.spec.search:
             self.look(replace(self.spec, search=event.value, start=0))
 
     def on_input_submitted(self, event: Input.Submitted) -> None:
         """Search, or run the command."""
-        kind, found = self._prompting, self.content
-        self.close_prompt()
+        kind, found = self.prompt.kind, self.content
+        self.prompt.close()
         if kind == "command":
             self.app.order(event.value.strip())
         elif isinstance(found, Lines):
             found.search(event.value)
-
-    async def on_key(self, event: Any) -> None:
-        """Escape closes the prompt; the tab key takes what is suggested."""
-        if not self._prompting:
-            return
-        if event.key == "escape":
-            event.stop()
-            event.prevent_default()
-            self.close_prompt()
-        elif event.key == "tab":
-            event.stop()
-            event.prevent_default()
-            self.query_one("#prompt", Input).action_cursor_right()

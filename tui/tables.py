@@ -45,11 +45,6 @@ def _short(rank: int = 0) -> Column:
     return Column("id", "ID", 8, lambda row, now: Look(str(row["id"])[:8]), rank)
 
 
-def _job_status(row: Row, now: int) -> Look:
-    """A service that has given up is no work that is done."""
-    return words.status("failed" if row["status"] == "dead" and row["missing"] else row["status"])
-
-
 def _running(row: Row, now: int) -> Look:
     if not row["wanted"]:
         return words.count(row["running"])
@@ -66,7 +61,7 @@ TABLES: dict[str, tuple[Column, ...]] = {
         _text("id", "Job", 16, grows=True),
         _text("namespace", "Namespace", 10, 4),
         _text("type", "Type", 8, 2),
-        Column("status", "Status", 14, _job_status),
+        _status(),
         Column("running", "Running", 9, _running, right=True),
         _count("queued", "Waiting", 7, "yellow", 1),
         _count("failed", "Failed", 6, "red", 1),
@@ -109,10 +104,9 @@ TABLES: dict[str, tuple[Column, ...]] = {
         _text("job", "Job", 14, grows=True),
         _count("version", "Version", 7, rank=2),
         _status(),
-        Column(
-            "healthy", "Healthy", 9, lambda row, now: words.share(row["healthy"], row["wanted"]), right=True
-        ),
+        Column("healthy", "Healthy", 18, lambda row, now: words.progress(row["healthy"], row["wanted"])),
         _count("unhealthy", "Unhealthy", 9, "red", 1),
+        _text("description", "Description", 28, 3),
         _age("created", "Age"),
     ),
     "services": (
@@ -138,26 +132,31 @@ TABLES: dict[str, tuple[Column, ...]] = {
         _age("modified", "Age"),
     ),
     "servers": (
-        _text("name", "Server", 14, grows=True),
-        _text("region", "Region", 10, 1),
-        _text("address", "Address", 21),
+        _text("name", "Server", 12, grows=True),
+        _text("address", "Address", 21, 2),
         _status(),
-        _text("role", "Role", 9),
-        _text("lag", "Behind", 8, 2),
-        Column(
-            "gossip",
-            "Gossip",
-            10,
-            lambda row, now: words.status(row["gossip"]) if row["gossip"] else Look(""),
-            2,
-        ),
+        _text("role", "Role", 7),
+        _count("term", "Term", 6),
+        _count("index", "Index", 10, rank=1),
+        _count("lag", "Behind", 8, "yellow"),
+        _text("silent", "Silent", 7, 1),
+        _text("version", "Version", 8, 3),
+    ),
+    "members": (
+        _text("name", "Server", 12, grows=True),
+        _text("region", "Region", 10),
+        _text("datacenter", "DC", 8, 2),
+        _text("address", "Address", 21),
+        Column("gossip", "Gossip", 10, lambda row, now: words.status(row["gossip"])),
+        _text("role", "Role", 7, 1),
         _text("version", "Version", 8, 3),
     ),
     "events": (
-        _text("index", "Index", 8, 2),
-        _text("topic", "Topic", 11),
-        _text("type", "Event", 24, 1),
-        _text("key", "About", 20, grows=True),
+        _age("time", "Age"),
+        _text("topic", "Topic", 10),
+        _text("name", "About", 18),
+        _status(),
+        _text("details", "Details", 20, grows=True),
     ),
 }
 

@@ -21,14 +21,20 @@ def question_for(action: Action, targets: Sequence[Mapping[str, str]]) -> str:
 
 
 def target_of(table: str, row: Mapping[str, Any]) -> dict[str, str]:
-    """What a row of a table is, by kind."""
-    if not row:
-        return {}
+    """What a row of a table is, by kind. `kind` says which of them the row itself is."""
+    found = _objects(row.get("table", table), row) if row else {}
+    return {"kind": next(iter(found)), **found} if found else {}
+
+
+def _objects(table: str, row: Mapping[str, Any]) -> dict[str, str]:
+    """The row's own kind comes first."""
+    # an event has an id of its own, and names that of its object
+    id_ = row.get("key") or row.get("id", "")
     if table == "jobs":
-        return {"job": row["id"], "namespace": row["namespace"], "name": row["id"]}
+        return {"job": id_, "namespace": row["namespace"], "name": id_}
     if table == "allocs":
         return {
-            "alloc": row["id"],
+            "alloc": id_,
             "job": row["job"],
             "name": row["name"],
             "namespace": row["namespace"],
@@ -36,10 +42,10 @@ def target_of(table: str, row: Mapping[str, Any]) -> dict[str, str]:
             "node_name": row["node"],
         }
     if table == "nodes":
-        return {"node": row["id"], "node_name": row["name"], "name": row["name"]}
+        return {"node": id_, "node_name": row["name"], "name": row["name"]}
     if table == "services":
         return {"service": row["name"], "namespace": row["namespace"], "name": row["name"]}
     if table in ("evals", "deployments"):
         kind = table.removesuffix("s")
-        return {kind: row["id"], "job": row["job"], "namespace": row["namespace"], "name": row["job"]}
+        return {kind: id_, "job": row["job"], "namespace": row["namespace"], "name": row["job"]}
     return {}

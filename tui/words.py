@@ -6,7 +6,11 @@ terminals are used.
 
 from __future__ import annotations
 
+import re
 from typing import NamedTuple
+
+from rich.cells import cell_len, set_cell_size
+from rich.terminal_theme import TerminalTheme
 
 from daemon.cli.text import clean, span
 
@@ -25,14 +29,29 @@ OK, WAIT, WARN, BAD, DONE = (
     ("✖", "red"),
     ("○", "dim"),
 )
+#: the basic colours for the light theme; the usual yellow and green are too pale there.
+ON_LIGHT = TerminalTheme(
+    (224, 224, 224),
+    (0, 0, 0),
+    [
+        (0, 0, 0),
+        (176, 32, 32),
+        (24, 110, 24),
+        (143, 90, 0),
+        (32, 80, 176),
+        (128, 48, 160),
+        (0, 104, 136),
+        (96, 96, 96),
+    ],
+)
 UNKNOWN = ("?", "dim")
 
 _SIGNS = {
     OK: "running ready alive healthy successful passing",
     WAIT: "pending initializing restarting queued",
-    WARN: "blocked disconnected draining ineligible quarantined unknown suspect paused promotable",
+    WARN: "blocked degraded disconnected draining ineligible quarantined unknown suspect paused promotable",
     BAD: "failed lost down unhealthy failing",
-    DONE: "complete dead stopped left canceled cancelled",
+    DONE: "complete dead stopped left canceled cancelled removed",
 }
 SIGNS = {word: sign for sign, words in _SIGNS.items() for word in words.split()}
 
@@ -49,8 +68,8 @@ def age(at_ns: int, now_ns: int) -> Look:
 
 
 def count(number: int, style: str = "") -> Look:
-    """A number; a zero is not worth a look."""
-    return Look(str(number), style if number else "dim")
+    """A number; a zero is not worth a look, and a negative one means that it is not known."""
+    return Look(str(number) if number >= 0 else "", style if number else "dim")
 
 
 def share(part: int, whole: int) -> Look:
@@ -60,25 +79,42 @@ def share(part: int, whole: int) -> Look:
 
 def bar(percent: int, width: int = 10) -> Look:
     """A small bar with its percentage."""
-    filled = round(width * min(percent, 100) / 100)
     style = "red" if percent >= 90 else "yellow" if percent >= 70 else "green"
-    return Look(f"{'█' * filled}{'░' * (width - filled)} {percent:>3}%", style)
+    return Look(f"{_filled(percent / 100, width)} {percent:>3}%", style)
 
 
-_LEVELS = " ▁▂▃▄▅▆▇█"
+def progress(part: int, whole: int, width: int = 10) -> Look:
+    """A small bar for how many of those that are wanted."""
+    text, style = share(part, whole)
+    return Look(f"{_filled(part / whole if whole else 1, width)} {text}", style)
+
+
+def _filled(part: float, width: int) -> str:
+    """Full blocks would run into those of the next row, and look empty under the cursor."""
+    return ("■" * round(width * min(part, 1))).ljust(width, "·")
+
+
+_LEVELS = "⣀⠤⠒⠉"
 
 
 def trend(values: list[int], width: int) -> str:
-    """The last values as a row of small columns."""
+    """The last values as a line, between the lowest and the highest of them. Without a change it is at the bottom."""
     shown = values[-width:]
-    top = max(shown, default=0)
-    return "".join(
-        _LEVELS[0 if not top else max(1, round(8 * value / top)) if value else 0] for value in shown
-    )
+    low, high = min(shown, default=0), max(shown, default=0)
+    return "".join(_LEVELS[round((len(_LEVELS) - 1) * (value - low) / max(1, high - low))] for value in shown)
 
 
 def fit(text: str, width: int, *, right: bool = False) -> str:
     """The text in exactly this many cells; an ellipsis says that something is missing."""
-    if len(text) > width:
-        text = f"{text[: max(0, width - 1)]}…" if width > 0 else ""
-    return text.rjust(width) if right else text.ljust(width)
+    if cell_len(text) > width:
+        text = f"{set_cell_size(text, width - 1)}…" if width > 0 else ""
+    gap = " " * (width - cell_len(text))
+    return gap + text if right else text + gap
+
+
+def pattern_of(search: str) -> re.Pattern[str]:
+    """What was typed as a regular expression, if it is one; else as plain text."""
+    try:
+        return re.compile(search, re.IGNORECASE)
+    except re.error:
+        return re.compile(re.escape(search), re.IGNORECASE)

@@ -10,7 +10,16 @@ from typing import Any
 from msgspec.structs import replace
 
 from daemon.cli.settings import Settings
-from daemon.rpc.calls.views import Lately, Overview, ViewFrame, ViewSpec
+from daemon.model.alloc import Allocation
+from daemon.model.job import JobSource
+from daemon.model.server import ServerHealth
+from daemon.model.tasks import TaskState
+from daemon.rpc.calls.allocs import ALLOC_GET
+from daemon.rpc.calls.autopilot import SERVER_MEMBERS, MembersResponse
+from daemon.rpc.calls.jobs import JOB_SOURCE
+from daemon.rpc.calls.regions import REGION_LIST, Region
+from daemon.rpc.calls.views import KnownServer, Lately, Overview, ViewFrame, ViewSpec
+from daemon.rpc.method import Method
 from daemon.server.views.tables import TABLES
 from tui.app import Tui
 from tui.events import EventsPage
@@ -29,7 +38,7 @@ def _jobs() -> list[tuple[Any, ...]]:
         ("checkout", "service", "restarting", 2, 4, 0, 7, 12),
         ("images", "service", "running", 8, 12, 4, 0, 3),
         ("log-shipper", "system", "running", 40, 40, 0, 0, 1),
-        ("nightly-report", "batch", "dead", 0, 1, 0, 0, 0),
+        ("nightly-report", "batch", "complete", 0, 0, 0, 0, 0),
         ("search", "service", "running", 10, 10, 0, 1, 21),
         ("sessions", "service", "running", 3, 3, 0, 0, 8),
         ("web", "service", "running", 24, 24, 0, 2, 117),
@@ -104,14 +113,18 @@ def _services() -> list[tuple[Any, ...]]:
     ]
 
 
-def _servers() -> list[dict[str, Any]]:
-    return [
-        {"ID": _id(4000 + number), "Name": f"server-{number % 3 + 1}", "Region": "" if number < 3 else "asia",
-         "Address": f"10.{number // 3}.0.{number % 3 + 1}:4647", "Status": "failed" if number == 5 else "alive",
-         "Leader": number == 0, "Voter": number < 3, "LastIndex": 4711 - number * 3 if number < 3 else 0,
-         "Version": "0.2.0", "Gossip": "suspect" if number == 4 else "failed" if number == 5 else "alive"}
+def _servers() -> MembersResponse:
+    servers = [
+        ServerHealth(
+            id=_id(4000 + number), name=f"server-{number % 3 + 1}", region="" if number < 3 else "asia",
+            datacenter="dc1", address=f"10.{number // 3}.0.{number % 3 + 1}:4647", healthy=number != 5,
+            status="failed" if number == 5 else "alive", leader=number % 3 == 0, voter=number < 3, last_term=14,
+            last_index=4711 - number * 3 if number < 3 else 0, version="0.2.0",
+            gossip="suspect" if number == 4 else "failed" if number == 5 else "alive",
+        )
         for number in range(6)
     ]  # fmt: skip
+    return MembersResponse(region="europe", servers=tuple(servers))
 
 
 def _files() -> list[dict[str, Any]]:
@@ -122,17 +135,22 @@ def _files() -> list[dict[str, Any]]:
     ]  # fmt: skip
 
 
-def _regions() -> list[dict[str, Any]]:
-    return [{"Name": name, "Alive": alive, "Servers": 3} for name, alive in (("asia", 2), ("europe", 3))]
-
-
 def _events() -> bytes:
-    named = (("Node", "NodeRegistration", "compute-0007"), ("Job", "JobRegistered", "checkout"),
-             ("Evaluation", "EvaluationUpdated", _id(2001)), ("Allocation", "PlanResult", _id(1001)))  # fmt: skip
+    alloc = {"Name": "checkout.group[2]", "JobID": "checkout", "NodeName": "compute-0001", "NodeID": _id(1)}
+    named: list[tuple[str, str, str, dict[str, Any]]] = [
+        ("Node", "NodeEvent", _id(13), {"Name": "compute-0013", "Status": "down"}),
+        ("Job", "JobRegistered", "checkout", {"Name": "checkout", "Status": "running", "Version": 12}),
+        ("Evaluation", "EvaluationUpdated", _id(2001),
+         {"JobID": "checkout", "Status": "complete", "TriggeredBy": "job-register"}),
+        ("Allocation", "AllocationUpdated", _id(1001),
+         alloc | {"ClientStatus": "failed", "ClientDescription": "Failed tasks: server"}),
+    ]  # fmt: skip
     batches = [
-        {"Index": 4700 + at, "Events": [{"Topic": topic, "Type": type_, "Key": key}]}
-        for at, (topic, type_, key) in enumerate(named)
-    ]
+        {"Index": 4700 + at, "Time": NOW_NS - (4 - at) * _MINUTE, "Events": [
+            {"Index": 4700 + at, "Topic": topic, "Type": type_, "Key": key, "Namespace": "default",
+             "Payload": {topic: payload}}]}
+        for at, (topic, type_, key, payload) in enumerate(named)
+    ]  # fmt: skip
     return "\n".join(map(json.dumps, batches)).encode()
 
 
@@ -154,6 +172,21 @@ LATELY = tuple(
         (140, "draining", "node compute-0007 is draining"),
     )
 )
+
+SOURCE = """job "billing" {
+  group "group" {
+    count = 6
+
+    task "server" {
+      driver = "docker"
+
+      config {
+        image = "shop/billing:4"
+      }
+    }
+  }
+}
+"""
 
 WHY = """Job "checkout": 1 of 1 groups are not as they should be, 2 missing.
 
@@ -177,6 +210,11 @@ class StageFeed:
 
     def close(self) -> None:
         """Nothing to end."""
+
+    def reconnect(self, address: str, key_file: str, region: str) -> None:
+        """Note where to."""
+        settings = self._app.runner.settings
+        settings.address, settings.key_file, settings.region = address, key_file, region
 
     def look(self, spec: ViewSpec) -> int:
         """Show something else."""
@@ -208,6 +246,10 @@ class StageFeed:
                 server="server-2",
                 region="europe",
                 leader="server-1",
+                servers=tuple(
+                    KnownServer(name=each.name, address=each.address, status=each.gossip)
+                    for each in _servers().servers[:3]
+                ),
                 overview=OVERVIEW,
                 lately=LATELY,
                 columns=table.columns,
@@ -226,19 +268,43 @@ class StageRunner:
     def __init__(self, settings: Settings) -> None:
         self.settings = settings
         self.ran: list[Sequence[str]] = []
+        #: of each allocation.
+        self.tasks = ["server"]
+        self.source = JobSource(source=SOURCE)
+        #: what a plan of that text finds.
+        self.diff = "None"
 
     async def read(self, words: Sequence[str], namespace: str = "") -> str:
         """The text of a command."""
         self.ran.append(tuple(words))
-        known = {("server", "members"): _servers, ("alloc", "fs"): _files, ("region", "list"): _regions}
-        answer = known.get(tuple(words[:2]))
-        if answer is not None:
-            return json.dumps(answer())
+        if words[:2] == ("alloc", "fs"):
+            return json.dumps(_files())
         return WHY if "why" in words else "\n".join(["$ encamp " + " ".join(words), "", *WHY.splitlines()])
 
+    async def ask(self, method: Method[Any, Any], namespace: str = "", **fields: Any) -> Any:
+        """The answer to a call."""
+        alloc = Allocation(
+            id=fields.get("id", ""),
+            name="",
+            job_id="",
+            task_group="",
+            node_id="",
+            task_states={name: TaskState() for name in self.tasks},
+        )
+        regions = (Region(name="asia", servers=3, alive=2), Region(name="europe", servers=3, alive=3))
+        return {
+            SERVER_MEMBERS.name: _servers(),
+            REGION_LIST.name: REGION_LIST.response(regions=regions),
+            JOB_SOURCE.name: JOB_SOURCE.response(submission=self.source),
+            ALLOC_GET.name: ALLOC_GET.response(allocation=alloc),
+        }[method.name]
+
     async def follow(self, words: Sequence[str], namespace: str = "") -> AsyncIterator[list[str]]:
-        """A log."""
+        """A plan, or a log."""
         self.ran.append(tuple(words))
+        if "-json-output" in words:
+            yield json.dumps({"Diff": {"Type": self.diff}}, indent=2).splitlines()
+            return
         yield [
             f"2027-01-15T08:{number:02}:00Z GET /cart/{number * 17} {200 + 300 * (number % 7 == 3)}"
             for number in range(50)
@@ -264,10 +330,15 @@ class StageTui(Tui):
             "deployments": _deployments(),
             "services": _services(),
         }
-        super().__init__(Settings(), **settings)
+        super().__init__(Settings("10.0.0.2:4647", "operator.key"), **settings)
         self.trends = {
-            name: [3, 4, 4, 6, 9, 9, 8, 9, 12, 12, 11, 12] for name in ("nodes", "jobs", "allocs", "evals")
-        }
+            "servers": 24 * [3],
+            "nodes": 17 * [40] + 4 * [39] + 3 * [38],
+            "jobs": 9 * [6] + 15 * [7],
+            "allocs": [52, 52, 60, 60, 71, 71, 80, 80, 88, 97, 97, 97, 97, 97, 97, 97, 97, 84, 88, 93, 93, 90, 93, 93],
+            "evals": [0, 0, 3, 0, 5, 0, 2, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 9, 4, 0, 0, 1, 0, 0],
+            "deployments": 2 * [0] + 8 * [1] + 9 * [0] + 5 * [1],
+        }  # fmt: skip
 
     def make_runner(self, settings: Settings) -> Any:
         """Canned answers."""

@@ -13,12 +13,12 @@ sys.path.insert(0, str(ROOT))
 from contrib.pictures.stage import StageTui  # noqa: E402
 
 SIZE = (100, 26)
-PICTURES = {"overview": (), "job": ("2", "j", "enter", "tab"), "topology": ("5",)}
+PICTURES = {"overview": (), "job": ("2", "j", "enter", "tab"), "topology": ("5", "j", "right", "right")}
 
 
 async def take(name: str, keys: tuple[str, ...]) -> None:
     """Press the keys, and keep what is to be seen."""
-    app = StageTui(nodes=300 if name == "topology" else 40)
+    app = StageTui(nodes=1000 if name == "topology" else 40)
     async with app.run_test(size=SIZE) as pilot:
         for key in ("", *keys):
             if key:

@@ -65,6 +65,10 @@ class ConnectionPort(Protocol):
         """Open a stream."""
         ...
 
+    def was_closed(self) -> bool:
+        """Whether the agent has closed the connection since this was first asked."""
+        ...
+
     def close(self) -> None:
         """Close the connection."""
         ...

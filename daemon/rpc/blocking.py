@@ -68,6 +68,7 @@ class Connection:
         #: frames that came with others in one message and are not handled yet.
         self._arrived: deque[tuple[Header, bytes]] = deque()
         self._streams: dict[int, Stream] = {}
+        self._monitor: zmq.Socket[bytes] | None = None
 
     @classmethod
     def open(
@@ -144,8 +145,17 @@ class Connection:
 
     def close(self) -> None:
         """Close the connection. Messages that are still queued get 100 ms to leave."""
+        if self._monitor is not None:
+            self._socket.disable_monitor()
+            self._monitor.close(0)
         self._socket.close(100)
         self._context.term()
+
+    def was_closed(self) -> bool:
+        """Whether the agent has closed the connection since this was first asked. Streams just fall silent then."""
+        if self._monitor is None:
+            self._monitor = self._socket.get_monitor_socket(zmq.EVENT_DISCONNECTED, "inproc://closed")
+        return bool(self._monitor.poll(0))
 
     def fileno(self) -> int:
         """ZeroMQ's file descriptor. It is edge-triggered: use `Stream.poll` instead of a select on it."""

@@ -134,7 +134,9 @@ class Server:
         self.keyring = Keyring(log_.state)
         self.encrypter = Encrypter(log_.state, ids, self.ports.wrapping_keys, self.ports.signing_key)
         handover = self._handover = Handover(log_.state, self.watch.touch)
-        views = Views(self.context, log_, self.config.name, self.directory.all, self.get_leader)
+        views = Views(
+            self.context, log_, self.config.name, self.directory.all, self.get_leader, self._in_pool
+        )
         views.register_in(dispatcher)
         log_.attach(
             (

@@ -8,6 +8,8 @@ from contextlib import asynccontextmanager
 import pytest
 
 from daemon.model.base import decode, encode
+from daemon.model.enums import ClientStatus, JobType
+from daemon.model.policies import ReschedulePolicy
 from daemon.rpc import messages as m
 from daemon.rpc import methods
 from daemon.rpc.calls.views import ViewFrame, ViewRequest, ViewSpec
@@ -125,3 +127,25 @@ async def test_a_follower_shows_the_same():
             assert (frame.server, frame.leader) == (follower.config.name, leader.name)
     finally:
         await network.close()
+
+
+@pytest.mark.parametrize(("status", "missing"), [("complete", 0), ("failed", 1)])
+async def test_batch_work_is_missing_only_when_it_has_failed_for_good(kit, status, missing):
+    node = await kit.node()
+    never = ReschedulePolicy(attempts=0, unlimited=False)
+    await kit.run_and_settle(make_job("report", type=JobType.BATCH, group={"reschedule_policy": never}))
+    async with screen(kit) as watched:
+        assert column(await watched.frame(), "missing") == [0]
+        await kit.report(node, kit.allocs("report")[0], ClientStatus(status))
+        frame = await watched.until(lambda frame: column(frame, "status") == [status])
+        assert column(frame, "missing") == column(frame, "wanted") == [missing]
+
+
+async def test_a_system_job_is_wanted_on_each_node(kit):
+    for name in ("n1", "n2", "n3"):
+        await kit.node(name)
+    await kit.run_and_settle(make_job("agent", type=JobType.SYSTEM))
+    async with screen(kit) as watched:
+        frame = await watched.frame()
+        assert column(frame, "wanted") == [3]
+        assert [each.status for each in frame.servers] == ["alive"]

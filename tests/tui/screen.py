@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
-from contextlib import asynccontextmanager
+import asyncio
+from contextlib import asynccontextmanager, suppress
+
+from textual.worker import WorkerCancelled
 
 from contrib.pictures.stage import StageTui
+from tui.dialogs import Confirm
 
 
 def seen(app):
@@ -25,6 +29,14 @@ class Hands:
             await self._pilot.press(key)
             await self.settle()
 
+    async def answer(self, key, answer):
+        """Press a key whose work waits for the answer to a question, and give it."""
+        await self._pilot.press(key)
+        async with asyncio.timeout(10):
+            while not isinstance(self.app.screen, Confirm):
+                await self._pilot.pause()
+        await self.press(answer)
+
     async def type(self, text):
         names = {
             " ": "space",
@@ -41,7 +53,11 @@ class Hands:
     async def settle(self):
         """Until all messages and workers are done."""
         await self._pilot.pause()
-        await self.app.workers.wait_for_complete()
+        # the worker of a page that is closed is cancelled, and one worker may start another
+        while busy := [each for each in self.app.workers if not each.is_finished]:
+            with suppress(WorkerCancelled):
+                await busy[0].wait()
+            await self._pilot.pause()
         await self._pilot.pause()
 
     @property

@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from contextlib import nullcontext
 from types import SimpleNamespace
 
 import pytest
+from rich.cells import cell_len
 from textual.events import Key, Paste
 from textual.widgets import TextArea
 
 from contrib.pictures.stage import StageRunner
 from daemon.cli.framework import load
+from daemon.model.errors import Unavailable
+from daemon.model.job import JobSource
 from tests.tui.screen import seen, stage
 from tui.actions import ACTIONS, by_id, possible
 from tui.app import Tui
@@ -19,7 +23,8 @@ from tui.commands import _split
 from tui.grid import Grid
 from tui.lines import Lines
 from tui.page import Page
-from tui.pages import LogsPage, TopologyPage
+from tui.pages import LogsPage
+from tui.topology import TopologyPage
 
 
 def test_the_registry_is_sound():
@@ -160,9 +165,8 @@ async def test_old_data_stays_while_the_connection_is_lost():
 @pytest.mark.parametrize("size", [(20, 6), (1, 1), (300, 80)])
 async def test_any_size_will_do(size):
     async with stage(size) as hands:
-        for page in "123456789":
-            if page not in "89":
-                await hands.press(page, "j")
+        for page in "1234567890":
+            await hands.press(page, "j")
         assert len(hands.lines) <= size[1]
 
 
@@ -261,7 +265,7 @@ async def test_a_shell_gets_the_terminal(monkeypatch):
     async with stage() as hands:
         await hands.press("3", "s")
         alloc = hands.app.page.target["alloc"]
-        assert ran == [["encamp", "alloc", "exec", alloc, "/bin/sh"]]
+        assert ran == [["encamp", "alloc", "exec", "-task", "server", alloc, "/bin/sh"]]
         assert "has ended with 3" in seen(hands.app)
 
 
@@ -275,3 +279,184 @@ async def test_what_is_pasted_right_after_select_all_replaces_the_text():
         hands.app.post_message(Paste("job {}"))
         await hands.settle()
         assert area.text == "job {}"
+
+
+async def test_footer_menu_and_help_name_the_users_own_keys(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+    (tmp_path / "encamp").mkdir()
+    # as an editor of Windows saves it
+    (tmp_path / "encamp" / "keys.toml").write_text('logs = "L"\r\npurge_job = "W"\r\n', encoding="utf-16")
+    async with stage((80, 40)) as hands:
+        await hands.press("2")
+        assert "L logs" in hands.lines[-1]
+        await hands.press("W")
+        assert "delete it with its history" in seen(hands.app)
+        await hands.press("n", "m")
+        assert re.search(r"logs +L", seen(hands.app))
+        await hands.press("escape", "question_mark")
+        assert re.search(r"W +stop and delete the job +purge_job", seen(hands.app))
+
+
+@pytest.mark.parametrize(
+    ("page", "word"), [("2", "K stop"), ("4", "D drain"), ("7", "P promote"), ("3", "l logs")]
+)
+async def test_the_footer_offers_what_belongs_to_the_row_and_always_the_menu_and_help(page, word):
+    async with stage() as hands:
+        await hands.press(page)
+        assert word in hands.lines[-1] and hands.lines[-1].endswith("m menu  ? help")
+        assert page != "3" or "drain" not in hands.lines[-1]
+
+
+async def test_wide_characters_keep_the_columns_in_line():
+    async with stage() as hands:
+        jobs = hands.app.tables["jobs"]
+        jobs[:0] = [("請求", *jobs[0][1:]), (30 * "請", *jobs[0][1:])]
+        await hands.press("2")
+        assert len({cell_len(line.partition("service")[0]) for line in hands.lines[3:6]}) == 1
+
+
+async def test_jobs_of_one_name_in_two_namespaces_are_told_apart():
+    async with stage() as hands:
+        jobs = hands.app.tables["jobs"]
+        jobs.insert(1, ("billing", "test", *jobs[0][2:]))
+        await hands.press("2", "j")
+        hands.app.feed.send()
+        await hands.settle()
+        assert hands.app.page.target["namespace"] == "test"
+        await hands.press("enter", "tab", "tab")
+        assert (hands.app.feed.spec.job, hands.app.feed.spec.namespace) == ("billing", "test")
+
+
+async def test_the_search_stays_while_one_looks_at_a_row():
+    async with stage() as hands:
+        await hands.press("colon")
+        await hands.type("jobs sess")
+        await hands.press("enter", "enter")
+        assert hands.lines[1] == "Jobs › sessions"
+        await hands.press("escape")
+        assert "with /sess/" in hands.lines[1] and "billing" not in seen(hands.app)
+
+
+async def test_events_are_searched_and_lead_to_their_objects():
+    async with stage() as hands:
+        await hands.press("9", "slash")
+        await hands.type("down")
+        await hands.press("enter")
+        assert "compute-0013" in hands.lines[3] and "checkout" not in seen(hands.app)
+        await hands.press("enter")
+        assert hands.lines[1] == "Events › compute-0013"
+        assert hands.app.runner.ran[-1][-1] == hands.app.tables["nodes"][13][0]
+
+
+async def test_events_that_come_again_after_a_new_connection_are_shown_once():
+    async with stage() as hands:
+        await hands.press("9")
+        hands.app.listen(hands.app.page)
+        hands.app.page._show()
+        assert hands.app.page.grid.count == 4
+
+
+async def test_files_and_servers_are_sorted():
+    async with stage() as hands:
+        await hands.press("3", "F", "greater_than_sign", "greater_than_sign", "R")
+        assert "Size▼" in hands.lines[2] and hands.lines[3].startswith("core.dump")
+        await hands.press("8", "R")
+        assert hands.lines[4].startswith("server-3")
+
+
+async def test_logs_ask_which_task_when_there_are_several():
+    async with stage() as hands:
+        hands.app.runner.tasks = ["proxy", "server"]
+        await hands.press("3", "l")
+        assert "Which task?" in seen(hands.app)
+        await hands.press("j", "enter")
+        assert hands.app.runner.ran[-1][-3:-1] == ("-task", "server")
+
+
+async def test_the_map_has_a_cursor_that_stays_on_its_node():
+    async with stage(nodes=10_000) as hands:
+        await hands.press("5", "j", "right", "right")
+        name = hands.app.page.target["name"]
+        assert hands.lines[3].startswith(name) and "worst of" in hands.lines[3]
+        hands.app.feed.send()
+        await hands.press("enter")
+        assert hands.lines[1] == f"Topology › {name}"
+
+
+async def test_what_is_measured_is_read_again_and_stays_when_the_agent_fails(monkeypatch):
+    async def fails(words, namespace):
+        raise Unavailable("the node does not answer")
+
+    async with stage() as hands:
+        await hands.press("2", "enter")
+        hands.app.page.content.look()
+        await hands.settle()
+        assert len(hands.app.runner.ran) == 1, "nothing has changed"
+        await hands.press("3", "enter")
+        monkeypatch.setattr(hands.app.runner, "read", fails)
+        hands.app.page.content.look()
+        await hands.settle()
+        assert hands.lines[3] == "the node does not answer" and "alloc status -stats" in hands.lines[4]
+
+
+async def test_another_server_and_another_region_are_chosen():
+    async with stage() as hands:
+        settings = hands.app.runner.settings
+        await hands.press("at", "enter")
+        assert settings.region == "asia"
+        await hands.press("C", "enter")
+        assert (settings.address, settings.key_file, settings.region) == ("10.0.0.1:4647", "operator.key", "")
+        await hands.press("C", "up", "enter")
+        await hands.type("lab lab.key")
+        await hands.press("enter")
+        assert (settings.address, settings.key_file) == ("lab", "lab.key")
+        await hands.press("C", "up", "up", "enter")
+        assert (settings.address, settings.key_file) == ("10.0.0.2:4647", "operator.key")
+
+
+async def test_the_editor_runs_a_job_with_the_values_that_it_was_given():
+    async with stage() as hands:
+        hands.app.runner.source = JobSource(source="job {}", variables={"image": "web:2"})
+        await hands.press("2", "e", "f4")
+        assert hands.app.runner.ran[-1][:3] == ("job", "run", "-var=image=web:2")
+
+
+@pytest.mark.parametrize(("answer", "command"), [("y", "run"), ("n", "plan")])
+async def test_the_editor_asks_before_it_undoes_what_the_text_does_not_say(answer, command):
+    async with stage() as hands:
+        hands.app.runner.diff = "Edited"
+        await hands.press("2", "e")
+        assert "is not what its text says" in seen(hands.app)
+        await hands.answer("f4", answer)
+        assert hands.app.runner.ran[-1][1] == command
+
+
+async def test_the_editor_keeps_a_text_that_the_servers_have_not_taken():
+    async with stage() as hands:
+        await hands.press("2", "e", "x", "f4")
+        await hands.answer("escape", "n")
+        hands.app.runner.source = JobSource(source=hands.app.screen.query_one(TextArea).text)
+        await hands.press("escape")
+        assert hands.app.page.heading == "Jobs"
+
+
+@pytest.mark.parametrize("keys", [("1",), ("2",), ("5",), ("3", "l")])
+async def test_the_light_theme_reaches_all_of_the_screen(keys):
+    async with stage() as hands:
+        await hands.press("T", *keys)
+        strips = hands.app.screen._compositor.render_strips()
+        # the last column may be a scroll bar
+        behind = [segment.style.bgcolor for strip in strips for segment in strip.crop(0, 79)]
+        assert all(colour is not None and min(colour.get_truecolor()) > 128 for colour in behind)
+
+
+async def test_what_is_typed_right_after_the_colon_is_text_and_no_action():
+    async with stage() as hands:
+        await hands.press("2")
+        for character in ":nodes K:/":
+            name = {":": "colon", " ": "space", "/": "slash"}.get(character, character)
+            hands.app.post_message(Key(name, character))
+        await hands.settle()
+        assert hands.app.page.prompt.value == "nodes K:/"
+        await hands.press("escape", "e", "colon", "slash")
+        assert hands.app.screen.query_one(TextArea).text.startswith(":/job")

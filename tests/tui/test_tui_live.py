@@ -10,8 +10,10 @@ import pytest
 
 from daemon.cli.settings import Settings
 from daemon.rpc.address import Address
+from daemon.rpc.calls.views import KnownServer
 from daemon.rpc.listener import Listener
 from daemon.server.config import ServerConfig
+from daemon.server.views.watching import Views
 from tests.server.serverkit import Kit, make_job
 from tests.tui.screen import seen
 from tui.app import Tui
@@ -82,11 +84,13 @@ async def test_a_job_is_watched_explained_and_stopped(kit):
 async def test_servers_and_events(kit):
     async with watching(kit) as live:
         await live.press("8")
-        await live.shows("1 server in 1 region", "leader")
+        await live.shows("1 server in global", "leader", "Term")
         await live.press("9")
         await live.shows("Events")
         await kit.node("n7")
-        await live.shows("NodeRegistration")
+        await live.shows("Node", "n7", "ready")
+        await kit.node("n8")
+        assert "n8" in (await live.shows("n8")).splitlines()[3] and live.app.page.grid.cursor == 0
 
 
 async def test_an_error_of_the_server_is_shown(kit):
@@ -102,8 +106,24 @@ async def test_an_error_of_the_server_is_shown(kit):
 async def test_another_agent_is_found_when_this_one_comes_back(kit):
     async with watching(kit) as live:
         await live.shows("leader first")
-        real, live.app.runner.settings.address = kit.address, f"{kit.address}.gone"
-        live.app.feed.reconnect()
+        real = kit.address
+        live.app.connect(f"{real}.gone", "")
         await live.shows("no agent answers")
         live.app.runner.settings.address = real
         await live.shows_no_more("no agent answers")
+
+
+async def test_another_server_takes_over_as_soon_as_the_first_one_has_ended(kit, tmp_path, monkeypatch):
+    known = (KnownServer(name="other", address=kit.address, status="alive"),)
+    monkeypatch.setattr(Views, "_known_servers", lambda self: known)
+    # it must not take the silence to find out
+    monkeypatch.setattr("tui.feed.SILENCE_S", 3600)
+    first = Listener(kit.dispatcher)
+    app = Tui(Settings(await first.start(Address("ipc", str(tmp_path / "first.sock"))), "operator.key"))
+    async with app.run_test(size=(110, 30)) as pilot:
+        live = Live(app, pilot)
+        await live.shows("leader first")
+        await first.close()
+        await kit.node("n1")
+        await live.shows("1 ready")
+        assert app.runner.settings.address == kit.address

@@ -61,6 +61,14 @@ class Lately(Wire, frozen=True, kw_only=True):
     text: str
 
 
+class KnownServer(Wire, frozen=True, kw_only=True):
+    """A server of the region. `status`: what the gossip says of it; unknown if it says nothing."""
+
+    name: str
+    address: str
+    status: str
+
+
 class ViewFrame(Wire, frozen=True, kw_only=True):
     """What can be seen now. The first cell of a row is its key."""
 
@@ -72,6 +80,7 @@ class ViewFrame(Wire, frozen=True, kw_only=True):
     leader: str = ""
     #: time since the server last heard from the leader.
     last_contact_ns: int = 0
+    servers: tuple[KnownServer, ...] = ()
     overview: Overview = Overview()
     #: the newest first.
     lately: tuple[Lately, ...] = ()

@@ -50,7 +50,10 @@ class SystemEndpoints:
         return m.Empty(index=self._context.state.index)
 
     async def events(self, request: m.EventStreamRequest, stream: Stream, caller: Caller) -> None:
-        """Send JSON lines, one batch for each log entry: `{"Index": n, "Events": [...]}`; `{}` is a heartbeat."""
+        """Send JSON lines, one batch for each log entry: `{"Index": n, "Time": ns, "Events": [...]}`.
+
+        `{}` is a heartbeat.
+        """
         index, topics = request.index, Topics(request.topics)
         while True:
             seen = self._context.index_signal.value
@@ -60,9 +63,11 @@ class SystemEndpoints:
                 )
             for changes in self._ring.since(index):
                 index = changes.index
-                events = list(events_of(changes, topics, self._context.state.calendar))
+                calendar = self._context.state.calendar
+                events = list(events_of(changes, topics, calendar))
                 if events:
-                    await stream.send(to_json({"Index": index, "Events": events}) + b"\n")
+                    batch = {"Index": index, "Time": calendar.day_ns(changes.time_ns), "Events": events}
+                    await stream.send(to_json(batch) + b"\n")
             index = max(index, seen)
             if not await self._context.index_signal.wait_past(seen, HEARTBEAT_S):
                 await stream.send(b"{}\n")

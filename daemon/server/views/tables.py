@@ -19,7 +19,7 @@ import numpy as np
 from daemon.fleet.fleet import Fleet
 from daemon.model.alloc import Allocation
 from daemon.model.deployment import Deployment
-from daemon.model.enums import ClientStatus, JobType
+from daemon.model.enums import ClientStatus, JobStatus, JobType
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
 from daemon.model.node import Node
@@ -79,21 +79,34 @@ def _restarts(alloc: Allocation, now_ns: int) -> bool:
 
 def _job(job: Job, summary: JobSummary, state: State, struggling: int) -> Row:
     counts = summary.summary.values()
-    is_parent = job.periodic is not None or job.parameterized_job is not None
-    wanted = 0 if job.stop or is_parent else sum(group.count for group in job.task_groups)
-    running = sum(each.running for each in counts) - struggling
-    # batch work that has ended is not missing
-    is_lasting = job.type in (JobType.SERVICE, JobType.SYSTEM)
+    queued = sum(each.queued for each in counts)
+    failed = sum(each.failed + each.lost for each in counts)
+    running = sum(each.running for each in counts)
+    wanted = sum(group.count for group in job.task_groups)
+    if job.stop or job.periodic is not None or job.parameterized_job is not None:
+        wanted = 0
+    elif job.type in (JobType.SYSTEM, JobType.SYSBATCH):
+        # its count is that of each node
+        wanted = max(wanted, running + queued + sum(each.starting for each in counts))
+    status, missing = job.status.value, max(0, wanted - running + struggling)
+    if job.type in (JobType.BATCH, JobType.SYSBATCH):
+        # work that is done is not wanted any more, and work is missing only when nobody will try it again
+        wanted = max(0, wanted - sum(each.complete for each in counts), running)
+        missing = wanted if job.status == JobStatus.DEAD and failed else 0
+    if job.status == JobStatus.DEAD and (missing or job.type in (JobType.BATCH, JobType.SYSBATCH)):
+        status = "failed" if missing else "complete"
+    elif missing and failed:
+        status = "degraded"
     return (
         job.id,
         job.namespace,
         job.type.value,
-        "stopped" if job.stop else "restarting" if struggling else job.status.value,
-        running,
+        "stopped" if job.stop else "restarting" if struggling else status,
+        running - struggling,
         wanted,
-        max(0, wanted - running) if is_lasting else 0,
-        sum(each.queued for each in counts),
-        sum(each.failed + each.lost for each in counts),
+        missing,
+        queued,
+        failed,
         job.version,
         state.calendar.day_ns(job.submit_time_ns),
     )

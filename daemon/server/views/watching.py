@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable, Generator, Iterator, Mapping
+from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from typing import Any, NamedTuple, TypeVar
 
@@ -26,9 +26,10 @@ from daemon.model.base import decode, encode
 from daemon.model.errors import NotLeader
 from daemon.model.server import ServerRecord
 from daemon.rpc.access import Role
-from daemon.rpc.calls.views import VIEW_STREAM, Overview, ViewFrame, ViewRequest, ViewSpec
+from daemon.rpc.calls.views import VIEW_STREAM, KnownServer, Overview, ViewFrame, ViewRequest, ViewSpec
 from daemon.rpc.dispatch import Caller, Dispatcher
 from daemon.rpc.stream import Stream
+from daemon.server.cluster.presence import Presence
 from daemon.server.context import ServerContext
 from daemon.server.leader import Leader
 from daemon.server.views.lately import News
@@ -70,13 +71,16 @@ class Views:
         name: str,
         servers: Callable[[], Mapping[str, ServerRecord]],
         leader: Callable[[], Leader],
+        pool: Callable[[], Sequence[Presence]],
     ) -> None:
-        """`name`: that of this server; `servers`: all known ones, by id; `leader`: raises NotLeader elsewhere."""
+        """`name`: that of this server; `servers`: all known ones, by id; `leader`: raises NotLeader elsewhere;
+        `pool`: the other servers, as the gossip knows them."""
         self._context = context
         self._log = log
         self._name = name
         self._servers = servers
         self._leader = leader
+        self._pool = pool
         self._counts = Counts(context.state)
         self._news = News()
         #: only while somebody watches nodes on a server that does not lead.
@@ -165,6 +169,7 @@ class Views:
             region=self._context.region,
             leader=self._leader_name(),
             last_contact_ns=int(self._log.silence_s * 1e9),
+            servers=self._known_servers(),
             overview=overview,
             lately=tuple(replace(each, time_ns=day_ns(each.time_ns)) for each in self._news.read()),
             columns=TABLES[spec.table].columns if spec.table in TABLES else (),
@@ -233,6 +238,15 @@ class Views:
         elif spec.reverse:
             rows.reverse()
         return Found(index, rows, searched, total)
+
+    def _known_servers(self) -> tuple[KnownServer, ...]:
+        said = {each.record.id: each.status.value for each in self._pool()} | {self._log.server_id: "alive"}
+        # a server that is alone has no record
+        records = {self._log.server_id: ServerRecord(id="", name=self._name), **self._servers()}
+        return tuple(
+            KnownServer(name=record.name, address=record.rpc_address, status=said.get(id_, "unknown"))
+            for id_, record in sorted(records.items(), key=lambda each: each[1].name)
+        )
 
     def _leader_name(self) -> str:
         """ "" when there is none."""

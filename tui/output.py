@@ -1,0 +1,95 @@
+"""Output: the text of a command, kept up to date."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple
+
+from textual.worker import Worker
+
+from daemon.model.errors import DeadlineExceeded, EncampError, NotLeader, Unavailable
+from tui.commands import Failed
+from tui.lines import Lines
+
+if TYPE_CHECKING:
+    from tui.app import Tui
+
+#: seconds between two readings of a text that may have changed.
+READ_S = 1.5
+
+
+class Pane(NamedTuple):
+    """One tab: a table, the output of a command, or a fixed text."""
+
+    title: str
+    table: str = ""
+    #: what belongs to the spec of the table: job, node, sort, ...
+    spec: Mapping[str, Any] = {}
+    command: tuple[str, ...] = ()
+    #: when the command runs again: after the cluster has changed; always, because it measures; never, because it goes
+    #: on and its lines are shown as they come.
+    again: Literal["changed", "always", "never"] = "changed"
+    text: str = ""
+    #: sentences, which are wrapped.
+    is_prose: bool = False
+    #: the end stays visible.
+    follows: bool = False
+
+
+class Output(Lines):
+    """The text of one pane."""
+
+    app: Tui
+
+    def __init__(self, pane: Pane, namespace: str) -> None:
+        super().__init__(follows=pane.follows)
+        self.pane = pane
+        self.wraps = pane.is_prose
+        self._namespace = namespace
+        self._reading: Worker[None] | None = None
+        #: index of the cluster's state when the text was read; None: it must be read again.
+        self._index: int | None = None
+
+    def on_mount(self) -> None:
+        """Begin."""
+        self.show(self.pane.text)
+        self.restart()
+        if self.pane.command and self.pane.again != "never":
+            self.set_interval(READ_S, self.look)
+
+    def restart(self) -> None:
+        """Run the command now."""
+        if self.pane.command:
+            work = self._follow if self.pane.again == "never" else self._read
+            self._reading = self.run_worker(work, exclusive=True)
+
+    def look(self) -> None:
+        """Read the text again if it may have changed, and somebody can see it."""
+        app = self.app
+        is_busy = self._reading is not None and not self._reading.is_finished
+        if is_busy or self.pane.again == "never" or app.page is not self.screen or app.is_paused or app.lost:
+            return
+        if self.pane.again == "always" or self._index != app.index:
+            self.restart()
+
+    async def _read(self) -> None:
+        self._index = self.app.index
+        try:
+            text = await self.app.runner.read(self.pane.command, self._namespace)
+        except Failed as error:
+            text = str(error)
+        except (Unavailable, DeadlineExceeded, NotLeader) as error:
+            # what was read before is worth more than the error alone
+            self._index = None
+            self.show_problem(str(error))
+            return
+        except EncampError as error:
+            text = f"\x1b[31m{error}\x1b[0m"
+        self.show(text)
+
+    async def _follow(self) -> None:
+        self.show("")
+        async for lines in self.app.runner.follow(self.pane.command, self._namespace):
+            self.add(lines)
+        if not self.plain:
+            self.add(["\x1b[2mnothing was printed\x1b[0m"])
