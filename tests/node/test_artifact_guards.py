@@ -17,10 +17,12 @@ from daemon.model.artifact import Artifact
 from daemon.model.errors import InvalidInput
 from daemon.node.artifacts.hand import ArtifactTrouble
 from daemon.node.artifacts.staging import Inspection, leaves
+from daemon.node.disk.command import make_executable
+from plugins.driver import Capabilities
 from plugins.folder import Folder
 from tests.e2e.harness import with_word
 from tests.fetch.webkit import Answer, Web, git, git_server, repository, serving
-from tests.node.artifactkit import a_node, tarball
+from tests.node.artifactkit import EXEC, a_node, mode_of, tarball
 from tests.node.nodekit import until
 
 MB = 1 << 20
@@ -242,3 +244,23 @@ def test_a_file_that_would_run_with_the_rights_of_its_owner_is_no_result(tmp_pat
     (tmp_path / "out").chmod(0o4755)
     with Folder.at(tmp_path) as folder, pytest.raises(InvalidInput, match="with the rights of its owner"):
         Inspection(os.geteuid(), (0, 0)).settle(folder)
+
+
+def test_only_a_file_of_the_allocation_itself_is_made_executable(tmp_path):
+    outside = tmp_path / "outside"
+    outside.touch(0o600)
+    with a_node(tmp_path) as node:
+        place = node.place()
+        local = place.task / "local"
+        (local / "link").symlink_to(outside)
+        (local / "folder").symlink_to(tmp_path)
+        (local / "second").hardlink_to(outside)
+        for name in ("own", "other"):
+            (local / name).touch()
+            (local / name).chmod(0o640)
+        for command in ("link", "folder/outside", "second", str(outside), "../../../outside", "/local/own"):
+            make_executable(place.layout, "web", command, EXEC)
+        # these two are paths of the machine and of an image
+        for isolation in ("none", "image"):
+            make_executable(place.layout, "web", "/local/other", Capabilities(fs_isolation=isolation))
+        assert [mode_of(each) for each in (outside, local / "own", local / "other")] == [0o600, 0o750, 0o640]

@@ -84,3 +84,17 @@ async def test_a_long_download_tells_how_far_it_is_and_ends_when_the_task_is_sto
         server.stop(alloc)
         await server.status(alloc, "complete")
         assert not list((agent.config.alloc_path / alloc / "web/private").iterdir())
+
+
+@pytest.mark.parametrize("command", ["tool", "${NOMAD_TASK_DIR}/tool", "local/script"])
+async def test_a_downloaded_file_or_a_template_runs_as_the_command(tmp_path, web, command):
+    web.pages["/tool"] = b"#!/bin/sh\nexec sleep 60"
+    task = make_task(
+        driver="raw_exec",
+        config={"command": command},
+        artifacts=(Artifact(source=f"{web.url}/tool"),),
+        templates=(Template(source="local/tool", destination="local/script"),),
+    )
+    server = Server()
+    async with running(tmp_path, server, raw_exec=True, artifacts=ArtifactLimits(allow_loopback=True)):
+        await server.status(server.place(make_job(task)), "running")

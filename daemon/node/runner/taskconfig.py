@@ -18,6 +18,7 @@ from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.node import HostVolume, Node
 from daemon.model.payload import unpack_payload
 from daemon.model.resources import AllocatedTask
+from daemon.node.disk.command import make_executable
 from daemon.node.disk.layout import AllocLayout
 from daemon.node.disk.payload import write_payload
 from daemon.node.disk.volumes import show, volume_mounts
@@ -136,6 +137,8 @@ def build(
         payload = unpack_payload(placed.job.payload)
         write_payload(layout, name, interpolator.text(task.dispatch_payload.file), payload)
     config = interpolator.value(task.config)
+    if task.artifacts or task.templates or task.dispatch_payload is not None:
+        make_executable(layout, name, config.get("command"), capabilities)
     mode = _network_mode(placed.group, task, capabilities)
     network = None
     if mode == "bridge":
