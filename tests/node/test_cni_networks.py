@@ -64,7 +64,7 @@ def networks(tmp_path: Path) -> Iterator[CniNetworks]:
         "routes": [{"dst": "0.0.0.0/0"}],
     }
     plugins = [
-        {"type": "bridge", "bridge": "lan0", "isGateway": True, "ipam": ipam},
+        {"type": "bridge", "bridge": "lan0", "isGateway": True, "ipMasq": True, "ipam": ipam},
         {"type": "portmap", "capabilities": {"portMappings": True}},
     ]
     files = tmp_path / "config"
@@ -79,8 +79,10 @@ def networks(tmp_path: Path) -> Iterator[CniNetworks]:
         yield opened(tmp_path)
 
 
-def opened(directory: Path) -> CniNetworks:
-    made = CniNetworks(directory / "state", config_dir=directory / "config", path=f"/nowhere:{DEBIAN}")
+def opened(directory: Path, **more: bool) -> CniNetworks:
+    made = CniNetworks(
+        directory / "state", config_dir=directory / "config", path=f"/nowhere:{DEBIAN}", **more
+    )
     made.open()
     return made
 
@@ -169,3 +171,28 @@ async def test_plugins_get_the_arguments_of_the_job_which_cannot_pose_as_another
             "NOMAD_GROUP_NAME": "group",
             "NOMAD_ALLOC_ID": alloc,
         }
+
+
+@real
+@needs_networks
+@pytest.mark.root
+def test_a_network_whose_rules_were_flushed_is_removed_all_the_same(
+    networks: CniNetworks, tmp_path: Path
+) -> None:
+    networks.attach(A, PORTS, "Lan")
+    run("nft", "flush", "ruleset")
+    networks.detach(A)
+    assert not is_namespace(NAMESPACES / f"cni-{A}") and not list((tmp_path / "state").iterdir())
+    assert not list((tmp_path / "leases/Lan").glob("10.*"))
+
+
+@real
+@needs_networks
+@pytest.mark.root
+@pytest.mark.usefixtures("networks")
+def test_with_host_networks_plugins_map_a_port_only_at_its_own_address(tmp_path: Path) -> None:
+    networks = opened(tmp_path, everywhere=False)
+    networks.attach(A, (AllocatedPort(label="http", value=20001, to=80, host_ip="10.7.0.1"),), "Lan")
+    rules = [rule for rule in run("iptables-save", "-t", "nat").splitlines() if "--to-destination" in rule]
+    networks.detach(A)
+    assert len(rules) == 2 and all(" -d 10.7.0.1/32 " in rule for rule in rules)

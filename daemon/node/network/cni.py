@@ -28,7 +28,7 @@ from daemon.model.resources import AllocatedPort
 from daemon.node.env.interpolate import Interpolator
 from daemon.node.network import programs
 from daemon.node.network.networks import AllocNetwork, is_namespace
-from daemon.node.network.plan import INSIDE
+from daemon.node.network.plan import INSIDE, mappings
 from daemon.node.network.programs import NAMESPACES, NetworkProblem
 from plugins.private import private_directory
 
@@ -100,8 +100,9 @@ def address_in(result: dict[str, Any], *, ipv6: bool = False) -> str:
 class CniNetworks:
     """Owned by the node's networks."""
 
-    def __init__(self, directory: Path, *, config_dir: Path, path: str) -> None:
-        """`path`: directories of plugins, separated by colons."""
+    def __init__(self, directory: Path, *, config_dir: Path, path: str, everywhere: bool = True) -> None:
+        """`path`: directories of plugins, separated by colons. `everywhere`: as for the bridge."""
+        self._everywhere = everywhere
         self._directory = directory
         self._config_dir = config_dir
         self._path = path
@@ -155,7 +156,7 @@ class CniNetworks:
             elif name not in self._chains:
                 raise NetworkProblem(f"this node has no network cni/{name}")
             chain = lease.chain if lease is not None else self._chains[name]
-            mapped = tuple(_mapped(ports))
+            mapped = tuple(_mapped(ports, everywhere=self._everywhere))
             lease = CniLease(alloc_id=alloc_id, chain=chain, ports=mapped, args=args or {})
             self._store(lease)
             namespace.unlink(missing_ok=True)
@@ -182,12 +183,23 @@ class CniNetworks:
             del self._leases[alloc_id]
 
     def _disconnect(self, lease: CniLease) -> None:
+        failed = []
         for plugin in reversed(lease.chain.plugins):
-            self._ask("DEL", lease, plugin, lease.result)
+            try:
+                self._ask("DEL", lease, plugin, lease.result)
+            except NetworkProblem as problem:
+                log.warning(
+                    "network of allocation %s: %s; the plugin is asked again", lease.alloc_id, problem
+                )
+                failed.append(plugin)
         namespace = self._namespace(lease.alloc_id)
         if is_namespace(namespace):
             programs.ip([f"netns delete {namespace.name}"])
         namespace.unlink(missing_ok=True)
+        # a plugin may fail for ever on rules that another program has flushed. Without a namespace it only gives back
+        # what it keeps elsewhere, such as the address
+        for plugin in failed:
+            self._ask("DEL", lease, plugin, lease.result)
 
     def _ask(
         self, command: str, lease: CniLease, plugin: dict[str, Any], previous: dict[str, Any] | None
@@ -225,8 +237,8 @@ class CniNetworks:
                 log.error("network of allocation %s: %s", alloc_id, error)
 
 
-def _mapped(ports: Iterable[AllocatedPort]) -> Iterator[dict[str, Any]]:
-    for port in ports:
+def _mapped(ports: Iterable[AllocatedPort], *, everywhere: bool) -> Iterator[dict[str, Any]]:
+    for each in mappings(ports, everywhere=everywhere):
+        at = {"hostIP": each.host_ip} if each.host_ip else {}
         for protocol in ("tcp", "udp"):
-            inside = port.to if port.to > 0 else port.value
-            yield {"hostPort": port.value, "containerPort": inside, "protocol": protocol}
+            yield {"hostPort": each.port, "containerPort": each.to, "protocol": protocol, **at}

@@ -20,10 +20,13 @@ class AllNetworks:
     """Owned by the node's machine. Each method does the same as that of the two kinds."""
 
     def __init__(self, config: NodeConfig) -> None:
-        state = config.state_path
-        self._bridge = Networks(config.bridge, state / "networks", everywhere=not config.host_networks)
+        state, everywhere = config.state_path, not config.host_networks
+        self._bridge = Networks(config.bridge, state / "networks", everywhere=everywhere)
         self._cni = CniNetworks(
-            state / "cni-networks", config_dir=Path(config.cni_config_dir), path=config.cni_path
+            state / "cni-networks",
+            config_dir=Path(config.cni_config_dir),
+            path=config.cni_path,
+            everywhere=everywhere,
         )
 
     def open(self) -> None:
