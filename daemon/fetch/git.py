@@ -58,7 +58,10 @@ class Git:
                 if os.path.lexists(f"{into}/.gitmodules"):
                     self._run("submodule", "--quiet", "update", "--init", "--recursive", *deep)
             except FetchError as error:
-                raise FetchError(f"{error} ({relay.trouble})" if relay.trouble else str(error)) from None
+                if not relay.trouble:
+                    raise
+                # git only knows that our proxy did not connect it
+                raise FetchError(f"git does not get {shown(order.url)}: {relay.trouble}") from error
             del self._env["GIT_CONFIG_COUNT"]
             self._run("remote", "add", "origin", _without_password(order.url))
 

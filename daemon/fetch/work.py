@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import fnmatch
 import os
 import shutil
 import stat
@@ -92,10 +93,15 @@ def _inside(order: Order) -> str:
     """The path of the wanted folder or file. No link on the way is followed."""
     path = _TREE
     for part in filter(None, order.inner.split("/")):
-        path = f"{path}/{part}"
-        is_there = os.path.lexists(path) and not os.path.islink(path)
-        if not is_there or (path != f"{_TREE}/{order.inner}" and not os.path.isdir(path)):
+        names = sorted(os.listdir(path)) if os.path.isdir(path) else []
+        # archives of releases often have one folder with the version in its name, which `//*` finds
+        found = [part] if part in names else fnmatch.filter(names, part)
+        if len(found) > 1:
+            some = ", ".join(found[:3])
+            raise FetchError(f"{order.inner!r} must name one folder or file of {order.name}, and fits {some}")
+        if not found or os.path.islink(f"{path}/{found[0]}"):
             raise FetchError(f"{order.name} has no folder or file {order.inner!r}")
+        path = f"{path}/{found[0]}"
     return path
 
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from typing import NamedTuple
-from urllib.parse import SplitResult, unquote, urlsplit
+from urllib.parse import SplitResult, unquote, urlencode, urlsplit
 
 from daemon.jobspec.diagnostics import nearest
 
@@ -25,6 +25,8 @@ ARCHIVES = {
 PACKED_FILES = ("gz", "bz2", "xz", "zst")
 _HTTP_OPTIONS = ("archive", "checksum", "filename")
 _GIT_OPTIONS = ("ref", "depth", "sshkey")
+#: values of `archive` that leave a file packed. In Nomad the second kind does, too.
+_NO, _YES = ("false", "0"), ("true", "1")
 _FORCED = re.compile(r"([A-Za-z0-9]+)::(.+)", re.DOTALL)
 _SCP = re.compile(r"([\w.-]+)@([\w.-]+):(?!//)(.+)")
 _HOSTERS = ("github.com/", "gitlab.com/", "bitbucket.org/")
@@ -66,6 +68,8 @@ class Source(NamedTuple):
     #: commits of the history; 0: all.
     depth: int = 0
     ssh_key: str = ""
+    #: warnings about options that may not do what their author expects.
+    doubts: tuple[str, ...] = ()
 
     @property
     def is_commit(self) -> bool:
@@ -76,6 +80,7 @@ class Source(NamedTuple):
 def read_source(source: str, options: Mapping[str, str]) -> Source:
     """Raises: SourceError."""
     is_git, text = _getter(source.strip())
+    text = _with_plain_spaces(text)
     text, inner = _inner(text)
     url, taken = _without_options(text, _GIT_OPTIONS if is_git else _HTTP_OPTIONS)
     parts = _split(url, is_git=is_git)
@@ -83,7 +88,45 @@ def read_source(source: str, options: Mapping[str, str]) -> Source:
     given = {**taken, **options}
     if is_git:
         return _git(url, name.removesuffix(".git"), inner, given)
-    return _file(url, name, inner, given, bare_checksum="checksum" not in options)
+    is_s3 = (
+        source.strip().lower().startswith("s3:") or _S3.fullmatch(url.removeprefix("https://")) is not None
+    )
+    url, doubts = _with_parameters(url, given, is_s3=is_s3)
+    found = _file(url, name, inner, given, bare_checksum="checksum" not in options)
+    if given.get("archive", "").lower() in _YES:
+        doubts += ('archive = "true" names no kind of archive, so the file is not unpacked; leave it out',)
+    return found._replace(doubts=doubts)
+
+
+def _with_plain_spaces(text: str) -> str:
+    """The URL with the spaces after its host written as %20."""
+    scheme, slashes, rest = text.partition("://")
+    host, slash, path = rest.partition("/")
+    return f"{scheme}{slashes}{host}{slash}{path.replace(' ', '%20')}"
+
+
+def _with_parameters(url: str, given: Mapping[str, str], *, is_s3: bool) -> tuple[str, tuple[str, ...]]:
+    """The URL with the options that are not ours in its query, where Nomad puts them too, and warnings."""
+    sent, doubts = {}, []
+    for key, value in given.items():
+        if key in _HTTP_OPTIONS:
+            continue
+        if key.startswith("aws_"):
+            advice = "write a signed URL, which needs no key: `aws s3 presign`"
+            raise SourceError(f"{key} is not used: encamp does not sign requests", advice, "options")
+        # a checksum with a typo in its name must not pass unchecked
+        if advice := nearest(key, _HTTP_OPTIONS):
+            raise SourceError(f'there is no option "{key}" for such a source', advice, "options")
+        if is_s3 and key == "region":
+            doubts.append("region has no effect: the URL alone says where the object is")
+        elif is_s3 and key == "version":
+            sent["versionId"] = value
+        else:
+            sent[key] = value
+            doubts.append(f'"{key}" is not an option of such a source, and is sent in the query of the URL')
+    if sent:
+        url += ("&" if "?" in url else "?") + urlencode(sent)
+    return url, tuple(doubts)
 
 
 def _getter(text: str) -> tuple[bool, str]:
@@ -127,9 +170,9 @@ def _inner(text: str) -> tuple[str, str]:
     scheme, slashes, rest = text.partition("://")
     if not slashes:
         return text + mark + query, ""
-    outer, double, inner = rest.partition("//")
+    outer, _, inner = rest.partition("//")
     inner = unquote(inner).strip("/")
-    if double and (not inner or any(part in ("", ".", "..") for part in inner.split("/"))):
+    if inner and any(part in ("", ".", "..") for part in inner.split("/")):
         raise SourceError(f'"//{inner}" names no folder in the source', "URL//folder")
     return f"{scheme}://{outer}{mark}{query}", inner
 
@@ -161,14 +204,18 @@ def _split(url: str, *, is_git: bool) -> SplitResult:
         raise SourceError("files of the node cannot be artifacts", advice)
     if not parts.scheme or "://" not in url:
         raise SourceError(f'"{url}" does not say how it is fetched', f"https://{url}")
-    raise SourceError(f'"{url}" is not a URL of {", ".join(known[:-1])} or {known[-1]}')
+    advice = "git::https://... or git::ssh://..." if parts.scheme in ("git", "ssh") else ""
+    raise SourceError(f'"{url}" is not a URL of {", ".join(known[:-1])} or {known[-1]}', advice)
 
 
 def _git(url: str, name: str, inner: str, given: dict[str, str]) -> Source:
     if "checksum" in given:
         message = "a repository has no checksum"
         raise SourceError(message, "the id of a commit as ref says the same", "options")
-    _known(given, _GIT_OPTIONS)
+    for key, value in given.items():
+        if key not in _GIT_OPTIONS and not (key == "archive" and value.lower() in _NO):
+            advice = nearest(key, _GIT_OPTIONS) or f"known here: {', '.join(_GIT_OPTIONS)}"
+            raise SourceError(f'there is no option "{key}" for such a source', advice, "options")
     depth = given.get("depth", "0") or "0"
     if not depth.isdecimal():
         raise SourceError(f'depth is a number of commits, not "{depth}"', 'depth = "1"', "options")
@@ -181,11 +228,6 @@ def _git(url: str, name: str, inner: str, given: dict[str, str]) -> Source:
 
 
 def _file(url: str, name: str, inner: str, given: dict[str, str], *, bare_checksum: bool) -> Source:
-    secrets = [key for key in given if key.startswith("aws_")]
-    if secrets:
-        advice = "write a signed URL, which needs no key: `aws s3 presign`"
-        raise SourceError(f"{secrets[0]} is not used: encamp does not sign requests", advice, "options")
-    _known(given, _HTTP_OPTIONS)
     wanted = given.get("filename", "")
     if wanted and ("/" in wanted or wanted in (".", "..") or "\0" in wanted):
         raise SourceError(f'filename is a name without folders, not "{wanted}"', "", "options")
@@ -200,16 +242,9 @@ def _file(url: str, name: str, inner: str, given: dict[str, str], *, bare_checks
     return Source(False, url, wanted or name, inner, archive, checksum, checksum_url)
 
 
-def _known(given: Mapping[str, str], names: tuple[str, ...]) -> None:
-    for key in given:
-        if key not in names:
-            advice = nearest(key, names) or f"known here: {', '.join(names)}"
-            raise SourceError(f'there is no option "{key}" for such a source', advice, "options")
-
-
 def archive_of(name: str, wanted: str) -> str:
     """How a file is unpacked: as the job says, or as its name ends. Raises: SourceError."""
-    if wanted.lower() in ("false", "0"):
+    if wanted.lower() in (*_NO, *_YES):
         return ""
     endings = [wanted] if wanted else [".".join(name.lower().split(".")[-count:]) for count in (2, 1)]
     if not wanted and "." not in name:

@@ -7,6 +7,7 @@ import pytest
 from daemon.jobspec.sources import SourceError, read_source
 from daemon.jobspec.validate import validate_job
 from daemon.model.artifact import Artifact
+from plugins.exec_driver.root import ETC, SYSTEM_DIRS
 from tests.node.nodekit import make_job, make_task
 
 MD5 = "d41d8cd98f00b204e9800998ecf8427e"
@@ -38,7 +39,7 @@ def test_a_local_path_is_refused_at_submission():
 
 def test_a_destination_outside_the_allocation_is_refused_at_submission():
     assert "leads outside" in problems(destination="../../../x")
-    for path in ("/opt/x", "../alloc/data", "${NOMAD_ALLOC_DIR}/z", "local/new"):
+    for path in ("/opt/x", "../alloc/data", "${NOMAD_ALLOC_DIR}/z", "local/new", ".", "/"):
         assert "destination" not in problems(destination=path)
 
 
@@ -83,3 +84,31 @@ def test_what_is_no_url_is_refused(text):
 )
 def test_objects_in_buckets_are_plain_downloads(text, url):
     assert read_source(text, {})[:2] == (False, url)
+
+
+def test_a_destination_that_an_exec_task_cannot_see_is_warned_of():
+    for path in (*SYSTEM_DIRS, ETC):
+        artifacts = (Artifact(source="https://files.example/x", destination=f"{path}/app"),)
+        task = make_task(driver="exec", config={"command": "x"}, artifacts=artifacts)
+        assert f"sees the node's {path} " in " ".join(map(str, validate_job(make_job(task))))
+
+
+@pytest.mark.parametrize(
+    ("text", "options", "url", "doubt"),
+    [
+        ("https://a/x?b=%2f", {"token": "c d"}, "https://a/x?b=%2f&token=c+d", "sent in the query"),
+        ("s3::https://a/b/x", {"region": "eu", "version": "7"}, "https://a/b/x?versionId=7", "no effect"),
+        ("https://a/x.zip", {"archive": "true"}, "https://a/x.zip", "not unpacked"),
+        ("https://a/my file", {}, "https://a/my%20file", ""),
+        ("git::https://a/x.git//", {"archive": "false"}, "https://a/x.git", ""),
+    ],
+)
+def test_sources_that_work_in_nomad_are_accepted_with_a_warning_if_they_look_odd(text, options, url, doubt):
+    found = read_source(text, options)
+    assert (found.url, found.archive, bool(found.doubts)) == (url, "", bool(doubt))
+    assert doubt in problems(text, options=options)
+
+
+def test_a_typo_in_the_name_of_the_checksum_is_refused():
+    with pytest.raises(SourceError, match='did you mean "checksum"'):
+        read_source("https://a/x", {"cheksum": f"md5:{MD5}"})

@@ -218,7 +218,7 @@ async def test_a_destination_is_below_the_task_or_in_the_shared_folder(place, we
     await place.fetch(Artifact(source=url, destination="${NOMAD_TASK_DIR}/host"), capabilities=on_host)
     for name in ("opt/x", "../alloc/data", "../alloc/z", "secrets/y", "local/host"):
         assert place.read(f"{name}/app.txt") == "hello"
-    for path in ("../../x", "private/x", "${NOMAD_ALLOC_DIR}/../../x"):
+    for path in ("../../x", "private/x", "../other/private", "..", "${NOMAD_ALLOC_DIR}/../../x"):
         assert "is not inside" in await trouble(place, Artifact(source=url, destination=path))
 
 
@@ -307,3 +307,25 @@ async def test_a_cut_off_file_of_zstandard_is_an_error(place, web):
     web.pages["/x.zst"] = zstd.compress(bytes(range(256)) * 100)[:-5]
     with pytest.raises(ArtifactTrouble, match="cannot be unpacked"):
         await place.fetch(Artifact(source=f"{web.url}/x.zst", mode="file"))
+
+
+@pytest.mark.parametrize("isolation", ["none", "chroot", "image"])
+async def test_the_directory_of_the_task_and_the_shared_one_are_destinations_themselves(
+    place, web, isolation
+):
+    await place.fetch(
+        Artifact(source=f"{web.url}/app.txt", destination="${NOMAD_ALLOC_DIR}"),
+        Artifact(source=f"{web.url}/app.tgz", destination="../alloc"),
+        Artifact(source=f"{web.url}/app.txt", destination="/"),
+        Artifact(source=f"{web.url}/app.tgz", destination="."),
+        capabilities=Capabilities(fs_isolation=isolation),
+    )
+    for folder in (".", "../alloc"):
+        assert (place.read(f"{folder}/app.txt"), place.read(f"{folder}/bin/run")) == ("hello", "run")
+
+
+async def test_a_pattern_names_the_one_folder_of_an_archive_that_fits_it(place, web):
+    web.pages["/release.tgz"] = tarball(("app-1.4/bin/run", b"run"), ("app-1.4/doc/a", b""))
+    await place.fetch(Artifact(source=f"{web.url}/release.tgz//*/b*"))
+    assert place.names() == ["run"]
+    assert "fits bin, doc" in await trouble(place, Artifact(source=f"{web.url}/release.tgz//app-*/*"))

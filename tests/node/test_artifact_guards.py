@@ -264,3 +264,12 @@ def test_only_a_file_of_the_allocation_itself_is_made_executable(tmp_path):
         for isolation in ("none", "image"):
             make_executable(place.layout, "web", "/local/other", Capabilities(fs_isolation=isolation))
         assert [mode_of(each) for each in (outside, local / "own", local / "other")] == [0o600, 0o750, 0o640]
+
+
+@pytest.mark.parametrize("member", [("private/artifacts", b"[]"), ("way", "-> private/x")])
+async def test_an_archive_in_the_directory_of_the_task_keeps_out_of_its_private_folder(place, web, member):
+    web.pages["/a.tgz"] = tarball(("good", b""), member)
+    with pytest.raises(ArtifactTrouble, match="private"):
+        await place.fetch(Artifact(source=f"{web.url}/a.tgz", destination="."))
+    assert not (place.task / "good").exists()
+    await place.fetch(Artifact(source=f"{web.url}/a.tgz"))

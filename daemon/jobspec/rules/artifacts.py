@@ -12,6 +12,8 @@ from daemon.model.artifact import Artifact
 from daemon.model.job import Task
 
 _MODES = ("any", "file", "dir")
+#: directories that the exec driver mounts over those of a task.
+_OF_THE_NODE = ("bin", "sbin", "lib", "lib32", "lib64", "libx32", "usr", "opt", "etc")
 _VARIABLE = re.compile(r"\$\{[^{}]*\}")
 _HEADER = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+")
 
@@ -24,7 +26,7 @@ def check_artifacts(task: Task, report: Report) -> None:
 
 def _check(task: Task, artifact: Artifact, report: Report) -> None:
     one_of(report, "mode", artifact.mode, _MODES)
-    _check_destination(task, artifact.destination, report)
+    _check_destination(task, artifact, report)
     for name, value in artifact.headers.items():
         report.need(_HEADER.fullmatch(name) is not None, "headers", f'"{name}" cannot name a header')
         report.need(not set(value) & set("\r\n\0"), "headers", f'the header "{name}" has more than one line')
@@ -46,8 +48,11 @@ def _check(task: Task, artifact: Artifact, report: Report) -> None:
             report.error(error.key, error.message, error.advice)
         return
     _check_mode(artifact, source, report)
+    for doubt in source.doubts:
+        report.warn("options", doubt)
     if source.is_git:
-        report.need(not artifact.headers, "headers", "headers are for files, and git sends its own")
+        if artifact.headers:
+            report.warn("headers", "headers have no effect: they are for files, and git sends its own")
     elif source.url.partition("?")[0].endswith(".git"):
         advice = f'source = "git::{artifact.source}"'
         report.warn("source", "this looks like a repository, and is downloaded as a file", advice)
@@ -71,13 +76,17 @@ def mode_trouble(mode: str, source: Source) -> tuple[str, str] | None:
     return None
 
 
-def _check_destination(task: Task, path: str, report: Report) -> None:
+def _check_destination(task: Task, artifact: Artifact, report: Report) -> None:
+    path = artifact.destination
     if "\0" in path or "${" in path or not path:
         report.need("\0" not in path, "destination", "destination holds a NUL character")
         return
     shown = posixpath.normpath(f"{task.name}/{path.lstrip('/')}")
     if shown == "." or shown.startswith(".."):
         report.error("destination", f'"{path}" leads outside the directory of the allocation')
-    elif shown == task.name:
-        message = f'"{path}" is the directory of the task itself, not one in it'
-        report.error("destination", message, 'destination = "local/"')
+    elif shown == task.name and artifact.mode == "file":
+        message = f'"{path}" is the directory of the task, and mode = "file" needs the name of a file'
+        report.error("destination", message, 'destination = "local/NAME"')
+    elif task.driver in ("exec", "java") and (top := f"{shown}/".split("/")[1]) in _OF_THE_NODE:
+        message = f"the task sees the node's /{top} in this place, and not the artifact"
+        report.warn("destination", message, 'destination = "local/"')

@@ -143,7 +143,7 @@ class ArtifactHand:
             if trouble:
                 raise SourceError(*trouble)
             usual = f"local/{source.name}" if artifact.mode == "file" else "local/"
-            parts = parts_of(self._layout, self._name, artifact.destination or usual)
+            parts = self._destination(artifact.destination or usual, is_file=artifact.mode == "file")
             owner = os.geteuid(), os.getegid()
             if artifact.chown and user:
                 account = find_account(user)
@@ -154,6 +154,16 @@ class ArtifactHand:
                 f"the artifact {what} cannot be downloaded: {error}", is_final=True
             ) from None
         return _Download(artifact, source, parts, owner)
+
+    def _destination(self, path: str, *, is_file: bool) -> tuple[str, ...]:
+        """Names from the allocation's directory to the destination. Raises: InvalidInput."""
+        if is_file:
+            return parts_of(self._layout, self._name, path)
+        # a folder is good if a file in it is: so are the task's own directory and the shared one
+        try:
+            return parts_of(self._layout, self._name, f"{path}/file")[:-1]
+        except InvalidInput:
+            raise InvalidInput(f"{path!r} is not inside the directory of the allocation") from None
 
     async def _load(self, downloads: list[_Download], stack: ExitStack) -> dict[int, str]:
         """Download all, and put the good ones in their places. Returns what is wrong with the others, by place."""
@@ -203,7 +213,9 @@ class ArtifactHand:
 def _place(download: _Download, folder: Folder, layout: AllocLayout) -> None:
     """Look at the result, and move it to its place. Blocking."""
     made_by = downloader()[0]
-    staging.Inspection(made_by if made_by >= 0 else os.geteuid(), download.owner).settle(folder)
+    # in the directory of a task, this name is the agent's
+    reserved = ("private",) if len(download.parts) == 1 and download.parts != ("alloc",) else ()
+    staging.Inspection(made_by if made_by >= 0 else os.geteuid(), download.owner, reserved).settle(folder)
     staging.put(folder, layout, download.parts)
 
 

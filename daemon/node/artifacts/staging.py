@@ -53,9 +53,11 @@ def clear(layout: AllocLayout, task: str) -> None:
 class Inspection:
     """Looks at a result, and gives it to its owner."""
 
-    def __init__(self, made_by: int, owner: tuple[int, int]) -> None:
+    def __init__(self, made_by: int, owner: tuple[int, int], reserved: Sequence[str] = ()) -> None:
+        """`reserved`: names at the top that the result may not have, and that its links may not lead to."""
         self._made_by = made_by
         self._owner = owner
+        self._reserved = reserved
         self._links: dict[Path, str] = {}
         #: files that have several names, and were looked at by one of them.
         self._seen: set[tuple[int, int]] = set()
@@ -63,12 +65,17 @@ class Inspection:
     def settle(self, folder: Folder) -> None:
         """Raises: InvalidInput when the result contains what no artifact may, OSError."""
         self._entry(folder, OUT, ())
+        ways = self._links | {(name,): "/" for name in self._reserved}
         for path, target in self._links.items():
-            if leaves(path[:-1], target, self._links):
+            if leaves(path[:-1], target, ways):
                 raise InvalidInput(f"its link {'/'.join(path)} leads out of it, to {target}")
 
     def _entry(self, folder: Folder, name: str, path: Path) -> None:
         facts, shown = folder.look(name), "/".join(path)
+        if shown in self._reserved:
+            raise InvalidInput(
+                f'it has "{shown}", a name that the agent uses there; choose another destination'
+            )
         if facts.st_nlink > 1 and stat.S_ISREG(facts.st_mode):
             if (facts.st_dev, facts.st_ino) in self._seen:
                 return

@@ -36,7 +36,7 @@ def parts_of(layout: AllocLayout, task: str, path: str) -> tuple[str, ...]:
     else:
         shown = f"{task}/{path.lstrip('/')}"
     parts = tuple(posixpath.normpath(shown).split("/"))
-    if len(parts) < 2 or parts[0] == ".." or "\0" in path or parts[:2] == (task, "private"):
+    if len(parts) < 2 or parts[0] == ".." or "\0" in path or (parts[0] != "alloc" and parts[1] == "private"):
         raise InvalidInput(f"{path!r} is not inside the directory of the allocation")
     return parts
 

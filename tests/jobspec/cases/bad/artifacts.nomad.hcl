@@ -25,7 +25,7 @@ job "app" {
       }
       artifact {
         source      = "https://files.example/x"
-        destination = "/"
+        destination = ".."
         headers { "X Y" = "z" }
       }
       artifact {
