@@ -56,9 +56,7 @@ UNSUPPORTED: dict[tuple[str, str], tuple[Any, ...]] = {
     ("check", "grpc_service"): ("",),
     ("check", "grpc_use_tls"): (False,),
     ("check", "tls_server_name"): ("",),
-    ("check", "failures_before_warning"): (0,),
     ("check", "advertise"): ("",),
-    ("check_restart", "ignore_warnings"): (False,),
 }
 
 #: (block, key) -> unsupported values of a supported key. A trailing * matches any text.
@@ -80,6 +78,7 @@ IGNORED: dict[tuple[str, str], str] = {
     ("service", "task"): "the node makes the checks, and no task",
     ("check", "task"): "the node makes the checks, and no task",
     ("check", "initial_status"): "a check is pending until it has run",
+    ("check", "failures_before_warning"): "a check passes or fails, and never warns",
     ("check", "notes"): "write a comment",
     ("template", "vault_grace"): "secrets are read from variables",
     ("mount_options", "fs_type"): "a host volume has its file system already",

@@ -97,6 +97,9 @@ def _service(job: Job, group: TaskGroup, task: str, service: Service) -> Service
             name=check.name or f'service: "{name}" check',
             type=check.type.lower(),
             method=check.method.upper(),
+            protocol=check.protocol.lower(),
+            # checks pass or fail, and never warn
+            on_update="require_healthy" if check.on_update == "ignore_warnings" else check.on_update,
         )
         for check in service.checks
     )

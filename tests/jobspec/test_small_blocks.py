@@ -10,8 +10,11 @@ from daemon.jobspec.diff import diff_jobs
 from daemon.jobspec.parse import parse_job
 from daemon.jobspec.render import render_diff
 from daemon.model.base import to_json
+from daemon.model.job import Task
 from daemon.model.levels import newest
+from daemon.model.resources import AllocatedPort
 from daemon.node.env.interpolate import Interpolator, NodeFacts
+from daemon.node.services.offers import port_in_task
 from daemon.scheduler.reconcile.updates import is_destructive
 from tests.scheduler.fleetkit import MiniWorld, make_node
 
@@ -169,3 +172,33 @@ def test_max_run_duration_is_refused_in_a_service_job():
 def test_an_escaped_directive_reaches_the_task_as_text():
     texts = Interpolator({}, NodeFacts(id="n", name="n"))
     assert texts.value(task_of(command="%%{http_code}").config) == {"command": "%{http_code}"}
+
+
+@pytest.mark.parametrize(
+    "keys",
+    [
+        'address_mode = "driver"',
+        'protocol = "HTTPS"',
+        'on_update = "ignore_warnings"',
+        "failures_before_warning = 2",
+        "check_restart {\nlimit = 3\nignore_warnings = true\n}",
+    ],
+)
+def test_checks_that_were_written_for_consul_are_accepted(keys):
+    (service,) = task_of(task=f'service {{\nport = "80"\n{CHECK[:-1]}{keys}\n}}\n}}').services
+    assert not service.checks[0].may_fail
+
+
+def test_the_address_of_a_container_goes_with_the_port_of_its_port_map():
+    task = Task(name="t", driver="docker", config={"port_map": [{"http": 80}]})
+    assert port_in_task(task, AllocatedPort(label="http", value=20001), "http") == 80
+    assert port_in_task(task, AllocatedPort(label="admin", value=20002, to=81), "admin") == 81
+
+
+def test_the_default_cluster_of_consul_has_no_effect():
+    assert accepted(group='consul { cluster = "default" }') == accepted()
+
+
+@pytest.mark.parametrize(("written", "meant"), [("", "host"), ("Bridge", "bridge"), ("CNI/Lan", "cni/Lan")])
+def test_a_network_mode_may_be_empty_or_have_capitals(written, meant):
+    assert accepted(group=f'network {{ mode = "{written}" }}').task_groups[0].networks[0].mode == meant

@@ -353,11 +353,13 @@ async def test_services_and_checks_use_the_address_of_the_allocation_where_they_
         Service(name="outside", port_label="http", checks=(replace(check, address_mode=""),)),
     )
     async with node(data_dir) as (server, _):
-        own = Service(name="own", port_label="http", address_mode="driver")
+        # the node has no port 8080, so this check passes only at the task's own address
+        inner = replace(check, address_mode="driver", port_label="8080")
+        own = Service(name="own", port_label="http", address_mode="driver", checks=(inner,))
         job = bridged(echo(services=(own,)), services=services)
         alloc = server.place(job, allocated_resources=ports(job, port("http", 20001, 8080)))
         await until(
-            lambda: sum(each.status == Health.PASSING for each in server.services.get(alloc, ())) == 2
+            lambda: sum(each.status == Health.PASSING for each in server.services.get(alloc, ())) == 3
         )
         found = {each.service_name: (each.address, each.port) for each in server.services[alloc]}
         assert found == {

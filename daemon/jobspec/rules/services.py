@@ -103,7 +103,7 @@ def _check_check(
         report,
         "address_mode",
         check.address_mode or "host",
-        ("host", *(each for each in modes if each in ALLOC_MODES)),
+        tuple(each for each in modes if each != "auto"),
     )
     for key, value in (("interval", check.interval_ns), ("timeout", check.timeout_ns)):
         report.need(value >= SECOND, key, f"a check needs {key}, of 1s at least", f'{key} = "10s"')

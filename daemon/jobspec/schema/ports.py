@@ -36,7 +36,9 @@ def group_networks(fields: Fields, reader: Reader) -> tuple[Network, ...]:
     if not blocks:
         return ()
     ports = _ports(blocks[0], reader)
-    network = _split([_port(each, each.label) for each in ports], blocks[0].values.get("mode", "host"))
+    # the name after "cni/" keeps its capitals
+    kind, slash, name = (blocks[0].values.get("mode") or "host").partition("/")
+    network = _split([_port(each, each.label) for each in ports], kind.lower() + slash + name)
     dns, cni = blocks[0].one("dns"), blocks[0].one("cni")
     return (
         msgspec.structs.replace(

@@ -174,7 +174,7 @@ class Reader:
         where = (definition.name, block.type)
         if where in self.support.unsupported:
             self.report(self.support.message.format(what=f'the block "{block.type}"'), block.range)
-        elif self.is_ignored(where, is_empty=not (self.api or block.body.attributes or block.body.blocks)):
+        elif self.is_ignored(where, is_empty=not self.api and _says_nothing(block.body)):
             reason = self.support.ignored[where]
             self.found.append(warning(f'"{block.type}" has no effect: {reason}', block.range))
         elif where in self.support.refused:
@@ -287,3 +287,9 @@ class Reader:
                 place = each.range if each.range.source else value.range
                 self.report(f'"{key}" in {name}: {failure}', place)
         return result
+
+
+def _says_nothing(body: Body) -> bool:
+    """Whether a block is empty, or only names the cluster that it would have anyway."""
+    said = [(each.name, each.value.plain()) for each in body.attributes]
+    return not body.blocks and said in ([], [("cluster", "default")])

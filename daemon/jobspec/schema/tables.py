@@ -160,7 +160,8 @@ VOLUME_MOUNT = BlockDef(
     "volume_mount",
     _keys(volume="string", destination="string", read_only="bool", propagation_mode="string"),
 )
-CHECK_RESTART = BlockDef("check_restart", _keys(limit="int", grace="duration"))
+#: no check ever warns, so both values of `ignore_warnings` ask for what happens anyway.
+CHECK_RESTART = BlockDef("check_restart", _keys(limit="int", grace="duration", ignore_warnings="bool"))
 CHECK = BlockDef(
     "check",
     _keys(

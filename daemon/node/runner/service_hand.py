@@ -46,7 +46,8 @@ class ServiceHand:
             self._offers = offers(placed, self._deps.view()) if placed.group.all_services else ()
         if not self._offers:
             return None
-        self._make(tuple(watched for offer in self._offers if self._is_up(offer) for watched in offer.checks))
+        up = filter(self._is_up, self._offers)
+        self._make(tuple(self._aimed(watched) for offer in up for watched in offer.checks))
         return tuple(
             replace(instance, status=self.checks.health(offer.checks))
             for offer in self._offers
@@ -73,10 +74,7 @@ class ServiceHand:
         instance = offer.instance
         if not offer.needs_task_address:
             return instance
-        handle = self._core.tasks[instance.task].record.handle
-        address = handle.ip if handle is not None else ""
-        # in the network of its allocation, a task has the address of that
-        if address := address or (own_address(self._placed) if self._placed else ""):
+        if address := self._address_of(instance.task):
             return replace(instance, address=address)
         if instance.id not in self._told:
             self._told.add(instance.id)
@@ -84,6 +82,19 @@ class ServiceHand:
             note = i.Note(event=words.driver_note(self._deps.now_ns(), text))
             self._feed(i.ForTask(task=instance.task, input=note))
         return None
+
+    def _address_of(self, task: str) -> str:
+        """The task's own address; "": it has none."""
+        handle = self._core.tasks[task].record.handle
+        address = handle.ip if handle is not None else ""
+        # in the network of its allocation, a task has the address of that
+        return address or (own_address(self._placed) if self._placed else "")
+
+    def _aimed(self, watched: Watched) -> Watched:
+        """The check, at the task's own address if it asks for that. A task without one listens at the node's."""
+        if watched.check.address_mode == "driver" and (address := self._address_of(watched.task)):
+            return watched._replace(probe=replace(watched.probe, host=address))
+        return watched
 
     def _make(self, watched: tuple[Watched, ...]) -> None:
         wanted = {each.id: each for each in watched}

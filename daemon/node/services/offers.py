@@ -89,7 +89,7 @@ def _offer(placed: Placed, task: Task | None, service: Service, node: NodeView) 
         tags=tuple(map(texts.text, tags)),
         meta={key: texts.text(value) for key, value in meta.items()},
         address=address,
-        port=_number(port, label, inside=of_task or of_alloc),
+        port=port_in_task(task, port, label) if of_task else _number(port, label, inside=of_alloc),
     )
     checks = []
     for at, check in enumerate(service.checks):
@@ -102,7 +102,9 @@ def _offer(placed: Placed, task: Task | None, service: Service, node: NodeView) 
             host=own_address(placed, check.address_mode)
             if inside
             else texts.text(service.address) or _host_ip(tested, node),
-            port=_number(tested, own or label, inside=inside),
+            port=port_in_task(task, tested, own or label)
+            if check.address_mode == "driver"
+            else _number(tested, own or label, inside=inside),
         )
         # checks without a name of their own share one
         twins = sum(check.name == other.name for other in service.checks[:at])
@@ -142,6 +144,12 @@ def _number(port: AllocatedPort | None, label: str, *, inside: bool = False) -> 
     if port is None:
         return int(label) if label.isdecimal() else 0
     return port.to if inside and port.to > 0 else port.value
+
+
+def port_in_task(task: Task | None, port: AllocatedPort | None, label: str) -> int:
+    """The port's number at the task's own address. Classic files say it in the driver's `port_map`."""
+    mapped = driver_ports(task.config) if task is not None else {}
+    return mapped.get(label) or _number(port, label, inside=True)
 
 
 def _probe(check: Check, texts: Interpolator, *, host: str, port: int) -> Probe:
