@@ -90,14 +90,22 @@ def opened(directory: Path, **more: bool) -> CniNetworks:
 @real
 @needs_networks
 @pytest.mark.root
-def test_plugins_make_a_network_with_mapped_ports_and_remove_it(
-    networks: CniNetworks, tmp_path: Path
+def test_a_node_offers_the_networks_whose_plugins_it_has_with_the_capitals_of_their_names(
+    networks: CniNetworks,
 ) -> None:
     assert [each.mode for each in networks.offer(Node(id="n", name="n")).node_resources.networks] == [
         "cni/Lan"
     ]
     with pytest.raises(NetworkProblem, match="no network cni/odd"):
         networks.attach(A, PORTS, "odd")
+
+
+@real
+@needs_networks
+@pytest.mark.root
+def test_the_plugins_of_the_first_file_with_the_name_make_a_network_with_mapped_ports_and_remove_it(
+    networks: CniNetworks, tmp_path: Path
+) -> None:
     network = networks.attach(A, PORTS, "Lan")
     assert f" {network.address}/24 " in run("ip", "-n", f"cni-{A}", "-4", "-o", "address", "show", "eth0")
     assert f"{network.address}:80" in run("iptables-save", "-t", "nat")
