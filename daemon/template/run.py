@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from daemon.template import nodes as n
+from daemon.template.budget import ITEM, TEXT_MAX, Budget, weight
 from daemon.template.calls import Functions, fit, fit_constant, signature
 from daemon.template.faults import Kind, TemplateFault, Waits
 from daemon.template.show import shown
@@ -23,8 +24,7 @@ from daemon.template.values import (
     type_name,
 )
 
-#: what one render may take: characters, parts that are looked at, and templates that call one another.
-OUTPUT_MAX = 16 * 1024 * 1024
+#: what one render may take: parts that are looked at, and templates that call one another.
 _STEPS_MAX = 500_000
 _DEPTH_MAX = 60
 #: no value from a command before.
@@ -53,6 +53,7 @@ class Run:
         self._functions = functions
         self._strict = strict
         self._pieces: list[str] = []
+        self._budget = Budget()
         self._length = self._steps = self._depth = 0
         #: names and values; the last of a name counts.
         self._variables: list[_Variable] = [_Variable("", NOTHING)]
@@ -78,9 +79,18 @@ class Run:
 
     def _write(self, text: str, at: int) -> None:
         self._length += len(text)
-        if self._length > OUTPUT_MAX:
-            raise TemplateFault("too-large", f"the text is longer than {OUTPUT_MAX >> 20} MiB", at)
+        if self._length > TEXT_MAX:
+            raise TemplateFault("too-large", f"the text is longer than {TEXT_MAX >> 20} MiB", at)
         self._pieces.append(text)
+
+    def _spend(self, value: Any, at: int, *, is_copy: bool = False) -> None:
+        """Pay for a list or map that is written out, or only copied."""
+        if isinstance(value, list | dict):
+            try:
+                self._budget.spend(ITEM * len(value) if is_copy else weight(value))
+            except TemplateFault as fault:
+                fault.at = at
+                raise
 
     def _step(self, part: n.Part) -> None:
         """Raises: TemplateFault, when a template would never end."""
@@ -98,6 +108,7 @@ class Run:
                 case n.Show(pipe):
                     value = self._pipe(pipe, dot)
                     if not pipe.sets:
+                        self._spend(value, pipe.at)
                         self._write(shown(value), pipe.at)
                 case n.If():
                     self._if(part, dot)
@@ -121,6 +132,7 @@ class Run:
         before = len(self._variables)
         names = part.pipe.sets
         value = self._pipe(part.pipe._replace(sets=()), dot)
+        self._spend(value, part.pipe.at, is_copy=True)
         is_empty = True
         for key, each in self._items(value, part.pipe):
             is_empty = False
@@ -293,9 +305,9 @@ class Run:
             values = [self._argument(wants.of(place), each, dot) for place, each in enumerate(arguments)]
             if final is not _ABSENT:
                 values.append(fit(wants.of(len(arguments)), final))
-            self._bound(values)
+            self._budget.weigh(name, *values)
             result = call(*values)
-            self._bound((result,))
+            self._budget.weigh(name, result)
             return result
         except TemplateFault as fault:
             fault.at = at if fault.at < 0 else fault.at
@@ -304,16 +316,6 @@ class Run:
             raise
         except Exception as error:
             raise TemplateFault("function", f"{name}: {error}", at) from error
-
-    @staticmethod
-    def _bound(values: Sequence[Any]) -> None:
-        """Texts that double again and again must not fill the memory."""
-        length = 0
-        for value in values:
-            if isinstance(value, str):
-                length += len(value)
-        if length > OUTPUT_MAX:
-            raise TemplateFault("too-large", f"a text is longer than {OUTPUT_MAX >> 20} MiB")
 
     def _argument(self, want: str, node: n.Node, dot: Any) -> Any:
         try:

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from decimal import Decimal
 from typing import Any, NamedTuple
 
+from daemon.template.budget import ITEM, bounded, weight
 from daemon.template.constants import bytes_of
 from daemon.template.faults import TemplateFault
 from daemon.template.values import NOTHING, Loop, Thing, in_order, is_integer, type_name
@@ -58,7 +59,7 @@ def several(values: tuple[Any, ...]) -> str:
 def formatted(form: str, values: tuple[Any, ...]) -> str:
     """As `printf`."""
     pieces: list[str] = []
-    end = taken = 0
+    end = taken = length = 0
     jumps = False
     for found in _VERB.finditer(form):
         pieces.append(form[end : found.start()])
@@ -78,7 +79,13 @@ def formatted(form: str, values: tuple[Any, ...]) -> str:
         elif not 0 <= taken < len(values):
             pieces.append(f"%!{verb}({'BADINDEX' if found['at'] else 'MISSING'})")
         else:
-            pieces.append(_one(values[taken], verb, how))
+            value = values[taken]
+            size = weight(value)
+            # each item of a list gets the width
+            items = 1 if isinstance(value, str) else 1 + size // ITEM
+            length += size + items * (how.width + (how.precision or 0))
+            bounded(length)
+            pieces.append(_one(value, verb, how))
             taken += 1
     pieces.append(form[end:])
     if not jumps and taken < len(values):

@@ -15,6 +15,9 @@ from tests.template.sources import Data
 _BILLION = "a0: &a0 [1]\n" + "".join(
     f"a{at}: &a{at} [{','.join(10 * [f'*a{at - 1}'])}]\n" for at in range(1, 10)
 )
+#: a list that holds another one twice, forty times over.
+_DOUBLED = '{{ $a := sprig_list (sprig_repeat 1000 "a") }}{{ range loop 40 }}{{ $a = sprig_list $a $a }}{{ end }}'
+_LARGE = '{{ $a := sprig_repeat 100000 "0123456789" }}'
 
 
 def made(text, **inputs):
@@ -59,10 +62,25 @@ def test_all_that_is_missing_is_named_at_once():
         '{{ printf "%2000000000d" 1 }}',
         "{{ sprig_until 2000000000 }}",
         "{{ parseYAML `" + _BILLION + "` }}",
+        _DOUBLED + "{{ $a }}",
+        _DOUBLED + "{{ toJSON $a }}",
+        "{{ $a := sprig_list 1 }}{{ range loop 40 }}{{ $a = sprig_concat $a $a }}{{ end }}",
+        _LARGE + "{{ range loop 100000 }}{{ $x := sha256Hex $a }}{{ end }}",
+        _LARGE + "{{ range $i := loop 100000 }}{{ scratch.Set (print $i) (print $a $i) }}{{ end }}",
+        _LARGE + '{{ sprig_repeat 10000 "a " | sprig_wrapWith 1 $a }}',
+        "{{ $a := sprig_until 100000 }}{{ range loop 100000 }}{{ range $a }}{{ break }}{{ end }}{{ end }}",
+        '{{ printf (sprig_repeat 10000 "%900000[1]s") "a" }}',
+        '{{ printf "%900000v" (sprig_until 10000) }}',
+        '{{ sprig_repeat 1000000 "- a\\n" | parseYAML }}',
     ],
 )
 def test_what_would_never_end_or_fill_the_memory_is_refused(text):
     assert fault(text).kind in ("too-large", "function", "depth")
+
+
+def test_a_list_of_thousands_may_be_read_by_its_index():
+    text = "{{ $a := sprig_until 5000 }}{{ range $i, $_ := $a }}{{ if lt $i (len $a) }}{{ index $a $i }} {{ end }}{{ end }}"
+    assert made(text).split() == list(map(str, range(5000)))
 
 
 def test_deep_nesting_is_refused():

@@ -11,12 +11,12 @@ import textwrap
 import zlib
 from typing import Any
 
+from daemon.template.budget import bounded
 from daemon.template.calls import Functions
 from daemon.template.constants import bytes_of, text_of
 from daemon.template.functions import regex
 from daemon.template.functions.text import (
     base64_encode,
-    bounded,
     lower,
     regex_match,
     replace_all,
@@ -98,7 +98,9 @@ def wrap(width: int, text: str) -> str:
 
 
 def wrap_with(width: int, between: str, text: str) -> str:
-    return between.join(textwrap.wrap(text, max(width, 1), break_long_words=False, break_on_hyphens=False))
+    lines = textwrap.wrap(text, max(width, 1), break_long_words=False, break_on_hyphens=False)
+    bounded(len(text) + len(between) * len(lines))
+    return between.join(lines)
 
 
 def contains(wanted: str, text: str) -> bool:

@@ -8,20 +8,11 @@ import hmac
 import re
 from typing import Any
 
+from daemon.template.budget import bounded
 from daemon.template.calls import Functions
 from daemon.template.constants import bytes_of, text_of
-from daemon.template.faults import TemplateFault
 from daemon.template.functions import regex
 from daemon.template.values import Strings, Texts
-
-#: characters of a text that a function may make.
-TEXT_MAX = 16 * 1024 * 1024
-
-
-def bounded(length: int) -> None:
-    """Raises: TemplateFault, when a text would be too long."""
-    if length > TEXT_MAX:
-        raise TemplateFault("too-large", f"a text of {length:,} characters is too long")
 
 
 def _each(text: str, change: Any) -> str:
