@@ -132,12 +132,16 @@ class Folder:
             os.fchmod(fd, mode)
         return fd
 
-    def write(self, name: str, data: bytes, mode: int = 0o644) -> None:
+    def write(
+        self, name: str, data: bytes, mode: int = 0o644, *, owner: tuple[int, int] | None = None
+    ) -> None:
         """Write a complete new file and put it in place of the old one. Raises: OSError, also when the name is a
         directory."""
         fresh = f".new-{os.urandom(8).hex()}"
         with open(self.create(fresh, mode), "wb") as file:
             try:
+                if owner is not None:
+                    os.fchown(file.fileno(), *owner)
                 file.write(data)
                 file.flush()
                 os.rename(fresh, name, src_dir_fd=self.fd, dst_dir_fd=self.fd)

@@ -37,13 +37,13 @@ def _line(line: str, at: int) -> tuple[str, str]:
     if not equals:
         raise _fail("a line must be NAME=value: a value with line breaks needs toJSON", at)
     if not _NAME.fullmatch(name):
-        raise _fail(f"{name!r} cannot name a variable", at)
+        raise _fail("the name before = may only have letters, digits, _ . and /, and no digit first", at)
     pieces = []
     for piece in _PIECE.finditer(value.strip()):
         if piece["comment"] is not None:
             break
         if piece["open"] is not None:
-            raise _fail(f"a quote of {name} is not closed", at)
+            raise _fail(f"a quote in the value of {name} is not closed: use toJSON", at)
         if re.search(r"[\x00-\x1f\x7f]", piece[0]):
             raise _fail(f"the value of {name} holds a tab or another control character: use toJSON", at)
         pieces.append(_unquoted(piece, at))
@@ -60,7 +60,7 @@ def _unquoted(piece: re.Match[str], at: int) -> str:
         if found[1]:
             return chr(int(found[1], 16))
         if found[2] not in _PLAIN:
-            raise _fail(f"a value cannot hold {found[0]}", at)
+            raise _fail("a backslash between double quotes must be doubled: use toJSON", at)
         return _PLAIN[found[2]]
 
     return _ESCAPE.sub(escape, piece[0][1:-1])

@@ -162,5 +162,7 @@ def test_every_request_of_a_node_names_its_node() -> None:
 
 def test_a_key_that_may_only_read_sees_which_variables_there_are_and_not_what_they_hold() -> None:
     check_role(METHODS["Variables.List"], Role.READER)
-    with pytest.raises(PermissionDenied, match="may only read"):
-        check_role(METHODS["Variables.Read"], Role.READER)
+    # templates write the values into files
+    for name in ("Variables.Read", "FileSystem.Stream"):
+        with pytest.raises(PermissionDenied, match="may only read"):
+            check_role(METHODS[name], Role.READER)

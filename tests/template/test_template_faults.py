@@ -16,7 +16,9 @@ _BILLION = "a0: &a0 [1]\n" + "".join(
     f"a{at}: &a{at} [{','.join(10 * [f'*a{at - 1}'])}]\n" for at in range(1, 10)
 )
 #: a list that holds another one twice, forty times over.
-_DOUBLED = '{{ $a := sprig_list (sprig_repeat 1000 "a") }}{{ range loop 40 }}{{ $a = sprig_list $a $a }}{{ end }}'
+_DOUBLED = (
+    '{{ $a := sprig_list (sprig_repeat 1000 "a") }}{{ range loop 40 }}{{ $a = sprig_list $a $a }}{{ end }}'
+)
 _LARGE = '{{ $a := sprig_repeat 100000 "0123456789" }}'
 
 

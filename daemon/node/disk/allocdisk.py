@@ -29,6 +29,10 @@ class AllocDisk:
         """Create the directories that are missing. Raises OSError, or LookupError for an unknown user."""
         prepare.prepare(layout, tasks)
 
+    def owner(self, layout: AllocLayout, user: str, *, is_isolated: bool) -> tuple[int, int]:
+        """User and group as which a task runs. Raises OSError, LookupError, DriverError."""
+        return prepare.owner(layout, user, parse_ranges(str(self._uids)), is_isolated=is_isolated)
+
     def move_sticky(self, source: AllocLayout, target: AllocLayout, tasks: tuple[str, ...]) -> None:
         """Move the data of the allocation that this one replaces. Raises OSError."""
         prepare.move_sticky(source, target, tasks)

@@ -18,7 +18,7 @@ from pathlib import Path
 
 import msgspec
 
-from daemon.node.disk import gate
+from daemon.node.disk import gate, memory
 from daemon.node.disk.layout import SHARED, AllocLayout, kept_folders
 from daemon.node.network.programs import NetworkProblem
 from plugins import alloc_user, mounts
@@ -103,8 +103,20 @@ def _owner(user: str) -> tuple[int, int]:
     return entry.pw_uid, entry.pw_gid
 
 
+def owner(layout: AllocLayout, user: str, uids: list[range], *, is_isolated: bool) -> tuple[int, int]:
+    """User and group as which a task runs. `user`: what its job says.
+
+    Raises: OSError, DriverError, or LookupError for an unknown user.
+    """
+    if user or not is_isolated or os.geteuid() != 0:
+        return _owner(user)
+    own = alloc_user.own_user(layout.root, uids)
+    return (own, own) if own is not None else _owner(alloc_user.SHARED)
+
+
 def tear_down(layout: AllocLayout) -> None:
     """Unmount everything. The files stay, and only the agent can read them. Raises OSError."""
+    memory.forget(layout)
     mounts.unmount_below(layout.root)
     with suppress(FileNotFoundError), Folder.at(layout.root) as root:
         gate.admit(root, ())
@@ -112,6 +124,7 @@ def tear_down(layout: AllocLayout) -> None:
 
 def remove(layout: AllocLayout) -> None:
     """Remove the whole directory. Raises OSError. Nothing outside the directory is ever touched."""
+    memory.forget(layout)
     remove_tree(layout.root)
 
 

@@ -77,6 +77,10 @@ class Interpolator:
             **self._env,
         }
 
+    def with_env(self, more: Mapping[str, str]) -> Interpolator:
+        """One that also knows these variables, which win over the others."""
+        return Interpolator({**self._env, **more}, self._facts, self._secrets) if more else self
+
     def text(self, text: str) -> str:
         """The string with its targets replaced. Targets inside a replacement are not replaced again."""
         return _TARGET.sub(self._replace, text) if "${" in text else text

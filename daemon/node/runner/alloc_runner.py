@@ -273,7 +273,8 @@ class AllocRunner:
         update = client_update(self.core, self.placed.alloc)
         if update != self._logged:
             self._log(update)
-        now = update, self._services.look(self.placed)
+        rendered = {name: hand.rendered_env for name, hand in self._hands.items()}
+        now = update, self._services.look(self.placed, rendered)
         if now != self._reported:
             self._reported = now
             self._deps.report(*now)

@@ -7,6 +7,7 @@ few, and they cannot control a terminal: escape sequences are removed, and other
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
 
@@ -26,10 +27,16 @@ def end(root: Path, task: str) -> Place:
         return reader.end()
 
 
-def read(root: Path, task: str, after: Place | None) -> str:
-    """The last lines that were written after a place in the log. Blocking."""
+def read(root: Path, task: str, after: Place | None, redact: Callable[[str], str] | None = None) -> str:
+    """The last lines that were written after a place in the log. `redact` blacks out secrets. Blocking."""
     with closing(LogReader(root, task, "stderr")) as reader:
-        return readable(reader.last(_BYTES, after or Place(-1, 0)))
+        data = reader.last(_BYTES, after or Place(-1, 0))
+    if redact is None:
+        return readable(data)
+    # only a whole secret is recognised: so before lines are changed or cut, and not in a line without its start
+    if len(data) >= _BYTES:
+        data = data.partition(b"\n")[2]
+    return readable(redact(_ESCAPES.sub("", data.decode(errors="replace"))).encode())
 
 
 def readable(data: bytes) -> str:

@@ -6,7 +6,7 @@ those made whose tasks run. A result of a check reaches the core only if it chan
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 
 from msgspec.structs import replace
 
@@ -32,6 +32,7 @@ class ServiceHand:
         self._feed = feed
         self.checks = Checks(core.record.checks)
         self._placed: Placed | None = None
+        self._rendered: Mapping[str, Mapping[str, str]] = {}
         self._offers: tuple[Offer, ...] = ()
         #: ids of the checks that are being made.
         self._made: dict[str, Watched] = {}
@@ -39,11 +40,16 @@ class ServiceHand:
         self._told: set[str] = set()
         self._said = i.Checked(statuses=core.record.checks, good_since_ns=0)
 
-    def look(self, placed: Placed) -> tuple[ServiceInstance, ...] | None:
-        """All instances that the allocation offers now; None when its group has no services."""
-        if placed is not self._placed:
-            self._placed = placed
-            self._offers = offers(placed, self._deps.view()) if placed.group.all_services else ()
+    def look(
+        self, placed: Placed, rendered: Mapping[str, Mapping[str, str]]
+    ) -> tuple[ServiceInstance, ...] | None:
+        """All instances that the allocation offers now; None when its group has no services.
+
+        `rendered`: by task, the variables that its templates have set.
+        """
+        if placed is not self._placed or rendered != self._rendered:
+            self._placed, self._rendered = placed, rendered
+            self._offers = offers(placed, self._deps.view(), rendered) if placed.group.all_services else ()
         if not self._offers:
             return None
         self._make(tuple(watched for offer in self._offers if self._is_up(offer) for watched in offer.checks))

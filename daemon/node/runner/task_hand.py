@@ -12,7 +12,7 @@ import asyncio
 import logging
 import random
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 
 from daemon.aio.retry import backoff_s
 from daemon.aio.scope import Scope
@@ -90,6 +90,11 @@ class TaskHand:
             raise DriverError(f"this node has no driver {name!r} (any more)")
         return driver
 
+    @property
+    def rendered_env(self) -> Mapping[str, str]:
+        """The variables that its templates have set at the task's last start."""
+        return self._templates.env
+
     def action(self, name: str) -> list[str]:
         """The command of one of the task's actions. Raises: NotFound."""
         task = self._placed().task(self._name)
@@ -98,9 +103,16 @@ class TaskHand:
             known = ", ".join(sorted(each.name for each in task.actions)) or "none"
             raise NotFound(f"task {self._name!r} has no action {name!r}; it has: {known}")
         capabilities, node = self.driver().capabilities, self._deps.view()
+        rendered = self._templates.rendered
         _, names = environment_of(
-            self._placed(), task, layout=self._layout, node=node, capabilities=capabilities
+            self._placed(),
+            task,
+            layout=self._layout,
+            node=node,
+            capabilities=capabilities,
+            secrets=rendered.secrets,
         )
+        names = names.with_env(rendered.env)
         return [names.text(word) for word in (found.command, *found.args)]
 
     def id_of(self, attempt: int) -> str:
@@ -175,8 +187,9 @@ class TaskHand:
                 volumes=volumes,
             )
         except ArtifactTrouble as error:
-            told = self._templates.redact(str(error))
-            return self._failed(attempt, told, recoverable=not error.is_final, setup=True, download=True)
+            return self._failed(
+                attempt, str(error), recoverable=not error.is_final, setup=True, download=True
+            )
         except TemplateTrouble as error:
             return self._failed(attempt, str(error), recoverable=not error.is_final, setup=True)
         except (OSError, EncampError, DriverError) as error:
@@ -210,7 +223,7 @@ class TaskHand:
     ) -> i.LaunchFailed:
         return i.LaunchFailed(
             attempt=attempt,
-            message=message,
+            message=self._templates.redact(message),
             recoverable=recoverable,
             setup=setup,
             download=download,
@@ -256,12 +269,15 @@ class TaskHand:
         )
 
     async def _last_lines(self) -> str:
-        """The last lines that the attempt wrote to standard error; "" when its job does not allow to report them."""
-        if not self._placed().task(self._name).log_config.quote:
+        """The last lines that the attempt wrote to standard error; "" when its job does not allow to report them,
+        or when its secrets could not be blacked out."""
+        if not self._placed().task(self._name).log_config.quote or not self._templates.knows_secrets:
             return ""
+        redact = self._templates.redact if self._templates.has_secrets else None
         try:
-            found = await asyncio.to_thread(last_lines.read, self._layout.root, self._name, self._wrote)
-            return self._templates.redact(found)
+            return await asyncio.to_thread(
+                last_lines.read, self._layout.root, self._name, self._wrote, redact
+            )
         except (OSError, EncampError) as error:
             log.warning("task %s: its standard error cannot be read: %s", self._name, error)
             return ""

@@ -130,6 +130,9 @@ def build(
         secrets=rendered.secrets,
         devices=devices.env,
     )
+    # the task's files belong to this user already, so templates cannot change it
+    user = interpolator.text(task.user)
+    interpolator = interpolator.with_env({**rendered.env, **devices.env})
     wanted = volume_mounts(task, placed.group, {**volumes, **node.host_volumes}, interpolator, alloc.index)
     mounts = show(wanted, layout.task(name), capabilities, task.driver)
     if task.dispatch_payload is not None:
@@ -153,7 +156,7 @@ def build(
         config=config,
         # a task must not give itself other devices, so these variables win over those of the job
         env={**env, **rendered.env, **devices.env},
-        user=interpolator.text(task.user),
+        user=user,
         limits=_limits(alloc.allocated_resources.tasks.get(name), task, node.cpu_total_mhz),
         ports=port_mappings(placed, task),
         network_mode=mode,

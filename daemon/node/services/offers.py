@@ -7,6 +7,7 @@ this module computes the rest once for each version of the allocation.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import NamedTuple
 
 from daemon.model.job import Task
@@ -41,11 +42,11 @@ class Offer(NamedTuple):
     needs_task_address: bool = False
 
 
-def offers(placed: Placed, node: NodeView) -> tuple[Offer, ...]:
-    """All services of the group and of its tasks."""
-    found = [_offer(placed, None, each, node) for each in placed.group.services]
+def offers(placed: Placed, node: NodeView, rendered: Mapping[str, Mapping[str, str]]) -> tuple[Offer, ...]:
+    """All services of the group and of its tasks. `rendered`: by task, the variables that its templates have set."""
+    found = [_offer(placed, None, each, node, {}) for each in placed.group.services]
     for task in placed.group.tasks:
-        found += [_offer(placed, task, each, node) for each in task.services]
+        found += [_offer(placed, task, each, node, rendered.get(task.name, {})) for each in task.services]
     return tuple(found)
 
 
@@ -64,8 +65,10 @@ def texts_of(placed: Placed, task: Task | None, node: NodeView) -> Interpolator:
     return task_environment(source)[1]
 
 
-def _offer(placed: Placed, task: Task | None, service: Service, node: NodeView) -> Offer:
-    texts, alloc = texts_of(placed, task, node), placed.alloc
+def _offer(
+    placed: Placed, task: Task | None, service: Service, node: NodeView, rendered: Mapping[str, str]
+) -> Offer:
+    texts, alloc = texts_of(placed, task, node).with_env(rendered), placed.alloc
     name, label = texts.text(service.name), texts.text(service.port_label)
     is_canary = alloc.deployment_status is not None and alloc.deployment_status.canary
     tags = service.canary_tags if is_canary and service.canary_tags else service.tags

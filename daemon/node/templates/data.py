@@ -12,7 +12,7 @@ from datetime import datetime
 from typing import Any
 
 from daemon.model.service import Health, ServiceInstance, rank
-from daemon.model.variable import Variable
+from daemon.model.variable import JOBS, Variable
 from daemon.node.templates.feed import Key
 from daemon.rpc.calls.sources import Found, SourceKind
 from daemon.template.sources import Interface, Service
@@ -110,9 +110,9 @@ class Data:
     # for files that were written for Consul and Vault
 
     def key(self, path: str) -> str | None:
-        """The last part of the path is an item of the variable before it."""
-        parent, _, item = path.strip("/").rpartition("/")
-        found = self.variable(parent, self.namespace, self.region) if parent else None
+        """The value of the item that stands for a key."""
+        parent, item = item_of_key(path)
+        found = self.variable(parent, self.namespace, self.region)
         return found.get(item) if found is not None else None
 
     def keys(self, prefix: str) -> Mapping[str, str]:
@@ -123,8 +123,7 @@ class Data:
 
     def secret(self, path: str) -> Mapping[str, Any] | None:
         """A variable in the form of a secret, for both versions of Vault's key-value store."""
-        mount, _, rest = path.partition("/data/")
-        found = self.variable(f"{mount}/{rest}" if rest else path, self.namespace, self.region)
+        found = self.variable(path_of_secret(path), self.namespace, self.region)
         if found is None:
             return None
         data = {**found, "data": dict(found), "metadata": {}}
@@ -145,6 +144,18 @@ class Data:
     def interfaces(self) -> Sequence[Interface]:
         """The machine's addresses."""
         return self._interfaces()
+
+
+def item_of_key(key: str) -> tuple[str, str]:
+    """The variable and its item that stand for a key of Consul. Those at the top are in the variable of all jobs."""
+    path, _, item = key.strip("/").rpartition("/")
+    return path or JOBS, item
+
+
+def path_of_secret(path: str) -> str:
+    """The variable that stands for a secret of Vault."""
+    mount, _, rest = path.strip("/").partition("/data/")
+    return f"{mount}/{rest}" if rest else mount
 
 
 def _id(path: str) -> str:

@@ -17,7 +17,11 @@ from daemon.model.errors import InvalidInput
 from daemon.model.template import Template
 from daemon.model.text import NotText, read_text
 from daemon.node.disk.layout import AllocLayout
+from daemon.template.constants import bytes_of
 from plugins.folder import Folder
+
+#: ids of a user and its group.
+Owner = tuple[int, int]
 
 #: the largest template, and the largest file that a template reads.
 FILE_BYTES_MAX = 4 * 1024 * 1024
@@ -55,22 +59,21 @@ def read_file(layout: AllocLayout, task: str, path: str) -> str:
         raise InvalidInput(f"{path} is no text: {error.message}") from None
 
 
-def write_file(layout: AllocLayout, task: str, path: str, text: str, template: Template) -> None:
-    """Put a complete new file in place of the old one. Raises: InvalidInput, OSError."""
+def write_file(
+    layout: AllocLayout, task: str, path: str, text: str, template: Template, owner: Owner | None
+) -> None:
+    """Put a complete new file in place of the old one. `owner`: the task's user, if it is known.
+
+    Raises: InvalidInput, OSError.
+    """
     parts = parts_of(layout, task, path)
+    mine = (os.geteuid(), os.getegid())
+    uid, gid = owner or mine
+    wanted = (template.uid if template.uid >= 0 else uid, template.gid if template.gid >= 0 else gid)
+    is_private = parts[:2] == (task, "secrets") and wanted == owner and template.perms == Template().perms
+    mode = 0o600 if is_private else int(template.perms, 8)
     with Folder.at(layout.root) as root, root.reach(parts[:-1], make=0o755) as folder:
-        folder.write(parts[-1], text.encode(), int(template.perms, 8))
-        with root.reach(parts[: min(2, len(parts) - 1)]) as top:
-            # the task's user, whose directory it is, so that a private file is of use
-            owner = os.fstat(top.fd)
-        uid = template.uid if template.uid >= 0 else owner.st_uid
-        gid = template.gid if template.gid >= 0 else owner.st_gid
-        if (uid, gid) != (os.geteuid(), os.getegid()):
-            fd = folder.file(parts[-1])
-            try:
-                os.fchown(fd, uid, gid)
-            finally:
-                os.close(fd)
+        folder.write(parts[-1], bytes_of(text), mode, owner=wanted if wanted != mine else None)
 
 
 def exists(layout: AllocLayout, task: str, path: str) -> bool:
@@ -86,7 +89,7 @@ def exists(layout: AllocLayout, task: str, path: str) -> bool:
 
 def mark(text: str) -> str:
     """Names a text without revealing it."""
-    return hashlib.sha256(text.encode()).hexdigest()
+    return hashlib.sha256(bytes_of(text)).hexdigest()
 
 
 def read_marks(layout: AllocLayout, task: str) -> dict[str, str]:

@@ -1,44 +1,48 @@
 """TemplateHand: the templates of one task: rendered before each start, then followed while the task runs.
 
-Theory: only a text that differs from the last one is written, and only then is the task told. All changes within a
-moment become one: a restart makes the new files known anyway, so signals and scripts are left out. An error or a source
-that is away never ends a task that runs: it keeps its files, and an event tells.
+Theory: only a text that differs from the last one is written. The task is told when a file differs from the one that it
+knows of, so a change is not lost if the agent ends in between. All changes within a moment become one: a restart makes
+the new files known anyway, so signals and scripts are left out. An error or a source that is away never ends a task
+that runs: that file stays as it is, an event tells, and the task is not restarted while it could not start again.
 """
 
 from __future__ import annotations
 
 import asyncio
-import logging
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
-from typing import Literal
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from functools import partial
 
 from msgspec.structs import replace
 
 from daemon.aio.scope import Scope
 from daemon.model.base import NS_PER_S
-from daemon.model.errors import EncampError, InvalidInput
+from daemon.model.errors import InvalidInput
+from daemon.model.job import Task
 from daemon.model.template import Template
 from daemon.node.disk.layout import AllocLayout
 from daemon.node.drivers.remote import RemoteDriver
 from daemon.node.runner import inputs as i
 from daemon.node.runner import words
 from daemon.node.runner.deps import RunnerDeps
-from daemon.node.runner.taskconfig import Placed, Rendered, environment_of
-from daemon.node.templates import files
+from daemon.node.runner.taskconfig import Placed, Rendered, environment_of, task_user
+from daemon.node.templates import files, given
 from daemon.node.templates.feed import Reader
+from daemon.node.templates.given import Given
 from daemon.node.templates.identities import Identities
 from daemon.node.templates.machine import interfaces
-from daemon.node.templates.render import HIDDEN, Renderer, Surroundings, TemplateTrouble
+from daemon.node.templates.render import Renderer, Surroundings, TemplateTrouble
+from daemon.node.templates.telling import Teller
 from daemon.template.envfile import parse
-from daemon.template.faults import TemplateFault
-from plugins.driver import Capabilities, DriverError, ExecIO
-
-log = logging.getLogger("encamp.templates")
+from plugins.driver import Capabilities, DriverError
 
 #: (the driver's capabilities, `NAME.KEY` -> value of the task's secrets).
 Before = Callable[[Capabilities, Mapping[str, str]], Awaitable[None]]
 
 _QUIET_NS, _QUIET_MAX_NS = NS_PER_S, 10 * NS_PER_S
+#: until a token whose file could not be written is tried again.
+_AGAIN_S = 10.0
+#: drivers with a file system of their own whose tasks run as users of the machine.
+_OF_ALLOC_USER = ("exec", "java")
 
 
 class TemplateHand:
@@ -62,17 +66,45 @@ class TemplateHand:
         self._scope = scope
         self._reader = Reader(placed().alloc.id, name)
         self._renderer = Renderer(deps.sources, self._reader, self._tell)
-        alloc_id = placed().alloc.id
-        self._identities = Identities(layout, name, lambda: deps.sources.tokens(alloc_id, name), deps.random_)
+        sign = partial(deps.sources.tokens, placed().alloc.id, name)
+        self._identities = Identities(layout, name, sign, deps.random_, deps.now_ns)
         self._loops: list[asyncio.Task[None]] = []
+        task = self._task
+        self._gets_any = bool(task.templates or task.secrets or task.identities)
+        kept = given.load(layout, name) if self._gets_any else None
+        self._given = kept or Given()
+        #: false after a reboot, until the task starts again.
+        self.knows_secrets = kept is not None or not self._gets_any
 
     @property
-    def _templates(self) -> tuple[Template, ...]:
-        return self._placed().task(self._name).templates
+    def _task(self) -> Task:
+        return self._placed().task(self._name)
+
+    @property
+    def rendered(self) -> Rendered:
+        """What the configuration of the task's last start has got."""
+        return Rendered(env={**self._given.tokens, **self._given.env}, secrets=self._given.secrets)
+
+    @property
+    def env(self) -> Mapping[str, str]:
+        """The variables that its templates have set at the task's last start."""
+        return self._given.env
+
+    @property
+    def has_secrets(self) -> bool:
+        """Whether there is something to black out."""
+        return bool(self._given.first or self._given.later)
+
+    def redact(self, text: str) -> str:
+        """The text without the task's tokens, and without the values of variables that it reads or has read."""
+        return given.black_out(text, (*self._given.first, *self._given.later, *self._renderer.values()))
 
     def _tell(self, text: str) -> None:
-        event = words.template_note(self._deps.now_ns(), text)
+        event = words.template_note(self._deps.now_ns(), self.redact(text))
         self._feed(i.ForTask(task=self._name, input=i.Note(event=event)))
+
+    def _save(self) -> None:
+        given.save(self._layout, self._name, self._given)
 
     # before a start
 
@@ -80,40 +112,56 @@ class TemplateHand:
         """Write all files, and wait for what they need. Returns what the task's configuration gets from them.
 
         `before`: what must be done before the templates, which may read its files, with the task's secrets.
-        Raises: TemplateTrouble.
+        Raises: TemplateTrouble, OSError, DriverError.
         """
-        task = self._placed().task(self._name)
-        tokens = await self._identities.prepare(task.identities)
-        if not task.templates and not task.secrets:
+        if not self._gets_any:
             await before(capabilities, {})
-            return Rendered(env=tokens)
-        templates, around = self._resolved(capabilities)
-        secrets = await self._renderer.secrets(task.secrets, around)
-        await before(capabilities, secrets)
+            return Rendered()
+        task, fresh = self._task, Given()
+        owner = await self._owner(capabilities)
+        tokens = await self._identities.renew(task.identities, owner, fresh.renew_ns, is_start=True)
+        fresh.tokens = {each.variable: tokens[each.name] for each in task.identities if each.env}
+        fresh.secrets = await self._renderer.secrets(task.secrets, self._resolved(capabilities, fresh)[1])
+        await before(capabilities, fresh.secrets)
+        templates, around = self._resolved(capabilities, fresh)
         texts = await self._renderer.texts(templates, around)
-        await asyncio.to_thread(self._write, templates, texts, is_start=True)
-        found = tokens
-        for template, text in zip(templates, texts, strict=True):
+        for template in templates:
             if template.env:
-                try:
-                    found.update(parse(text))
-                except TemplateFault as fault:
-                    told = self._renderer.redact(fault.explain(text, template.destination))
-                    raise TemplateTrouble(told, is_final=False) from None
-        return Rendered(env=found, secrets=secrets)
+                fresh.env.update(parse(texts[template.destination]))
+        fresh.first = [*tokens.values(), *self._renderer.values()]
+        fresh.rendered_ns = dict.fromkeys(texts, around.now_ns)
+        fresh.told = await asyncio.to_thread(self._write, templates, texts, owner, is_start=True)
+        self._given, self.knows_secrets = fresh, True
+        self._save()
+        return self.rendered
 
-    def _resolved(self, capabilities: Capabilities) -> tuple[list[Template], Surroundings]:
+    async def _owner(self, capabilities: Capabilities) -> files.Owner | None:
+        """Who reads the task's files; None: an image chooses its user itself. Raises: TemplateTrouble."""
+        task, disk = self._task, self._deps.disk
+        is_on_host = capabilities.fs_isolation == "none"
+        if not is_on_host and task.driver not in _OF_ALLOC_USER:
+            return None
+        user = task_user(
+            self._placed(), task, layout=self._layout, node=self._deps.view(), capabilities=capabilities
+        )
+        try:
+            return await asyncio.to_thread(disk.owner, self._layout, user, is_isolated=not is_on_host)
+        except (OSError, LookupError, DriverError) as error:
+            raise TemplateTrouble(f"the task's files have no owner: {error}", is_final=False) from None
+
+    def _resolved(self, capabilities: Capabilities, got: Given) -> tuple[list[Template], Surroundings]:
         """The templates with their variables filled in, and what they know of the task."""
-        placed, node = self._placed(), self._deps.view()
-        task = placed.task(self._name)
-        _, names = environment_of(placed, task, layout=self._layout, node=node, capabilities=capabilities)
+        placed, node, task = self._placed(), self._deps.view(), self._task
+        _, names = environment_of(
+            placed, task, layout=self._layout, node=node, capabilities=capabilities, secrets=got.secrets
+        )
         job = placed.job
         around = Surroundings(
             layout=self._layout,
             task=self._name,
             reader=(placed.alloc.namespace, job.parent_id or job.id, placed.alloc.task_group, self._name),
             region=node.facts.region,
-            env=names.names(),
+            env={**names.names(), **got.tokens},
             now_ns=self._deps.now_ns(),
             interfaces=lambda: interfaces(node.host_ip),
         )
@@ -124,37 +172,48 @@ class TemplateHand:
         return templates, around
 
     def _write(
-        self, templates: Sequence[Template], texts: Sequence[str], *, is_start: bool
-    ) -> list[Template]:
-        """Write what differs from the last time. Returns these templates. Raises: TemplateTrouble."""
-        marks = files.read_marks(self._layout, self._name)
-        policy = self._placed().task(self._name).restart_policy or self._placed().group.restart_policy
-        changed = []
-        for template, text in zip(templates, texts, strict=True):
-            path, fresh = template.destination, files.mark(text)
-            try:
-                is_old = marks.get(path) == fresh and files.exists(self._layout, self._name, path)
-                if is_old and not (is_start and policy.render_templates):
+        self,
+        templates: Sequence[Template],
+        texts: Mapping[str, str],
+        owner: files.Owner | None,
+        *,
+        is_start: bool,
+    ) -> dict[str, str]:
+        """Write the texts that differ from the last time. Returns the marks of all files. Raises: TemplateTrouble."""
+        before = files.read_marks(self._layout, self._name)
+        marks = dict(before)
+        policy = self._task.restart_policy or self._placed().group.restart_policy
+        path = ""
+        try:
+            for template in templates:
+                path = template.destination
+                if path not in texts:
                     continue
-                files.write_file(self._layout, self._name, path, text, template)
-            except (OSError, InvalidInput) as error:
-                raise TemplateTrouble(f"{path} cannot be written: {error}", is_final=False) from None
-            marks[path] = fresh
-            changed.append(template)
-        if changed:
-            files.write_marks(self._layout, self._name, marks)
-        return changed
+                fresh = files.mark(texts[path])
+                is_old = marks.get(path) == fresh and files.exists(self._layout, self._name, path)
+                if not is_old or (is_start and policy.render_templates):
+                    files.write_file(self._layout, self._name, path, texts[path], template, owner)
+                    marks[path] = fresh
+            if marks != before:
+                files.write_marks(self._layout, self._name, marks)
+        except (OSError, InvalidInput) as error:
+            raise TemplateTrouble(f"{path} cannot be written: {error}", is_final=False) from None
+        return marks
 
     # while it runs
 
     def follow(self, driver: RemoteDriver, task_id: str, *, is_new: bool) -> None:
         """Follow changes for an attempt that runs. `is_new`: it was just started."""
         self.rest()
-        if any(not each.once for each in self._templates):
-            work = self._follow(driver, task_id, is_new=is_new)
+        teller = Teller(
+            self._name, driver, task_id, tell=self._tell, feed=self._feed, now_ns=self._deps.now_ns
+        )
+        if self._task.templates:
+            work = self._follow(driver.capabilities, teller, is_new=is_new)
             self._loops.append(self._scope.spawn(work, f"{self._name}/templates"))
-        if any(each.ttl_ns for each in self._placed().task(self._name).identities):
-            self._loops.append(self._scope.spawn(self._renew(driver, task_id), f"{self._name}/identities"))
+        if any(each.ttl_ns for each in self._task.identities):
+            work = self._renew(driver.capabilities, teller)
+            self._loops.append(self._scope.spawn(work, f"{self._name}/identities"))
 
     def rest(self) -> None:
         """Stop following. What the templates read stays known for the next start."""
@@ -166,49 +225,95 @@ class TemplateHand:
         self.rest()
         self._deps.sources.leave(self._reader)
 
-    def redact(self, text: str) -> str:
-        """The text without the task's tokens, and without the values of variables that it reads."""
-        for token in self._identities.tokens.values():
-            text = text.replace(token, HIDDEN)
-        return self._renderer.redact(text)
-
-    async def _follow(self, driver: RemoteDriver, task_id: str, *, is_new: bool) -> None:
+    async def _follow(self, capabilities: Capabilities, teller: Teller, *, is_new: bool) -> None:
         if is_new:
-            first = [
+            await teller.run_scripts(
                 each
-                for each in self._templates
+                for each in self._task.templates
                 if each.change_script and each.change_script.run_on_first_render
-            ]
-            await self._run_scripts(driver, task_id, first)
+            )
+        if not self._given.told:
+            self._given.told = await asyncio.to_thread(files.read_marks, self._layout, self._name)
         said = ""
-        while True:
+        while not all(each.once for each in self._task.templates):
             seen = self._reader.changed.value
             try:
-                changed = await self._changed(driver)
-                told = [each for each in changed if each.change_mode != "noop"]
-                if told:
-                    splay_s = max(each.splay_ns for each in told) / NS_PER_S
-                    await asyncio.sleep(self._deps.random_.random() * splay_s)
-                    # what has changed meanwhile belongs to the same change
-                    told += [each for each in await self._changed(driver) if each.change_mode != "noop"]
-                    await self._act(driver, task_id, told)
-                said = ""
+                problem = await self._change(capabilities, teller)
             except TemplateTrouble as error:
-                if str(error) != said:
-                    said = str(error)
-                    self._tell(f"The last files stay in place: {error}")
+                problem = f"The last files stay in place: {error}"
+            if problem and problem != said:
+                self._tell(problem)
+            said = problem
             await self._reader.changed.wait_past(seen)
             await self._quiet()
 
-    async def _changed(self, driver: RemoteDriver) -> list[Template]:
-        templates, around = self._resolved(driver.capabilities)
+    async def _change(self, capabilities: Capabilities, teller: Teller) -> str:
+        """Write what is new, and tell the task. Returns what is wrong, for an event. Raises: TemplateTrouble."""
+        due, marks, problem = await self._refresh(capabilities)
+        if not due:
+            return problem
+        await asyncio.sleep(self._deps.random_.random() * max(each.splay_ns for each in due) / NS_PER_S)
+        has_turn = not problem and _needs_turn(due)
+        if has_turn:
+            await self._deps.sources.turn(self._placed().alloc.id)
+        # what has changed meanwhile belongs to the same change
+        due, marks, problem = await self._refresh(capabilities)
+        if not problem and _needs_turn(due) and not has_turn:
+            return await self._change(capabilities, teller)
+        restarts = any(each.change_mode == "restart" for each in due)
+        if restarts and not problem:
+            problem = await self._hindrance(capabilities)
+        if restarts and not problem:
+            root = f"{self._layout.root}/"
+            named = ", ".join(each.destination.removeprefix(root) for each in due)
+            self._feed(i.RestartTasks(task=self._name, reason=f"Its templates have changed: {named}"))
+        else:
+            due = [each for each in due if each.change_mode != "restart"]
+            for signal in dict.fromkeys(each.change_signal for each in due if each.change_mode == "signal"):
+                await teller.signal(signal, "Its templates have changed")
+            await teller.run_scripts(each for each in due if each.change_mode == "script")
+        self._given.told.update({each.destination: marks[each.destination] for each in due})
+        self._save()
+        return problem
+
+    async def _refresh(self, capabilities: Capabilities) -> tuple[list[Template], dict[str, str], str]:
+        """Write the files that can be rendered.
+
+        Returns the templates of which the task must be told, the marks of all files, and why some stay as they are.
+        """
+        got = self._given
+        templates, around = self._resolved(capabilities, got)
         templates = [each for each in templates if not each.once]
-        texts = await self._renderer.texts(templates, around)
-        return await asyncio.to_thread(self._write, templates, texts, is_start=False)
+        # the time alone is no change, or a template that shows it would restart its task again and again
+        texts, why = await self._renderer.possible(templates, around._replace(rendered_ns=got.rendered_ns))
+        marks = await asyncio.to_thread(files.read_marks, self._layout, self._name)
+        new = {path for path, text in texts.items() if files.mark(text) != marks.get(path)}
+        timed = [each for each in templates if each.destination in new and _may_show_time(each)]
+        if timed:
+            texts.update((await self._renderer.possible(timed, around))[0])
+        if new:
+            got.rendered_ns.update(dict.fromkeys(new, around.now_ns))
+            got.add(self._renderer.values())
+            self._save()
+            owner = await self._owner(capabilities)
+            marks = await asyncio.to_thread(self._write, templates, texts, owner, is_start=False)
+        due = [
+            each
+            for each in templates
+            if each.change_mode != "noop" and marks.get(each.destination) != got.told.get(each.destination)
+        ]
+        return due, marks, why and f"The last files stay in place: {why}"
+
+    async def _hindrance(self, capabilities: Capabilities) -> str:
+        """Why the task could not start again, for what only a start reads; "": it could."""
+        templates, around = self._resolved(capabilities, self._given)
+        once = [each for each in templates if each.once]
+        _, why = await self._renderer.possible(once, around, self._task.secrets)
+        return why and f"It is not restarted for its new files, because it could not start: {why}"
 
     async def _quiet(self) -> None:
         """Return when the data has not changed for a moment, or has changed for too long."""
-        waits = [each.wait for each in self._templates if each.wait is not None]
+        waits = [each.wait for each in self._task.templates if each.wait is not None]
         quiet_ns = max((each.min_ns for each in waits), default=_QUIET_NS)
         most_ns = max((each.max_ns or 4 * each.min_ns for each in waits), default=_QUIET_MAX_NS)
         until = asyncio.get_running_loop().time() + most_ns / NS_PER_S
@@ -217,83 +322,29 @@ class TemplateHand:
             if not await self._reader.changed.wait_past(seen, timeout_s=min(left, quiet_ns / NS_PER_S)):
                 return
 
-    async def _renew(self, driver: RemoteDriver, task_id: str) -> None:
+    async def _renew(self, capabilities: Capabilities, teller: Teller) -> None:
         """Renew tokens before they expire."""
+        got, why = self._given, "Its identity was renewed"
         while True:
+            due = await self._identities.due(self._task.identities, got.renew_ns)
             try:
-                renewed = await self._identities.renewed(self._placed().task(self._name).identities)
+                tokens = await self._identities.renew(due, await self._owner(capabilities), got.renew_ns)
             except TemplateTrouble as error:
                 self._tell(str(error))
+                await asyncio.sleep(_AGAIN_S)
                 continue
-            if any(each.change_mode == "restart" for each in renewed):
-                self._feed(i.RestartTasks(task=self._name, reason="Its identity was renewed"))
-            for each in renewed:
+            got.add(tokens.values())
+            self._save()
+            if any(each.change_mode == "restart" for each in due):
+                self._feed(i.RestartTasks(task=self._name, reason=why))
+            for each in due:
                 if each.change_mode == "signal":
-                    await self._signal(driver, task_id, each.change_signal, "Its identity was renewed")
-
-    # telling the task
-
-    async def _act(self, driver: RemoteDriver, task_id: str, changed: Sequence[Template]) -> None:
-        restarts = [each for each in changed if each.change_mode == "restart"]
-        if restarts:
-            if any(each.rolling for each in restarts):
-                await self._deps.sources.turn(self._placed().alloc.id)
-            root = f"{self._layout.root}/"
-            named = ", ".join(dict.fromkeys(each.destination.removeprefix(root) for each in changed))
-            self._feed(i.RestartTasks(task=self._name, reason=f"Its templates have changed: {named}"))
-            return
-        for signal in dict.fromkeys(each.change_signal for each in changed if each.change_mode == "signal"):
-            await self._signal(driver, task_id, signal, "Its templates have changed")
-        await self._run_scripts(driver, task_id, [each for each in changed if each.change_mode == "script"])
-
-    async def _signal(self, driver: RemoteDriver, task_id: str, signal: str, why: str) -> None:
-        name = signal.upper() or "SIGHUP"
-        try:
-            await driver.signal(task_id, name)
-        except (DriverError, TimeoutError, EncampError) as error:
-            self._tell(f"The task was not told of new files: {name} was not sent: {error}")
-            return
-        event = words.signaling(self._deps.now_ns(), name, why)
-        self._feed(i.ForTask(task=self._name, input=i.Note(event=event)))
-
-    async def _run_scripts(self, driver: RemoteDriver, task_id: str, templates: Sequence[Template]) -> None:
-        """Run each script once."""
-        for script in dict.fromkeys(
-            each.change_script for each in templates if each.change_script is not None
-        ):
-            argv = [script.command, *script.args]
-            why = ""
-            try:
-                async with asyncio.timeout(script.timeout_ns / NS_PER_S):
-                    result = await driver.exec(task_id, argv, tty=False, io=_Quiet())
-                if not result.successful:
-                    why = result.error or f"exit code {result.exit_code}"
-            except TimeoutError:
-                why = f"it took longer than {script.timeout_ns / NS_PER_S:g} s"
-            except (DriverError, EncampError) as error:
-                why = str(error)
-            if not why:
-                self._tell(f"The script {script.command} has run")
-                continue
-            self._tell(f"The script {script.command} has failed: {why}")
-            if script.fail_on_error:
-                self._feed(i.Unwell(task=self._name, reason=f"The script {script.command} has failed: {why}"))
+                    await teller.signal(each.change_signal, why)
 
 
-class _Quiet(ExecIO):
-    """No input, and nobody who reads the output."""
+def _needs_turn(due: Sequence[Template]) -> bool:
+    return any(each.rolling and each.change_mode == "restart" for each in due)
 
-    async def stdin(self) -> AsyncIterator[bytes]:
-        """Nothing."""
-        nothing: tuple[bytes, ...] = ()
-        for each in nothing:
-            yield each
 
-    async def output(self, stream: Literal["stdout", "stderr"], data: bytes) -> None:
-        """Drop it."""
-
-    async def resizes(self) -> AsyncIterator[tuple[int, int]]:
-        """Nothing."""
-        nothing: tuple[tuple[int, int], ...] = ()
-        for each in nothing:
-            yield each
+def _may_show_time(template: Template) -> bool:
+    return bool(template.source) or "timestamp" in template.data

@@ -9,15 +9,17 @@ import re
 from collections.abc import Callable, Collection, Mapping, Sequence
 from datetime import UTC, datetime
 from functools import partial
+from types import MappingProxyType
 from typing import Generic, NamedTuple, TypeVar
 
 from daemon.model.errors import EncampError
 from daemon.model.template import Secret, Template
 from daemon.node.disk.layout import AllocLayout
-from daemon.node.templates.data import Data
+from daemon.node.templates.data import Data, item_of_key, path_of_secret
 from daemon.node.templates.feed import Feed, Key, Reader, secrets_in
 from daemon.node.templates.files import read_file
 from daemon.rpc.calls.sources import Found
+from daemon.template import envfile
 from daemon.template.faults import TemplateFault, Waits
 from daemon.template.render import Options, read, render
 from daemon.template.sources import Interface
@@ -26,7 +28,6 @@ T = TypeVar("T")
 
 #: how long data may be missing before an event says so.
 PATIENCE_S = 3.0
-HIDDEN = "[secret]"
 #: how the language names what is missing, and how people do.
 _LACKS = re.compile(r"([a-z.]+)\(([^@]*)(?:@.*)?\)")
 _KINDS = {
@@ -36,8 +37,6 @@ _KINDS = {
     "kv.list": "keys below",
     "vault.read": "secret",
 }
-#: shorter values would black out ordinary words.
-_SECRET_MIN = 4
 
 
 class TemplateTrouble(Exception):
@@ -59,85 +58,121 @@ class Surroundings(NamedTuple):
     env: Mapping[str, str]
     now_ns: int
     interfaces: Callable[[], Sequence[Interface]]
+    #: destination -> the time to render it with, if that is not now.
+    rendered_ns: Mapping[str, int] = MappingProxyType({})
 
 
 #: makes something of the data. Raises: Waits, TemplateTrouble.
 Work = Callable[[Data], T]
 
 
-class _Pass(NamedTuple, Generic[T]):
+class _Made(NamedTuple, Generic[T]):
     """What was made of the data that is known."""
 
-    results: list[T]
+    #: None: something is missing or wrong.
+    result: T | None
     asked: frozenset[Key]
     #: names of what does not exist yet.
-    missing: list[str]
-    trouble: TemplateTrouble | None
+    missing: Sequence[str] = ()
+    trouble: TemplateTrouble | None = None
 
 
 class Renderer:
-    """Owned by a task. `tell` adds an event to it."""
+    """Owned by a task. `tell` adds an event to it. Its errors may contain values of variables."""
 
     def __init__(self, feed: Feed, reader: Reader, tell: Callable[[str], None]) -> None:
         self._feed = feed
         self._reader = reader
         self._tell = tell
-        #: what the secrets of the task read. It stays known while templates are rendered again.
-        self._kept: frozenset[Key] = frozenset()
+        #: what each template and secret has read last. All of it stays known, so that the next start needs no server.
+        self._asked: dict[str, frozenset[Key]] = {}
 
-    async def texts(self, templates: Sequence[Template], around: Surroundings) -> list[str]:
-        """The texts of all templates, once everything is there. Raises: TemplateTrouble."""
-        return await self._gather([partial(_text, template, around) for template in templates], around)
+    def values(self) -> set[str]:
+        """The values of all variables that the task reads."""
+        return secrets_in(self._feed.values(self._reader.keys))
+
+    async def texts(self, templates: Sequence[Template], around: Surroundings) -> dict[str, str]:
+        """The texts of all templates by destination, once everything is there. Raises: TemplateTrouble."""
+        return await self._gather(_texts(templates, around), around)
 
     async def secrets(self, secrets: Sequence[Secret], around: Surroundings) -> dict[str, str]:
         """All values by `NAME.KEY`, once everything is there. Raises: TemplateTrouble."""
-        found = await self._gather([partial(_items, secret) for secret in secrets], around)
-        self._kept = self._reader.keys if secrets else frozenset()
+        found = await self._gather(_secrets(secrets), around)
         return {
             f"{secret.name}.{key}": value
-            for secret, items in zip(secrets, found, strict=True)
+            for secret, items in zip(secrets, found.values(), strict=True)
             for key, value in items.items()
         }
 
-    async def _gather(self, works: Sequence[Work[T]], around: Surroundings) -> list[T]:
-        told: list[str] | None = None
+    async def possible(
+        self, templates: Sequence[Template], around: Surroundings, secrets: Sequence[Secret] = ()
+    ) -> tuple[dict[str, str], str]:
+        """The texts that can be made now, by destination, and what is wrong with the others or with the secrets."""
+        texts = await self._settle(_texts(templates, around), around)
+        made = [*texts.values(), *(await self._settle(_secrets(secrets), around)).values()]
+        missing = list(dict.fromkeys(name for each in made for name in each.missing))
+        troubles = [str(each.trouble) for each in made if each.trouble is not None]
+        why = troubles[0] if troubles else missing_words(missing) if missing else ""
+        return {path: each.result for path, each in texts.items() if each.result is not None}, why
+
+    async def _gather(self, works: Mapping[str, Work[T]], around: Surroundings) -> dict[str, T]:
+        told: list[str] = []
         while True:
+            seen = self._reader.changed.value
+            found = await self._settle(works, around)
+            for each in found.values():
+                if each.trouble is not None:
+                    raise each.trouble
+            missing = list(dict.fromkeys(name for each in found.values() for name in each.missing))
+            if not missing:
+                return {name: each.result for name, each in found.items() if each.result is not None}
+            if not await self._reader.changed.wait_past(
+                seen, timeout_s=PATIENCE_S if missing != told else None
+            ):
+                told = missing
+                self._tell(missing_words(told))
+                await self._reader.changed.wait_past(seen)
+
+    async def _settle(self, works: Mapping[str, Work[T]], around: Surroundings) -> dict[str, _Made[T]]:
+        """Do the works again and again, until the servers have answered all that they ask for."""
+        wait_s: float | None = PATIENCE_S
+        while works:
             seen = self._reader.changed.value
             known = self._feed.values(self._reader.keys)
             found = await asyncio.to_thread(_pass, works, around, known)
-            is_complete = found.asked <= known.keys()
-            asked = found.asked | self._kept
-            self._feed.read(self._reader, asked if is_complete else asked | self._reader.keys)
-            if is_complete and found.trouble is not None:
-                raise TemplateTrouble(self.redact(str(found.trouble)), is_final=found.trouble.is_final)
-            if is_complete and not found.missing:
-                return found.results
-            if self._feed.values(found.asked - known.keys()):
+            unknown = {key for each in found.values() for key in each.asked} - known.keys()
+            for name, each in found.items():
+                self._asked[name] = each.asked.union(self._asked.get(name, ()) if unknown else ())
+            self._feed.read(self._reader, frozenset().union(*self._asked.values()))
+            if not unknown:
+                return found
+            if self._feed.values(unknown):
                 # another task has asked for it before
                 continue
-            wait_s = PATIENCE_S if found.missing != told else None
             if not await self._reader.changed.wait_past(seen, timeout_s=wait_s):
-                told = found.missing
-                self._tell(missing_words(told))
-
-    def redact(self, text: str) -> str:
-        """The text without the values of variables that the task reads."""
-        for secret in sorted(secrets_in(self._feed.values(self._reader.keys)), key=len, reverse=True):
-            if len(secret) >= _SECRET_MIN:
-                text = text.replace(secret, HIDDEN)
-        return text
+                wait_s = None
+                self._tell(missing_words(()))
+        return {}
 
 
-def _pass(works: Sequence[Work[T]], around: Surroundings, known: Mapping[Key, Found]) -> _Pass[T]:
-    results: list[T] = []
-    asked: set[Key] = set()
-    missing: list[str] = []
-    trouble: TemplateTrouble | None = None
-    for work in works:
+def _texts(templates: Sequence[Template], around: Surroundings) -> dict[str, Work[str]]:
+    return {each.destination: partial(_text, each, around) for each in templates}
+
+
+def _secrets(secrets: Sequence[Secret]) -> dict[str, Work[Mapping[str, str]]]:
+    # no destination has this character
+    return {f"\0{each.name}": partial(_items, each) for each in secrets}
+
+
+def _pass(
+    works: Mapping[str, Work[T]], around: Surroundings, known: Mapping[Key, Found]
+) -> dict[str, _Made[T]]:
+    found: dict[str, _Made[T]] = {}
+    for name, work in works.items():
         data = Data(
             known,
             env=around.env,
-            now=datetime.fromtimestamp(around.now_ns / 1e9, UTC),
+            now=datetime.fromtimestamp(around.rendered_ns.get(name, around.now_ns) / 1e9, UTC),
             namespace=around.reader[0],
             region=around.region,
             reader=around.reader,
@@ -145,13 +180,13 @@ def _pass(works: Sequence[Work[T]], around: Surroundings, known: Mapping[Key, Fo
             interfaces=around.interfaces,
         )
         try:
-            results.append(work(data))
+            found[name] = _Made(work(data), frozenset(data.asked))
         except Waits as waits:
-            missing += [_missing(name, data.refused) for name in waits.names]
+            missing = [_missing(each, data.refused) for each in waits.names]
+            found[name] = _Made(None, frozenset(data.asked), missing)
         except TemplateTrouble as error:
-            trouble = trouble or error
-        asked |= data.asked
-    return _Pass(results, frozenset(asked), list(dict.fromkeys(missing)), trouble)
+            found[name] = _Made(None, frozenset(data.asked), trouble=error)
+    return found
 
 
 def _items(secret: Secret, data: Data) -> Mapping[str, str]:
@@ -179,11 +214,19 @@ def _text(template: Template, around: Surroundings, data: Data) -> str:
     except (OSError, EncampError) as error:
         raise TemplateTrouble(f"the template {name} cannot be read: {error}", is_final=False) from None
     try:
-        return render(tree, data, options)
+        text = render(tree, data, options)
     except TemplateFault as fault:
         raise TemplateTrouble(fault.explain(source, name), is_final=False) from None
     except (OSError, EncampError) as error:
         raise TemplateTrouble(f"the template {name}: {error}", is_final=False) from None
+    try:
+        if template.env:
+            envfile.parse(text)
+    except TemplateFault as fault:
+        # the line itself is not shown: it may have a secret, in a form that is not recognised
+        where = f"{template.destination}, line {fault.line(text)} of the rendered text"
+        raise TemplateTrouble(f"{where}: {fault.message}", is_final=False) from None
+    return text
 
 
 def _missing(name: str, refused: Collection[str]) -> str:
@@ -191,10 +234,17 @@ def _missing(name: str, refused: Collection[str]) -> str:
     found = _LACKS.fullmatch(name)
     if found is None:
         return name
-    kind, path = _KINDS.get(found[1], found[1]), found[2]
+    kind, named = _KINDS.get(found[1], found[1]), found[2]
+    path, notes = named, []
+    if kind == "key":
+        path, item = item_of_key(named)
+        notes.append(f"the item {item} of the variable {path}")
+    elif kind == "secret":
+        path = path_of_secret(named)
+        notes.append(f"the variable {path}")
     if path in refused:
-        return f"{kind} {path} (it exists, but this job may not read it: `encamp var put -job` allows that)"
-    return f"{kind} {path}"
+        notes.append("it exists, but this job may not read it: `encamp var put -job` allows that")
+    return f"{kind} {named} ({'; '.join(notes)})" if notes else f"{kind} {named}"
 
 
 def missing_words(names: Collection[str]) -> str:

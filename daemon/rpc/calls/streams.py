@@ -79,5 +79,6 @@ class ExecOutput(Wire, frozen=True, kw_only=True):
 ALLOC_EXEC = method("Allocations.Exec", ExecRequest, Empty, target="node", stream=True, full_access=True)
 FS_LIST = method("FileSystem.List", FsRequest, FsListResponse, target="node")
 FS_STAT = method("FileSystem.Stat", FsRequest, FsListResponse, target="node")
-FS_STREAM = method("FileSystem.Stream", FsRequest, Empty, target="node", stream=True)
+#: templates write values of variables into files, so a key that sees no values reads no files.
+FS_STREAM = method("FileSystem.Stream", FsRequest, Empty, target="node", stream=True, full_access=True)
 FS_LOGS = method("FileSystem.Logs", LogsRequest, Empty, target="node", stream=True)

@@ -17,7 +17,7 @@ from daemon.template.functions.times import RFC_3339, written
 from daemon.template.sources import Service, Sources
 from daemon.template.values import Int64, Items, Number, Strings, Texts, Thing, type_name
 
-_SERVICE = re.compile(r"(?:(?P<tag>[\w-]+)\.)?(?P<name>[\w-]+)(?:@(?P<place>[\w.-]+))?")
+_SERVICE = re.compile(r"(?:(?P<tag>[\w=:.-]+)\.)?(?P<name>[\w-]+)(?:@(?P<place>[\w.-]+))?")
 _STATUSES = ("passing", "warning", "critical", "maintenance")
 _KEY = re.compile(r"/?(?P<path>[^@]+)(?:@[\w.-]+)?")
 
@@ -185,7 +185,9 @@ class Lookups:
     def _safe_tree(self, path: str) -> list[Any]:
         return self._pairs(path, direct=False, waits=True)
 
-    def _secret(self, path: str) -> Any:
+    def _secret(self, path: str, *written: str) -> Any:
+        if written:
+            raise ValueError("secrets are only read: nothing here issues certificates or passwords")
         found = self._sources.secret(path.strip("/"))
         if found is None:
             self._lack(f"vault.read({path})")
