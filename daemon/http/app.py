@@ -7,18 +7,19 @@ client has gone, the agent is asked no longer.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Any, TypeVar
 
+from msgspec.structs import replace
 from starlette.applications import Starlette
 from starlette.requests import Request
-from starlette.responses import JSONResponse, PlainTextResponse, Response
+from starlette.responses import JSONResponse, PlainTextResponse, Response, StreamingResponse
 from starlette.routing import Route
 
 from daemon.agent.http_setup import HttpSetup, is_plain_host
 from daemon.agent.metrics.exporter import text_of
 from daemon.http import shape
-from daemon.model.errors import EncampError, Unavailable
+from daemon.model.errors import EncampError, InvalidInput, NotFound, Unavailable
 from daemon.rpc.calls.agent import AGENT_METRICS, AGENT_SELF, STATUS_LEADER
 from daemon.rpc.calls.base import Answer, Query
 from daemon.rpc.calls.services import SERVICE_GET, SERVICE_LIST, ServiceGetRequest
@@ -35,6 +36,9 @@ JWKS = "/.well-known/jwks.json"
 JWKS_S = 60
 #: time for an answer, besides the time for which the request waits for a change.
 CALL_S = 10.0
+#: longest silence of a stream, and the shortest time between two of its lines.
+HEARTBEAT_S = 10
+_PAUSE_S = 0.2
 _NS = 1_000_000_000
 #: the servers wait so long when nothing is said.
 _WAIT_NS = 300 * _NS
@@ -49,14 +53,21 @@ class Api:
 
     def app(self) -> Starlette:
         """The application with all routes."""
-        routes = {
+        routes: dict[str, Callable[[Request], Awaitable[Response]]] = {
             "/v1/services": self.services,
             "/v1/service/{name}": self.service,
+            "/v1/event/stream": self.events,
             "/v1/status/leader": self.leader,
             "/v1/agent/health": self.health,
             "/v1/metrics": self.metrics,
             JWKS: self.jwks,
         }
+
+        async def unknown(request: Request) -> Response:
+            raise NotFound(f"encamp does not answer {request.url.path}; it answers {', '.join(known)}")
+
+        known = list(routes)
+        routes["/{other:path}"] = unknown
         return Starlette(routes=[Route(path, self._guarded(work)) for path, work in routes.items()])
 
     def _guarded(
@@ -103,6 +114,8 @@ class Api:
 
     async def services(self, request: Request) -> Response:
         """GET /v1/services."""
+        if request.query_params.get("filter"):
+            raise InvalidInput("the list of services has no filter; /v1/service/NAME has one for tags")
         query = Query(**shape.query_fields(request.query_params))
         answer = await self._ask(request, SERVICE_LIST, query, _waits_ns(query))
         return _json(answer, shape.services(answer.services))
@@ -119,11 +132,35 @@ class Api:
         answer = await self._ask(request, SERVICE_GET, query, _waits_ns(query))
         return _json(answer, shape.instances(shape.matching(answer.instances, given.get("filter", ""))))
 
+    async def events(self, request: Request) -> Response:
+        """GET /v1/event/stream?topic=Service: a line whenever services have changed, so that a proxy reads them again."""
+        given = request.query_params
+        if set(given.getlist("topic")) not in ({"Service"}, {"Service:*"}):
+            raise InvalidInput("over HTTP there are only events of all services: ask for topic=Service")
+        query = replace(Query(**shape.query_fields(given)), per_page=1, min_query_index=0)
+        first = await self._ask(request, SERVICE_LIST, query)
+        query = replace(query, min_query_index=first.index, max_query_time_ns=HEARTBEAT_S * _NS)
+        return StreamingResponse(self._changes(query), media_type="application/json")
+
+    async def _changes(self, query: Query) -> AsyncIterator[bytes]:
+        """Lines for ever. `{}` says that nothing has changed, also while no server answers: clients do not expect an
+        end."""
+        # something may have changed since the client read the services
+        yield shape.service_event(query.min_query_index, query.namespace)
+        while True:
+            try:
+                index = (await self._client.call(SERVICE_LIST, query, timeout_s=CALL_S + HEARTBEAT_S)).index
+            except EncampError:
+                index = query.min_query_index
+            yield shape.service_event(index, query.namespace) if index != query.min_query_index else b"{}\n"
+            query = replace(query, min_query_index=index)
+            await asyncio.sleep(_PAUSE_S)
+
     async def leader(self, request: Request) -> Response:
         """GET /v1/status/leader."""
         query = Query(region=request.query_params.get("region", ""))
         answer = await self._ask(request, STATUS_LEADER, query)
-        return _json(answer, answer.leader)
+        return _json(answer, answer.leader.removeprefix("tcp://"))
 
     async def health(self, request: Request) -> Response:
         """GET /v1/agent/health: 200 while the agent's roles work, else 500."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
@@ -13,28 +14,31 @@ from daemon.rpc.calls.base import Answer
 from daemon.rpc.calls.services import ServiceStub
 
 _STATUS = {"not_found": 404, "denied": 403, "invalid": 400, "conflict": 409}
+#: more may not fit into the 64 bits of a message.
+_DIGITS_MAX = 18
 _CONTAINS = re.compile(r'\s*Tags\s+(not\s+)?contains\s+"((?:[^"\\]|\\.)*)"\s*\Z')
 _IN = re.compile(r'\s*"((?:[^"\\]|\\.)*)"\s+(not\s+)?in\s+Tags\s*\Z')
 
 
 def query_fields(given: Mapping[str, str]) -> dict[str, Any]:
     """The fields of a Query, from the parameters of a URL. Raises: InvalidInput."""
-    index = given.get("index", "0")
-    if not (index.isascii() and index.isdigit()):
-        raise InvalidInput(f"index is a number, and not {index!r}")
-    size = given.get("per_page", "0")
-    if not (size.isascii() and size.isdigit()):
-        raise InvalidInput(f"per_page is a number, and not {size!r}")
     return {
         "region": given.get("region", ""),
         "namespace": given.get("namespace", ""),
-        "min_query_index": int(index),
+        "min_query_index": _number(given, "index"),
         "max_query_time_ns": _wait_ns(given.get("wait", "")),
         "allow_stale": "stale" in given,
         "prefix": given.get("prefix", ""),
-        "per_page": int(size),
+        "per_page": _number(given, "per_page"),
         "next_token": given.get("next_token", ""),
     }
+
+
+def _number(given: Mapping[str, str], name: str) -> int:
+    text = given.get(name, "0")
+    if not (text.isascii() and text.isdigit() and len(text) <= _DIGITS_MAX):
+        raise InvalidInput(f"{name} is a number of at most {_DIGITS_MAX} digits, and not {text!r}")
+    return int(text)
 
 
 def _wait_ns(text: str) -> int:
@@ -88,6 +92,18 @@ def instances(rows: Sequence[ServiceInstance]) -> list[dict[str, Any]]:
         }
         for row in rows
     ]
+
+
+def service_event(index: int, namespace: str) -> bytes:
+    """A line of GET /v1/event/stream, which says only that services have changed."""
+    event = {
+        "Topic": "Service",
+        "Type": "ServicesChanged",
+        "Namespace": namespace,
+        "Index": index,
+        "Payload": {},
+    }
+    return json.dumps({"Index": index, "Events": [event]}).encode() + b"\n"
 
 
 def matching(rows: Sequence[ServiceInstance], text: str) -> Sequence[ServiceInstance]:

@@ -110,6 +110,19 @@ async def test_programs_find_services_as_with_nomad(site):
     assert len(json.loads(body)) == 2 and int(headers["X-Nomad-Index"]) > int(index)
 
 
+async def test_a_proxy_that_watches_hears_when_services_have_changed(site):
+    kit, node = site.kit, await new_node(site.kit)
+    await kit.run_and_settle(make_job("web", count=1, group={"services": (Service(name="web"),)}))
+    (alloc,) = kit.allocs("web")
+    with closing(http.client.HTTPConnection("127.0.0.1", site.door.port, timeout=30)) as connection:
+        connection.request("GET", "/v1/event/stream?index=0&topic=Service%3A%2A")
+        lines = filter(None, map(json.loads, await asyncio.to_thread(connection.getresponse)))
+        first = await asyncio.to_thread(next, lines)
+        await offer(kit, node, alloc, instance(alloc, port=8001, status=Health.PASSING))
+        second = await asyncio.to_thread(next, lines)
+    assert second["Index"] > first["Index"] and second["Events"][0]["Topic"] == "Service"
+
+
 async def test_the_agent_says_how_it_is(site):
     assert await site.read("/v1/agent/health") == {"server": {"ok": True, "message": "ok"}}
     assert isinstance(await site.read("/v1/status/leader"), str)
@@ -127,7 +140,10 @@ async def test_programs_find_the_keys_that_check_tokens(site):
 
 async def test_what_it_does_not_answer(site):
     assert (await site.get("/v1/services", "POST"))[0] == 405
-    assert (await site.get("/v1/jobs"))[0] == 404
+    status, _, body = await site.get("/v1/jobs")
+    assert status == 404 and "/v1/services" in body
+    for path in ("services?filter=x", "event/stream", "event/stream?topic=Job", f"services?index={10**20}"):
+        assert (await site.get(f"/v1/{path}"))[0] == 400, path
     for path in ("index=x", "wait=x", "choose=2", "filter=Port+%3D%3D+1", "per_page=-1"):
         status, _, body = await site.get(f"/v1/service/web?{path}")
         assert status == 400 and body, path
