@@ -55,6 +55,12 @@ def test_a_write_without_a_flag_is_for_a_new_variable(cluster: ScriptedAgent, en
     assert sent(cluster).check_index == 5
 
 
+def test_new_values_leave_the_jobs_that_may_read_them(cluster: ScriptedAgent, encamp: Encamp) -> None:
+    for words, jobs in (((), ("web",)), (("-job", "other"), ("other",)), (("-job", ""), ())):
+        assert encamp("var", "put", "-force", *words, "app/db", "k=v").code == 0
+        assert sent(cluster).jobs == jobs
+
+
 def test_what_was_read_is_written_back_if_nobody_has_changed_it(
     cluster: ScriptedAgent, encamp: Encamp, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -42,7 +42,11 @@ _check_index = option(
 @option("-force", "force", is_flag=True, help="Replace whatever is there.")
 @_check_index
 @option(
-    "-job", "jobs", multiple=True, metavar="JOB", help="A job that may read it, besides those in its path."
+    "-job",
+    "jobs",
+    multiple=True,
+    metavar="JOB",
+    help='A job that may read it, besides those in its path. Default: the same as before; "": none.',
 )
 @option(
     "-in",
@@ -83,12 +87,17 @@ def put(
             session.console.warn(f'templates read the item {key!r} as `index . "{key}"`, not as `.{key}`')
     index = check_index if check_index is not None else source.modify_index or 0
     namespace = source.namespace or session.namespace
+    readers = jobs or source.jobs
+    if not readers and source == variable_file.VariableFile() and (force or index):
+        # a new password must not take the variable away from the jobs that use it
+        old = session.call(VARIABLE_GET, path=path, namespace=namespace).variable
+        readers = old.jobs if old is not None else ()
     answer = session.call(
         VARIABLE_PUT,
         path=path,
         namespace=namespace,
         items=found,
-        jobs=jobs or source.jobs,
+        jobs=tuple(filter(None, readers)),
         check_index=-1 if force else index,
     )
     if out in ("table", "json", "hcl"):
