@@ -135,3 +135,16 @@ class Tree(NamedTuple):
     text: str
     body: Body
     defined: Mapping[str, Body]
+
+
+def functions_of(tree: Tree) -> set[str]:
+    """The names of the functions that a template calls."""
+    found = set()
+    left: list[object] = [tree.body, *tree.defined.values()]
+    while left:
+        each = left.pop()
+        if isinstance(each, Function):
+            found.add(each.name)
+        elif isinstance(each, tuple):
+            left += each
+    return found

@@ -99,16 +99,26 @@ job "example" {
         args    = ["-m", "http.server", "${NOMAD_PORT_http}", "--bind", "${NOMAD_IP_http}", "--directory", "local"]
       }
 
-      # A file that is written before the task starts, and again when its data has changed. Try
-      # `encamp var put nomad/jobs/example greeting=welcome`. Passwords belong into variables, too, and into the
-      # directory `secrets`, which is in memory.
+      # A file that is written before the task starts, and again when its data has changed.
       template {
         destination = "local/index.html"
         change_mode = "noop"
         data        = <<EOF
-{{ if nomadVarExists "nomad/jobs/example" }}{{ with nomadVar "nomad/jobs/example" }}{{ .greeting }}{{ end }}
-{{ else }}{{ env "GREETING" }}
+{{ env "GREETING" }}
+{{ range nomadService "example-web" }}{{ .Address }}:{{ .Port }} works
 {{ end }}
+EOF
+      }
+
+      # Passwords belong into variables, and into the directory `secrets`, which is in memory. After
+      # `encamp var put nomad/jobs/example password=1234` the task restarts with PASSWORD in its environment.
+      template {
+        destination = "secrets/app.env"
+        env         = true
+        data        = <<EOF
+{{ if nomadVarExists "nomad/jobs/example" }}{{ with nomadVar "nomad/jobs/example" }}
+PASSWORD={{ .password.Value | toJSON }}
+{{ end }}{{ end }}
 EOF
       }
 

@@ -14,6 +14,9 @@ from daemon.model.template import Action, Template
 
 _NAME = re.compile(r"[A-Za-z0-9_-]{1,128}")
 _LETTERS = "use 1 to 128 letters, digits, _ and -"
+#: functions that give values of variables.
+_OF_SECRETS = {"nomadVar", "secret", "key"}
+_ON_DISK = re.compile(r"(?!/?secrets/|\$\{NOMAD_SECRETS_DIR\}/).")
 _MODES = ("restart", "signal", "script", "noop")
 
 
@@ -97,9 +100,18 @@ def _check_text(template: Template, report: Report) -> None:
     """Find errors of the template language before a node does."""
     # most jobs have no template, and this is much code to load
     from daemon.template.faults import TemplateFault
+    from daemon.template.nodes import functions_of
     from daemon.template.render import Options, read
 
     try:
-        read(template.data, Options(left=template.left_delimiter, right=template.right_delimiter))
+        tree = read(template.data, Options(left=template.left_delimiter, right=template.right_delimiter))
     except TemplateFault as fault:
         report.error("data", f"line {fault.line(template.data)} of the template: {fault.message}")
+        return
+    if functions_of(tree) & _OF_SECRETS and _ON_DISK.match(posixpath.normpath(template.destination)):
+        name = posixpath.basename(template.destination)
+        report.warn(
+            "destination",
+            "this template writes values of variables to the node's disk",
+            f'destination = "secrets/{name}" keeps them in memory',
+        )
