@@ -133,7 +133,7 @@ class Api:
         return _json(answer, shape.instances(shape.matching(answer.instances, given.get("filter", ""))))
 
     async def events(self, request: Request) -> Response:
-        """GET /v1/event/stream?topic=Service: a line whenever services have changed, so that a proxy reads them again."""
+        """GET /v1/event/stream?topic=Service: a line whenever services have changed, so that proxies ask again."""
         given = request.query_params
         if set(given.getlist("topic")) not in ({"Service"}, {"Service:*"}):
             raise InvalidInput("over HTTP there are only events of all services: ask for topic=Service")

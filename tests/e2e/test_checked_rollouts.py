@@ -8,6 +8,7 @@ import re
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import closing
+from typing import Any
 
 import pytest
 
@@ -124,10 +125,16 @@ def shops(agent: Agent) -> list[dict[str, object]]:
 def test_a_rollout_whose_check_fails_is_taken_back(agent: Agent) -> None:
     assert run(agent, "1") == 0
     assert [each["Status"] for each in shops(agent)] == ["passing"]
-    assert run(agent, "2", status=500, canary=1) == 1
+    assert run(agent, "2", status=500, canary=1, but=[("attempts = 5", "attempts = 1")]) == 1
     wait_for("the old version alone", lambda: [each["Tags"] for each in shops(agent)] == [["version=1"]])
-    rollouts = json.loads(agent.run("job", "deployments", "-json", "shop").stdout)
+
+    def ended() -> list[dict[str, Any]]:
+        found = json.loads(agent.run("job", "deployments", "-json", "shop").stdout)
+        return found if len(found) > 2 and found[0]["Status"] != "running" else []
+
+    rollouts = wait_for("the end of the revert", ended)
     assert [each["Status"] for each in rollouts[:3]] == ["successful", "failed", "successful"]
+    assert "HTTP status 500" in rollouts[1]["StatusDescription"]
     assert f"goes back to version {rollouts[2]['JobVersion']}" in rollouts[1]["StatusDescription"]
 
 

@@ -182,6 +182,12 @@ def test_what_a_check_lacks_or_cannot_have_is_named(keys, words):
     assert words in check(keys)
 
 
+def test_an_initial_status_is_accepted_and_leaves_the_check_pending():
+    job, found = read(CHECK.format(keys=f'{GOOD}\ninitial_status = "passing"'))
+    assert job == read(CHECK.format(keys=GOOD))[0]
+    assert "initial_status" in found[0] and "no effect" in found[0]
+
+
 def test_a_check_needs_a_port():
     assert "needs a port" in said(CHECK.format(keys=GOOD).replace('port = "http"', ""))
 

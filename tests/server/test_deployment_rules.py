@@ -188,6 +188,24 @@ def test_tasks_that_fail_without_hope_end_the_rollout_at_once(auto_revert, alloc
         assert not isinstance(effect, Fail)
 
 
+@pytest.mark.parametrize(
+    ("facts", "types", "restarts"),
+    [
+        ({"require_progress_by_ns": NOW}, [EventType.ALLOC_UNHEALTHY], 0),
+        ({"progress_deadline_ns": 0}, [EventType.ALLOC_UNHEALTHY], 0),
+        ({}, [EventType.STARTED, EventType.RESTART_SIGNALED, EventType.KILLING, EventType.TERMINATED], 2),
+    ],
+    ids=["at its deadline", "without a deadline", "after restarts"],
+)
+def test_a_rollout_that_a_check_ends_says_what_the_check_got(facts, types, restarts):
+    said = dict.fromkeys((EventType.ALLOC_UNHEALTHY, EventType.RESTART_SIGNALED), "503: no database")
+    events = tuple(TaskEvent(type=each, time_ns=1, display_message=said.get(each, "other")) for each in types)
+    state = TaskState(failed=bool(restarts), restarts=restarts, events=events)
+    row = rollout(g=group(auto_revert=True, **facts))
+    effect = judge(row, job(), [alloc(0, False, task_states={"t": state})], NOW)
+    assert isinstance(effect, Fail) and "503: no database" in effect.description
+
+
 CANARIES = {"desired_canaries": 2, "healthy_allocs": 2, "placed_canaries": ("a0", "a1")}
 
 

@@ -7,7 +7,7 @@ several in a row have failed in the same way, because what the tasks wait for ma
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 from daemon.model.alloc import Allocation
 from daemon.model.job import TaskGroup
@@ -62,5 +62,21 @@ def _end(state: TaskState) -> TaskEvent | None:
 
 
 def _words(alloc: Allocation, name: str) -> str:
-    end = _end(alloc.task_states[name])
-    return end.display_message or end.type if end is not None else "it never ran"
+    """How a task ended last. If the node stopped it, for a failing check, that says more than its exit code."""
+    state = alloc.task_states[name]
+    end = _end(state)
+    if end is None:
+        return "it never ran"
+    for event in reversed(state.events[: state.events.index(end)]):
+        if event.type == EventType.RESTART_SIGNALED and end.type == EventType.TERMINATED:
+            return event.display_message
+        if event.type == EventType.STARTED or event.type in _ENDS:
+            break
+    return end.display_message or end.type
+
+
+def why_unhealthy(allocs: Iterable[Allocation]) -> str:
+    """The newest reason that a node gave for one of these, in brackets; "": there is none."""
+    events = (event for alloc in allocs for state in alloc.task_states.values() for event in state.events)
+    said = [(each.time_ns, each.display_message) for each in events if each.type == EventType.ALLOC_UNHEALTHY]
+    return f" ({max(said)[1]})" if said else ""

@@ -21,7 +21,7 @@ from daemon.model.deployment import Deployment, GroupDeployment
 from daemon.model.enums import ClientStatus, DeploymentStatus
 from daemon.model.job import Job
 from daemon.scheduler.reconcile.reschedule import due_at_ns
-from daemon.server.deployments.hopeless import why_hopeless
+from daemon.server.deployments.hopeless import why_hopeless, why_unhealthy
 
 
 @dataclass(frozen=True)
@@ -54,7 +54,7 @@ def judge(row: Deployment, job: Job | None, allocs: Iterable[Allocation], now_ns
     mine = list(allocs)
     failed = _lost_for_good(row, job, mine)
     if failed is None:
-        failed = _hopeless(row, job, mine) or _too_late(row, now_ns)
+        failed = _hopeless(row, job, mine) or _too_late(row, mine, now_ns)
     if failed is not None:
         return failed
     again = tuple(alloc.id for alloc in mine if _may_come_again(alloc))
@@ -108,7 +108,7 @@ def _lost_for_good(row: Deployment, job: Job | None, allocs: list[Allocation]) -
         group = row.task_groups.get(alloc.task_group)
         if group is None or not _in_trouble(alloc) or _healthy(alloc):
             continue
-        what = f"group {alloc.task_group!r}: allocation {alloc.id[:8]} is unhealthy"
+        what = f"group {alloc.task_group!r}: allocation {alloc.id[:8]} is unhealthy{why_unhealthy([alloc])}"
         if not group.progress_deadline_ns:
             return Fail(f"{what}, and progress_deadline is 0", group.auto_revert)
         if alloc.desired_transition.reschedule:
@@ -133,7 +133,7 @@ def _hopeless(row: Deployment, job: Job | None, allocs: list[Allocation]) -> Fai
     return None
 
 
-def _too_late(row: Deployment, now_ns: int) -> Fail | None:
+def _too_late(row: Deployment, allocs: list[Allocation], now_ns: int) -> Fail | None:
     """The first progress deadline that has passed."""
     if row.status != DeploymentStatus.RUNNING:
         return None
@@ -151,6 +151,7 @@ def _too_late(row: Deployment, now_ns: int) -> Fail | None:
     else:
         missing = f"{group.healthy_allocs} of {group.desired_total} allocations are healthy"
     words = f"group {name!r}: no progress within its progress_deadline of {seconds:g} s, {missing}"
+    words += why_unhealthy(alloc for alloc in allocs if alloc.task_group == name)
     return Fail(words, any(group.auto_revert for _, _, group in late))
 
 

@@ -203,7 +203,10 @@ class DeploymentWatcher:
         state = self._context.state
         allocs = []
         seen = self._seen.get(row.id) == row.modify_index and row.id not in self._failed
-        if row.id in self._failed or (needs_allocs(row) and not seen):
+        # at the deadline they say why there was no progress
+        is_late = row.status == DeploymentStatus.RUNNING and is_due(row, self._context.clock.now_ns())
+        is_late = is_late and any(group.unhealthy_allocs for group in row.task_groups.values())
+        if row.id in self._failed or is_late or (needs_allocs(row) and not seen):
             mine = state.allocs_by_job(row.namespace, row.job_id)
             allocs = [alloc for alloc in mine if alloc.deployment_id == row.id]
         job = state.job_version(row.namespace, row.job_id, row.job_version)
