@@ -9,7 +9,7 @@ from contextlib import asynccontextmanager
 import pytest
 
 from daemon.model.policies import SECOND, RestartPolicy
-from daemon.model.service import Service
+from daemon.model.service import Service, ServiceInstance
 from daemon.model.tasks import STDERR
 from daemon.model.template import Identity, Secret
 from daemon.node.disk import memory
@@ -105,6 +105,20 @@ async def test_a_restart_that_is_due_outlives_the_agent(tmp_path):
     server.turn = True
     async with running(tmp_path, server):
         await until(lambda: events(server, alloc, "Restart Signaled"))
+
+
+async def test_a_task_is_not_restarted_because_a_restart_takes_its_own_service_away(tmp_path):
+    server, text = sources(), '{{ range nomadService "web" }}{{ .Port }}{{ end }}'
+    both = template(text), template(text, "local/told", change_mode="signal")
+    async with started(tmp_path, server, *both) as (_, alloc, folder):
+        server.instances["web"] = (ServiceInstance(id="a", service_name="web", alloc_id=alloc, port=1),)
+        server.changed.notify()
+        await until(lambda: restarts(server, alloc))
+        server.instances["web"] = ()
+        server.changed.notify()
+        await until(lambda: events(server, alloc, "Signaling"))
+        assert [(folder / name).read_text() for name in ("local/file", "local/told")] == ["1", ""]
+        assert restarts(server, alloc) == 1
 
 
 async def test_the_time_alone_is_no_change(tmp_path):

@@ -81,7 +81,9 @@ def test_what_would_never_end_or_fill_the_memory_is_refused(text):
 
 
 def test_a_list_of_thousands_may_be_read_by_its_index():
-    text = "{{ $a := sprig_until 5000 }}{{ range $a }}{{ if lt . (len $a) }}{{ index $a . }} {{ end }}{{ end }}"
+    text = (
+        "{{ $a := sprig_until 5000 }}{{ range $a }}{{ if lt . (len $a) }}{{ index $a . }} {{ end }}{{ end }}"
+    )
     assert made(text).split() == list(map(str, range(5000)))
 
 

@@ -156,6 +156,10 @@ class TemplateHand:
             placed, task, layout=self._layout, node=node, capabilities=capabilities, secrets=got.secrets
         )
         job = placed.job
+        templates = [
+            replace(each, source=names.text(each.source), destination=names.text(each.destination))
+            for each in task.templates
+        ]
         around = Surroundings(
             layout=self._layout,
             task=self._name,
@@ -164,11 +168,10 @@ class TemplateHand:
             env={**names.names(), **got.tokens},
             now_ns=self._deps.now_ns(),
             interfaces=lambda: interfaces(node.host_ip),
+            restarting=frozenset(each.destination for each in templates if each.change_mode == "restart"),
+            own_services=frozenset(names.text(each.name) for each in placed.group.all_services),
+            job_version=job.version,
         )
-        templates = [
-            replace(each, source=names.text(each.source), destination=names.text(each.destination))
-            for each in task.templates
-        ]
         return templates, around
 
     def _write(

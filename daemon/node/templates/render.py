@@ -10,7 +10,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from datetime import UTC, datetime
 from functools import partial
 from types import MappingProxyType
-from typing import Generic, NamedTuple, TypeVar
+from typing import Any, Generic, NamedTuple, TypeVar
 
 from daemon.model.errors import EncampError
 from daemon.model.template import Secret, Template
@@ -18,6 +18,7 @@ from daemon.node.disk.layout import AllocLayout
 from daemon.node.templates.data import Data, item_of_key, path_of_secret
 from daemon.node.templates.feed import Feed, Key, Reader, secrets_in
 from daemon.node.templates.files import read_file
+from daemon.node.templates.own import OwnServices
 from daemon.rpc.calls.sources import Found
 from daemon.template import envfile
 from daemon.template.faults import TemplateFault, Waits
@@ -58,6 +59,11 @@ class Surroundings(NamedTuple):
     env: Mapping[str, str]
     now_ns: int
     interfaces: Callable[[], Sequence[Interface]]
+    #: destinations of the templates that restart the task.
+    restarting: frozenset[str]
+    #: the names of its allocation's services, and the version of the job that has them.
+    own_services: frozenset[str]
+    job_version: int
     #: destination -> the time to render it with, if that is not now.
     rendered_ns: Mapping[str, int] = MappingProxyType({})
 
@@ -84,6 +90,7 @@ class Renderer:
         self._feed = feed
         self._reader = reader
         self._tell = tell
+        self._own = OwnServices(reader.alloc_id)
         #: what each template and secret has read last. All of it stays known, so that the next start needs no server.
         self._asked: dict[str, frozenset[Key]] = {}
 
@@ -109,7 +116,8 @@ class Renderer:
     ) -> tuple[dict[str, str], str]:
         """The texts that can be made now, by destination, and what is wrong with the others or with the secrets."""
         texts = await self._settle(_texts(templates, around), around)
-        made = [*texts.values(), *(await self._settle(_secrets(secrets), around)).values()]
+        items = await self._settle(_secrets(secrets), around)
+        made: list[_Made[Any]] = [*texts.values(), *items.values()]
         missing = list(dict.fromkeys(name for each in made for name in each.missing))
         troubles = [str(each.trouble) for each in made if each.trouble is not None]
         why = troubles[0] if troubles else missing_words(missing) if missing else ""
@@ -139,7 +147,8 @@ class Renderer:
         while works:
             seen = self._reader.changed.value
             known = self._feed.values(self._reader.keys)
-            found = await asyncio.to_thread(_pass, works, around, known)
+            steady = self._own.steady(known, around.own_services, around.job_version)
+            found = await asyncio.to_thread(_pass, works, around, known, steady)
             unknown = {key for each in found.values() for key in each.asked} - known.keys()
             for name, each in found.items():
                 self._asked[name] = each.asked.union(self._asked.get(name, ()) if unknown else ())
@@ -165,12 +174,15 @@ def _secrets(secrets: Sequence[Secret]) -> dict[str, Work[Mapping[str, str]]]:
 
 
 def _pass(
-    works: Mapping[str, Work[T]], around: Surroundings, known: Mapping[Key, Found]
+    works: Mapping[str, Work[T]],
+    around: Surroundings,
+    known: Mapping[Key, Found],
+    steady: Mapping[Key, Found],
 ) -> dict[str, _Made[T]]:
     found: dict[str, _Made[T]] = {}
     for name, work in works.items():
         data = Data(
-            known,
+            steady if name in around.restarting else known,
             env=around.env,
             now=datetime.fromtimestamp(around.rendered_ns.get(name, around.now_ns) / 1e9, UTC),
             namespace=around.reader[0],
