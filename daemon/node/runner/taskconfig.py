@@ -132,7 +132,9 @@ def build(
     )
     # the task's files belong to this user already, so templates cannot change it
     user = interpolator.text(task.user)
-    interpolator = interpolator.with_env({**rendered.env, **devices.env})
+    # a task must not give itself other devices, so these variables win over those of the job
+    added = {**rendered.env, **devices.env}
+    interpolator = interpolator.with_env(added)
     wanted = volume_mounts(task, placed.group, {**volumes, **node.host_volumes}, interpolator, alloc.index)
     mounts = show(wanted, layout.task(name), capabilities, task.driver)
     if task.dispatch_payload is not None:
@@ -154,8 +156,7 @@ def build(
         group=alloc.task_group,
         task=name,
         config=config,
-        # a task must not give itself other devices, so these variables win over those of the job
-        env={**env, **rendered.env, **devices.env},
+        env={**env, **added},
         user=user,
         limits=_limits(alloc.allocated_resources.tasks.get(name), task, node.cpu_total_mhz),
         ports=port_mappings(placed, task),
