@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import subprocess
 import sys
+from pathlib import Path
 
 import click
 import pytest
@@ -166,6 +167,10 @@ def test_init_writes_and_never_overwrites(
     again = encamp("job", "init")
     assert again.code == 1 and "exists already" in again.err
     assert encamp("job", "init", "-short", "other.hcl").code == 0
+    assert encamp("job", "init", "-full", "full.hcl").code == 0
+    assert (
+        Path("full.hcl").read_text() == Path("example.nomad.hcl").read_text() != Path("other.hcl").read_text()
+    )
 
 
 def imported(*args: str) -> set[str]:
