@@ -3,12 +3,17 @@
 from __future__ import annotations
 
 import json
+import re
 import tarfile
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
+from daemon.rpc.blocking import Connection
+from daemon.rpc.calls.agent import EVENT_STREAM, EventStreamRequest
+from daemon.rpc.calls.views import VIEW_STREAM, ViewRequest, ViewSpec
+from daemon.server.views.tables import TABLES
 from tests.e2e.harness import Agent, wait_for
 
 pytestmark = [pytest.mark.slow]
@@ -127,6 +132,20 @@ def file(agent: Agent, job: str, name: str) -> str:
     return found[0].read_text() if found else ""
 
 
+def for_the_terminal_ui(agent: Agent) -> Iterator[str]:
+    """All that the UI shows besides the output of commands: each table, and the events so far."""
+    with Connection.open(f"ipc://{agent.socket}") as connection:
+        for table in TABLES:
+            with connection.stream(VIEW_STREAM, ViewRequest(spec=ViewSpec(table=table))) as stream:
+                yield (stream.recv(20) or b"").decode("latin-1")
+        with connection.stream(EVENT_STREAM, EventStreamRequest()) as stream:
+            text = ""
+            while not re.search("Its templates have changed: .*secrets/env", text):
+                text = (stream.recv(20) or b"").decode()
+                assert "Events" in text, "the restart is not among the events"
+                yield text
+
+
 def test_a_password_from_a_variable_reaches_the_task_and_so_do_its_changes(agent: Agent) -> None:
     agent.run("job", "run", "-detach", agent.job(JOB, "app.hcl"))
 
@@ -158,6 +177,7 @@ def test_a_password_from_a_variable_reaches_the_task_and_so_do_its_changes(agent
         agent.run("operator", "metrics").stdout,
         agent.run("job", "plan", "-verbose", str(agent.directory / "app.hcl"), check=False).stdout,
         agent.run("job", "why", "app", check=False).stdout,
+        *for_the_terminal_ui(agent),
     ]
     agent.run(
         "operator", "debug", "-duration", "1s", "-output", str(agent.directory / "bundle.tar.gz"), limit_s=60

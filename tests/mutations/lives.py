@@ -18,6 +18,8 @@ _DEVICES = ("daemon/node/devices/manager.py", ("tests/node/test_node_devices.py"
 _GIVEN = ("daemon/node/runner/taskconfig.py", ("tests/node/test_node_devices.py",))
 _NETWORK = ("daemon/node/network/plan.py", ("tests/node/test_network_plan.py",))
 _NETWORKS = ("daemon/node/network/networks.py", ("tests/node/test_network_upkeep.py",))
+_HAND = ("daemon/node/runner/task_hand.py", ("tests/node/test_node_state.py",))
+_BATCHES = ("daemon/aio/batches.py", ("tests/aio/test_batches.py",))
 _LOGS = ("plugins/logs/rotate.py", ("tests/plugins/test_log_rotation.py",))
 
 _TEXTS: list[tuple[tuple[str, tuple[str, ...]], str, str]] = [
@@ -40,6 +42,9 @@ _TEXTS: list[tuple[tuple[str, tuple[str, ...]], str, str]] = [
     (_DEVICES, "if not device.healthy:", "if False:"),
     (_DEVICES, "found, failure = (), error.message", "return False"),
     (_GIVEN, "**rendered.env, **devices.env}", "**rendered.env}"),
+    (_HAND, "        self._answered = effect.attempt\n", ""),
+    (_BATCHES, "if len(batch) == 1:", "if True:"),
+    (_NETWORKS, "self._mark(new, is_complete=False)", "pass"),
     (_NETWORK, "(start + step) % count", "step"),
     (_NETWORK, "port.to if port.to > 0 else port.value", "port.to or port.value"),
     (_NETWORKS, "if not is_ours or not self._leases:", "if False:"),

@@ -22,8 +22,10 @@ from daemon.model.resources import (
     Network,
 )
 from daemon.model.service import Check, Health, Service
+from daemon.model.template import Template
 from daemon.node.network import networks, programs
 from daemon.node.network.plan import Bridge
+from plugins.java_driver.driver import JavaDriver
 from tests.engine import api
 from tests.node.nodekit import Server, make_agent, make_job, make_task, running, until
 from tests.own_network import HERE, THERE, ask, needs_networks, neighbour, own_network, run
@@ -329,11 +331,30 @@ async def test_containers_of_a_group_have_one_address_and_hostname_and_extra_hos
 
 
 @pytest.mark.slow
-async def test_podman_and_java_tasks_join_the_network_too(data_dir, machine, podman_engine):
-    from plugins.java_driver.driver import JavaDriver
+@pytest.mark.skipif(not shutil.which("javac"), reason="needs a JDK (Debian: default-jdk-headless)")
+async def test_a_java_task_joins_the_network_too(data_dir, machine):
+    source = """class Echo { public static void main(String[] args) throws Exception {
+        var listening = new java.net.ServerSocket(8080);
+        while (true) try (var there = listening.accept()) {
+            there.getInputStream().read();
+            there.getOutputStream().write("java".getBytes());
+        }
+    } }"""
+    async with node(data_dir, extra=(JavaDriver,)) as (server, _):
+        templates = (Template(destination="local/Echo.java", data=source),)
+        config = {"class": "local/Echo.java"}
+        job = bridged(make_task("t", driver="java", config=config, templates=templates))
+        resources = replace(
+            ports(job, port("http", 20001, 8080)), tasks={"t": AllocatedTask(cpu_shares=1000, memory_mb=512)}
+        )
+        await server.status(server.place(job, allocated_resources=resources), "running")
+        await answers("java", HERE, 20001, at=machine)
+
+
+@pytest.mark.slow
+async def test_a_podman_task_joins_the_network_too(data_dir, machine, podman_engine):
     from plugins.podman_driver.driver import PodmanDriver
 
-    assert "bridge" in JavaDriver.capabilities.network_modes
     settings = {"plugin_config": {"podman": {"socket_path": podman_engine.endpoint}}}
     async with node(data_dir, extra=(PodmanDriver,), **settings) as (server, _):
         text = "hostname; tail -n 1 /etc/hosts; exec nc -ll -p 8080 -e echo podman"
