@@ -11,6 +11,7 @@ from typing import Any, Literal, NamedTuple, TypeVar
 import msgspec
 
 from plugins.driver import DriverEvent, ExecIO
+from plugins.hosts.channel import TEXT_MAX
 
 T = TypeVar("T")
 
@@ -58,7 +59,7 @@ class Answers:
         """Carry out one call."""
         first, *rest = msgspec.msgpack.decode(body, type=_FORMS[name])
         if name == "event":
-            self.emit[first](*rest)
+            self.emit[first](_short(*rest))
             return None
         caller = self._callers[first]
         if name == "output":
@@ -68,3 +69,10 @@ class Answers:
 
 async def _next(items: AsyncIterator[T]) -> T | None:
     return await anext(items, None)
+
+
+def _short(event: DriverEvent) -> DriverEvent:
+    """An event of a size that the servers can keep."""
+    fits = sum(len(key) + len(value) for key, value in event.details.items()) <= TEXT_MAX
+    details = event.details if fits else {}
+    return DriverEvent(task_id=event.task_id, message=event.message[:TEXT_MAX], details=details)

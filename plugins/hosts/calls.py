@@ -15,6 +15,15 @@ from plugins.hosts.schema import Schema
 UNUSABLE_STATUS = 65
 #: seconds in which a plugin must be imported and say what it brings.
 LOAD_S = 15.0
+#: the largest answers to these calls. They are stored, or travel to the servers and stay in their state.
+ANSWER_MAX_BYTES = {
+    "fingerprint": 64 * 1024,
+    "probe": 64 * 1024,
+    "devices_fingerprint": 256 * 1024,
+    "devices_reserve": 256 * 1024,
+    "start": 256 * 1024,
+    "wait": 8 * 1024,
+}
 
 
 class DriverFacts(msgspec.Struct, frozen=True, kw_only=True):

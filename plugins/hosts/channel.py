@@ -9,8 +9,10 @@ keep in memory.
 from __future__ import annotations
 
 import asyncio
+import os
 import struct
-from collections.abc import Awaitable, Callable
+import traceback
+from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 
 import msgspec
@@ -22,8 +24,8 @@ from plugins.driver import ConfigError
 MESSAGE_MAX_BYTES = 8 * 1024 * 1024
 #: calls of one side that the other one has not answered yet.
 _CALLS_MAX = 10_000
-#: characters of an error's text.
-_TEXT_MAX = 4000
+#: characters of the text of an error or an event.
+TEXT_MAX = 4000
 _LENGTH = struct.Struct(">I")
 _encoder = msgspec.msgpack.Encoder()
 
@@ -71,9 +73,16 @@ Handler = Callable[[str, bytes], Awaitable[Any]]
 
 
 class Channel:
-    """One end. `run` is its loop."""
+    """One end. `run` is its loop. `limits`: the most bytes that the answer to a call may have, by its name."""
 
-    def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, handler: Handler) -> None:
+    def __init__(
+        self,
+        reader: asyncio.StreamReader,
+        writer: asyncio.StreamWriter,
+        handler: Handler,
+        limits: Mapping[str, int] | None = None,
+    ) -> None:
+        self._limits = limits or {}
         self._reader = reader
         self._writer = writer
         self._handler = handler
@@ -101,6 +110,8 @@ class Channel:
             raise
         finally:
             del self._asked[number]
+        if len(body) > (limit := self._limits.get(name, MESSAGE_MAX_BYTES)):
+            raise WrongAnswer(f"the answer to `{name}` has {len(body):,} bytes, and may have {limit:,}")
         try:
             return msgspec.msgpack.decode(body, type=answer)
         except (msgspec.DecodeError, ValueError, TypeError, RecursionError) as error:
@@ -185,7 +196,7 @@ class Channel:
 
 
 def _fault(number: int, error: Exception) -> _Fault:
-    text = str(error)[:_TEXT_MAX]
+    text = str(error)[:TEXT_MAX]
     match error:
         case TaskNotFound():
             return _Fault(number, "not-found", text)
@@ -193,7 +204,14 @@ def _fault(number: int, error: Exception) -> _Fault:
             return _Fault(number, "driver", text, error.recoverable)
         case ConfigError():
             return _Fault(number, "config", text, problems=error.problems)
-    return _Fault(number, "other", f"{type(error).__name__}: {text}" if text else type(error).__name__)
+    what = f"{type(error).__name__}: {text}" if text else type(error).__name__
+    return _Fault(number, "other", what + _place(error))
+
+
+def _place(error: Exception) -> str:
+    """Where an error was raised: the author of a plugin sees no traceback."""
+    frames = traceback.extract_tb(error.__traceback__)
+    return f", at {os.path.basename(frames[-1].filename)}:{frames[-1].lineno}" if frames else ""
 
 
 def _error(fault: _Fault) -> Exception:

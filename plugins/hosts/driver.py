@@ -3,7 +3,8 @@
 Theory: this object has the driver's interface, and passes every call on. It keeps the handles of the tasks. When the
 plugin had to be started again, the driver is made anew there, and takes its tasks back, before the next call reaches
 it. So a task's end is waited for across any number of restarts. While the plugin is away, calls fail with an error that
-says so and may be repeated.
+says so and may be repeated. A task that the supervisor runs does not depend on its plugin: when that is away or has a
+fault, the supervisor tells the task's end, stops it and removes it.
 """
 
 from __future__ import annotations
@@ -35,9 +36,15 @@ T = TypeVar("T")
 
 #: seconds that a call waits for a plugin that is being started.
 _PATIENCE_S = 5.0
+#: seconds that `stop` may take beyond the task's own time, before the supervisor stops the task.
+_STOP_GRACE_S = 10.0
 
 
-class PluginAway(DriverError):
+class PluginFailed(DriverError):
+    """The plugin has given no answer that its interface allows. This says nothing about the task."""
+
+
+class PluginAway(PluginFailed):
     """The plugin's process does not work now. The call may be repeated."""
 
     def __init__(self, message: str) -> None:
@@ -54,6 +61,8 @@ class HostedDriver(Driver):
         self._handles: dict[str, TaskHandle] = {}
         #: tasks that the plugin did not find after a new start, and its words.
         self._lost: dict[str, str] = {}
+        #: tasks that the plugin has yet to take back.
+        self._untaken: set[str] = set()
         #: the plugin's start for which the driver was made there.
         self._made_for = 0
         self._making = asyncio.Lock()
@@ -75,7 +84,11 @@ class HostedDriver(Driver):
             return process.channel
 
     async def _make(self, channel: Channel) -> None:
-        context = self.context
+        context, process = self.context, self.plugin.process
+        if all(each.name != self.name for each in process.description.drivers):
+            raise PluginAway(
+                f"plugin {process.name!r} works, but has no driver {self.name!r}: restart the agent to use what it has"
+            )
         setting = Setting(
             node_id=context.node_id,
             node_name=context.node_name,
@@ -86,12 +99,29 @@ class HostedDriver(Driver):
             supervisor=str(context.supervisor.directory) if context.supervisor is not None else "",
         )
         await self._send(channel, "make", type(None), setting)
-        for task_id, handle in list(self._handles.items()):
+        self._untaken = set(self._handles)
+        for task_id in list(self._handles):
             try:
-                await self._send(channel, "recover", type(None), handle)
-                self.context.emit(DriverEvent(task_id=task_id, message="Taken back by its plugin"))
-            except TaskNotFound as error:
-                self._lost[task_id] = error.message
+                await self._take_back(channel, task_id)
+            except PluginAway:
+                raise
+            except DriverError as error:
+                # one task must not keep the driver from all others; its next call tries again
+                self._tell_out_of_reach(task_id, error)
+
+    async def _take_back(self, channel: Channel, task_id: str) -> None:
+        """Let the plugin recover a task that it does not know yet. Raises: DriverError, except TaskNotFound."""
+        if task_id not in self._untaken:
+            return
+        try:
+            await self._send(channel, "recover", type(None), self._handles[task_id])
+            self.context.emit(DriverEvent(task_id=task_id, message="Taken back by its plugin"))
+        except TaskNotFound as error:
+            self._lost[task_id] = error.message
+        self._untaken.discard(task_id)
+
+    def _tell_out_of_reach(self, task_id: str, why: DriverError) -> None:
+        self.context.emit(DriverEvent(task_id=task_id, message=f"Out of reach, and goes on: {why.message}"))
 
     async def _send(self, channel: Channel, call: str, answer: type[T], *arguments: Any) -> T:
         """Raises: what the driver raises, as its interface says; PluginAway."""
@@ -105,10 +135,18 @@ class HostedDriver(Driver):
             problem = self.plugin.process.problem or "was started again"
             raise PluginAway(f"plugin {name!r} {problem} (during `{call}`)") from None
         except (WrongAnswer, Unexpected) as error:
-            raise DriverError(f"plugin {name!r} has a fault: {error} (in `{call}`)") from None
+            raise PluginFailed(f"plugin {name!r} has a fault: {error} (in `{call}`)") from None
 
     async def _ask(self, call: str, answer: type[T], *arguments: Any) -> T:
         return await self._send(await self._channel(), call, answer, *arguments)
+
+    async def _ask_about(self, task_id: str, call: str, answer: type[T], *arguments: Any) -> T:
+        """A call for one task, which the plugin takes back first if it has not yet."""
+        channel = await self._channel()
+        await self._take_back(channel, task_id)
+        if call == "wait" and task_id in self._lost:
+            raise TaskNotFound(self._lost[task_id])
+        return await self._send(channel, call, answer, task_id, *arguments)
 
     async def _start(self, task: TaskConfig) -> TaskHandle:
         handle = await self._ask("start", TaskHandle, task)
@@ -116,41 +154,49 @@ class HostedDriver(Driver):
             raise DriverError(
                 f"plugin {self.plugin.process.name!r} has a fault: it returned a handle of another task"
             )
-        self._lost.pop(task.id, None)
+        self._forget(task.id)
         self._handles[task.id] = handle
         return handle
+
+    def _forget(self, task_id: str) -> None:
+        self._handles.pop(task_id, None)
+        self._lost.pop(task_id, None)
+        self._untaken.discard(task_id)
 
     async def _recover(self, handle: TaskHandle) -> None:
         self.plugin.is_needed = True
         try:
             await self._ask("recover", type(None), handle)
-        except PluginAway as away:
+            self._forget(handle.task_id)
+        except PluginFailed as failed:
             if not await self._is_supervised(handle.task_id):
-                raise
+                # the task may still run: to give it up would start a second copy
+                raise PluginAway(failed.message) from None
             # the supervisor can end it, and says when it has ended
-            message = f"Out of reach, and goes on: {away.message}"
-            self.context.emit(DriverEvent(task_id=handle.task_id, message=message))
-        self._lost.pop(handle.task_id, None)
+            self._tell_out_of_reach(handle.task_id, failed)
+            self._lost.pop(handle.task_id, None)
+            self._untaken.add(handle.task_id)
         self._handles[handle.task_id] = handle
 
     async def _wait(self, task_id: str) -> ExitResult:
+        process = self.plugin.process
         while True:
+            generation = process.generation
             try:
-                channel = await self._channel()
-                if task_id in self._lost:
-                    raise TaskNotFound(self._lost[task_id])
-                return await self._send(channel, "wait", ExitResult, task_id)
+                return await self._ask_about(task_id, "wait", ExitResult)
             except PluginAway:
-                # the task goes on meanwhile
-                ended = await self._end_without_plugin(task_id)
-                if ended is not None:
-                    return ended
+                pass
+            except PluginFailed:
+                if not await self._is_supervised(task_id):
+                    raise
+            # the task goes on meanwhile
+            is_back = process.channel is not None and process.generation != generation
+            if not is_back and (ended := await self._end_without_plugin(task_id)) is not None:
+                return ended
 
     async def _end_without_plugin(self, task_id: str) -> ExitResult | None:
-        """Wait for the plugin's return, or for the end of a task that the supervisor runs."""
+        """Wait for the plugin's next change, or for the end of a task that the supervisor runs."""
         process, supervisor = self.plugin.process, self.context.supervisor
-        if process.channel is not None:
-            return None
         back = asyncio.ensure_future(process.next_change())
         waits: list[asyncio.Future[Any]] = [back]
         if supervisor is not None:
@@ -169,12 +215,17 @@ class HostedDriver(Driver):
             await asyncio.wait(waits)
 
     async def _stop(self, task_id: str, signal: str, timeout_s: float) -> None:
+        asking = asyncio.ensure_future(self._ask_about(task_id, "stop", type(None), signal, timeout_s))
         try:
-            await self._ask("stop", type(None), task_id, signal, timeout_s)
-        except PluginAway as away:
-            if self.context.supervisor is None or not await self._is_supervised(task_id):
-                raise away from None
-            await self.context.supervisor.stop(task_id, signal_number(signal or "SIGTERM"), timeout_s)
+            await asyncio.wait([asking], timeout=timeout_s + _STOP_GRACE_S)
+            has_failed = not asking.done() or isinstance(asking.exception(), PluginFailed)
+            if has_failed and self.context.supervisor is not None and await self._is_supervised(task_id):
+                await self.context.supervisor.stop(task_id, signal_number(signal or "SIGTERM"), timeout_s)
+            else:
+                await asking
+        finally:
+            asking.cancel()
+            await asyncio.gather(asking, return_exceptions=True)
 
     async def _is_supervised(self, task_id: str) -> bool:
         supervisor = self.context.supervisor
@@ -182,14 +233,15 @@ class HostedDriver(Driver):
 
     async def _destroy(self, task_id: str) -> None:
         try:
-            await self._ask("destroy", type(None), task_id)
-        except PluginAway:
+            await self._ask_about(task_id, "destroy", type(None))
+        except PluginFailed as failed:
+            # a plugin that is away may clean up when it is back; one with a fault would fail again
+            is_done = not isinstance(failed, PluginAway) and await self._is_supervised(task_id)
             if self.context.supervisor is not None:
                 await self.context.supervisor.destroy(task_id)
-            if not self.plugin.is_removed:
+            if not (is_done or self.plugin.is_removed):
                 raise
-        self._handles.pop(task_id, None)
-        self._lost.pop(task_id, None)
+        self._forget(task_id)
 
     async def _exec(
         self,
@@ -201,7 +253,7 @@ class HostedDriver(Driver):
         loop: asyncio.AbstractEventLoop,
     ) -> ExitResult:
         with self.plugin.answers.caller(io, loop) as number:
-            return await self._ask("exec", ExitResult, task_id, argv, tty, number, env)
+            return await self._ask_about(task_id, "exec", ExitResult, argv, tty, number, env)
 
     # the driver's interface, for any loop
 
@@ -250,11 +302,11 @@ class HostedDriver(Driver):
 
     async def signal(self, task_id: str, signal: str) -> None:
         """Send a signal to a task."""
-        await self.plugin.hosts.here(self._ask("signal", type(None), task_id, signal))
+        await self.plugin.hosts.here(self._ask_about(task_id, "signal", type(None), signal))
 
     async def stats(self, task_id: str) -> TaskStats:
         """Resource usage of a task."""
-        return await self.plugin.hosts.here(self._ask("stats", TaskStats, task_id))
+        return await self.plugin.hosts.here(self._ask_about(task_id, "stats", TaskStats))
 
     async def exec(
         self, task_id: str, argv: list[str], *, tty: bool, io: ExecIO, env: dict[str, str] | None = None

@@ -21,10 +21,15 @@ class HostedFingerprinter(Fingerprinter):
     def probe(self, context: ProbeContext) -> ProbeResult:
         """Ask the plugin. Raises RuntimeError, which names it."""
         ground = Ground(data_dir=str(context.data_dir), overrides=context.overrides)
+        who = f"plugin {self.plugin.process.name!r}"
         try:
             return self.plugin.hosts.wait_for(self._ask(ground), _PROBE_S)
-        except (WrongAnswer, Unexpected, ChannelLost) as error:
-            raise RuntimeError(f"plugin {self.plugin.process.name!r} has a fault: {error}") from error
+        except (WrongAnswer, Unexpected) as error:
+            raise RuntimeError(f"{who} has a fault: {error}") from error
+        except ChannelLost:
+            raise RuntimeError(f"{who} ended while it was asked (`probe`)") from None
+        except TimeoutError:
+            raise RuntimeError(f"{who} did not answer within {_PROBE_S:g} s (`probe`)") from None
 
     async def _ask(self, ground: Ground) -> ProbeResult:
         process = self.plugin.process

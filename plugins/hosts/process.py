@@ -15,7 +15,7 @@ import sys
 import time
 from contextlib import suppress
 
-from plugins.hosts.calls import LOAD_S, UNUSABLE_STATUS, Description, environment
+from plugins.hosts.calls import ANSWER_MAX_BYTES, LOAD_S, UNUSABLE_STATUS, Description, environment
 from plugins.hosts.channel import Channel, ChannelLost, Handler, Unexpected, WrongAnswer
 from plugins.hosts.chatter import Chatter
 
@@ -108,7 +108,7 @@ class PluginProcess:
         assert process.stderr is not None
         reading = asyncio.create_task(chatter.read(process.stderr), name=f"output of plugin {self.name}")
         reader, writer = await asyncio.open_connection(sock=ours)
-        channel = Channel(reader, writer, self._handler)
+        channel = Channel(reader, writer, self._handler, ANSWER_MAX_BYTES)
         serving = asyncio.create_task(channel.run(), name=f"plugin {self.name}")
         why = ""
         try:
@@ -172,5 +172,7 @@ def _ending(status: int, last: str) -> str:
     if status == UNUSABLE_STATUS:
         return f"cannot be used{words}"
     if status < 0:
-        return f"was ended by {signal.Signals(-status).name}{words}"
+        # real-time signals have no names
+        names = {each.value: each.name for each in signal.Signals}
+        return f"was ended by {names.get(-status, f'signal {-status}')}{words}"
     return f"has ended its process with exit code {status}{words}"
