@@ -72,6 +72,8 @@ class PluginManager:
         self.logger = logger or logging.getLogger("encamp.plugins")
         #: plugin name -> reason why it could not be loaded.
         self.failures: dict[str, str] = {}
+        #: plugin name -> why it, or a part of it, is not used: it has taken a name.
+        self.refused: dict[str, str] = {}
         self._points = installed_points() if points is None else dict(points)
         self._pluggy = pluggy.PluginManager(spec.PROJECT)
         self._pluggy.add_hookspecs(spec)
@@ -204,6 +206,9 @@ class PluginManager:
         from plugins.hosts.driver import hosted_driver
         from plugins.hosts.probe import hosted_fingerprinter
 
+        for name, problem in usurpers().items():
+            self.refused[name] = problem
+            self.logger.error("%s", problem)
         for plugin_name, plugin in hosts.open(self.foreign()).items():
             if not plugin.process.generation:
                 self.failures[plugin_name] = f"plugin {plugin_name!r} {plugin.process.problem}"
@@ -239,7 +244,7 @@ class PluginManager:
     def _is_free(self, name: str, taken: dict[str, tuple[Any, str]], plugin: str, what: str) -> bool:
         if name not in taken or (name in self._may_replace and taken[name][1] in BUILT_IN):
             return True
-        self.failures[plugin] = (
+        self.failures[plugin] = self.refused[plugin] = (
             f"plugin {plugin!r} brings {what} {name!r}, which plugin {taken[name][1]!r} has too"
         )
         self.logger.error("%s; that one is used", self.failures[plugin])
@@ -302,3 +307,13 @@ def installed_points() -> dict[str, EntryPoint]:
         if point.name not in BUILT_IN:
             found[point.name] = point
     return found
+
+
+def usurpers() -> dict[str, str]:
+    """Installed plugins that are not used because they have the name of a built-in one, and what to do about it."""
+    return {
+        point.name: f"plugin {point.name!r} ({point.value}) is not used, because encamp has a plugin of this name: "
+        "rename its entry point"
+        for point in entry_points(group=spec.ENTRY_POINT_GROUP)
+        if BUILT_IN.get(point.name, point.value) != point.value
+    }

@@ -202,6 +202,7 @@ class Agent:
             drivers=plugins.drivers(),
             fingerprinters=plugins.fingerprinters(),
             devices=plugins.devices(),
+            refused=plugins.refused,
             supervisor=SupervisorClient.ensure,
             on_servers=self._hear_of_servers,
         )

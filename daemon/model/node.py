@@ -5,6 +5,10 @@ from __future__ import annotations
 from daemon.model.base import Wire
 from daemon.model.enums import Eligibility, NodeStatus
 
+#: attributes that begin so say what is wrong with a fingerprinter, a device plugin or a whole plugin. They are unique,
+#: so that they do not put the node into a class of its own.
+PLUGIN_PROBLEM = "unique.plugin.problem."
+
 
 class DriverInfo(Wire, frozen=True, kw_only=True):
     """State of a driver on a node."""

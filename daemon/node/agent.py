@@ -66,14 +66,17 @@ class NodeAgent:
         drivers: dict[str, type[Driver]],
         fingerprinters: list[type[Fingerprinter]],
         devices: Mapping[str, type[DevicePlugin]] = MappingProxyType({}),
+        refused: Mapping[str, str] = MappingProxyType({}),
         supervisor: SupervisorFactory | None = None,
         environ: dict[str, str] | None = None,
         random_: random.Random | None = None,
         machine: Machine | None = None,
         on_servers: Callable[[Sequence[str]], None] = lambda _: None,
     ) -> None:
-        """`on_servers`: called with the addresses of the region's servers, when the node learns them."""
+        """`on_servers`: called with the addresses of the region's servers, when the node learns them. `refused`:
+        why plugins are not used, by their names."""
         self.config = config
+        self._refused = refused
         self._server = server
         self._driver_kinds = drivers
         self._probe_kinds = fingerprinters
@@ -111,7 +114,10 @@ class NodeAgent:
     def node(self) -> Node:
         """The node's record, as it would be registered now."""
         drivers, devices = self._drivers, self._devices.devices
-        node = make_node(self.config, self.identity, self._probes, drivers.infos, drivers.attributes, devices)
+        problems = {**self._refused, **self._devices.problems}
+        node = make_node(
+            self.config, self.identity, self._probes, drivers.infos, drivers.attributes, devices, problems
+        )
         return self._machine.networks.offer(self._volumes.offer(node))
 
     # start

@@ -1,20 +1,29 @@
 """Runs the probes and creates the node's record from their results and those of the drivers.
 
 Theory: each probe runs in a thread with a timeout, at the start and then at its own interval. Its new result replaces
-the old one. When a probe fails, its last result stays, and the failure is logged. A probe that hangs is not started
-again until it has ended.
+the old one. When a probe fails, its last result stays, the node's record says why, and the probe is repeated. A
+probe that hangs is not started again until it has ended.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Mapping
+from types import MappingProxyType
 
 from daemon.aio.scope import Scope
 from daemon.model.enums import NodeStatus
 from daemon.model.levels import ATTRIBUTE, LEVEL
-from daemon.model.node import DriverInfo, HostVolume, Node, NodeDevice, NodeNetwork, NodeResources
+from daemon.model.node import (
+    PLUGIN_PROBLEM,
+    DriverInfo,
+    HostVolume,
+    Node,
+    NodeDevice,
+    NodeNetwork,
+    NodeResources,
+)
 from daemon.node.config import NodeConfig
 from daemon.node.hostnets import host_networks
 from daemon.node.identity import Identity
@@ -24,6 +33,8 @@ from plugins.hosts.probe import HostedFingerprinter
 log = logging.getLogger("encamp.node")
 
 _PROBE_S = 10.0
+#: seconds after which a probe that has failed is repeated at the latest.
+_FAILED_PERIOD_S = 30.0
 #: whether they come from a part of encamp, not from a plugin of a third party; the attributes.
 OwnedAttributes = tuple[bool, dict[str, str]]
 
@@ -39,6 +50,8 @@ class Fingerprints:
         self._on_change = on_change
         self._found: dict[str, ProbeResult] = {}
         self._running: dict[str, asyncio.Future[ProbeResult]] = {}
+        #: probe -> why its last run has failed.
+        self.problems: dict[str, str] = {}
 
     async def start(self) -> None:
         """Run all probes once."""
@@ -48,21 +61,24 @@ class Fingerprints:
             await scope.drain()
 
     async def run(self) -> None:
-        """Repeat the periodic probes for ever."""
+        """Repeat the periodic probes for ever, and the others until they have answered."""
         async with Scope("probes") as scope:
             for name, probe in self._probes.items():
-                if probe.period_s > 0:
+                if probe.period_s > 0 or name in self.problems:
                     scope.spawn(self._again(name, probe.period_s), name)
             await scope.drain()
 
     async def _again(self, name: str, period_s: float) -> None:
-        while True:
-            await asyncio.sleep(period_s)
+        while period_s > 0 or name in self.problems:
+            has_failed = name in self.problems
+            await asyncio.sleep(
+                period_s if 0 < period_s < _FAILED_PERIOD_S or not has_failed else _FAILED_PERIOD_S
+            )
             if await self._probe(name):
                 self._on_change()
 
     async def _probe(self, name: str) -> bool:
-        """Run one probe. True when its result has changed."""
+        """Run one probe. True when its result or its problem has changed."""
         if name in self._running:
             return False
         loop = asyncio.get_running_loop()
@@ -72,14 +88,21 @@ class Fingerprints:
         try:
             found = await asyncio.wait_for(asyncio.shield(running), _PROBE_S)
         except TimeoutError:
-            log.warning("fingerprinter %s has not answered within %g s", name, _PROBE_S)
-            return False
+            return self._failed(name, f"has not answered within {_PROBE_S:g} s")
         except Exception as error:
-            log.warning("fingerprinter %s failed: %s", name, error)
-            return False
-        if found == self._found.get(name):
+            return self._failed(name, f"failed: {error}")
+        if self.problems.pop(name, None) is None and found == self._found.get(name):
             return False
         self._found[name] = found
+        return True
+
+    def _failed(self, name: str, why: str) -> bool:
+        """True for the first failure in a row. Its words stay: those of the next may differ each time, and each change
+        is a write to the cluster's state."""
+        if name in self.problems:
+            return False
+        self.problems[name] = f"fingerprinter {name} {why}"
+        log.warning("%s", self.problems[name])
         return True
 
     def _ended(self, name: str, done: asyncio.Future[ProbeResult]) -> None:
@@ -162,9 +185,12 @@ def make_node(
     drivers: dict[str, DriverInfo],
     driver_attributes: list[OwnedAttributes],
     devices: tuple[NodeDevice, ...],
+    problems: Mapping[str, str] = MappingProxyType({}),
 ) -> Node:
-    """The node's record for the registration."""
+    """The node's record for the registration. `problems`: what is wrong with other plugins than probes, by name."""
     attributes = joined([*fingerprints.attributes, *driver_attributes], config.plugins_may_replace)
+    for name, problem in {**problems, **fingerprints.problems}.items():
+        attributes[PLUGIN_PROBLEM + name] = problem
     if config.version:
         attributes["nomad.version"] = config.version
     attributes[ATTRIBUTE] = str(LEVEL)

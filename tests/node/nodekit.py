@@ -231,6 +231,8 @@ def make_agent(
     raw_exec: bool = False,
     extra: Any = (),
     devices: Any = (),
+    probes: Any = (),
+    refused: Any = (),
     on_servers: Any = lambda _: None,
     **facts: Any,
 ) -> NodeAgent:
@@ -250,7 +252,8 @@ def make_agent(
         node_config(data_dir, **facts),
         server,
         drivers=drivers,
-        fingerprinters=[],
+        fingerprinters=list(probes),
+        refused=dict(refused),
         devices={kind.name: kind for kind in devices},
         supervisor=supervisor,
         on_servers=on_servers,

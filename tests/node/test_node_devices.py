@@ -11,6 +11,7 @@ from typing import Any
 import msgspec
 import pytest
 
+from daemon.cli.views.nodes import plugin_problems
 from daemon.model.enums import ClientStatus
 from daemon.model.policies import MINUTE, SECOND, RestartPolicy
 from daemon.model.resources import AllocatedDevice, AllocatedResources, AllocatedTask
@@ -138,6 +139,8 @@ async def test_a_broken_plugin_has_no_devices_and_harms_no_other(data_dir, monke
         try:
             async with running(data_dir, server, devices=[*kinds, Gpus]):
                 assert [group.key for group in server.node.node_resources.devices] == ["acme/gpu/one"]
+                assert "device plugin 'fails': the library is missing" in plugin_problems(server.node)
+                assert len(plugin_problems(server.node)) == len(kinds)
                 alloc_id = server.place(make_job(), allocated_resources=given("g0"))
                 await server.status(alloc_id, ClientStatus.RUNNING)
         finally:

@@ -74,6 +74,7 @@ def _details(session: Session, answer: NodeResponse, verbose: bool) -> None:
     console.lines(view.node_pairs(answer.node, time_ns=time.time_ns(), color=color))
     console.section("Drivers", view.drivers(answer.node, color=color))
     console.section("Devices", devices.devices(answer.node, color=color))
+    console.section("Plugin Problems", view.plugin_problems(answer.node))
     console.section("Node Events", view.node_events(answer.node, color=color))
     console.section("Allocated Resources", view.allocated(answer, color=color))
     if verbose:

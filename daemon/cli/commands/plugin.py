@@ -20,7 +20,7 @@ from daemon.model.errors import Conflict, InvalidInput, NotFound
 def list_(ctx: click.Context, as_json: bool) -> None:
     """List the plugins that are installed on this machine, and what they bring. Needs no agent."""
     from plugins.hosts.descriptions import descriptions
-    from plugins.manager import BUILT_IN, PluginManager
+    from plugins.manager import BUILT_IN, PluginManager, usurpers
 
     console = Console(settings_of(ctx).color)
     manager = PluginManager()
@@ -44,6 +44,8 @@ def list_(ctx: click.Context, as_json: bool) -> None:
                 "Devices": devices,
             }
         )
+    for problem in usurpers().values():
+        console.warn(problem)
     if as_json:
         console.json(to_json(found, indent=2))
         return
@@ -71,22 +73,29 @@ def list_(ctx: click.Context, as_json: bool) -> None:
 def doctor(ctx: click.Context, names: tuple[str, ...]) -> None:
     """Examine plugins as an agent on this machine would use them, by default those of others. Exits 1 when one has a
     problem."""
+    from plugins.hosts.calls import Finding
     from plugins.hosts.descriptions import findings
-    from plugins.manager import PluginManager, installed_points
+    from plugins.manager import PluginManager, installed_points, usurpers
 
     console = Console(settings_of(ctx).color)
     values = {name: point.value for name, point in installed_points().items()}
     unknown = [name for name in names if name not in values]
     if unknown:
         raise NotFound(f"no plugin {unknown[0]!r} is installed; there are: {', '.join(sorted(values))}")
-    wanted = names or sorted(PluginManager().foreign())
+    unused = usurpers()
+    wanted = names or sorted({*PluginManager().foreign(), *unused})
     if not wanted:
         console.note("only encamp's own plugins are installed; name one to examine it")
         return
     bad = []
     for name in wanted:
         console.line(name)
-        for finding in findings(name, values[name]):
+        found = (
+            [Finding(about="plugin", problem=unused[name])]
+            if name in unused
+            else findings(name, values[name])
+        )
+        for finding in found:
             mark = (
                 paint("wrong", "red", console.color)
                 if finding.problem
@@ -105,9 +114,12 @@ def doctor(ctx: click.Context, names: tuple[str, ...]) -> None:
 def new(ctx: click.Context, name: str) -> None:
     """Write a package with a task driver, its tests and a job file into the new directory NAME."""
     from daemon.cli.new_plugin import package
+    from plugins.manager import BUILT_IN
 
     if not name.replace("-", "_").isidentifier() or not name.isascii() or name != name.lower():
         raise InvalidInput(f"{name!r} is no name for a driver: use lower case letters, digits and dashes")
+    if name in BUILT_IN:
+        raise Conflict(f"encamp has a plugin {name!r} itself; give another name")
     place = Path(name)
     if place.exists():
         raise Conflict(f"{place} exists already; give another name")
@@ -119,6 +131,6 @@ def new(ctx: click.Context, name: str) -> None:
             f"A driver was written to {place}. Next:",
             f"  pip install -e './{place}[test]'   # into encamp's Python environment",
             f"  pytest {place}                     # its tests",
-            f"  encamp plugin doctor {name}        # on this machine",
+            f"  encamp plugin doctor {name}       # on this machine",
         ]
     )

@@ -7,7 +7,7 @@ from datetime import tzinfo
 
 from daemon.cli.following.drain_watch import deadline_words
 from daemon.cli.text import Cell, clean, iso, pairs, short, size, span, status, table
-from daemon.model.node import DrainMetadata, Node, NodeQuarantine
+from daemon.model.node import PLUGIN_PROBLEM, DrainMetadata, Node, NodeQuarantine
 from daemon.rpc.calls.nodes import HostStatsResponse, NodeResponse, NodeStub
 
 
@@ -93,6 +93,11 @@ def drivers(node: Node, *, color: bool = False) -> list[str]:
         for name, info in sorted(node.drivers.items())
     ]
     return table(("Driver", "Detected", "Healthy", "Message"), rows, color=color) if rows else []
+
+
+def plugin_problems(node: Node) -> list[str]:
+    """Fingerprinters and device plugins that fail, and plugins that are not used."""
+    return [clean(text) for key, text in sorted(node.attributes.items()) if key.startswith(PLUGIN_PROBLEM)]
 
 
 def node_events(node: Node, *, color: bool = False, zone: tzinfo | None = None) -> list[str]:

@@ -49,6 +49,8 @@ class DeviceManager:
         self._found: dict[str, tuple[DeviceGroup, ...]] = {}
         #: plugin -> why it has no answer, so that the log says it once.
         self._failures: dict[str, str] = {}
+        #: plugin -> the first of its failures in a row, for the node's record.
+        self.problems: dict[str, str] = {}
 
     async def start(self) -> None:
         """Start all plugins, and ask each of them once."""
@@ -75,7 +77,7 @@ class DeviceManager:
                 self._on_change()
 
     async def _look(self, plugin: RemotePlugin) -> bool:
-        """Ask one plugin. True when its answer has changed."""
+        """Ask one plugin. True when its answer has changed, or it has begun or ceased to fail."""
         try:
             found, failure = await plugin.fingerprint(), ""
         except DriverError as error:
@@ -83,8 +85,13 @@ class DeviceManager:
         if failure and failure != self._failures.get(plugin.name):
             log.warning("%s; until it answers, the node offers none of its devices", failure)
         self._failures[plugin.name] = failure
+        is_news = bool(failure) != (plugin.name in self.problems)
+        if failure:
+            self.problems.setdefault(plugin.name, failure)
+        else:
+            self.problems.pop(plugin.name, None)
         if found == self._found.get(plugin.name, ()):
-            return False
+            return is_news
         self._found[plugin.name] = found
         log.info("device plugin %s found %s", plugin.name, _words(found))
         return True
