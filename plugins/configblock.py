@@ -4,7 +4,8 @@ Theory: all errors are reported at once. The reader of job files does not know t
 6379 }` arrives as a map, or as a list with one map if the block may be repeated. The types of the struct decide. A
 field for a struct or a map accepts both forms, and several maps for one field are merged. A field for a list of structs
 also accepts a single block. Scalars are converted as in the configuration language: "8080" becomes a number for a
-number field, and 1 becomes "1" for a string field. Rules on values belong to the struct: its method `problems()`
+number field, and 1 becomes "1" for a string field. `Literal`, enums and the limits of `msgspec.Meta` on numbers and
+strings are checked. Other rules on values belong to the struct: its method `problems()`
 returns (path, message), and runs when all types are right. The class attribute `unsupported_keys` (key -> reason)
 explains keys that are known but not supported.
 
@@ -19,6 +20,8 @@ from __future__ import annotations
 
 import difflib
 import functools
+import operator
+import re
 from collections.abc import Callable
 from typing import Any, Final, TypeVar
 
@@ -32,6 +35,17 @@ StructT = TypeVar("StructT", bound=msgspec.Struct)
 
 MAX_DEPTH: Final = 32
 _BOOLS: Final = {"true": True, "1": True, "false": False, "0": False}
+#: a limit of `msgspec.Meta` -> whether a value keeps it, and its words.
+_BOUNDS: Final[dict[str, tuple[Callable[[Any, Any], object], str]]] = {
+    "ge": (operator.ge, "at least {}"),
+    "gt": (operator.gt, "more than {}"),
+    "le": (operator.le, "at most {}"),
+    "lt": (operator.lt, "less than {}"),
+    "multiple_of": (lambda value, step: value % step == 0, "a multiple of {}"),
+    "min_length": (lambda value, length: len(value) >= length, "at least {} characters"),
+    "max_length": (lambda value, length: len(value) <= length, "at most {} characters"),
+    "pattern": (lambda value, pattern: re.search(pattern, value), "a string that matches {}"),
+}
 
 
 class _Wrong:
@@ -118,7 +132,22 @@ class _Reader:
             return self._list(kind, value, path, depth)
         if isinstance(kind, inspect.AnyType):
             return value
-        return self._scalar(kind, value, path)
+        if isinstance(kind, (inspect.LiteralType, inspect.EnumType)):
+            return self._choice(kind, value, path)
+        found = self._scalar(kind, value, path)
+        if isinstance(found, _Wrong) or (self.lenient and is_interpolated(value)):
+            return found
+        why = _out_of_bounds(kind, found)
+        return self.wrong(path, f"expected {why}, found {_shown(value)}") if why else found
+
+    def _choice(self, kind: inspect.LiteralType | inspect.EnumType, value: Any, path: str) -> Any:
+        known = choices(kind)
+        if self.lenient and is_interpolated(value):
+            return value
+        for choice in known:
+            if isinstance(value, (str, int, float)) and self._text(value, path) == self._text(choice, path):
+                return kind.cls(choice) if isinstance(kind, inspect.EnumType) else choice
+        return self.wrong(path, f"expected one of {', '.join(map(repr, known))}, found {_shown(value)}")
 
     def _union(self, kind: inspect.UnionType, value: Any, path: str, depth: int) -> Any:
         """For optional fields: null stays null, and any other value is converted to the other type."""
@@ -162,7 +191,10 @@ class _Reader:
                 self.wrong(_join(path, field.encode_name), "is required and missing")
         if len(self.problems) > mark:
             return _WRONG
-        made = kind.cls(**values)
+        try:
+            made = kind.cls(**values)
+        except (ValueError, TypeError) as error:  # how `__post_init__` refuses values in msgspec
+            return self.wrong(path, str(error))
         rules: Callable[[], Problems] | None = getattr(made, "problems", None)
         for inner, why in rules() if rules is not None else ():
             self.wrong(_join(path, inner) if inner else path, why)
@@ -248,6 +280,27 @@ class _Reader:
         if not -(2**63) <= number < 2**63:
             return self.wrong(path, f"expected a {name} of 64 bits, found {_shown(value)}")
         return number
+
+
+def choices(kind: inspect.LiteralType | inspect.EnumType) -> tuple[Any, ...]:
+    """The values that a `Literal` or an enum allows."""
+    values = kind.values if isinstance(kind, inspect.LiteralType) else [each.value for each in kind.cls]
+    return tuple(each for each in values if each is not None)
+
+
+def bounds(kind: inspect.Type) -> dict[str, Any]:
+    """The limits that `msgspec.Meta` gives a number or a string."""
+    is_scalar = isinstance(kind, (inspect.IntType, inspect.FloatType, inspect.StrType))
+    return {name: limit for name in _BOUNDS if is_scalar and (limit := getattr(kind, name, None)) is not None}
+
+
+def _out_of_bounds(kind: inspect.Type, value: Any) -> str:
+    """What was expected instead of a value; "" when it is within its limits."""
+    for name, limit in bounds(kind).items():
+        holds, words = _BOUNDS[name]
+        if not holds(value, limit):
+            return words.format(limit)
+    return ""
 
 
 def _shown(value: Any) -> str:

@@ -13,6 +13,7 @@ from plugins.device import DeviceContext, DeviceGroup, DevicePlugin
 from plugins.driver import Driver, DriverContext, Fingerprint
 from plugins.fingerprint.base import Fingerprinter, ProbeContext, ProbeResult
 from plugins.hosts.calls import Finding
+from plugins.hosts.schema import unreadable
 from plugins.manager import PluginManager
 from plugins.supervisor.client import SupervisorClient
 
@@ -41,6 +42,11 @@ async def _driver(kind: type[Driver], place: Path, supervisor: SupervisorClient)
     about = f"driver {kind.name}"
     if not kind.task_config.__struct_config__.forbid_unknown_fields:
         why = "its `task_config` takes misspelt keys silently: declare it with `forbid_unknown_fields=True`"
+        return Finding(about=about, problem=why)
+    if keys := [
+        key for block in (kind.task_config, kind.plugin_config) if block for key in unreadable(block)
+    ]:
+        why = f"no file can set {', '.join(keys)}: use str, int, float, bool, Literal, enums, list, dict or structs"
         return Finding(about=about, problem=why)
     data_dir = place / kind.name
     data_dir.mkdir()

@@ -12,7 +12,9 @@ from typing import Any, Literal
 import msgspec
 from msgspec import inspect
 
-Kind = Literal["text", "whole", "number", "switch", "any", "none", "list", "map", "either", "block"]
+from plugins.configblock import bounds, choices
+
+Kind = Literal["text", "whole", "number", "switch", "any", "none", "list", "map", "either", "block", "choice"]
 
 _SCALARS: dict[type[inspect.Type], Kind] = {
     inspect.StrType: "text",
@@ -21,6 +23,7 @@ _SCALARS: dict[type[inspect.Type], Kind] = {
     inspect.BoolType: "switch",
     inspect.NoneType: "none",
 }
+_OTHERS = (inspect.StructType, inspect.LiteralType, inspect.EnumType, inspect.AnyType)
 _TYPES: dict[Kind, type[inspect.Type]] = {kind: type_ for type_, kind in _SCALARS.items()}
 
 
@@ -30,6 +33,10 @@ class Node(msgspec.Struct, frozen=True, omit_defaults=True):
     kind: Kind
     of: tuple[Node, ...] = ()
     block: str = ""
+    #: what a choice allows.
+    values: tuple[Any, ...] = ()
+    #: the limits of a number or a string, by their names in `msgspec.Meta`.
+    limits: dict[str, Any] = {}
 
 
 class Key(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -76,6 +83,8 @@ def _node(found: inspect.Type, blocks: dict[str, Block]) -> Node:
             return Node("map", (_node(found.value_type, blocks),))
         case inspect.ListType() | inspect.VarTupleType():
             return Node("list", (_node(found.item_type, blocks),))
+        case inspect.LiteralType() | inspect.EnumType():
+            return Node("choice", values=choices(found))
         case inspect.StructType():
             name = f"{found.cls.__module__}.{found.cls.__qualname__}"
             if name not in blocks:
@@ -86,7 +95,31 @@ def _node(found: inspect.Type, blocks: dict[str, Block]) -> Node:
                 unsupported = dict(getattr(found.cls, "unsupported_keys", {}))
                 blocks[name] = Block(tuple(keys), unsupported)
             return Node("block", block=name)
-    return Node(_SCALARS.get(type(found), "any"))
+    return Node(_SCALARS.get(type(found), "any"), limits=bounds(found))
+
+
+def unreadable(kind: type[msgspec.Struct]) -> list[str]:
+    """The keys of a struct and of the blocks in it whose types no configuration block can have, such as `Path`."""
+
+    def is_readable(found: inspect.Type) -> bool:
+        match found:
+            case inspect.Metadata():
+                return is_readable(found.type)
+            case inspect.UnionType():
+                return all(map(is_readable, found.types))
+            case inspect.DictType():
+                return is_readable(found.value_type)
+            case inspect.ListType() | inspect.VarTupleType():
+                return is_readable(found.item_type)
+            case inspect.StructType() if found.cls not in seen:
+                seen.add(found.cls)
+                keys.extend([each.encode_name for each in found.fields if not is_readable(each.type)])
+        return isinstance(found, (*_SCALARS, *_OTHERS))
+
+    seen: set[type] = set()
+    keys: list[str] = []
+    is_readable(inspect.type_info(kind))
+    return keys
 
 
 class _Checked:
@@ -127,4 +160,6 @@ def _type(node: Node, schema: Schema, made: dict[str, inspect.StructType]) -> in
         return inspect.DictType(inspect.StrType(), inner[0])
     if node.kind == "list":
         return inspect.ListType(inner[0])
-    return _TYPES.get(node.kind, inspect.AnyType)()
+    if node.kind == "choice":
+        return inspect.LiteralType(node.values)
+    return _TYPES.get(node.kind, inspect.AnyType)(**node.limits)

@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 import asyncio
+import enum
 import logging
 import os
 import sys
 from importlib.metadata import EntryPoint
+from pathlib import Path
+from typing import Annotated, Literal
 
 import msgspec
 import pytest
 
-from plugins.configblock import check, check_type
+from daemon.cli.main import main
+from plugins.configblock import check, check_type, decode
 from plugins.docker_driver.config import DockerConfig
 from plugins.exec_driver.config import ExecConfig, ExecPluginConfig
 from plugins.hosts.calls import Description
@@ -19,7 +23,7 @@ from plugins.hosts.chatter import Chatter
 from plugins.hosts.descriptions import descriptions, findings
 from plugins.hosts.driver import HostedDriver
 from plugins.hosts.hosts import Hosts
-from plugins.hosts.schema import Schema, describe, type_of
+from plugins.hosts.schema import Schema, describe, type_of, unreadable
 from plugins.manager import PluginManager, installed_points
 from plugins.raw_exec.driver import RawExecDriver
 from plugins.spec import ENTRY_POINT_GROUP
@@ -56,6 +60,59 @@ def test_a_schema_finds_what_the_struct_finds(kind, block):
     # rules on values are code, and stay in the plugin
     assert found == [each for each in check(kind, block) if each in found]
     assert bool(found) or not block
+
+
+class Speed(enum.Enum):
+    SLOW = "slow"
+    FAST = "fast"
+
+
+class Picky(msgspec.Struct, forbid_unknown_fields=True):
+    mode: Literal["a", "b"] = "a"
+    bits: Literal[32, 64] | None = None
+    speed: Speed = Speed.SLOW
+    level: Annotated[int, msgspec.Meta(ge=0, le=5)] = 1
+    tags: list[Annotated[str, msgspec.Meta(pattern="^[a-z]+$")]] = []
+
+
+def test_choices_and_limits_are_checked_with_and_without_the_plugin():
+    travelled = type_of(msgspec.json.decode(msgspec.json.encode(describe(Picky)), type=Schema))
+    wrong = {"mode": "c", "bits": 16, "speed": ["fast"], "level": 9, "tags": ["ok", "Not"]}
+    assert check(Picky, wrong) == check_type(travelled, wrong)
+    assert check(Picky, wrong) == [
+        ("mode", "expected one of 'a', 'b', found 'c'"),
+        ("bits", "expected one of 32, 64, found 16"),
+        ("speed", "expected one of 'slow', 'fast', found a list"),
+        ("level", "expected at most 5, found 9"),
+        ("tags[1]", "expected a string that matches ^[a-z]+$, found 'Not'"),
+    ]
+    later = {"mode": "${meta.mode}", "level": "${meta.level}", "tags": ["${meta.tag}"]}
+    assert check(Picky, later) == check_type(travelled, later) == []
+    right = {"mode": "b", "bits": "64", "speed": "fast", "level": "5"}
+    assert decode(Picky, right) == Picky(mode="b", bits=64, speed=Speed.FAST, level=5)
+
+
+def test_types_that_no_file_can_have_are_found():
+    inner = msgspec.defstruct("Inner", [("places", list[Path])])
+    outer = msgspec.defstruct("Outer", [("inner", inner | None), ("raw", bytes), ("picky", Picky)])
+    assert unreadable(outer) == ["places", "raw"]
+    assert unreadable(Tree) == unreadable(DockerConfig) == []
+
+
+def test_a_plugin_with_the_name_of_a_built_in_one_is_named(hosts, tmp_path, monkeypatch, capsys):
+    info = tmp_path / "site/mine-1.dist-info"
+    info.mkdir(parents=True)
+    (info / "METADATA").write_text("Name: mine\nVersion: 1\n")
+    (info / "entry_points.txt").write_text(f"[{ENTRY_POINT_GROUP}]\ndocker = mine\n")
+    monkeypatch.syspath_prepend(info.parent)
+    manager = PluginManager(points={}, logger=QUIET, hosts=hosts())
+    manager.load_all()
+    assert list(manager.refused) == ["docker"]
+    with pytest.raises(SystemExit, match="1"):
+        main(["plugin", "doctor"])
+    assert "plugin 'docker' (mine) is not used" in capsys.readouterr().out
+    monkeypatch.chdir(tmp_path)
+    assert main(["plugin", "new", "docker"]) == 1 and not (tmp_path / "docker").exists()
 
 
 @pytest.fixture
