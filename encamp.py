@@ -6,9 +6,18 @@ Import from here only; everything else may move. A plugin has hooks, marked with
     encamp_fingerprinters() -> list[type[Fingerprinter]]
     encamp_devices() -> list[type[DevicePlugin]]
 
-A driver that starts a process for each task derives from `ProcessDriver`, any other one from `Driver`. Their docstrings
-have the rules, and tests derived from `DriverContract` check them. `encamp plugin new NAME` writes a package to begin
-with.
+`encamp plugin new NAME` writes a package to begin with, and `encamp help drivers` shows the manual. The docstrings have
+the rules and the fields; `help('encamp.Driver')` shows one class. What belongs together:
+
+    a driver that starts processes   ProcessDriver, Command
+    any other driver                 Driver, Capabilities, DriverContext, Fingerprint, TaskHandle, ExitResult,
+                                     TaskStats, DriverEvent, ExecIO, LogWriter
+    what a driver gets for a task    TaskConfig, Limits, PortMapping, TaskNetwork, Mount, LogConfig, decode
+    errors                           DriverError, TaskNotFound, ConfigError
+    tests of a driver                DriverContract, ShellContract
+    a fingerprinter                  Fingerprinter, ProbeContext, ProbeResult, NodeResources
+    a device plugin                  DevicePlugin, DeviceContext, DeviceGroup, Device, Reservation, DeviceNode,
+                                     DeviceStats, Figure
 """
 
 from __future__ import annotations
@@ -39,13 +48,17 @@ if TYPE_CHECKING:
         DriverEvent,
         ExecIO,
         Fingerprint,
+        Limits,
+        LogConfig,
         Mount,
+        PortMapping,
         TaskConfig,
         TaskHandle,
+        TaskNetwork,
         TaskStats,
     )
     from plugins.fingerprint.base import Fingerprinter, NodeResources, ProbeContext, ProbeResult
-    from plugins.kit import DriverContract
+    from plugins.kit import DriverContract, ShellContract
     from plugins.logs.writer import LogWriter
     from plugins.process_driver import Command, ProcessDriver
 
@@ -71,15 +84,20 @@ __all__ = [
     "Figure",
     "Fingerprint",
     "Fingerprinter",
+    "Limits",
+    "LogConfig",
     "LogWriter",
     "Mount",
     "NodeResources",
+    "PortMapping",
     "ProbeContext",
     "ProbeResult",
     "ProcessDriver",
     "Reservation",
+    "ShellContract",
     "TaskConfig",
     "TaskHandle",
+    "TaskNetwork",
     "TaskNotFound",
     "TaskStats",
     "__version__",
@@ -108,13 +126,17 @@ _HOMES = {
         "DriverEvent",
         "ExecIO",
         "Fingerprint",
+        "Limits",
+        "LogConfig",
         "Mount",
+        "PortMapping",
         "TaskConfig",
         "TaskHandle",
+        "TaskNetwork",
         "TaskStats",
     ),
     "plugins.fingerprint.base": ("Fingerprinter", "NodeResources", "ProbeContext", "ProbeResult"),
-    "plugins.kit": ("DriverContract",),
+    "plugins.kit": ("DriverContract", "ShellContract"),
     "plugins.logs.writer": ("LogWriter",),
     "plugins.process_driver": ("Command", "ProcessDriver"),
 }

@@ -9,13 +9,15 @@ import msgspec
 
 
 class ExitResult(msgspec.Struct, frozen=True, kw_only=True):
-    """How a task or command ended. If `error` is set, the exit status is unknown, and the task counts as failed."""
+    """How a task or command ended. If `error` is set, the exit status is unknown, and the task counts as failed.
+
+    ended_mono_ns: when it ended, on this machine's monotonic clock; 0: just now.
+    """
 
     exit_code: int = 0
     signal: int = 0
     oom_killed: bool = False
     error: str = ""
-    #: when it ended, on this machine's monotonic clock; 0: just now.
     ended_mono_ns: int = 0
 
     @property
@@ -25,12 +27,15 @@ class ExitResult(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class LogConfig(msgspec.Struct, frozen=True, kw_only=True):
-    """Where a task's output goes: files `DIR/TASK.stdout.N`. They are rotated by size, and the oldest is removed."""
+    """Where a task's output goes: files `DIR/TASK.stdout.N`. They are rotated by size, and the oldest is removed.
+
+    rate_limit_bytes: bytes per second for both streams together; 0: no limit. Above it the task is slowed down; no
+        output is dropped.
+    """
 
     dir: str
     max_files: int = 10
     max_file_size_mb: int = 10
-    #: bytes per second for both streams together; 0: no limit. Above it the task is slowed down; no output is dropped.
     rate_limit_bytes: int = 0
     disabled: bool = False
 

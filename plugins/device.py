@@ -1,17 +1,6 @@
 """The interface between the node agent and a device plugin, which finds devices such as GPUs and gives them to tasks.
 
-Theory: there is one plugin object for each node. The agent asks it regularly which devices there are, and tells the
-servers, which choose the instances for each allocation. Before a task starts, the agent calls `reserve` with the ids of
-its instances. The answer is passed on to the driver. Nothing has to be given back: an instance is free again when its
-task has ended. A plugin keeps no state about tasks.
-
-All methods are coroutines, and may be cancelled at any await; the plugin must still work after that. They run on an
-event loop of the plugin's own, and several calls may be in progress at once. A call that blocks delays only the
-plugin's other calls. Each call has a deadline (`LIMIT_S`). A plugin that fails or misses the deadline in `fingerprint`
-counts as one without devices until it answers again.
-
-Errors: every expected failure is a `DriverError`, as in a task driver. Users read its text in the log, or in the
-task's events. With `recoverable=True` the restart policy may try to start the task again.
+The rules are in the docstrings of the classes, where `help` shows them.
 
 Not here: which task gets which device. The scheduler decides that.
 """
@@ -35,26 +24,31 @@ LIMIT_S: Final = 10.0
 
 
 class Device(msgspec.Struct, frozen=True, kw_only=True):
-    """One instance, which one allocation at a time can have."""
+    """One instance, which one allocation at a time can have.
 
-    #: unique among all devices of the plugin, and the same after a restart of the machine.
+    id: unique among all devices of the plugin, and the same after a restart of the machine.
+    healthy: new tasks do not get an unhealthy instance; tasks that have it keep it.
+    reason: why it is not healthy.
+    pci_bus_id: where it is on the PCI bus, e.g. `0000:65:00.0`; "": unknown, or not on that bus.
+    """
+
     id: str
-    #: new tasks do not get an unhealthy instance; tasks that have it keep it.
     healthy: bool = True
-    #: why it is not healthy.
     reason: str = ""
-    #: where it is on the PCI bus, e.g. `0000:65:00.0`; "": unknown, or not on that bus.
     pci_bus_id: str = ""
 
 
 class DeviceGroup(msgspec.Struct, frozen=True, kw_only=True):
-    """Devices of one model. Jobs ask for them by `type`, `vendor/type` or `vendor/type/name`."""
+    """Devices of one model. Jobs ask for them by `type`, `vendor/type` or `vendor/type/name`.
+
+    attributes: facts that constraints and affinities of jobs can use. A value may have a unit: `16 GiB`, `1590 MHz`,
+        `250 W`.
+    """
 
     vendor: str
     type: str
     name: str
     devices: tuple[Device, ...] = ()
-    #: facts that constraints and affinities of jobs can use. A value may have a unit: `16 GiB`, `1590 MHz`, `250 W`.
     attributes: dict[str, str] = {}
 
 
@@ -67,30 +61,48 @@ class Figure(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class DeviceStats(msgspec.Struct, frozen=True, kw_only=True):
-    """What was measured on one device."""
+    """What was measured on one device.
+
+    summary: the name of the figure that is shown where there is room for one only; "": none.
+    """
 
     id: str
     figures: dict[str, Figure] = {}
-    #: the name of the figure that is shown where there is room for one only; "": none.
     summary: str = ""
 
 
 class DeviceContext(msgspec.Struct, frozen=True, kw_only=True):
-    """What a device plugin gets from the agent when it is created."""
+    """What a device plugin gets from the agent when it is created.
 
-    #: the agent's `plugin "NAME" { config { ... } }` block, already checked against `plugin_config`.
+    config: the agent's `plugin "NAME" { config { ... } }` block, already checked against `plugin_config`.
+    """
+
     config: dict[str, Any] = {}
     logger: logging.Logger = logging.getLogger("encamp.device")
 
 
 class DevicePlugin(ABC):
-    """Base class of all device plugins. The module docstring has the rules for all methods."""
+    """Base class of all device plugins.
 
-    #: the name in the agent's configuration: `plugin "NAME"`. The plugin's entry point has the same name.
+    There is one plugin object for each node. The agent asks it regularly which devices there are, and tells the
+    servers, which choose the instances for each allocation. Before a task starts, the agent calls `reserve` with the
+    ids of its instances, and passes the answer on to the driver. Nothing has to be given back: an instance is free
+    again when its task has ended. A plugin keeps no state about tasks.
+
+    All methods are coroutines, and may be cancelled at any await; the plugin must still work after that. They run on an
+    event loop of the plugin's own, and several calls may be in progress at once. Each has 10 s. A plugin that fails or
+    is late in `fingerprint` counts as one without devices until it answers again.
+
+    Every expected failure is a `DriverError`. Users read its text in `encamp node status`, or in the task's events.
+    With `recoverable=True` the restart policy may try to start the task again.
+
+    name: the name in the agent's configuration: `plugin "NAME"`. The plugin's entry point has the same name.
+    plugin_config: struct (forbid_unknown_fields) for the agent's plugin block; None: the plugin has no settings.
+    period_s: seconds between two fingerprints. A plugin may set it on itself, from its settings.
+    """
+
     name: ClassVar[str]
-    #: struct (forbid_unknown_fields) for the agent's plugin block; None: the plugin has no settings.
     plugin_config: ClassVar[type[msgspec.Struct] | None] = None
-    #: seconds between two fingerprints. A plugin may set it on itself, from its settings.
     period_s: float = 60.0
 
     def __init__(self, context: DeviceContext) -> None:

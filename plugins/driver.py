@@ -1,13 +1,6 @@
 """The interface between the node agent and a task driver.
 
-Theory: there is one driver object for each node. The agent passes it a `TaskConfig`, in which everything is resolved:
-paths, environment, ports, limits. It gets a `TaskHandle` back, an opaque token. The agent stores the token *before* it
-reports that the task is running. After a crash, it passes the token to `recover`. All methods are coroutines, and may
-be cancelled at any await; the driver must still work after that. A driver that makes blocking calls must run them in
-threads.
-
-Errors: every expected failure is a `DriverError`. Users read its text in the task's events. With `recoverable=True` the
-restart policy may try again; with `False` the task fails at once.
+The rules are in the docstrings of the classes, where `help` shows them.
 
 Not here: restart policy, limits for log files, templates. The node decides those.
 """
@@ -34,24 +27,29 @@ Health = Literal["undetected", "unhealthy", "healthy"]
 
 
 class Fingerprint(msgspec.Struct, frozen=True, kw_only=True):
-    """The result of a check of this machine by a driver or fingerprinter."""
+    """The result of a check of this machine by a driver or fingerprinter.
 
-    #: undetected: the machine cannot run it (`description` says why); unhealthy: it should work, but does not now.
+    health: undetected: the machine cannot run it (`description` says why); unhealthy: it should work, but does not now.
+    attributes: attribute key -> value, e.g. `driver.docker.version`. An empty value removes the attribute.
+    """
+
     health: Health = "healthy"
-    #: attribute key -> value, e.g. `driver.docker.version`. An empty value removes the attribute.
     attributes: dict[str, str] = {}
     description: str = ""
 
 
 class Capabilities(msgspec.Struct, frozen=True, kw_only=True):
-    """Optional features that a driver supports."""
+    """Optional features that a driver supports.
+
+    fs_isolation: none: the task sees the host's files; chroot: the task directory is its root; image: it has its own
+        root.
+    mounts: True when the driver can mount host volumes at a path that differs from the host's.
+    """
 
     send_signals: bool = True
     exec: bool = True
-    #: none: the task sees the host's files; chroot: the task directory is its root; image: it has its own root.
     fs_isolation: Literal["none", "chroot", "image"] = "none"
     network_modes: tuple[str, ...] = ("host",)
-    #: True when the driver can mount host volumes at a path that differs from the host's.
     mounts: bool = False
 
 
@@ -65,63 +63,82 @@ class PortMapping(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Mount(msgspec.Struct, frozen=True, kw_only=True):
-    """A host directory that the task sees at `task_path`."""
+    """A host directory that the task sees at `task_path`.
+
+    flags: words of mount(8), such as `noexec`, which `host_path` has. A driver that sets flags itself has to keep
+        these. With any of them, `host_path` is also read-only already if the task shall have it so.
+    """
 
     host_path: str
     task_path: str
     read_only: bool = False
     propagation: str = "private"
-    #: words of mount(8), such as `noexec`, which `host_path` has. A driver that sets flags itself has to keep these.
-    #: With any of them, `host_path` is also read-only already if the task shall have it so.
     flags: tuple[str, ...] = ()
 
 
 class DeviceNode(msgspec.Struct, frozen=True, kw_only=True):
-    """A device file of the host that the task may use."""
+    """A device file of the host that the task may use.
+
+    task_path: "": the same as host_path.
+    permissions: letters of `rwm`: read, write, make the file.
+    """
 
     host_path: str
-    #: "": the same as host_path.
     task_path: str = ""
-    #: letters of `rwm`: read, write, make the file.
     permissions: str = "rwm"
 
 
 class Reservation(msgspec.Struct, frozen=True, kw_only=True):
-    """What a task needs to use its devices."""
+    """What a task needs to use its devices.
+
+    mounts: files and directories, e.g. of a vendor's library.
+    """
 
     env: dict[str, str] = {}
     nodes: tuple[DeviceNode, ...] = ()
-    #: files and directories, e.g. of a vendor's library.
     mounts: tuple[Mount, ...] = ()
 
 
 class Limits(msgspec.Struct, frozen=True, kw_only=True):
-    """Resources of one task. `cpu_total_mhz` is the total of the node, from which a driver can compute a quota."""
+    """Resources of one task. `cpu_total_mhz` is the total of the node, from which a driver can compute a quota.
+
+    memory_max_mb: 0: the same as memory_mb; -1: no upper limit.
+    """
 
     cpu_mhz: int = 100
     cpu_total_mhz: int = 0
     cores: tuple[int, ...] = ()
     memory_mb: int = 300
-    #: 0: the same as memory_mb; -1: no upper limit.
     memory_max_mb: int = 0
 
 
 class TaskNetwork(msgspec.Struct, frozen=True, kw_only=True):
-    """The network that the tasks of an allocation share, and nobody else. Without it, a task must not start."""
+    """The network that the tasks of an allocation share, and nobody else. Without it, a task must not start.
 
-    #: path of the network namespace, which the task joins.
+    namespace: path of the network namespace, which the task joins.
+    hostname: for tasks that have a hostname of their own.
+    hosts_file: the host's files that tasks with a file system of their own see as /etc/hosts and /etc/resolv.conf.
+    """
+
     namespace: str
-    #: for tasks that have a hostname of their own.
     hostname: str
-    #: the host's files that tasks with a file system of their own see as /etc/hosts and /etc/resolv.conf.
     hosts_file: str
     resolver_file: str
 
 
 class TaskConfig(msgspec.Struct, frozen=True, kw_only=True):
-    """Everything a driver needs to start one task. Paths are absolute host paths."""
+    """Everything a driver needs to start one task. Paths are absolute host paths.
 
-    #: unique on the node, also across restarts of the task: `ALLOC_ID/TASK/ATTEMPT`.
+    id: unique on the node, also across restarts of the task: `ALLOC_ID/TASK/ATTEMPT`.
+    config: the job file's `config` block, interpolated. The driver converts it into its `task_config` struct.
+    network_mode: the group's network mode: host, none or bridge.
+    network: for the mode bridge; None in all others.
+    alloc_dir: ALLOC/alloc: shared by the tasks of the allocation (NOMAD_ALLOC_DIR).
+    task_dir: ALLOC/TASK: the task's own directory, with `local`, `secrets` and `tmp` inside.
+    devices: for the devices that the task has; empty: it has none. `env` contains these variables already. A driver
+        that isolates its tasks has to add the nodes and the mounts.
+    """
+
     id: str
     alloc_id: str
     alloc_name: str
@@ -129,23 +146,16 @@ class TaskConfig(msgspec.Struct, frozen=True, kw_only=True):
     namespace: str
     group: str
     task: str
-    #: the job file's `config` block, interpolated. The driver converts it into its `task_config` struct.
     config: dict[str, Any] = {}
     env: dict[str, str] = {}
     user: str = ""
     limits: Limits = Limits()
     ports: tuple[PortMapping, ...] = ()
-    #: the group's network mode: host, none or bridge.
     network_mode: str = "host"
-    #: for the mode bridge; None in all others.
     network: TaskNetwork | None = None
-    #: ALLOC/alloc: shared by the tasks of the allocation (NOMAD_ALLOC_DIR).
     alloc_dir: str
-    #: ALLOC/TASK: the task's own directory, with `local`, `secrets` and `tmp` inside.
     task_dir: str
     mounts: tuple[Mount, ...] = ()
-    #: for the devices that the task has; empty: it has none. `env` contains these variables already. A driver that
-    #: isolates its tasks has to add the nodes and the mounts.
     devices: Reservation = Reservation()
     logs: LogConfig
 
@@ -161,22 +171,26 @@ class TaskConfig(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class TaskHandle(msgspec.Struct, frozen=True, kw_only=True):
-    """An opaque token with which a restarted agent takes over a running task again."""
+    """An opaque token with which a restarted agent takes over a running task again.
+
+    state: the driver's own data; it must be serialisable as JSON.
+    ip: the task's own address, if it has one that other programs can reach.
+    """
 
     driver: str
     task_id: str
     version: int = 1
-    #: the driver's own data; it must be serialisable as JSON.
     state: dict[str, Any] = {}
-    #: the task's own address, if it has one that other programs can reach.
     ip: str = ""
 
 
 class TaskStats(msgspec.Struct, frozen=True, kw_only=True):
-    """Resource usage at one moment."""
+    """Resource usage at one moment.
+
+    cpu_total_ns: total CPU time used so far, ns.
+    """
 
     timestamp_ns: int
-    #: total CPU time used so far, ns.
     cpu_total_ns: int = 0
     cpu_percent: float = 0.0
     memory_rss_bytes: int = 0
@@ -218,33 +232,49 @@ class ExecIO(ABC):
 
 
 class DriverContext(msgspec.Struct, frozen=True, kw_only=True):
-    """What a driver gets from its host when it is created."""
+    """What a driver gets from its host when it is created.
+
+    data_dir: the driver's own directory; it exists, with mode 0700.
+    alloc_dir: the directory that contains the allocations' directories; None in tests of a driver that does not need
+        it.
+    config: the agent's `plugin "NAME" { config { ... } }` block, already checked against `plugin_config`.
+    emit: accepts progress events from any thread.
+    supervisor: None when no supervisor runs (in tests of a driver that does not need one).
+    """
 
     node_id: str
     node_name: str
-    #: the driver's own directory; it exists, with mode 0700.
     data_dir: Path
-    #: the directory that contains the allocations' directories; None in tests of a driver that does not need it.
     alloc_dir: Path | None = None
-    #: the agent's `plugin "NAME" { config { ... } }` block, already checked against `plugin_config`.
     config: dict[str, Any] = {}
     dev: bool = False
-    #: accepts progress events from any thread.
     emit: Callable[[DriverEvent], None] = lambda event: None
     logger: logging.Logger = logging.getLogger("encamp.driver")
-    #: None when no supervisor runs (in tests of a driver that does not need one).
     supervisor: SupervisorClient | None = None
 
 
 class Driver(ABC):
-    """Base class of all task drivers. The module docstring has the rules for all methods."""
+    """Base class of all task drivers.
 
-    #: the name in job files: `driver = "NAME"`.
+    There is one driver object for each node. The agent passes it a `TaskConfig`, in which everything is resolved:
+    paths, environment, ports, limits. It gets a `TaskHandle` back, and stores it *before* it reports that the task is
+    running. After a restart, it passes the handle to `recover`.
+
+    All methods are coroutines, and may be cancelled at any await; the driver must still work after that. Blocking calls
+    belong in threads: a plugin whose event loop stands still for 8 s is ended and started again.
+
+    Every expected failure is a `DriverError`. Users read its text in the task's events. With `recoverable=True` the
+    restart policy may try again; with `False` the task fails at once.
+
+    name: the name in job files: `driver = "NAME"`.
+    task_config: struct (forbid_unknown_fields) for a task's `config` block; gives users exact errors when they submit a
+        job.
+    plugin_config: struct for the agent's plugin block; None: the driver has no settings.
+    """
+
     name: ClassVar[str]
     capabilities: ClassVar[Capabilities] = Capabilities()
-    #: struct (forbid_unknown_fields) for a task's `config` block; gives users exact errors when they submit a job.
     task_config: ClassVar[type[msgspec.Struct]]
-    #: struct for the agent's plugin block; None: the driver has no settings.
     plugin_config: ClassVar[type[msgspec.Struct] | None] = None
 
     def __init__(self, context: DriverContext) -> None:

@@ -38,14 +38,16 @@ __all__ = ["Bench", "DriverContract", "Scenario", "ScriptedIO", "ShellContract",
 
 
 class DriverContract(Scenarios):
-    """Subclass it, name the subclass `Test...`, and implement the scenarios."""
+    """Subclass it, name the subclass `Test...`, and implement the scenarios.
+
+    needs_supervisor: drivers that start processes with the node's supervisor need it, also without this.
+    deadline_s: timeout of one test.
+    sleeping_prints: what a `sleeping` task prints when it is ready to end on SIGTERM; "": it is ready from its start.
+    """
 
     driver_class: ClassVar[type[Driver]]
-    #: drivers that start processes with the node's supervisor need it, also without this.
     needs_supervisor: ClassVar[bool] = False
-    #: timeout of one test.
     deadline_s: ClassVar[float] = 60.0
-    #: what a `sleeping` task prints when it is ready to end on SIGTERM; "": it is ready from its start.
     sleeping_prints: ClassVar[bytes] = b""
 
     # -- internals

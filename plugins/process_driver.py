@@ -39,21 +39,25 @@ _PASSING = (errno.EAGAIN, errno.ENOMEM, errno.EMFILE, errno.ENFILE, errno.ENOSPC
 
 
 class Command(msgspec.Struct, frozen=True, kw_only=True):
-    """What runs for a task."""
+    """What runs for a task.
 
-    #: the program and its arguments. A program without a slash is searched in the task's directory and on the PATH.
+    argv: the program and its arguments. A program without a slash is searched in the task's directory and on the PATH.
+    env: the whole environment; None: the task's.
+    work_dir: "": the task's directory.
+    """
+
     argv: Sequence[str]
-    #: the whole environment; None: the task's.
     env: Mapping[str, str] | None = None
-    #: "": the task's directory.
     work_dir: str = ""
 
 
 class ProcessDriver(SupervisedDriver):
-    """Derive from this class, set `name`, `task_config` and perhaps `programs`, and write `command`."""
+    """Derive from this class, set `name`, `task_config` and perhaps `programs`, and write `command`.
+
+    programs: programs of the machine that the driver cannot do without.
+    """
 
     capabilities: ClassVar[Capabilities] = Capabilities(network_modes=("host", "bridge"))
-    #: programs of the machine that the driver cannot do without.
     programs: ClassVar[tuple[str, ...]] = ()
 
     @abstractmethod

@@ -2,24 +2,27 @@
 
 from __future__ import annotations
 
+import pydoc
 import re
 import subprocess
 import sys
 import types
 from pathlib import Path
+from typing import Any
 
 import pytest
 
+import encamp
 from plugins.device import DeviceContext
-from plugins.kit import DriverContract
+from plugins.fingerprint.base import ProbeContext
 from plugins.manager import PluginManager
 from tests.e2e.harness import ROOT, Agent
 
 pytestmark = pytest.mark.slow
 
 PAGE = (ROOT / "docs/drivers.md").read_text()
-#: the drivers that start processes and none, and the device plugin.
-NICE, SLEEPER, SERIAL = re.findall(r"```python\n(.*?)```", PAGE, re.DOTALL)
+#: the drivers that start processes and none, the tests of the second, the fingerprinter and the device plugin.
+NICE, SLEEPER, SLEEPER_TESTS, RACK, SERIAL = re.findall(r"```python\n(.*?)```", PAGE, re.DOTALL)
 JOB = re.findall(r"```hcl\n(.*?)```", PAGE, re.DOTALL)[0]
 
 
@@ -71,19 +74,31 @@ def test_the_drivers_on_the_page_run_jobs(tmp_path: Path, monkeypatch: pytest.Mo
         agent.clean_up()
 
 
-class TestTheSleeper(DriverContract):
-    """The conformance kit, as the page promises."""
+def defined(code: str, name: str) -> Any:
+    names: dict[str, Any] = {"__name__": __name__}
+    exec(code, names)
+    return names[name]
 
-    driver_class = loaded("sleeper", SLEEPER).drivers()["sleeper"]
 
-    def sleeping(self):
-        return {"seconds": 600}
+TestSleeper = defined(SLEEPER + SLEEPER_TESTS, "TestSleeper")
 
-    def exiting(self, code):
-        return {"seconds": 0.01} if code == 0 else None
 
-    def broken(self):
-        return {"seconds": "long"}
+def test_the_fingerprinter_on_the_page_reads_its_file(tmp_path: Path) -> None:
+    [kind] = loaded("rack", RACK).fingerprinters()
+    (tmp_path / "rack").write_text("r7\n")
+    assert kind().probe(ProbeContext(data_dir=tmp_path, etc=tmp_path)).attributes == {"rack.name": "r7"}
+
+
+def test_help_tells_the_rules_and_the_fields() -> None:
+    text = pydoc.render_doc(encamp, renderer=pydoc.plaintext)
+    for words in (
+        "may be cancelled at any await",
+        "task_config: struct",
+        "programs: programs of",
+        "task_dir: ALLOC",
+    ):
+        assert words in text
+    assert [name for name in encamp.__all__ if name not in encamp.__doc__] == ["__version__"]
 
 
 async def test_the_device_plugin_on_the_page_finds_devices(
@@ -101,7 +116,9 @@ async def test_the_device_plugin_on_the_page_finds_devices(
 
 
 def test_plugin_authors_import_from_encamp_only() -> None:
-    names = re.findall(r"^(?:from|import) (\w+)", NICE + SLEEPER + SERIAL, re.MULTILINE)
+    names = re.findall(
+        r"^(?:from|import) (\w+)", NICE + SLEEPER + SLEEPER_TESTS + RACK + SERIAL, re.MULTILINE
+    )
     assert set(names) == {"asyncio", "msgspec", "encamp", "pathlib"}
     code = "import encamp, sys; print(sorted(m for m in sys.modules if m.split('.')[0] == 'daemon'))"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True, cwd=ROOT)
