@@ -6,6 +6,7 @@ import os
 import tomllib
 from pathlib import Path
 
+from daemon.model.text import NotText, read_text
 from tui.actions import ACTIONS
 
 
@@ -14,10 +15,10 @@ def read_keys() -> tuple[dict[str, str], str]:
     home = os.environ.get("XDG_CONFIG_HOME") or str(Path.home() / ".config")
     path = Path(home, "encamp", "keys.toml")
     try:
-        keys = tomllib.loads(path.read_text())
+        keys = tomllib.loads(read_text(path.read_bytes()).replace("\u00a0", " "))
     except FileNotFoundError:
         return {}, ""
-    except (OSError, UnicodeDecodeError, tomllib.TOMLDecodeError) as error:
+    except (OSError, NotText, tomllib.TOMLDecodeError) as error:
         return {}, f"{path} cannot be used: {error}"
     known = {action.id for action in ACTIONS}
     unknown = [name for name in keys if name not in known]

@@ -13,6 +13,7 @@ from typing import Any
 from daemon.jobspec.body import Value
 from daemon.jobspec.diagnostics import DiagnosticError, error
 from daemon.jobspec.hcl.scan import DEPTH_MAX
+from daemon.jobspec.hcl.typing_marks import named
 from daemon.jobspec.source import Range, Source
 
 _SPACE = re.compile(r"[ \t\r\n]*")
@@ -57,7 +58,12 @@ class _Reader:
         return found.end()
 
     def wrong(self, at: int, summary: str, advice: str = "") -> DiagnosticError:
-        """Create an error."""
+        """Create an error. What was typed or pasted there is named, if it is something that JSON does not have."""
+        if self.text.startswith(("//", "/*", "#"), at):
+            summary, advice = "JSON has no comments", "remove it, or write the file as HCL"
+        elif self.text[at : at + 1] == "'":
+            advice = 'strings are written with "'
+        summary = named(self.text[at : at + 1]) or summary
         return DiagnosticError(error(summary, self.source.range(at, at + 1), suggestion=advice))
 
     def value(self, at: int, depth: int) -> tuple[Value, int]:
@@ -140,6 +146,8 @@ class _Reader:
     def comma(self, at: int, start: int, close: str) -> int:
         """The offset after a comma."""
         if self.text[at : at + 1] == ",":
+            if self.text.startswith(close, self.skip(at + 1)):
+                raise self.wrong(at, "JSON allows no comma after the last item", "remove it")
             return at + 1
         if at >= len(self.text):
             raise self.wrong(start, f"this {self.text[start]} is never closed")

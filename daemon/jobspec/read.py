@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from daemon.jobspec.body import Attribute, Body, Value
-from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, error, warning
+from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, error
 from daemon.jobspec.source import Source
 from daemon.model.text import NotText, lines, read_text
 
@@ -109,14 +109,10 @@ def read_hcl(source: Source, document: Document) -> RawBody | None:
     Raises: DiagnosticError when neither dialect accepts the text.
     """
     from daemon.jobspec.hcl.build import read_body
-    from daemon.jobspec.hcl.grammar import SyntaxFault
-    from daemon.jobspec.hcl.typing_marks import plain_spaces
+    from daemon.jobspec.hcl.grammar import SHELL_ADVICE, SyntaxFault
+    from daemon.jobspec.hcl.typing_marks import with_plain_spaces
 
-    text, first = plain_spaces(source.text)
-    if first >= 0:
-        what = "a space that is none, as web pages and chats have them, is read as a plain one"
-        document.found.append(warning(what, source.range(first, first + 1)))
-        source.text = text
+    document.found += with_plain_spaces(source)
     try:
         raw = read_body(source)
         document.found += raw.found
@@ -127,6 +123,8 @@ def read_hcl(source: Source, document: Document) -> RawBody | None:
         try:
             document.body = read_classic(source, forced=False)
         except ClassicRefused as refused:
+            if any(each.suggestion == SHELL_ADVICE for each in modern.diagnostics):
+                raise modern from None  # the cause is known, and the other dialect would only distract
             reason = refused.diagnostics[0]
             note = f"as the classic dialect it cannot be read either: {reason.summary}"
             also = error(note, reason.range, suggestion=reason.suggestion)

@@ -11,6 +11,7 @@ from daemon.config.load import load_config
 from daemon.jobspec.parse import parse_job
 from daemon.model.text import NotText, read_text
 from daemon.rpc.keys import read_keys
+from tui import keymap
 
 JOB = """# Zürich: nächtlicher Lauf
 variable "greeting" {}
@@ -81,3 +82,68 @@ def test_what_is_no_text_is_refused():
     for data in (b"\xff\xfe\x00", b"\xff\xfe\x00\xd8", b"\x80\x81"):
         with pytest.raises(NotText):
             read_text(data)
+
+
+@ways
+def test_keys_of_the_terminal_ui(save, tmp_path: Path, monkeypatch):
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+    (tmp_path / "encamp").mkdir()
+    (tmp_path / "encamp/keys.toml").write_bytes(save('# Schlüssel\nlogs\u00a0= "L"\n'))
+    assert keymap.read_keys() == ({"logs": "L"}, "")
+
+
+def test_a_pasted_variable_file_is_read_like_a_job_file():
+    result = parse_job(JOB, var_files=[("v.hcl", 'greeting\u00a0= "a\u00a0b"\n')])
+    assert result.job is not None and result.job.task_groups[0].tasks[0].env["GREETING"] == "a\u00a0b"
+    assert "U+00A0" in result.warnings[0].summary
+
+
+@pytest.mark.parametrize(
+    ("text", "cause"),
+    [
+        ('{"greeting": "x",\n}', "no comma after the last item"),
+        ('{"greeting": ["x", ]}', "no comma after the last item"),
+        ('{\n// mine\n"greeting": "x"}', "JSON has no comments"),
+        ('// mine\n{"greeting": "x"}', "JSON has no comments"),
+        ('{"greeting": “x”}', "quotation mark of a word processor"),
+        ('```hcl\ngreeting = "x"\n```\n', "marks code in Markdown"),
+    ],
+)
+def test_a_file_that_cannot_be_read_gives_one_error_with_its_cause(text, cause):
+    for result in (parse_job(JOB, var_files=[("v", text)]), parse_job(text)):
+        [found] = result.errors
+        assert cause in found.summary
+
+
+@pytest.mark.parametrize("where", ['echo Grüße"', "echo Grüße\n"], ids=["string", "heredoc"])
+@pytest.mark.parametrize(
+    "shell",
+    [
+        "WAIT:-2",
+        "#x",
+        "#x[@]",
+        "x[@]",
+        "x##*/",
+        "1#a",
+        "x%%.*",
+        "x%.*",
+        "x//a/b",
+        "x:0:2",
+        "1:-a",
+        "@",
+        "x^^",
+        "x,,",
+    ],
+)
+def test_the_syntax_of_the_shell_is_named(where, shell):
+    # the function makes it a file of the current dialect
+    text = JOB.replace(where, where.replace("Grüße", f"${{{shell}}}")).replace("var.greeting", 'upper("a")')
+    [found] = parse_job(text, variables={"greeting": "x"}).errors
+    assert "$${" in found.suggestion
+    assert found.range is not None and shell in text.splitlines()[found.range.line - 1]
+
+
+def test_a_duration_of_zero_is_pointed_out():
+    text = JOB.replace('  group "main" {', '  type = "batch"\n  group "main" {\n    max_run_duration = "0s"')
+    [found] = parse_job(text, variables={"greeting": "x"}).warnings
+    assert found.summary == '"max_run_duration" of 0 means that there is none'

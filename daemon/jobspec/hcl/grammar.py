@@ -121,6 +121,8 @@ _ADVICE = {
 def _explain(source: Source, text: str, at: int, shift: int) -> Diagnostic:
     found = scan(text)
     trouble = found.trouble
+    if cause := _from_elsewhere(source, (found.offset if trouble == "string" else at) + shift):
+        return cause
     if trouble in _OPEN and (found.offset <= at or at >= len(text)):
         place = source.range(found.offset + shift, found.offset + shift + 1)
         return error(_OPEN[trouble].format(what=found.what), place, suggestion=_ADVICE[trouble])
@@ -145,8 +147,7 @@ def _explain(source: Source, text: str, at: int, shift: int) -> Diagnostic:
     if not seen.strip():
         return error("the line ends too early: a value or a closing bracket is missing", place)
     if _SHELL.search(source.text[: at + shift]) and seen[:1] in _SHELL_SIGNS:
-        advice = "for the shell's own ${...}, which the task is to see, write $${...}"
-        return error(f"unexpected {seen.strip()!r} in a reference", place, suggestion=advice)
+        return error(f"unexpected {seen.strip()!r} in a reference", place, suggestion=SHELL_ADVICE)
     if _lacks_comma(text, at, before, seen):
         return error("a comma is missing before this", place, suggestion="items are separated by commas")
     return error(f"unexpected {seen.strip()!r}", place, suggestion=_hint(before, seen))
@@ -155,6 +156,37 @@ def _explain(source: Source, text: str, at: int, shift: int) -> Diagnostic:
 #: the beginning of shell syntax such as `${NAME:-default}` or `${NAME#prefix}`.
 _SHELL = re.compile(r"(?<!\$)\$\{[A-Za-z_][A-Za-z0-9_]*\Z")
 _SHELL_SIGNS = (":", "#", "%", "/", "^", ",", "-", "=", "?", "+", "@")
+#: shell syntax that HCL takes for a comment or an operator, so that the error comes elsewhere: `${1##*/}`.
+_SHELL_ONLY = re.compile(r"(?<!\$)\$\{(?:[#@*?]|\w+(?:#|//|/\*|:[-=?+\d]|%%|%[.*/]|\^|,,?\}|\[@\]))")
+SHELL_ADVICE = "for the shell's own ${...}, which the task is to see, write $${...}"
+
+
+def _shell_syntax(source: Source, at: int) -> Diagnostic | None:
+    """The error for a `${...}` of the shell in the line of an offset; None: the line has none."""
+    start, end = source.text.rfind("\n", 0, at) + 1, source.text.find("\n", at)
+    found = _SHELL_ONLY.search(source.text, start, end if end >= 0 else len(source.text))
+    if found is None:
+        return None
+    return error(
+        "this is the shell's syntax, not HCL's", source.range(*found.span()), suggestion=SHELL_ADVICE
+    )
+
+
+def _from_elsewhere(source: Source, at: int) -> Diagnostic | None:
+    """The error for text of another language at an offset."""
+    if source.text.startswith("```", at):
+        advice = "remove the lines that begin with ```"
+        return error(
+            "``` marks code in Markdown, and is no part of the file",
+            source.range(at, at + 3),
+            suggestion=advice,
+        )
+    if source.text.startswith("{", at) and _COMMENTS.fullmatch(source.text, 0, at):
+        return error("JSON has no comments", source.range(0, 1), suggestion="remove what stands before the {")
+    return _shell_syntax(source, at)
+
+
+_COMMENTS = re.compile(r"(?:\s*+(?:#|//)[^\n]*+)++\s*+")
 
 
 def _lacks_comma(text: str, at: int, before: str, seen: str) -> bool:

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import re
 
+from daemon.jobspec.diagnostics import Diagnostic, warning
 from daemon.jobspec.hcl.scan import HEREDOC
+from daemon.jobspec.source import Source
 
 #: non-breaking spaces and spaces of another width: they look like plain ones.
 _SPACES = "\u00a0\u2007\u202f\u2009\u200a\u2002\u2003\u3000"
@@ -12,6 +14,17 @@ _QUOTES = "\u201c\u201d\u201e\u201f\u00ab\u00bb\u2018\u2019\u201a"
 _ANY = re.compile(f"[{_SPACES}]")
 #: such a space, or the beginning of a comment, a string or a heredoc, which must not change.
 _NEXT = re.compile(rf'[{_SPACES}]|#[^\n]*|//[^\n]*|/\*|"(?:[^"\\\n]|\\.)*"|<<')
+
+
+def with_plain_spaces(source: Source) -> list[Diagnostic]:
+    """Replace these spaces in a source. Returns a warning about the first one, if there was any."""
+    text, first = plain_spaces(source.text)
+    if first < 0:
+        return []
+    code = f"U+{ord(source.text[first]):04X}"
+    what = f"a special space ({code}), as web pages and chats have them, is read as a plain one"
+    source.text = text
+    return [warning(what, source.range(first, first + 1))]
 
 
 def plain_spaces(text: str) -> tuple[str, int]:

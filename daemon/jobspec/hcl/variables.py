@@ -19,6 +19,7 @@ from daemon.jobspec.hcl.convert import ConversionError, to_bool, to_text
 from daemon.jobspec.hcl.evaluate import constant, evaluate
 from daemon.jobspec.hcl.scope import POISON, Scope, fail
 from daemon.jobspec.hcl.types import ANY, Type, infer, read_type
+from daemon.jobspec.hcl.typing_marks import with_plain_spaces
 from daemon.jobspec.source import Range, Source
 
 _PREFIX = "NOMAD_VAR_"
@@ -62,8 +63,7 @@ def resolve_variables(
         variable_ = declared.get(key.removeprefix(_PREFIX)) if key.startswith(_PREFIX) else None
         if variable_ is not None:
             _set_text(variable_, text, f"environment variable {key}", found)
-    for name, text in inputs.var_files:
-        _read_file(name, text, declared, inputs.strict, found)
+    are_read = [_read_file(name, text, declared, inputs.strict, found) for name, text in inputs.var_files]
     for key, text in inputs.variables.items():
         variable_ = declared.get(key)
         if variable_ is not None:
@@ -80,6 +80,8 @@ def resolve_variables(
             values[variable.name] = variable.value
         elif variable.has_default:
             values[variable.name] = variable.default
+        elif not all(are_read):
+            values[variable.name] = POISON  # its value may be in the file that has an error
         else:
             advice = f"give it a default, or a value with -var {variable.name}=..."
             found.append(
@@ -170,7 +172,8 @@ def _set_text(variable: _Variable, text: str, origin: str, found: list[Diagnosti
 
 def _read_file(
     name: str, text: str, declared: dict[str, _Variable], strict: bool, found: list[Diagnostic]
-) -> None:
+) -> bool:
+    """Set the values of a variable file. False when it cannot be read."""
     from daemon.jobspec.jsontext import read_json_values
 
     source = Source(name, text)
@@ -178,6 +181,7 @@ def _read_file(
         if text.lstrip().startswith("{"):
             entries = read_json_values(source)
         else:
+            found += with_plain_spaces(source)
             body = read_body(source)
             found += body.found
             for block in body.blocks:
@@ -190,7 +194,7 @@ def _read_file(
             ]
     except DiagnosticError as failure:
         found += failure.diagnostics
-        return
+        return False
     for key, key_range, value, place in entries:
         variable = declared.get(key)
         if variable is not None:
@@ -198,6 +202,7 @@ def _read_file(
         elif strict:
             advice = nearest(key, declared) or "declare it in the job file, or drop it"
             found.append(error(f'no variable "{key}" is declared', key_range, suggestion=advice))
+    return True
 
 
 def _validate(

@@ -31,7 +31,6 @@ def build_job(fields: Fields, reader: Reader) -> Job:
     """Build the job. It is not canonical yet."""
     given = fields.pick("region", "namespace", "name", "priority", "all_at_once", "datacenters", "node_pool")
     given |= fields.pick("max_running")
-    _say_nothing(fields, "max_run_duration", reader)
     job_type = _job_type(fields, reader)
     groups = [build_group(each, fields, job_type, reader) for each in fields.blocks.get("group", [])]
     groups += [_lone_task(each, fields, job_type, reader) for each in fields.blocks.get("task", [])]
@@ -83,6 +82,7 @@ def build_group(fields: Fields, job: Fields, job_type: JobType, reader: Reader) 
     """Build a task group."""
     given = fields.pick("count", shutdown_delay_ns="shutdown_delay", max_run_duration_ns="max_run_duration")
     given |= fields.pick("max_running")
+    _say_nothing(fields, "max_run_duration", reader)
     restart = fields.one("restart")
     scaling = policies.scaling(fields.one("scaling"), given)
     if scaling is not None:
