@@ -11,6 +11,7 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from daemon.cli.text import clean, short
+from daemon.cli.views.allocs import quoted
 from daemon.cli.views.metrics import failures
 from daemon.model.alloc import Allocation
 from daemon.model.enums import Trigger
@@ -42,12 +43,14 @@ class AllocWatch:
         self._restarts: dict[tuple[str, str], int] = {}
         #: (allocation, task) -> what the task waits for.
         self._waits: dict[tuple[str, str], str] = {}
+        #: (group, task) whose last lines have been shown. Its copies and restarts mostly say the same.
+        self._quoted: set[tuple[str, str]] = set()
 
     def adopt(self, allocs: Iterable[Allocation]) -> None:
         """Take these allocations as known: they are reported only when they change."""
         for alloc in allocs:
             self._said.setdefault(alloc.id, str(alloc.client_status))
-            self._restarted(alloc)
+            self._restarted(alloc, quote=False)
 
     def step(self, allocs: Iterable[Allocation]) -> list[Line]:
         """Lines for all changes, oldest allocation first."""
@@ -67,8 +70,8 @@ class AllocWatch:
             lines.append(Line(f"... and {hidden} more allocations changed"))
         return lines
 
-    def _restarted(self, alloc: Allocation) -> list[str]:
-        """Tasks that have ended since the last step, how they ended, and when they restart."""
+    def _restarted(self, alloc: Allocation, *, quote: bool = True) -> list[str]:
+        """Tasks that have ended since the last step, how they ended, when they restart, and what they wrote last."""
         news = []
         for name, state in sorted(alloc.task_states.items()):
             before = self._restarts.get((alloc.id, name), 0)
@@ -80,6 +83,9 @@ class AllocWatch:
                 news.append(
                     f'Task "{clean(name)}" of allocation "{short(alloc.id, self._verbose)}" has ended: {how}'
                 )
+                if quote and state.last_stderr and (alloc.task_group, name) not in self._quoted:
+                    self._quoted.add((alloc.task_group, name))
+                    news += quoted(state)
         return news
 
     def _waiting(self, alloc: Allocation) -> list[str]:
