@@ -39,5 +39,15 @@ def os_error(error: OSError, console: Console) -> None:
 
 
 def no_text(error: UnicodeEncodeError, console: Console) -> None:
-    """Print an error about an argument or a file name with bytes that are not UTF-8."""
-    console.error(f"{error.object[:200]!r} is not UTF-8 text, and cannot be sent or shown")
+    """Print an error about text that cannot be sent or shown. It may be a secret, so one character stands for it."""
+    number = ord(error.object[error.start])
+    if 0xDC80 <= number <= 0xDCFF:  # how Python keeps a byte that it could not decode
+        console.error(
+            f"an argument or a file name is not UTF-8 text: it has the byte 0x{number - 0xDC00:02x}",
+            "Type it in a terminal that uses UTF-8.",
+        )
+    else:
+        console.error(
+            f"the output has the character U+{number:04X}, which the encoding {error.encoding} does not have",
+            "Use a locale with UTF-8, such as LC_ALL=C.UTF-8.",
+        )

@@ -6,7 +6,9 @@ closed the pipe; the last prints no message. `job plan` and `job run` have addit
 
 from __future__ import annotations
 
+import codecs
 import gc
+import io
 import os
 import sys
 from collections.abc import Sequence
@@ -38,6 +40,7 @@ def _guarded(args: Sequence[str]) -> int:
         sys.stderr.write("encamp needs Python 3.11 or newer; this is Python %d.%d\n" % sys.version_info[:2])  # noqa: UP031
         return 1
     _open_closed()
+    _leave_ascii()
     from daemon.cli.console import PipeClosed
 
     try:
@@ -58,6 +61,13 @@ def _open_closed() -> None:
                 os.dup2(opened, number)
                 os.close(opened)
             setattr(sys, name, open(number, "w" if number else "r", encoding="utf-8", closefd=False))  # noqa: SIM115
+
+
+def _leave_ascii() -> None:
+    """Write UTF-8 where the locale says ASCII: that means that none was chosen, and names may have any letters."""
+    for stream in (sys.stdout, sys.stderr):
+        if isinstance(stream, io.TextIOWrapper) and codecs.lookup(stream.encoding).name == "ascii":
+            stream.reconfigure(encoding="utf-8", errors=stream.errors)
 
 
 def _flush(code: int) -> int:

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import io
 import json
+import sys
 from typing import Any
 
 import pytest
@@ -238,7 +240,23 @@ def test_a_launched_job_is_found_by_its_id(agent: ScriptedAgent, encamp: Encamp)
 
 def test_text_that_is_no_utf8_is_named(with_alloc: ScriptedAgent, encamp: Encamp) -> None:
     result = encamp("job", "status", "caf\udce9")
-    assert result.code == 1 and "is not UTF-8 text" in result.err
+    assert result.code == 1 and "is not UTF-8 text: it has the byte 0xe9" in result.err
+    assert "caf" not in result.err, "an argument may be a secret"
+
+
+@pytest.mark.parametrize("encoding", ["ascii", "latin-1"])
+def test_output_in_a_locale_without_utf8(encamp: Encamp, tmp_path, monkeypatch, encoding: str) -> None:
+    file = tmp_path / "job.hcl"
+    file.write_text('job "j" {\nmeta { key = "secret €" }\ntask "t" { driver = "mock_driver" }\n}\n', "utf-8")
+    written = io.BytesIO()
+    with monkeypatch.context() as patch:
+        patch.setattr(sys, "stdout", out := io.TextIOWrapper(written, encoding))
+        result = encamp("job", "run", "-output", str(file))
+    out.detach()
+    if encoding == "ascii":
+        assert result.code == 0 and "secret €" in written.getvalue().decode()
+    else:
+        assert result.code == 1 and "U+20AC" in result.err and "secret" not in result.err
 
 
 def test_a_misspelt_job_is_guessed(agent: ScriptedAgent, encamp: Encamp) -> None:
