@@ -46,7 +46,7 @@ from daemon.rpc.methods import METHODS
 from daemon.rpc.peer import Peer
 from daemon.rpc.stream import Stream
 from daemon.rpc.whereabouts import Whereabouts
-from plugins.hosts.hosts import Hosts
+from plugins.hosts.hosts import RECORDS, Hosts
 from plugins.manager import PluginManager
 from plugins.private import private_directory
 from plugins.supervisor.client import SupervisorClient
@@ -191,7 +191,9 @@ class Agent:
         log.info("connected to server %s", self._client.address if self._client else "")
 
     async def _start_node(self) -> None:
-        self._plugins = Hosts(self.data_dir / "plugins", logging.getLogger("encamp.plugin"))
+        self._plugins = Hosts(
+            self.data_dir / RECORDS, logging.getLogger("encamp.plugin"), self.config.plugins
+        )
         plugins = PluginManager(hosts=self._plugins, may_replace=self.config.client.plugins_may_replace)
         await asyncio.to_thread(plugins.load_all)
         driverconfig.prepare(plugins)

@@ -20,6 +20,7 @@ from daemon.config.settings import (
 )
 from daemon.fetch.addresses import networks_of
 from daemon.jobspec.diagnostics import Diagnostic, error, nearest
+from daemon.jobspec.driverconfig import check_plugin_config, is_out_of_reach
 
 #: problems of a plugin's settings as (path, message).
 PluginCheck = Callable[[str, dict[str, Any]], list[tuple[str, str]]]
@@ -72,7 +73,10 @@ def check_config(config: AgentConfig, layers: Layers, check_plugin: PluginCheck 
         )
     if check_plugin is not None:
         for name, settings in config.plugins.items():
-            for path, message in check_plugin(name, settings):
+            problems = check_plugin(name, settings)
+            if problems and is_out_of_reach(name, config.data_dir):
+                continue  # the agent must start for all other tasks, and says what is wrong with the plugin
+            for path, message in problems:
                 where = path.split(".")[0].split("[")[0]
                 place = layers.place("plugin", name, "config", where) or layers.place(
                     "plugin", name, "is_set"
@@ -300,8 +304,6 @@ def _check_host_network(name: str, network: HostNetwork, need: Need) -> None:
 
 def check_plugins(name: str, settings: dict[str, Any]) -> list[tuple[str, str]]:
     """Let the plugin check its settings; a plugin that is not installed is an error."""
-    from daemon.jobspec.driverconfig import check_plugin_config
-
     return check_plugin_config(name, settings)
 
 

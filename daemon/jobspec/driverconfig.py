@@ -8,6 +8,7 @@ used leaves its driver unknown, which is no error here: the agent reports it.
 from __future__ import annotations
 
 import threading
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from daemon.jobspec.diagnostics import nearest
@@ -81,3 +82,14 @@ def check_plugin_config(plugin: str, config: dict[str, Any]) -> list[tuple[str, 
         # it does not load now: the agent starts without it, and says why
         return []
     return list(manager.check_plugin_config(plugin, config))
+
+
+def is_out_of_reach(plugin: str, data_dir: str) -> bool:
+    """Whether the agent with this directory has had a driver or device plugin that is gone now, or does not load."""
+    from plugins.hosts.hosts import RECORDS, remembered
+
+    return (
+        bool(data_dir)
+        and not _knowing(plugin).knows(plugin)
+        and plugin in remembered(Path(data_dir, RECORDS))
+    )

@@ -12,7 +12,7 @@ import asyncio
 import logging
 import threading
 import time
-from collections.abc import Coroutine
+from collections.abc import Collection, Coroutine
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, TypeVar
@@ -27,6 +27,8 @@ from plugins.private import private_directory
 
 T = TypeVar("T")
 
+#: the directory of the records in the agent's data_dir.
+RECORDS = "plugins"
 _STOP_S = 10.0
 #: seconds to wait for a plugin that has been here before.
 _KNOWN_S = 5.0
@@ -37,6 +39,24 @@ class Record(msgspec.Struct, frozen=True, kw_only=True):
 
     value: str
     description: Description
+
+
+def _read(path: Path) -> Record | None:
+    try:
+        return msgspec.json.decode(path.read_bytes(), type=Record)
+    except (OSError, ValueError):
+        return None
+
+
+def _names(description: Description) -> set[str]:
+    """The names by which the agent's configuration gives settings to what a plugin brings."""
+    return {each.name for each in description.drivers} | {each.name for each in description.devices}
+
+
+def remembered(directory: Path) -> set[str]:
+    """The drivers and device plugins that have records in this directory, also if they are not installed any more."""
+    records = map(_read, directory.glob("*.json"))
+    return {name for record in records if record is not None for name in _names(record.description)}
 
 
 class HostedPlugin:
@@ -63,9 +83,11 @@ class HostedPlugin:
 
 
 class Hosts:
-    """The processes of the plugins. `directory` has their records; `close` ends them all."""
+    """The processes of the plugins. `directory` has their records; `close` ends them all. `configured`: the names of
+    the `plugin` blocks in the agent's configuration; a removed plugin is not forgotten while one is for it."""
 
-    def __init__(self, directory: Path, logger: logging.Logger) -> None:
+    def __init__(self, directory: Path, logger: logging.Logger, configured: Collection[str] = ()) -> None:
+        self._configured = configured
         self._directory = directory
         self._logger = logger
         self._loop = asyncio.new_event_loop()
@@ -81,10 +103,7 @@ class Hosts:
             self._loop.close()
 
     def _read(self, name: str) -> Record | None:
-        try:
-            return msgspec.json.decode((self._directory / f"{name}.json").read_bytes(), type=Record)
-        except (OSError, ValueError):
-            return None
+        return _read(self._directory / f"{name}.json")
 
     def _write(self, name: str, record: Record) -> None:
         try:
@@ -152,7 +171,8 @@ class Hosts:
             self._loop.close()
             return
         for name, plugin in self._opened.items():
-            if plugin.is_removed and not plugin.is_needed:
+            is_configured = not _names(plugin.description).isdisjoint(self._configured)
+            if plugin.is_removed and not plugin.is_needed and not is_configured:
                 (self._directory / f"{name}.json").unlink(missing_ok=True)
 
         async def end() -> None:

@@ -15,6 +15,7 @@ import msgspec
 import pytest
 
 from daemon.cli.main import main
+from daemon.config.load import ConfigErrors, load_config
 from plugins.configblock import check, check_type, decode
 from plugins.docker_driver.config import DockerConfig
 from plugins.exec_driver.config import ExecConfig, ExecPluginConfig
@@ -119,8 +120,8 @@ def test_a_plugin_with_the_name_of_a_built_in_one_is_named(hosts, tmp_path, monk
 def hosts(tmp_path):
     made: list[Hosts] = []
 
-    def make() -> Hosts:
-        made.append(Hosts(tmp_path / "plugins", QUIET))
+    def make(*configured: str) -> Hosts:
+        made.append(Hosts(tmp_path / "plugins", QUIET, configured))
         return made[-1]
 
     yield make
@@ -145,6 +146,18 @@ def test_a_removed_plugin_is_remembered_while_its_tasks_need_it(hosts, tmp_path)
     last.open({})
     last.close()
     assert not record.exists()
+
+
+def test_settings_of_a_removed_plugin_do_not_keep_the_agent_from_starting(hosts, tmp_path):
+    file = tmp_path / "agent.hcl"
+    file.write_text(f'data_dir = "{tmp_path}"\nplugin "plain" {{\n config {{ enabled = true }}\n}}\n')
+    with pytest.raises(ConfigErrors, match="no plugin 'plain' is installed"):
+        load_config([file], dev=True)
+    for installed in ({"package": PLAIN}, {}):
+        agents = hosts("plain")
+        agents.open(installed)
+        agents.close()
+        assert load_config([file], dev=True).plugins["plain"] == {"enabled": True}
 
 
 @pytest.mark.parametrize("allowed", [(), ("raw_exec",)])
