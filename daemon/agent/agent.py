@@ -194,21 +194,24 @@ class Agent:
         self._plugins = Hosts(
             self.data_dir / RECORDS, logging.getLogger("encamp.plugin"), self.config.plugins
         )
-        plugins = PluginManager(hosts=self._plugins, may_replace=self.config.client.plugins_may_replace)
-        await asyncio.to_thread(plugins.load_all)
-        driverconfig.prepare(plugins)
-        port = self._client if self._client is not None else LocalServer(self._dispatcher)
-        self._node = NodeAgent(
-            node_config(self.config, self.data_dir),
-            port,
-            drivers=plugins.drivers(),
-            fingerprinters=plugins.fingerprinters(),
-            devices=plugins.devices(),
-            refused=plugins.refused,
-            supervisor=SupervisorClient.ensure,
-            on_servers=self._hear_of_servers,
-        )
-        await self._node.start()
+        config = node_config(self.config, self.data_dir)
+        # a plugin that hangs must not keep the node silent until the servers replace all of its allocations
+        with self._plugins.hurry(any(config.alloc_path.glob("*"))):
+            plugins = PluginManager(hosts=self._plugins, may_replace=self.config.client.plugins_may_replace)
+            await asyncio.to_thread(plugins.load_all)
+            driverconfig.prepare(plugins)
+            port = self._client if self._client is not None else LocalServer(self._dispatcher)
+            self._node = NodeAgent(
+                config,
+                port,
+                drivers=plugins.drivers(),
+                fingerprinters=plugins.fingerprinters(),
+                devices=plugins.devices(),
+                refused=plugins.refused,
+                supervisor=SupervisorClient.ensure,
+                on_servers=self._hear_of_servers,
+            )
+            await self._node.start()
         if self._server is not None:
             self._server.forwarder.local = _Local(self._node)
         else:

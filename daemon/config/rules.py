@@ -20,7 +20,7 @@ from daemon.config.settings import (
 )
 from daemon.fetch.addresses import networks_of
 from daemon.jobspec.diagnostics import Diagnostic, error, nearest
-from daemon.jobspec.driverconfig import check_plugin_config, is_out_of_reach
+from daemon.jobspec.driverconfig import check_plugin_config, goes_by_record
 
 #: problems of a plugin's settings as (path, message).
 PluginCheck = Callable[[str, dict[str, Any]], list[tuple[str, str]]]
@@ -73,10 +73,9 @@ def check_config(config: AgentConfig, layers: Layers, check_plugin: PluginCheck 
         )
     if check_plugin is not None:
         for name, settings in config.plugins.items():
-            problems = check_plugin(name, settings)
-            if problems and is_out_of_reach(name, config.data_dir):
-                continue  # the agent must start for all other tasks, and says what is wrong with the plugin
-            for path, message in problems:
+            if goes_by_record(name, settings, config.data_dir):
+                continue
+            for path, message in check_plugin(name, settings):
                 where = path.split(".")[0].split("[")[0]
                 place = layers.place("plugin", name, "config", where) or layers.place(
                     "plugin", name, "is_set"

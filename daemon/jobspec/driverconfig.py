@@ -69,10 +69,11 @@ def check_task_config(driver: str, config: dict[str, Any]) -> list[tuple[str, st
 
 
 def like_known_driver(driver: str) -> str:
-    """A `did you mean` sentence for a misspelt driver, or ""."""
+    """A `did you mean` sentence for a misspelt driver, what to do about a plugin that does not load, or ""."""
     from plugins.manager import PluginManager
 
-    return nearest(driver, PluginManager().names())
+    names = PluginManager().names()
+    return f"`encamp plugin doctor {driver}` says why" if driver in names else nearest(driver, names)
 
 
 def check_plugin_config(plugin: str, config: dict[str, Any]) -> list[tuple[str, str]]:
@@ -84,12 +85,18 @@ def check_plugin_config(plugin: str, config: dict[str, Any]) -> list[tuple[str, 
     return list(manager.check_plugin_config(plugin, config))
 
 
-def is_out_of_reach(plugin: str, data_dir: str) -> bool:
-    """Whether the agent with this directory has had a driver or device plugin that is gone now, or does not load."""
-    from plugins.hosts.hosts import RECORDS, remembered
+def goes_by_record(plugin: str, config: dict[str, Any], data_dir: str) -> bool:
+    """Whether the agent with this directory can take the settings of a plugin of a third party without its check.
 
-    return (
-        bool(data_dir)
-        and not _knowing(plugin).knows(plugin)
-        and plugin in remembered(Path(data_dir, RECORDS))
-    )
+    So it is when they fit what the plugin said when it last worked: the start does not wait for one that hangs now. And
+    when the plugin is gone or does not load: the agent must start for all other tasks.
+    """
+    from plugins.hosts.hosts import RECORDS, remembered
+    from plugins.manager import BUILT_IN, PluginManager
+
+    description = remembered(Path(data_dir, RECORDS), plugin) if data_dir and plugin not in BUILT_IN else None
+    if description is None:
+        return False
+    recorded = PluginManager(points={})
+    recorded.learn(description)
+    return not recorded.check_plugin_config(plugin, config) or not _knowing(plugin).knows(plugin)

@@ -34,7 +34,7 @@ log = logging.getLogger("encamp.node")
 
 _PROBE_S = 10.0
 #: seconds after which a probe that has failed is repeated at the latest.
-_FAILED_PERIOD_S = 30.0
+_FAILED_PERIOD_S = 10.0
 #: whether they come from a part of encamp, not from a plugin of a third party; the attributes.
 OwnedAttributes = tuple[bool, dict[str, str]]
 

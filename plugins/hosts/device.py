@@ -48,7 +48,8 @@ class HostedDevicePlugin(DevicePlugin):
 
     async def fingerprint(self) -> Sequence[DeviceGroup]:
         """The devices that the plugin finds."""
-        return await self.plugin.hosts.here(self._ask("fingerprint", tuple[DeviceGroup, ...]))
+        question = self._ask("fingerprint", tuple[DeviceGroup, ...])
+        return await self.plugin.hosts.here(self.plugin.in_time(question))
 
     async def reserve(self, ids: Sequence[str]) -> Reservation:
         """What a task needs to use these devices."""

@@ -268,7 +268,7 @@ class HostedDriver(Driver):
             return msgspec.structs.replace(found, description=f"Healthy again: its plugin {trouble}")
 
         try:
-            return await self.plugin.hosts.here(ask())
+            return await self.plugin.hosts.here(self.plugin.in_time(ask()))
         except DriverError as error:
             return Fingerprint(health="unhealthy", description=error.message)
 
@@ -286,7 +286,7 @@ class HostedDriver(Driver):
 
     async def held(self) -> Sequence[str]:
         """Ids of all tasks in this driver."""
-        return await self.plugin.hosts.here(self._ask("held", list[str]))
+        return await self.plugin.hosts.here(self.plugin.in_time(self._ask("held", list[str])))
 
     async def wait(self, task_id: str) -> ExitResult:
         """Wait for the end of the task, however often the plugin is started again meanwhile."""

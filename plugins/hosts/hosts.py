@@ -3,7 +3,8 @@
 Theory: the agent, its drivers and its fingerprinters use event loops and threads of their own, and all of them ask
 plugins. `here` and `wait_for` bring their calls to this loop. What a plugin brings is recorded on disk. So the tasks of
 a plugin that does not load any more, or was removed, stay known: its driver exists, does not work, and says why, until
-the plugin is back.
+the plugin is back. A node that has tasks must be heard again before the servers give them up: its start waits only
+briefly for plugins (`hurry`), and those that are late are asked again afterwards.
 """
 
 from __future__ import annotations
@@ -12,13 +13,14 @@ import asyncio
 import logging
 import threading
 import time
-from collections.abc import Collection, Coroutine
-from contextlib import suppress
+from collections.abc import Collection, Coroutine, Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, TypeVar
 
 import msgspec
 
+from plugins.common import DriverError
 from plugins.hosts.answers import Answers
 from plugins.hosts.calls import LOAD_S, Description, DriverFacts
 from plugins.hosts.process import PluginProcess
@@ -32,6 +34,8 @@ RECORDS = "plugins"
 _STOP_S = 10.0
 #: seconds to wait for a plugin that has been here before.
 _KNOWN_S = 5.0
+#: seconds that a start in a hurry waits for all plugins together, and the least that one of its questions gets.
+_HURRY_S, _QUESTION_S = 4.0, 1.0
 
 
 class Record(msgspec.Struct, frozen=True, kw_only=True):
@@ -53,10 +57,10 @@ def _names(description: Description) -> set[str]:
     return {each.name for each in description.drivers} | {each.name for each in description.devices}
 
 
-def remembered(directory: Path) -> set[str]:
-    """The drivers and device plugins that have records in this directory, also if they are not installed any more."""
-    records = map(_read, directory.glob("*.json"))
-    return {name for record in records if record is not None for name in _names(record.description)}
+def remembered(directory: Path, name: str) -> Description | None:
+    """What the plugin with this driver or device plugin brought when it last worked, also if it is gone now."""
+    records = map(_read, sorted(directory.glob("*.json")))
+    return next((each.description for each in records if each and name in _names(each.description)), None)
 
 
 class HostedPlugin:
@@ -81,6 +85,16 @@ class HostedPlugin:
         unknown = DriverFacts(name=self.process.name, task_config=ANYTHING, plugin_config=ANYTHING)
         return Description(drivers=(unknown,))
 
+    async def in_time(self, question: Coroutine[Any, Any, T]) -> T:
+        """The answer to a question that the agent's start waits for. Raises: DriverError when it cannot wait longer."""
+        due_s = self.hosts.due_s
+        try:
+            async with asyncio.timeout(None if due_s is None else max(_QUESTION_S, due_s - time.monotonic())):
+                return await question
+        except TimeoutError:
+            why = self.process.problem or "did not answer in time while the agent started"
+            raise DriverError(f"plugin {self.process.name!r} {why}", recoverable=True) from None
+
 
 class Hosts:
     """The processes of the plugins. `directory` has their records; `close` ends them all. `configured`: the names of
@@ -94,6 +108,17 @@ class Hosts:
         self._thread = threading.Thread(target=self._run, name="encamp-plugins", daemon=True)
         self._owners: list[asyncio.Task[None]] = []
         self._opened: dict[str, HostedPlugin] = {}
+        #: until when a start in a hurry waits for plugins, on the monotonic clock; None: there is no hurry.
+        self.due_s: float | None = None
+
+    @contextmanager
+    def hurry(self, is_needed: bool = True) -> Iterator[None]:
+        """Within this block all plugins together get only a few seconds to load and to say what they find."""
+        self.due_s = time.monotonic() + _HURRY_S if is_needed else None
+        try:
+            yield
+        finally:
+            self.due_s = None
 
     def _run(self) -> None:
         asyncio.set_event_loop(self._loop)
@@ -130,6 +155,8 @@ class Hosts:
             plugin.is_removed = name in removed
             # with a record the node need not wait long for a plugin that hangs
             limit_s = LOAD_S if records.get(name) is None else _KNOWN_S
+            if self.due_s is not None:
+                limit_s = self.due_s - _QUESTION_S - began_s
             with suppress(TimeoutError):
                 self.wait_for(plugin.process.first_outcome(), max(0.0, began_s + limit_s - time.monotonic()))
             record = Record(value=plugin.process.value, description=plugin.description)
@@ -171,6 +198,11 @@ class Hosts:
             self._loop.close()
             return
         for name, plugin in self._opened.items():
+            record = Record(value=plugin.process.value, description=plugin.description)
+            if record != self._read(name) and plugin.process.generation:
+                self._write(
+                    name, record
+                )  # it has loaded after the agent's start, and is used from the next one on
             is_configured = not _names(plugin.description).isdisjoint(self._configured)
             if plugin.is_removed and not plugin.is_needed and not is_configured:
                 (self._directory / f"{name}.json").unlink(missing_ok=True)

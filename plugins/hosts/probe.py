@@ -19,11 +19,11 @@ class HostedFingerprinter(Fingerprinter):
     plugin: ClassVar[HostedPlugin]
 
     def probe(self, context: ProbeContext) -> ProbeResult:
-        """Ask the plugin. Raises RuntimeError, which names it."""
+        """Ask the plugin. Raises RuntimeError or DriverError, which names it."""
         ground = Ground(data_dir=str(context.data_dir), overrides=context.overrides)
         who = f"plugin {self.plugin.process.name!r}"
         try:
-            return self.plugin.hosts.wait_for(self._ask(ground), _PROBE_S)
+            return self.plugin.hosts.wait_for(self.plugin.in_time(self._ask(ground)), _PROBE_S)
         except (WrongAnswer, Unexpected) as error:
             raise RuntimeError(f"{who} has a fault: {error}") from error
         except ChannelLost:

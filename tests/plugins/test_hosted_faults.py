@@ -10,8 +10,11 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
+from plugins.driver import DriverContext, DriverError
 from plugins.hosts import driver as hosted
-from plugins.hosts.hosts import Hosts
+from plugins.hosts import hosts as hosts_module
+from plugins.hosts import process
+from plugins.hosts.hosts import Hosts, remembered
 from plugins.kit_bench import Bench, eventually
 
 
@@ -97,3 +100,30 @@ async def test_nothing_large_reaches_the_servers(bench):
     (event,) = await eventually(lambda: events, "the event")
     assert (len(event.message), event.details) == (4000, {})
     await bench.driver.destroy(task.id)
+
+
+async def test_a_start_in_a_hurry_does_not_wait_for_a_plugin_that_hangs(tmp_path, monkeypatch):
+    """And what a plugin brings that loads later is known at the next start."""
+    gate = tmp_path / "gate"
+    os.mkfifo(gate)
+    code = f"open({str(gate)!r}).read()\nfrom tests.plugins.strangers.moody import encamp_drivers\n"
+    (tmp_path / "late_plugin.py").write_text(code)
+    monkeypatch.syspath_prepend(tmp_path)
+    # without the hurry, each of these waits would outlast the test
+    monkeypatch.setattr(hosts_module, "LOAD_S", 3600.0)
+    monkeypatch.setattr(process, "LOAD_S", 3600.0)
+    monkeypatch.setattr(hosted.HostedDriver._channel, "__defaults__", (3600.0,))
+    monkeypatch.setattr(hosts_module, "_HURRY_S", 0.0)
+    monkeypatch.setattr(hosts_module, "_QUESTION_S", 0.05)
+    hosts = Hosts(tmp_path / "records", logging.getLogger("test.hosts"))
+    try:
+        with hosts.hurry():
+            late = hosts.open({"late": "late_plugin"})["late"]
+            kind = hosted.hosted_driver(late, late.description.drivers[0])
+            with pytest.raises(DriverError, match="plugin 'late' has not started yet"):
+                await kind(DriverContext(node_id="n", node_name="n", data_dir=tmp_path)).held()
+        gate.write_text("")
+        await eventually(lambda: late.process.generation, "the plugin", 60)
+    finally:
+        hosts.close()
+    assert remembered(tmp_path / "records", "moody") == late.description

@@ -16,6 +16,7 @@ import pytest
 
 from daemon.cli.main import main
 from daemon.config.load import ConfigErrors, load_config
+from daemon.jobspec.driverconfig import like_known_driver
 from plugins.configblock import check, check_type, decode
 from plugins.docker_driver.config import DockerConfig
 from plugins.exec_driver.config import ExecConfig, ExecPluginConfig
@@ -214,3 +215,9 @@ def test_a_plugin_that_fails_brings_nothing_and_the_doctor_says_why(tmp_path, mo
     assert descriptions({"gone": "no_such_module_anywhere"}) == {"gone": Description()}
     (finding,) = findings("gone", "no_such_module_anywhere")
     assert "No module named 'no_such_module_anywhere'" in finding.problem
+
+
+def test_a_driver_whose_plugin_does_not_load_is_not_taken_for_a_misspelt_one(monkeypatch):
+    monkeypatch.setattr(PluginManager, "names", lambda self: ["moody"])
+    assert like_known_driver("moody") == "`encamp plugin doctor moody` says why"
+    assert like_known_driver("mody") == 'did you mean "moody"?'
