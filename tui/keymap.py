@@ -15,7 +15,7 @@ def read_keys() -> tuple[dict[str, str], str]:
     home = os.environ.get("XDG_CONFIG_HOME") or str(Path.home() / ".config")
     path = Path(home, "encamp", "keys.toml")
     try:
-        given = tomllib.loads(read_text(path.read_bytes()))
+        given = tomllib.loads(read_text(path.read_bytes()).replace("\u00a0", " "))
     except FileNotFoundError:
         return {}, ""
     except (OSError, NotText, tomllib.TOMLDecodeError) as error:

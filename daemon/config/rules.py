@@ -20,6 +20,7 @@ from daemon.config.settings import (
 )
 from daemon.fetch.addresses import networks_of
 from daemon.jobspec.diagnostics import Diagnostic, error, nearest
+from daemon.jobspec.driverconfig import check_plugin_config, goes_by_record
 
 #: problems of a plugin's settings as (path, message).
 PluginCheck = Callable[[str, dict[str, Any]], list[tuple[str, str]]]
@@ -72,6 +73,8 @@ def check_config(config: AgentConfig, layers: Layers, check_plugin: PluginCheck 
         )
     if check_plugin is not None:
         for name, settings in config.plugins.items():
+            if goes_by_record(name, settings, config.data_dir):
+                continue
             for path, message in check_plugin(name, settings):
                 where = path.split(".")[0].split("[")[0]
                 place = layers.place("plugin", name, "config", where) or layers.place(
@@ -300,8 +303,6 @@ def _check_host_network(name: str, network: HostNetwork, need: Need) -> None:
 
 def check_plugins(name: str, settings: dict[str, Any]) -> list[tuple[str, str]]:
     """Let the plugin check its settings; a plugin that is not installed is an error."""
-    from daemon.jobspec.driverconfig import check_plugin_config
-
     return check_plugin_config(name, settings)
 
 

@@ -8,6 +8,7 @@ used leaves its driver unknown, which is no error here: the agent reports it.
 from __future__ import annotations
 
 import threading
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from daemon.jobspec.diagnostics import nearest
@@ -68,10 +69,11 @@ def check_task_config(driver: str, config: dict[str, Any]) -> list[tuple[str, st
 
 
 def like_known_driver(driver: str) -> str:
-    """A `did you mean` sentence for a misspelt driver, or ""."""
+    """A `did you mean` sentence for a misspelt driver, what to do about a plugin that does not load, or ""."""
     from plugins.manager import PluginManager
 
-    return nearest(driver, PluginManager().names())
+    names = PluginManager().names()
+    return f"`encamp plugin doctor {driver}` says why" if driver in names else nearest(driver, names)
 
 
 def check_plugin_config(plugin: str, config: dict[str, Any]) -> list[tuple[str, str]]:
@@ -81,3 +83,20 @@ def check_plugin_config(plugin: str, config: dict[str, Any]) -> list[tuple[str, 
         # it does not load now: the agent starts without it, and says why
         return []
     return list(manager.check_plugin_config(plugin, config))
+
+
+def goes_by_record(plugin: str, config: dict[str, Any], data_dir: str) -> bool:
+    """Whether the agent with this directory can take the settings of a plugin of a third party without its check.
+
+    So it is when they fit what the plugin said when it last worked: the start does not wait for one that hangs now. And
+    when the plugin is gone or does not load: the agent must start for all other tasks.
+    """
+    from plugins.hosts.hosts import RECORDS, remembered
+    from plugins.manager import BUILT_IN, PluginManager
+
+    description = remembered(Path(data_dir, RECORDS), plugin) if data_dir and plugin not in BUILT_IN else None
+    if description is None:
+        return False
+    recorded = PluginManager(points={})
+    recorded.learn(description)
+    return not recorded.check_plugin_config(plugin, config) or not _knowing(plugin).knows(plugin)
