@@ -70,7 +70,7 @@ def networks(tmp_path: Path) -> Iterator[CniNetworks]:
     files = tmp_path / "config"
     files.mkdir()
     (files / "10-lan.conflist").write_text(
-        json.dumps({"cniVersion": "0.4.0", "name": "Lan", "plugins": plugins})
+        json.dumps({"cniVersion": "0.4.0", "name": "Lan", "plugins": plugins}), encoding="utf-8-sig"
     )
     (files / "20-lan.conf").write_text('{"name": "Lan", "type": "loopback"}')
     (files / "30-odd.conf").write_text('{"name": "odd", "type": "no-such-plugin"}')

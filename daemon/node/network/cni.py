@@ -25,6 +25,7 @@ import msgspec
 from daemon.model.job import Job, TaskGroup
 from daemon.model.node import Node, NodeNetwork
 from daemon.model.resources import AllocatedPort
+from daemon.model.text import NotText, read_text
 from daemon.node.env.interpolate import Interpolator
 from daemon.node.network import programs
 from daemon.node.network.links import is_namespace
@@ -123,10 +124,10 @@ class CniNetworks:
 
     def _read(self, path: Path) -> None:
         try:
-            chain = read_chain(path.read_text())
+            chain = read_chain(read_text(path.read_bytes()))
             for plugin in chain.plugins:
                 self._program(plugin)
-        except (OSError, ValueError, NetworkProblem) as error:
+        except (OSError, ValueError, NotText, NetworkProblem) as error:
             log.warning("the network of %s is not offered: %s", path, error)
             return
         self._chains.setdefault(chain.name, chain)
