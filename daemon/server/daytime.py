@@ -22,6 +22,7 @@ from daemon.model.node import DrainMetadata, DrainStrategy, Node, NodeEvent, Nod
 from daemon.model.scaling import ScalingEvent
 from daemon.model.server import ServerHealth
 from daemon.model.tasks import TaskEvent, TaskState
+from daemon.model.variable import RootKey
 from daemon.state.calendar import Calendar
 
 #: which fields of the state's structs contain the cluster's time.
@@ -40,6 +41,7 @@ MOMENTS: dict[type[msgspec.Struct], tuple[str, ...]] = {
     NodeEvent: ("timestamp_ns",),
     NodeQuarantine: ("since_ns",),
     RescheduleEvent: ("reschedule_time_ns",),
+    RootKey: ("create_time_ns",),
     ScalingEvent: ("time_ns",),
     ServerHealth: ("stable_since_ns",),
     TaskEvent: ("time_ns",),

@@ -216,3 +216,36 @@ async def test_a_nodes_clock_has_no_say_in_when_its_work_is_replaced(host: Host,
     assert 20 < (waiting.wait_until_ns - kit.server.context.clock.now_ns()) / NS_PER_S <= 30
     shown = await kit.call(methods.ALLOC_GET, m.IdQuery(id=alloc.id))
     assert abs(shown.allocation.task_states["t"].finished_at_ns / NS_PER_S - host.time.wall_s()) < 5
+
+
+async def test_root_keys_grow_old_by_the_time_that_passes(host: Host) -> None:
+    """Tokens are worth nothing without the key that has signed them, so a wrong clock must not remove it."""
+    await host.kit.call(methods.VARIABLE_PUT, m.VariablePutRequest(path="a", items={"k": "v"}))
+    keeper, variables = host.kit.server.leader.keeper, host.kit.server.context.state.variables
+
+    async def keys_after_a_pass() -> list[str]:
+        await keeper.look_after()
+        return [key.id for key in variables.root_keys]
+
+    (first,) = await keys_after_a_pass()
+    host.time.ahead_s = 365 * DAY_S
+    assert await keys_after_a_pass() == [first]
+    host.time.ahead_s, host.time.passed_s = -365 * DAY_S, 31 * DAY_S
+    second, old = await keys_after_a_pass()
+    assert old == first
+    host.time.ahead_s = 365 * DAY_S
+    assert await keys_after_a_pass() == [second, first]
+    host.time.ahead_s, host.time.passed_s = -365 * DAY_S, 62 * DAY_S
+    assert (await keys_after_a_pass())[1:] == [second]
+
+
+async def test_people_read_the_time_of_day_at_which_a_root_key_was_made(host: Host) -> None:
+    await host.kit.run(make_job("web"))
+    await host.kit.close()
+    host.time.passed_s = 8 * HOUR_S
+    await host.start()
+    state = host.kit.server.context.state
+    await host.kit.until("the calendar", lambda: state.calendar.steps)
+    await host.kit.call(methods.VARIABLE_PUT, m.VariablePutRequest(path="a", items={"k": "v"}))
+    (key,) = (await host.kit.call(methods.ROOT_KEY_LIST, m.Query())).keys
+    assert abs(key.create_time_ns / NS_PER_S - host.time.wall_s()) < 60

@@ -84,7 +84,7 @@ class Keeper:
         self.wake()
 
     async def _renew_keys(self, *, is_due: bool) -> None:
-        now_ns = self._context.clock.wall_ns()
+        now_ns = self._context.clock.now_ns()
         keys = self._context.state.variables.root_keys
         after = [self._encrypter.wrapped_anew(key) for key in keys]
         if not keys or is_due or now_ns - keys[0].create_time_ns > AGE_NS:
@@ -144,7 +144,7 @@ class Keeper:
         variables = self._context.state.variables
         keys = variables.root_keys
         used = {each.key_id for each in variables.below("")} | {keys[0].id}
-        now_ns = self._context.clock.wall_ns()
+        now_ns = self._context.clock.now_ns()
         # an old key is followed by the one before it in the list
         used |= {
             key.id
