@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import errno
 import random
 from contextlib import asynccontextmanager
 
@@ -15,6 +16,7 @@ from daemon.model.template import Identity, Secret
 from daemon.node.disk import memory
 from daemon.node.disk.layout import AllocLayout
 from daemon.node.runner import last_lines
+from daemon.node.templates import files, hand
 from daemon.node.templates.given import black_out
 from daemon.node.templates.identities import Identities
 from daemon.node.templates.render import _missing
@@ -66,6 +68,36 @@ async def test_a_variable_that_is_gone_holds_up_its_own_file_only(tmp_path):
         await until(lambda: events(server, alloc, "Signaling") and events(server, alloc))
         assert [(folder / name).read_text() for name in ("local/file", "local/other")] == ["one", "second"]
         assert events(server, alloc) == ["The last files stay in place: Missing: variable nomad/jobs/job"]
+
+
+def no_space(*args):
+    raise OSError(errno.ENOSPC, "No space left on device")
+
+
+async def test_a_file_that_found_no_space_is_written_when_there_is_some(tmp_path, monkeypatch):
+    monkeypatch.setattr(hand, "_AGAIN_S", 0.01)
+    server = sources()
+    async with started(tmp_path, server, template(VARIABLE)) as (_, alloc, folder):
+        with monkeypatch.context() as full:
+            full.setattr(files, "write_file", no_space)
+            server.write("nomad/jobs/job", word="two")
+            await until(lambda: events(server, alloc))
+        await until(lambda: restarts(server, alloc))
+        assert (folder / "local/file").read_text() == "two"
+        assert len(events(server, alloc)) == 1
+
+
+async def test_a_change_that_is_taken_back_while_the_disk_is_full_leaves_the_file_too(tmp_path, monkeypatch):
+    """The secrets are in memory, so the file is written, and only the note about it finds no space."""
+    server = sources()
+    async with started(tmp_path, server, template(VARIABLE, "secrets/file")) as (_, alloc, folder):
+        with monkeypatch.context() as full:
+            full.setattr(files, "write_marks", no_space)
+            server.write("nomad/jobs/job", word="two")
+            await until(lambda: events(server, alloc))
+            assert (folder / "secrets/file").read_text() == "two"
+            server.write("nomad/jobs/job", word="one")
+            await until(lambda: (folder / "secrets/file").read_text() == "one")
 
 
 @pytest.mark.parametrize("reader", ["once", "secret"])

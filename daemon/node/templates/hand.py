@@ -39,7 +39,7 @@ from plugins.driver import Capabilities, DriverError
 Before = Callable[[Capabilities, Mapping[str, str]], Awaitable[None]]
 
 _QUIET_NS, _QUIET_MAX_NS = NS_PER_S, 10 * NS_PER_S
-#: until a token whose file could not be written is tried again.
+#: until a file that could not be written is tried again.
 _AGAIN_S = 10.0
 #: drivers with a file system of their own whose tasks run as users of the machine.
 _OF_ALLOC_USER = ("exec", "java")
@@ -69,6 +69,8 @@ class TemplateHand:
         sign = partial(deps.sources.tokens, placed().alloc.id, name)
         self._identities = Identities(layout, name, sign, deps.random_, deps.now_ns)
         self._loops: list[asyncio.Task[None]] = []
+        #: files that were written while their marks could not be stored: what they hold is not known.
+        self._unmarked: set[str] = set()
         task = self._task
         self._gets_any = bool(task.templates or task.secrets or task.identities)
         kept = given.load(layout, name) if self._gets_any else None
@@ -194,13 +196,15 @@ class TemplateHand:
                     continue
                 fresh = files.mark(texts[path])
                 is_old = marks.get(path) == fresh and files.exists(self._layout, self._name, path)
-                if not is_old or (is_start and policy.render_templates):
+                if not is_old or path in self._unmarked or (is_start and policy.render_templates):
                     files.write_file(self._layout, self._name, path, texts[path], template, owner)
+                    self._unmarked.add(path)
                     marks[path] = fresh
             if marks != before:
                 files.write_marks(self._layout, self._name, marks)
         except (OSError, InvalidInput) as error:
             raise TemplateTrouble(f"{path} cannot be written: {error}", is_final=False) from None
+        self._unmarked.difference_update(texts)
         return marks
 
     # while it runs
@@ -239,15 +243,16 @@ class TemplateHand:
             self._given.told = await asyncio.to_thread(files.read_marks, self._layout, self._name)
         said = ""
         while not all(each.once for each in self._task.templates):
-            seen = self._reader.changed.value
+            seen, again_s = self._reader.changed.value, None
             try:
                 problem = await self._change(capabilities, teller)
             except TemplateTrouble as error:
-                problem = f"The last files stay in place: {error}"
+                # nothing wakes us when a full disk has space again
+                problem, again_s = f"The last files stay in place: {error}", _AGAIN_S
             if problem and problem != said:
                 self._tell(problem)
             said = problem
-            await self._reader.changed.wait_past(seen)
+            await self._reader.changed.wait_past(seen, timeout_s=again_s)
             await self._quiet()
 
     async def _change(self, capabilities: Capabilities, teller: Teller) -> str:
@@ -291,6 +296,7 @@ class TemplateHand:
         texts, why = await self._renderer.possible(templates, around._replace(rendered_ns=got.rendered_ns))
         marks = await asyncio.to_thread(files.read_marks, self._layout, self._name)
         new = {path for path, text in texts.items() if files.mark(text) != marks.get(path)}
+        new |= self._unmarked & texts.keys()
         timed = [each for each in templates if each.destination in new and _may_show_time(each)]
         if timed:
             texts.update((await self._renderer.possible(timed, around))[0])
