@@ -88,6 +88,19 @@ class HttpDoor:
             asyncio.get_running_loop().remove_reader(each)
 
     async def _serve(self) -> None:
+        try:
+            code = await self._run()
+        except OSError as error:
+            log.error("the process that answers HTTP was not started, and is tried again: %s", error)
+        else:
+            log.error(
+                "the process that answers HTTP has ended with %d; the next request starts another", code
+            )
+        await asyncio.sleep(_AGAIN_S)
+        self._wait()
+
+    async def _run(self) -> int:
+        """Run one process to its end. Returns its exit code. Raises: OSError."""
         config = self._config
         numbers = tuple(each.fileno() for each in self._sockets)
         setup = HttpSetup(
@@ -102,10 +115,7 @@ class HttpDoor:
         )
         assert process.stdin is not None
         process.stdin.write(msgspec.json.encode(setup) + b"\n")
-        code = await process.wait()
-        log.error("the process that answers HTTP has ended with %d; the next request starts another", code)
-        await asyncio.sleep(_AGAIN_S)
-        self._wait()
+        return await process.wait()
 
     @staticmethod
     def _failed(task: str, error: BaseException) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import http.client
 import json
 import os
@@ -164,6 +165,18 @@ async def test_a_process_that_dies_is_replaced(site, monkeypatch):
         except OSError:
             assert time.monotonic() < end
             await asyncio.sleep(0.05)
+
+
+async def test_a_process_that_could_not_be_started_is_started_later(site, monkeypatch):
+    monkeypatch.setattr("daemon.agent.http_door._AGAIN_S", 0.0)
+    start = asyncio.create_subprocess_exec
+
+    async def fail_once(*words, **options):
+        monkeypatch.setattr(asyncio, "create_subprocess_exec", start)
+        raise OSError(errno.EMFILE, "Too many open files")
+
+    monkeypatch.setattr(asyncio, "create_subprocess_exec", fail_once)
+    assert await site.read("/v1/services") == []
 
 
 def test_who_may_ask():
