@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import socket
-from contextlib import closing
+from contextlib import ExitStack, closing
 
 import dns.asyncquery
 import dns.flags
@@ -150,6 +150,22 @@ async def test_a_client_that_holds_connections_shuts_out_only_itself(data_dir, m
             query = dns.message.make_query("web.service.encamp", "A")
             assert told(await dns.asyncquery.udp(query, place[0], 30, place[1], "127.0.53.2")) == ["10.0.0.1"]
         await until(lambda: not agent.names._busy)
+
+
+async def test_idle_connections_leave_the_agent_the_files_that_it_needs(data_dir, monkeypatch):
+    """ZeroMQ ends a process that cannot open another file."""
+    monkeypatch.setattr(responder, "files_for_others", lambda: 64)
+    async with running(data_dir, Knowing(), dns=("127.0.53.1", 0)) as agent:
+        place = ("127.0.53.1", agent.names.port)
+        with ExitStack() as held:
+            for number in range(2, 22):
+                reader, writer = await asyncio.open_connection(*place, local_addr=(f"127.0.53.{number}", 0))
+                held.enter_context(closing(writer))
+            assert await asyncio.wait_for(reader.read(), 10) == b""
+            assert agent.names._busy.total() == 8
+        await until(lambda: not agent.names._busy)
+        query = dns.message.make_query("web.service.encamp", "A")
+        assert told(await dns.asyncquery.tcp(query, place[0], 30, place[1])) == ["10.0.0.1"]
 
 
 async def test_a_port_in_use_does_not_keep_the_agent_from_working(data_dir):

@@ -145,7 +145,9 @@ EOF
 
 @command("init", example="encamp job init\nencamp job run example.nomad.hcl")
 @click.argument("file", required=False, default=DEFAULT_NAME)
-@option("-short/-full", "short", help="Leave out comments and optional blocks, or write them. Default: -full.")
+@option(
+    "-short/-full", "short", help="Leave out comments and optional blocks, or write them. Default: -full."
+)
 @click.pass_context
 def init(ctx: click.Context, file: str, short: bool) -> None:
     """Write an example job file, by default example.nomad.hcl. Never overwrites a file."""

@@ -22,12 +22,17 @@ from daemon.aio.scope import Scope
 from daemon.node.names.lookup import Lookup
 from daemon.node.names.upstream import ask_upstream, read_message, write_message
 from daemon.node.network.kinds import AllNetworks
+from daemon.rpc.doorstep import files_for_others
 
 log = logging.getLogger("encamp.dns")
 
 #: queries and connections in progress: in all, and of one address. Further ones are dropped.
 _BUSY_MAX = 512
 CLIENT_MAX = 128
+#: each of them needs up to two open files. Where these are few, all together must fit into the agent's reserve.
+_FILES_PER_QUERY = 8
+#: until the next try, when a connection could not be accepted.
+_AGAIN_S = 1.0
 #: for one query over TCP with its answer.
 _STREAM_S = 15.0
 _QUERY_MAX = 1232
@@ -67,13 +72,13 @@ class Responder:
                     each.setsockopt(socket.IPPROTO_IP, _IP_FREEBIND, 1)
                     each.bind((address, port))
                     port = each.getsockname()[1]
-                server = await asyncio.start_server(lambda *ends: self._connected(clients, *ends), sock=tcp)
-                opened.callback(server.close)
+                tcp.listen()
                 self._sockets.push(opened.pop_all())
         except OSError as error:
             log.info("DNS is not answered at %s:%d: %s; set ports.dns", address, port, error.strerror)
             return 0
         self._scope.spawn(self._receive(udp, clients), address)
+        self._scope.spawn(self._accept(tcp, clients), address)
         log.info("DNS is answered at %s:%d", address, port)
         return port
 
@@ -83,21 +88,31 @@ class Responder:
             self._admit(sender[0], clients, self._serve_datagram(udp, query, sender))
             await asyncio.sleep(0)
 
-    def _connected(
-        self, clients: ipaddress.IPv4Network, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
-    ) -> None:
-        client = writer.get_extra_info("peername")[0]
-        if serving := self._admit(client, clients, self._serve_stream(reader, writer, client)):
-            serving.add_done_callback(lambda _: writer.transport.abort())
+    async def _accept(self, tcp: socket.socket, clients: ipaddress.IPv4Network) -> None:
+        # one at a time: asyncio's own server opens a hundred before it lets us refuse the first
+        while True:
+            try:
+                connection, sender = await asyncio.get_running_loop().sock_accept(tcp)
+            except OSError as error:
+                log.warning("a connection for DNS was not accepted: %s", error)
+                await asyncio.sleep(_AGAIN_S)
+                continue
+            self._connected(connection, sender[0], clients)
+            await asyncio.sleep(0)
+
+    def _connected(self, connection: socket.socket, client: str, clients: ipaddress.IPv4Network) -> None:
+        if serving := self._admit(client, clients, self._serve_stream(connection, client)):
+            serving.add_done_callback(lambda _: connection.close())
         else:
-            writer.close()
+            connection.close()
 
     def _admit(
         self, client: str, clients: ipaddress.IPv4Network, work: Coroutine[Any, Any, None]
     ) -> asyncio.Task[None] | None:
         # other machines can send packets to the bridge's address, too
         is_known = ipaddress.IPv4Address(client) in clients
-        if not is_known or len(self._scope) >= _BUSY_MAX or self._busy[client] >= CLIENT_MAX:
+        most = min(_BUSY_MAX, files_for_others() // _FILES_PER_QUERY)
+        if not is_known or self._busy.total() >= most or self._busy[client] >= min(CLIENT_MAX, most // 2):
             work.close()
             return None
         self._busy[client] += 1
@@ -116,10 +131,10 @@ class Responder:
             with suppress(OSError):
                 udp.sendto(answer, sender)
 
-    async def _serve_stream(
-        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, client: str
-    ) -> None:
-        with suppress(OSError, EOFError):
+    async def _serve_stream(self, connection: socket.socket, client: str) -> None:
+        with suppress(OSError, EOFError), ExitStack() as opened:
+            reader, writer = await asyncio.open_connection(sock=connection)
+            opened.callback(writer.transport.abort)
             while True:
                 async with asyncio.timeout(_STREAM_S):
                     answer = await self._answer(
