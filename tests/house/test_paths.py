@@ -9,7 +9,13 @@ ROOT = Path(__file__).resolve().parents[2]
 #: where files below allocations are touched.
 PLACES = (
     "daemon/node/disk",
+    "daemon/node/artifacts/fetcher.py",
+    "daemon/node/artifacts/hand.py",
     "daemon/node/artifacts/staging.py",
+    "daemon/node/migration.py",
+    "daemon/node/runner",
+    "daemon/node/services",
+    "daemon/node/templates",
     "daemon/node/serve",
     "plugins/folder.py",
     "plugins/mounts.py",

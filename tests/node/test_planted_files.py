@@ -11,16 +11,22 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from daemon.fetch.order import OUT
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.errors import EncampError
 from daemon.model.job import DispatchPayload
 from daemon.model.payload import pack_payload
+from daemon.model.template import Template
+from daemon.node.artifacts import staging
+from daemon.node.disk import transfer
 from daemon.node.disk.contain import list_directory, open_file
 from daemon.node.disk.layout import AllocLayout
 from daemon.node.disk.payload import write_payload
 from daemon.node.disk.prepare import TaskDirs, move_sticky, prepare, remove, tear_down
 from daemon.node.disk.volumes import show
 from daemon.node.serve.logs import LogReader
+from daemon.node.templates import files
+from daemon.rpc.calls.disks import Position
 from plugins import mounts
 from plugins.driver import Capabilities, DriverError, Mount
 from plugins.folder import Folder
@@ -83,7 +89,30 @@ def take_over(layout, outside):
         remove(after)
 
 
+def put_artifact(layout, outside):
+    with staging.staging(layout, "web", -1, -1) as folder:
+        with folder.reach((OUT, "in"), make=0o755) as inner:
+            inner.write("file", b"fetched")
+        staging.put(folder, layout, ("web", "local"))
+
+
+def render(layout, outside):
+    owner = (65534, 65534)
+    files.write_file(layout, "web", "local/in/file", "text", Template(), owner)
+    files.write_file(layout, "image", "secrets/file", "text", Template(), owner)
+
+
+def send_disk(layout, outside):
+    page = transfer.read_page(layout, ("web", "image"), Position())
+    # a second name of a file is that file, and a task can only make one for files that it may write
+    assert (outside / "file").stat().st_nlink > 1 or all(each.data != b"precious" for each in page.pieces)
+
+
 WORK = {
+    "an artifact": put_artifact,
+    "a template": render,
+    "the source of a template": lambda layout, _: files.read_file(layout, "web", "local/in/file"),
+    "sending its data": send_disk,
     "a payload": lambda layout, _: write_payload(layout, "web", "in/file", b"payload"),
     "volumes": show_volumes,
     "the directories again": lambda layout, _: prepare(layout, TASKS),
