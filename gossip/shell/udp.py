@@ -2,9 +2,10 @@
 
 Theory: this class reads the UDP socket itself, many packets at a time, because asyncio's endpoint needs one callback
 for each. A packet that cannot be sent at once is dropped: UDP guarantees nothing, and gossip repeats its messages.
-Inbound streams have a deadline, a limit of 128 at the same time, and a common limit for buffered bytes. A FrameReader
-reads each frame, and does not trust its header. A member that listens on `::` reaches IPv4 members too: the kernel
-writes their addresses as `::ffff:10.0.0.1`, and only this module sees them in that form.
+Inbound streams have a deadline, a limit of 128 at the same time (fewer if the process may open few files), and a
+common limit for buffered bytes. A FrameReader reads each frame, and does not trust its header. A member that listens on
+`::` reaches IPv4 members too: the kernel writes their addresses as `::ffff:10.0.0.1`, and only this module sees them in
+that form.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ from __future__ import annotations
 import asyncio
 import errno
 import ipaddress
+import resource
 import socket
 from contextlib import suppress
 from typing import Any
@@ -26,6 +28,10 @@ from gossip.wire.stream import FrameReader
 _CHUNK_BYTES = 64 * 1024
 _BUFFER_BYTES = 1024 * 1024
 _BIND_TRIES = 20
+#: streams that asyncio opens before we can refuse the first, and streams that the kernel keeps waiting.
+_ACCEPTED_AT_ONCE, _BACKLOG = 4, 128
+#: strangers can open streams, so these get one in so many of the files that the process may open.
+_FILES_PER_STREAM = 8
 _MAPPED = "::ffff:"
 
 
@@ -52,9 +58,15 @@ class UdpTransport:
         address = self._packets.getsockname()[:2]
         # nothing is awaited before the server is known here, so that `close` can end it after a cancelled start
         self._server = await asyncio.start_server(
-            self._accept, sock=self._streams, limit=_CHUNK_BYTES, start_serving=False
+            self._accept,
+            sock=self._streams,
+            limit=_CHUNK_BYTES,
+            backlog=_ACCEPTED_AT_ONCE,
+            start_serving=False,
         )
         await self._server.start_serving()
+        if self._streams is not None:  # or it was closed meanwhile
+            self._streams.listen(_BACKLOG)
         asyncio.get_running_loop().add_reader(self._packets.fileno(), self._readable)
         return (str(address[0]), int(address[1]))
 
@@ -125,7 +137,8 @@ class UdpTransport:
     # ---- streams
 
     def _accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        if self._inbound >= limits.STREAMS_INBOUND_MAX:
+        files = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
+        if self._inbound >= min(limits.STREAMS_INBOUND_MAX, files // _FILES_PER_STREAM):
             self.streams_refused += 1
             writer.transport.abort()
             return

@@ -212,6 +212,23 @@ async def test_too_many_streams_are_closed_at_once(members: list[Gossip]) -> Non
     assert living(members[0]) == {"m0", "m1"}
 
 
+async def test_streams_leave_a_process_with_few_files_most_of_them(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def silent(frame: bytes, peer: object) -> None:
+        raise AssertionError("nothing was sent")
+
+    transport = UdpTransport("127.0.0.1", 0, stream_timeout_s=600)
+    address = await transport.open(lambda data, peer: None, silent, b"")
+    monkeypatch.setattr("resource.getrlimit", lambda kind: (64, 64))
+    held = [await asyncio.open_connection(*address) for _ in range(20)]
+    try:
+        assert await asyncio.wait_for(held[-1][0].read(), 30) == b""
+        assert transport.streams_refused == 12
+    finally:
+        for _, writer in held:
+            writer.close()
+        await transport.close()
+
+
 async def test_joins_say_why_they_failed(members: list[Gossip]) -> None:
     await start(members, config(0))
     with socket.socket() as free:
