@@ -169,13 +169,17 @@ def build(
         task_dir=str(layout.task(name)),
         mounts=mounts,
         devices=devices,
-        logs=LogConfig(
-            dir=str(layout.logs),
-            max_files=task.log_config.max_files,
-            max_file_size_mb=task.log_config.max_file_size_mb,
-            rate_limit_bytes=task.log_config.rate_limit_bytes,
-            disabled=task.log_config.disabled,
-        ),
+        logs=_logs(task, layout),
+    )
+
+
+def _logs(task: Task, layout: AllocLayout) -> LogConfig:
+    return LogConfig(
+        dir=str(layout.logs),
+        max_files=task.log_config.max_files,
+        max_file_size_mb=task.log_config.max_file_size_mb,
+        rate_limit_bytes=task.log_config.rate_limit_bytes,
+        disabled=task.log_config.disabled,
     )
 
 
