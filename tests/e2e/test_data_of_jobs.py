@@ -75,6 +75,7 @@ def test_a_volume_from_its_file_to_its_end_with_a_job_that_is_found_by_name(make
     agent = make_agent('bind_addr = "127.0.202.1"').start()
     assert " is ready on node " in agent.run("volume", "create", "-", stdin='name = "data"').stdout
     [volume] = agent.json("volume", "list", "-json")
+    assert f"Host Volumes    = {volume['Name']}" in agent.run("node", "status", volume["NodeID"]).stdout
     missing = f'name = "old"\nnode_id = "{volume["NodeID"]}"\nhost_path = "{tmp_path}/old"'
     refused = agent.run("volume", "register", "-", stdin=missing, check=False)
     assert refused.returncode == 1 and "has no directory" in refused.stderr

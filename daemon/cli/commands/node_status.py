@@ -71,7 +71,7 @@ def _one(session: Session, node_id: str, stats: bool, verbose: bool, as_json: bo
 
 def _details(session: Session, answer: NodeResponse, verbose: bool) -> None:
     console, color = session.console, session.console.color
-    console.lines(view.node_pairs(answer.node, time_ns=time.time_ns(), color=color))
+    console.lines(view.node_pairs(answer.node, volumes=answer.volumes, time_ns=time.time_ns(), color=color))
     console.section("Drivers", view.drivers(answer.node, color=color))
     console.section("Devices", devices.devices(answer.node, color=color))
     console.section("Plugin Problems", view.plugin_problems(answer.node))

@@ -36,8 +36,15 @@ def node_list(stubs: Sequence[NodeStub], *, verbose: bool = False, color: bool =
     return table(header, rows, color=color)
 
 
-def node_pairs(node: Node, *, time_ns: int = 0, color: bool = False, zone: tzinfo | None = None) -> list[str]:
-    """The facts of a node; `time_ns` is the current time."""
+def node_pairs(
+    node: Node,
+    *,
+    volumes: Sequence[str] = (),
+    time_ns: int = 0,
+    color: bool = False,
+    zone: tzinfo | None = None,
+) -> list[str]:
+    """The facts of a node; `volumes` are its dynamic ones, and `time_ns` is the current time."""
     drivers = ",".join(sorted(name for name, info in node.drivers.items() if info.healthy))
     items: list[tuple[str, Cell]] = [
         ("ID", node.id),
@@ -63,7 +70,10 @@ def node_pairs(node: Node, *, time_ns: int = 0, color: bool = False, zone: tzinf
         items.append(
             ("Host Networks", ",".join(f"{name}={networks[name].addresses[0]}" for name in sorted(networks)))
         )
-    items += [("Host Volumes", ",".join(sorted(node.host_volumes))), ("Healthy Drivers", drivers)]
+    items += [
+        ("Host Volumes", ",".join(sorted({*node.host_volumes, *volumes}))),
+        ("Healthy Drivers", drivers),
+    ]
     return pairs(items, color=color)
 
 

@@ -51,6 +51,8 @@ class NodeResponse(Answer, frozen=True, kw_only=True):
     allocated_memory_mb: int = 0
     allocated_disk_mb: int = 0
     allocations: int = 0
+    #: names of its dynamic host volumes.
+    volumes: tuple[str, ...] = ()
 
 
 class NodeEligibilityRequest(Write, frozen=True, kw_only=True):
