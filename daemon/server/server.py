@@ -220,7 +220,7 @@ class Server:
             self._in_pool,
         ).register_in(dispatcher)
         Recovery(log_, self.peers, record).register_in(dispatcher)
-        self.lookout = Lookout(log_, self.peers)
+        self.lookout = Lookout(log_, self.peers, context.clock)
         detour = Detour(log_, self.peers, dispatcher)
         detour.register_in(dispatcher)
         beats = self._beats = Beats(dispatcher)

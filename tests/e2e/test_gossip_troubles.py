@@ -115,3 +115,25 @@ def test_a_server_without_half_of_its_gossip_stays(place: Place, blocked: str) -
     three.signal(signal.SIGCONT)
     wait_for("all to vote again", lambda: place.voters() == 3, 60, lambda: logs(place.cluster))
     wait_for("its return", lambda: log_of(one).count("(server3) is there") == 2, 60, lambda: log_of(one))
+
+
+@pytest.mark.long
+def test_two_servers_of_one_name_are_reported_and_told_apart(place: Place) -> None:
+    good = place.cluster
+    twin = place.start(place.stranger(1, beside=good), joining(good))
+    for server in (*good.servers.values(), twin):
+        says(server, "two servers are named 'server1'")
+    wait_for("both to vote", lambda: place.voters() == 4, 60, lambda: logs(good))
+    ids = {each["Address"]: each["ID"] for each in good.read("server", "members", "-json")}
+    own, other = ids["10.77.4.1:4647"], ids["10.77.5.1:4647"]
+    done = good.run("operator", "raft", "remove-peer", "server1")
+    assert done.returncode == 1 and own in done.stderr and other in done.stderr, done.stderr
+    twin.kill()
+    says(good.servers["server2"], f"{other} (server1) does not answer any more")
+    done = good.run("server", "force-leave", "server1", server="server2")
+    assert done.returncode == 0, done.stderr
+
+    def members() -> set[str]:
+        return {each["ID"] for each in good.read("server", "members", "-json") or []}
+
+    wait_for("the dead one to go", lambda: members() == set(ids.values()) - {other}, 60, lambda: logs(good))

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import pytest
+from msgspec.structs import replace
 
 from daemon.model.server import ServerRecord
-from daemon.server.cluster.presence import health_of, objection, objection_across, presence_of, tags_of
+from daemon.server.cluster.presence import health_of, objection, objection_across, presence_of, same_name, tags_of
 from gossip import Member, Status
 from gossip.core.tags import encode_tags
 
@@ -70,3 +71,12 @@ def test_servers_of_two_clusters_refuse_each_other(mine, theirs, refused):
 def test_only_clusters_of_one_region_refuse_each_other_across_regions(theirs, region, refused):
     said = objection_across("a", "east", member(cluster=theirs, region=region))
     assert bool(said) == bool(refused)
+
+
+def test_two_servers_of_one_name_are_reported_but_not_a_server_with_a_wiped_disk():
+    twin = replace(RECORD, id="other", rpc_address="10.0.0.2:4647")
+    found = same_name(twin, [twin, RECORD])
+    assert f"{RECORD.id} at 10.0.0.1:4647 and other at 10.0.0.2:4647" in found
+    assert same_name(replace(twin, name="server-2"), [RECORD]) is None
+    assert same_name(replace(twin, rpc_address=RECORD.rpc_address), [RECORD]) is None
+    assert same_name(replace(twin, id=RECORD.id), [RECORD]) is None

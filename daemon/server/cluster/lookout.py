@@ -2,6 +2,8 @@
 
 Theory: the server may have been removed while it was away. Or the others were recovered without it, and their cluster
 has a new id now. It can never come back as it is, and must not wait silently.
+
+The same regular check reports a wrong clock (clock_check.py).
 """
 
 from __future__ import annotations
@@ -10,8 +12,12 @@ import asyncio
 import logging
 
 from daemon.consensus.shell import Log
+from daemon.model.base import NS_PER_S
 from daemon.model.errors import EncampError
+from daemon.server.clock import Clock
+from daemon.server.cluster.clock_check import ClockCheck
 from daemon.server.cluster.peers import Peers
+from daemon.state.commands.clock import CalendarStep
 
 log = logging.getLogger("encamp.cluster")
 
@@ -24,9 +30,11 @@ _ADVICE = (
 class Lookout:
     """One per server. `run` is its task."""
 
-    def __init__(self, log_: Log, peers: Peers) -> None:
+    def __init__(self, log_: Log, peers: Peers, clock: Clock) -> None:
         self._log = log_
         self._peers = peers
+        self._clock = clock
+        self._clock_check = ClockCheck()
         #: why this server will never find a leader, and what to do; "" while it may find one.
         self.verdict = ""
 
@@ -34,9 +42,19 @@ class Lookout:
         """Check at regular intervals. Never returns."""
         while True:
             await asyncio.sleep(LOOK_S)
+            if words := self._clock_check.look(self._clock.mono_s(), self._ahead_s()):
+                log.warning("%s", words)
             before, self.verdict = self.verdict, await self._look()
             if self.verdict and self.verdict != before:
                 log.error("%s", self.verdict)
+
+    def _ahead_s(self) -> float | None:
+        """How far this server's time of day is ahead of the leader's; None when there is nothing to compare it with."""
+        state = self._log.state
+        # a leader of an older version writes no entries while it is idle
+        if self._log.is_leader or not self._log.is_current or state.feature_level < CalendarStep.since:
+            return None
+        return (self._clock.wall_ns() - state.calendar.day_ns(self._clock.now_ns())) / NS_PER_S
 
     async def _look(self) -> str:
         if not self._log.cluster_id or (self._log.leader and self._log.silence_s < LOOK_S):

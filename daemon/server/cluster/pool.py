@@ -25,7 +25,7 @@ from daemon.model.errors import Conflict, EncampError, NotFound, Unavailable
 from daemon.model.server import ServerRecord
 from daemon.rpc.address import host_port
 from daemon.server.cluster.peers import Peers
-from daemon.server.cluster.presence import Presence, objection, objection_across, presence_of, tags_of
+from daemon.server.cluster.presence import Presence, objection, objection_across, presence_of, same_name, tags_of
 from gossip import Check, Event, EventKind, Gossip, GossipError, KeyringControl, Member
 
 log = logging.getLogger("encamp.gossip")
@@ -186,6 +186,10 @@ class Pool:
         log.log(
             level, "server %s (%s)%s %s", other.record.id, other.record.name, of_region, _WORDS[event.kind]
         )
+        if event.kind is EventKind.JOIN and not self._is_wide:
+            there = (self._record, *(each.record for each in self.others if each.is_here))
+            if found := same_name(other.record, there):
+                log.warning("%s", found)
 
     # ---- finding others ----
 

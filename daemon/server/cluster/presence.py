@@ -8,7 +8,7 @@ other. In the pool of all regions, only clusters whose regions have the same nam
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
 from daemon.model.server import ServerHealth, ServerRecord
@@ -109,6 +109,22 @@ def health_of(presence: Presence) -> ServerHealth:
         region=presence.region,
         gossip=status.value,
     )
+
+
+def same_name(newcomer: ServerRecord, there: Iterable[ServerRecord]) -> str | None:
+    """A warning when one of the servers that are there has the name of a new one; None when none has.
+
+    Both may stay, because servers are told apart by their ids. One at the same address is the newcomer's predecessor,
+    whose end is not known yet.
+    """
+    for other in there:
+        if other.name == newcomer.name and other.id != newcomer.id and other.rpc_address != newcomer.rpc_address:
+            return (
+                f"two servers are named {other.name!r}: {other.id} at {other.rpc_address} and {newcomer.id} at "
+                f"{newcomer.rpc_address}. Commands need the id of the one that is meant; change `name` in the "
+                "configuration of one, and restart it"
+            )
+    return None
 
 
 def objection(cluster_id: str, other: Member) -> str | None:
