@@ -1,5 +1,5 @@
-"""Three servers and twelve nodes on machines of their own: a switch restarts, a machine dies, is paused, or has a
-wrong clock."""
+"""Three servers and twelve nodes on machines of their own: a switch restarts, a machine dies, reboots, is paused,
+or has a wrong clock."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from contrib.cluster.local import Member
+from contrib.cluster.local import Member, end_relatives, relatives
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus
 from daemon.rpc import messages as m
@@ -85,15 +85,22 @@ def test_a_switch_that_restarts_causes_no_stampede(site: Hosts) -> None:
     rack = list(site.cluster.nodes)[: NODES // 3]
     for name in rack:
         site.net.cut(site.address(name), *map(site.address, site.cluster.servers))
-    wait_for("the rack to be down", lambda: all(site.status_of(name) == "down" for name in rack), 40, site.told)
+    wait_for(
+        "the rack to be down", lambda: all(site.status_of(name) == "down" for name in rack), 40, site.told
+    )
     leader.says(f"of {NODES} have vanished; from now on the work of at most {FEW} nodes a minute is replaced")
     wait_for("the first replacements", lambda: len(new_since(site, before)) >= FEW, 30, site.told)
-    assert f"because {len(rack)} of {NODES} nodes vanished at once" in site.cluster.run("job", "why", "web").stdout
+    assert (
+        f"because {len(rack)} of {NODES} nodes vanished at once"
+        in site.cluster.run("job", "why", "web").stdout
+    )
     replaced = {place.alloc for place in new_since(site, before)}
     assert len(replaced) == FEW
     site.net.heal()
     leader.says(f"{len(rack) - FEW} came back, and the work of 0 was replaced")
-    wait_for("nothing to run twice", lambda: site.is_whole() and len(site.running("web")) == NODES, 60, site.told)
+    wait_for(
+        "nothing to run twice", lambda: site.is_whole() and len(site.running("web")) == NODES, 60, site.told
+    )
     kept = [place for place in site.running("web") if place in before]
     assert kept == [place for place in before if place.alloc not in replaced]
 
@@ -129,6 +136,29 @@ def test_a_server_that_is_paused_for_20_s_buries_nobody(site: Hosts, role: str) 
     own.says("this process was away for")
     assert "does not answer any more" not in own.text()
     assert site.running("web") == before
+
+
+def test_a_node_that_loses_power_while_it_is_cut_off_starts_its_work_again(site: Hosts) -> None:
+    never = 'restart {\n  attempts = 0\n  mode = "fail"\n}'
+    site.run_job(service("edge", args=SLEEP, group=never))
+    wait_for("the job", lambda: reported(site, "edge"), 40, site.told)
+    [before] = wait_for("its task", lambda: site.running("edge"))
+    node = site.cluster.nodes[before.node]
+    site.net.cut(node.address, *map(site.address, site.cluster.servers))
+    node.kill()
+    # all at once, so that none of them records the end of another
+    for process in relatives(node.place / "data"):
+        process.suspend()
+    end_relatives(node.place / "data")
+    (node.place / "data" / "client" / "boot_id").write_text("an earlier boot\n")
+    node.start()
+
+    def runs_again() -> bool:
+        return any(place.node == before.node and place != before for place in site.running("edge"))
+
+    wait_for("the task to run there again", runs_again, 40, site.told)
+    site.net.heal()
+    site.stop_jobs("edge")
 
 
 def restart(member: Member, environment: dict[str, str]) -> None:

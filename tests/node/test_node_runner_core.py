@@ -533,6 +533,23 @@ def test_a_task_that_is_gone_after_a_crash_counts_as_failed_but_not_after_a_rebo
     assert kinds(core.step(i.Destroyed(attempt=1), 0)) == [Launch]
 
 
+@pytest.mark.parametrize(
+    ("rebooted", "for_ever", "result", "failures"),
+    [
+        (True, True, ExitResult(error="unknown"), 0),
+        (False, True, ExitResult(error="unknown"), 1),
+        (True, False, ExitResult(error="unknown"), 1),
+        (True, True, ExitResult(exit_code=3), 1),
+    ],
+)
+def test_a_service_that_a_power_cut_ended_has_not_failed(rebooted, for_ever, result, failures):
+    running = TaskRecord(phase=Phase.RUNNING, attempt=1, handle=handle("web", 1))
+    core = TaskCore(TaskSpec(name="web", on_success=for_ever), running)
+    core.step(i.Exited(attempt=1, result=result, rebooted=rebooted), 0)
+    assert core.record.window.count == failures
+    assert (Launch in kinds(core.step(i.Destroyed(attempt=1), 0))) == (not failures)
+
+
 def test_illegal_moves_raise_and_late_answers_do_not():
     core = TaskCore(TaskSpec(name="web"), TaskRecord(phase=Phase.RUNNING, attempt=2, handle=handle("web", 2)))
     with pytest.raises(InvariantBroken, match="cannot take Admit while it is running"):

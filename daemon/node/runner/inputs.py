@@ -78,6 +78,8 @@ class Exited(Input, frozen=True, kw_only=True):
     ended_ns: int = 0
     #: the last lines that it wrote to standard error, if the job allows to report them.
     stderr: str = ""
+    #: it was started before the machine was rebooted.
+    rebooted: bool = False
     jitter: float = 0.0
 
 

@@ -221,6 +221,10 @@ class TaskCore:
         return self._wind_down(now_ns)
 
     def _exited(self, input: i.Exited, now_ns: int) -> list[Effect]:
+        # a power cut is no failure; but a task that is meant to end may have done its work, so its policy decides
+        is_cut_short = input.rebooted and bool(input.result.error) and self.spec.on_success
+        if is_cut_short and self.record.phase == Phase.RUNNING:
+            return self._restarted(now_ns, words.REBOOTED, After.LAUNCH)
         at_ns = max(input.ended_ns, self.record.state.started_at_ns) if input.ended_ns else now_ns
         is_failure = not (input.result.successful or self.record.killed or self._comes_again)
         self._event(words.terminated(at_ns, input.result, input.stderr if is_failure else ""))

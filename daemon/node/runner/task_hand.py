@@ -238,9 +238,9 @@ class TaskHand:
 
     # end
 
-    def _wait_for_end(self, attempt: int) -> None:
+    def _wait_for_end(self, attempt: int, *, rebooted: bool = False) -> None:
         self._end_wait()
-        self._waiter = self._scope.spawn(self._watch(attempt), f"{self._name}/wait")
+        self._waiter = self._scope.spawn(self._watch(attempt, rebooted), f"{self._name}/wait")
 
     def _end_wait(self) -> None:
         self._templates.rest()
@@ -248,7 +248,7 @@ class TaskHand:
             self._waiter.cancel()
             self._waiter = None
 
-    async def _watch(self, attempt: int) -> None:
+    async def _watch(self, attempt: int, rebooted: bool) -> None:
         tries = 0
         while True:
             try:
@@ -269,6 +269,7 @@ class TaskHand:
                 result=result,
                 ended_ns=ended_ns,
                 stderr=stderr,
+                rebooted=rebooted,
                 jitter=self._deps.random_.random(),
             )
         )
@@ -308,7 +309,7 @@ class TaskHand:
                 self._lost(attempt, f"unexpected {type(error).__name__}: {error}")
                 return
         self._feed(i.Recovered(attempt=attempt))
-        self._wait_for_end(attempt)
+        self._wait_for_end(attempt, rebooted=self._deps.rebooted)
         self._templates.follow(self.driver(), self.id_of(attempt), is_new=False)
 
     def _is_final(self, error: DriverError) -> bool:
@@ -322,7 +323,7 @@ class TaskHand:
     def _lost(self, attempt: int, why: str) -> None:
         rebooted = self._deps.rebooted
         message = (
-            "The machine was restarted; the task starts again"
+            words.REBOOTED
             if rebooted
             else f"exit status unknown: the task was gone when the agent came back ({why})"
         )

@@ -10,6 +10,7 @@ from plugins.driver import ExitResult
 
 #: events kept for each task.
 EVENTS_MAX = 10
+REBOOTED = "The machine was restarted; the task starts again"
 
 
 def with_event(state: TaskState, event: TaskEvent) -> tuple[TaskEvent, ...]:
