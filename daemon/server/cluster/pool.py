@@ -25,7 +25,14 @@ from daemon.model.errors import Conflict, EncampError, NotFound, Unavailable
 from daemon.model.server import ServerRecord
 from daemon.rpc.address import host_port
 from daemon.server.cluster.peers import Peers
-from daemon.server.cluster.presence import Presence, objection, objection_across, presence_of, same_name, tags_of
+from daemon.server.cluster.presence import (
+    Presence,
+    objection,
+    objection_across,
+    presence_of,
+    same_name,
+    tags_of,
+)
 from gossip import Check, Event, EventKind, Gossip, GossipError, KeyringControl, Member
 
 log = logging.getLogger("encamp.gossip")
@@ -74,6 +81,8 @@ class Pool:
         self._random = random.Random(record.id)
         self._gossip: Gossip | None = None
         self._keys: tuple[bytes, ...] = ()
+        #: the tags that the others know.
+        self._announced: dict[str, str] = {}
         #: what was logged last about a server or an address, so that it is not logged again and again.
         self._told: dict[str, str] = {}
         #: why the pool is not usable, or which addresses are missing from it, for people.
@@ -100,7 +109,8 @@ class Pool:
         tries = 0
         while True:
             try:
-                gossip = await self._make(self._record.id, self._tags(), self._objection)
+                self._announced = self._tags()
+                gossip = await self._make(self._record.id, self._announced, self._objection)
                 await gossip.start()
                 if self._keys:
                     gossip.keyring.configure(self._keys)
@@ -161,13 +171,12 @@ class Pool:
 
     async def _announce(self, gossip: Gossip) -> None:
         """Tell the others when this server gets a cluster, begins or ceases to lead, or its log has a fault."""
-        told = self._tags()
         while True:
             seen = self._log.changed.value
             tags = self._tags()
-            if tags != told:
+            if tags != self._announced:
                 gossip.set_tags(tags)
-                told = tags
+                self._announced = tags
             await self._log.changed.wait_past(seen)
 
     async def _listen(self, gossip: Gossip) -> None:
