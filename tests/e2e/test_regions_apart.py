@@ -106,6 +106,8 @@ def test_jobs_logs_and_refusals_cross_regions(regions: Regions) -> None:
     assert list(found) == ["far"] and not regions.running(east)
     done = east.run("alloc", "exec", "-region", "west", found["far"], "/bin/echo", "from afar")
     assert done.stdout.strip() == "from afar", done.stderr
+    listed = [line.split() for line in east.run("region", "list").stdout.splitlines()]
+    assert [(row[0], row[-1]) for row in listed] == [("Name", "Local"), ("global", "true"), ("west", "false")]
     assert "no job" in east.run("job", "status", "far").stderr
     assert "there is no region 'north'" in east.run("job", "status", "-region", "north").stderr
     regions.part()

@@ -6,7 +6,14 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.model.server import ServerRecord
-from daemon.server.cluster.presence import health_of, objection, objection_across, presence_of, same_name, tags_of
+from daemon.server.cluster.presence import (
+    health_of,
+    objection,
+    objection_across,
+    presence_of,
+    same_name,
+    tags_of,
+)
 from gossip import Member, Status
 from gossip.core.tags import encode_tags
 

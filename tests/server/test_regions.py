@@ -144,6 +144,14 @@ async def test_a_region_goes_on_when_another_is_gone(network: Network) -> None:
     assert "x" in jobs(there[0])
 
 
+async def test_a_server_that_has_left_is_not_missed(network: Network) -> None:
+    here = network.hosts["g1"]
+    [alive] = here.server.regions.servers()
+    here.server.regions._wan = SimpleNamespace(others=(alive, alive._replace(status=Status.LEFT)))
+    listed = await here.call(m.REGION_LIST, m.Query())
+    assert listed.regions[1] == m.Region(name="west", servers=1, alive=1)
+
+
 async def test_two_clusters_of_one_name_are_not_mixed_up(network: Network) -> None:
     twin = await add(network, "w2", "west")
     await until("the twin", lambda: twin.leads)

@@ -23,8 +23,8 @@ def list_(session: Session, as_json: bool) -> None:
         [
             each.name,
             f"{each.alive} of {each.servers} alive",
-            "this one" if each.name == answer.region else "",
+            "true" if each.name == answer.region else "false",
         ]
         for each in answer.regions
     ]
-    session.console.lines(table(["Name", "Servers", ""], rows, color=session.console.color))
+    session.console.lines(table(["Name", "Servers", "Local"], rows, color=session.console.color))

@@ -1,8 +1,8 @@
 """Tells a server's operator that its clock differs from the leader's. Pure.
 
-Theory: the cluster copes with a wrong clock, so nothing else would show it. A follower knows the leader's time of day from the
-log. It knows it only roughly, because the last entry of an idle cluster may be a minute old. So only a large difference
-counts, and only when it lasts: a server that catches up reads old entries for a while.
+Theory: the cluster copes with a wrong clock, so nothing else would show it. A follower knows the leader's time of day
+from the log. It knows it only roughly, because the last entry of an idle cluster may be a minute old. So only a large
+difference counts, and only when it lasts: a server that catches up reads old entries for a while.
 """
 
 from __future__ import annotations

@@ -118,7 +118,11 @@ def same_name(newcomer: ServerRecord, there: Iterable[ServerRecord]) -> str | No
     whose end is not known yet.
     """
     for other in there:
-        if other.name == newcomer.name and other.id != newcomer.id and other.rpc_address != newcomer.rpc_address:
+        if (
+            other.name == newcomer.name
+            and other.id != newcomer.id
+            and other.rpc_address != newcomer.rpc_address
+        ):
             return (
                 f"two servers are named {other.name!r}: {other.id} at {other.rpc_address} and {newcomer.id} at "
                 f"{newcomer.rpc_address}. Commands need the id of the one that is meant; change `name` in the "

@@ -30,6 +30,7 @@ from daemon.rpc.stream import Stream
 from daemon.server.cluster.peers import Peers
 from daemon.server.cluster.pool import Pool
 from daemon.server.cluster.presence import Presence
+from gossip import Status
 
 Q = TypeVar("Q")
 A = TypeVar("A")
@@ -62,9 +63,9 @@ class Regions:
         return sorted({each.region for each in self.servers()})
 
     def counted(self) -> tuple[m.Region, ...]:
-        """All regions with the numbers of their servers. This server is one of them."""
+        """All regions with the numbers of their servers. This server is one of them; those that have left are not."""
         known = self._wan.others if self._wan is not None else ()
-        count = Counter([self.own, *(each.region for each in known)])
+        count = Counter([self.own, *(each.region for each in known if each.status is not Status.LEFT)])
         alive = Counter([self.own, *(each.region for each in known if each.is_here)])
         return tuple(m.Region(name=name, servers=count[name], alive=alive[name]) for name in sorted(count))
 

@@ -69,7 +69,8 @@ class PoolEndpoints:
             found = await keyring.list()
         except GossipError as error:
             raise Conflict(
-                f"{error}. Every server must take part; repeat the step when they are all there"
+                f"{error}. Every server must be there, and the steps have an order: install a key, use it, and then "
+                "remove the old one"
             ) from error
         return m.GossipKeyringResponse(
             servers=len(found),
