@@ -80,6 +80,9 @@ DATAGRAMS_PER_TURN = 256
 LATE_S = 0.25
 """Seconds. If a timer is later than this, the process was stopped, got no CPU time, or collected garbage."""
 
+PAUSED_S = 5.0
+"""Seconds. A pause of this length is always logged, even if a short delay was logged just before."""
+
 INCARNATION_MAX = (1 << 53) - 1
 """Higher incarnations and Lamport times are rejected. No real counter gets this far, and refutations need room."""
 

@@ -326,7 +326,7 @@ class Core:
             context.metrics.late += 1
             context.awareness.change(1)
             text = f"this process was away for {now - due:.1f} s; nobody is judged by it"
-            context.notice("late", self.config.name, text)
+            context.notice("paused" if now - due >= limits.PAUSED_S else "late", self.config.name, text)
             self.prober.abandon()
             self.membership.spare_suspects(now - due)
         self._late_at_s = now

@@ -14,6 +14,7 @@ _LEVELS = {
     "conflict": logging.ERROR,
     "udp_blocked": logging.WARNING,
     "late": logging.WARNING,
+    "paused": logging.WARNING,
 }
 
 _LASTING_S = {"udp_blocked": 3600.0, "late": 60.0}
