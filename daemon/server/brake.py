@@ -9,13 +9,14 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Sequence
+from dataclasses import replace
 
 from daemon.aio.signal import Signal
 from daemon.model.errors import EncampError
 from daemon.model.node import Node
 from daemon.server import node_evals
 from daemon.server.context import ServerContext
-from daemon.server.mass_loss import losses, pace, room, turns
+from daemon.server.mass_loss import MINUTE_NS, losses, pace, room, turns
 from daemon.state.changes import Changes
 from daemon.state.commands import NodeStatusUpdate
 from daemon.state.commands.release import NodesRelease
@@ -35,6 +36,8 @@ class Brake:
         self._context = context
         self._wakeup = Signal()
         self._held: set[str] = set()
+        #: when the work of nodes was replaced that have come back while others wait. The state forgets that.
+        self._spent_ns: list[int] = []
         self._is_on = False
         #: since the mass loss began, or since this server leads: held nodes that came back, and that were released.
         self._returned = self._released = 0
@@ -71,6 +74,14 @@ class Brake:
                     self._released += 1
                 else:
                     self._returned += 1
+            elif (
+                was_on
+                and before is not None
+                and before.released_at_ns
+                and after is not None
+                and not after.lost
+            ):
+                self._spent_ns.append(before.released_at_ns)
         # in between it looks by the clock: each look goes over all nodes, and thousands may return one by one
         if was_on != bool(self._held) or (self._held and "settings" in changes.tables):
             self._wakeup.notify()
@@ -95,7 +106,11 @@ class Brake:
 
     async def _release(self) -> None:
         state, now_ns = self._context.state, self._context.clock.now_ns()
-        found = turns(losses(state.nodes(), now_ns), self._share, now_ns)
+        lost = losses(state.nodes(), now_ns)
+        # or the first nodes that return would bring on the turn of those that are about to return, too
+        self._spent_ns = [at_ns for at_ns in self._spent_ns if at_ns > now_ns - MINUTE_NS]
+        lost = replace(lost, released=tuple(sorted((*lost.released, *self._spent_ns))))
+        found = turns(lost, self._share, now_ns)
         due = [node_id for node_id, due_ns in found.items() if due_ns <= now_ns]
         for start in range(0, len(due), RELEASED_AT_ONCE):
             nodes = [node for id_ in due[start : start + RELEASED_AT_ONCE] if (node := state.node(id_))]

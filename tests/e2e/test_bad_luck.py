@@ -80,7 +80,7 @@ def new_since(site: Hosts, before: list[Place]) -> list[Place]:
 
 
 def test_a_switch_that_restarts_causes_no_stampede(site: Hosts) -> None:
-    before = site.running("web")
+    before, first = site.running("web"), reported(site, "web")
     leader = Log(site.cluster.servers[site.leader()])
     rack = list(site.cluster.nodes)[: NODES // 3]
     for name in rack:
@@ -89,13 +89,18 @@ def test_a_switch_that_restarts_causes_no_stampede(site: Hosts) -> None:
         "the rack to be down", lambda: all(site.status_of(name) == "down" for name in rack), 40, site.told
     )
     leader.says(f"of {NODES} have vanished; from now on the work of at most {FEW} nodes a minute is replaced")
-    wait_for("the first replacements", lambda: len(new_since(site, before)) >= FEW, 30, site.told)
-    assert (
-        f"because {len(rack)} of {NODES} nodes vanished at once"
-        in site.cluster.run("job", "why", "web").stdout
-    )
-    replaced = {place.alloc for place in new_since(site, before)}
-    assert len(replaced) == FEW
+
+    def given_up() -> set[str]:
+        """The job's first allocations that the servers replace."""
+        left = {each.id for each in reported(site, "web")}
+        return {each.name for each in first if each.id not in left}
+
+    wait_for("the work of the first nodes to be given up", lambda: len(given_up()) >= FEW, 30, site.told)
+    # their replacements are not waited for: they may be placed on the last node of the rack before it is down
+    why = site.cluster.run("job", "why", "web").stdout
+    assert f"because {len(rack)} of {NODES} nodes vanished at once" in why
+    replaced = given_up()
+    assert len(replaced) == FEW and {place.alloc for place in new_since(site, before)} <= replaced
     site.net.heal()
     leader.says(f"{len(rack) - FEW} came back, and the work of 0 was replaced")
     wait_for(

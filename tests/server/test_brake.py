@@ -105,6 +105,18 @@ async def test_a_node_that_is_back_before_its_turn_goes_on(rack: Rack) -> None:
     assert len(rack.kit.live("web")) == NODES
 
 
+async def test_the_first_nodes_that_are_back_do_not_cost_the_next_ones_their_work(rack: Rack) -> None:
+    """The nodes behind a switch return within seconds, in any order."""
+    gone = await rack.lose(7)
+    await rack.kit.until("three replacements", lambda: rack.replaced() == 3)
+    for node in gone[:3]:
+        await rack.kit.beat(node)
+    await rack.kit.server.leader.brake._release()
+    assert rack.held() == {"n4", "n5", "n6", "n7"}
+    rack.time.passed_s += 61
+    await rack.kit.until("the next one", lambda: rack.replaced() == 4)
+
+
 async def test_turns_come_after_a_minute_one_by_one(rack: Rack) -> None:
     await rack.lose(7)
     await rack.kit.until("three replacements", lambda: rack.replaced() == 3)
