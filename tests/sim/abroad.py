@@ -25,6 +25,7 @@ def two_regions(cluster):
         server.abroad = (west.target,)
     west.abroad = tuple(server.target for server in cluster.servers)
     west.boot()
+    cluster.abroad.append(west)
     traveller = Traveller(world, cluster.users.servers)
     world.at(8.0, traveller.machine.boot, traveller.main)
     for server in cluster.servers:

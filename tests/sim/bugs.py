@@ -8,6 +8,7 @@ tests/consensus/raft.
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 from typing import Any, NamedTuple
 
@@ -28,11 +29,13 @@ from daemon.node.volumes.manager import VolumeManager
 from daemon.rpc.stay import Stay
 from daemon.server.brake import Brake
 from daemon.server.clock import Clock
+from daemon.server.cluster.pool import Pool
 from daemon.server.cluster.regions import Regions
 from daemon.server.outages import Outages
 from daemon.state.apply import plan as apply_plan
 from daemon.state.apply.draft import Draft
 from daemon.state.write_table import WriteTable
+from gossip import Gossip
 from tests.sim.disks import SimLogStore
 from tests.sim.process import CURRENT
 
@@ -83,6 +86,10 @@ def _drop(real):
 
 async def _nothing(*args):
     return None
+
+
+async def _forever(*args):
+    await asyncio.Event().wait()
 
 
 def _no_recheck(real):
@@ -180,6 +187,8 @@ BUGS = {
     "count by the wall clock": Bug(
         Clock, "now_ns", _by_the_wall, "ahead of what has passed", 3, "clock_jumps"
     ),
+    "keep changes of tags to oneself": Bug(Gossip, "set_tags", _drop, "has old tags", 1, "short"),
+    "join no pool": Bug(Pool, "_search", lambda real: _forever, "misses", 1, "short"),
     "answer for another region": Bug(
         Regions, "elsewhere", lambda real: lambda *_: "", "was written in region", 2, "two_regions"
     ),

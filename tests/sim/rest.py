@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import itertools
+
 from daemon.model.enums import ClientStatus, EvalStatus, JobType, NodeStatus
+from gossip import Status
 
 #: no policy of the jobs here says that anything waits for longer.
 WAIT_MAX_NS = 600 * 10**9
@@ -27,6 +30,23 @@ def unrest(state, nodes, day_ns):
     for job in state.jobs():
         found += _of_job(state, job, blocked.get(job.key))
     return found + _of_services(state) + _of_tasks(state, nodes) + _of_volumes(state, nodes)
+
+
+def strangers(servers):
+    """What the gossip has not got right: each server that runs knows the others, their cluster, and who leads."""
+    up = [each for each in servers if each.machine.is_up and each.server is not None]
+    found = []
+    for one, other in itertools.permutations(up, 2):
+        log = other.server._log
+        for name, pool in (("LAN", one.server.pool), ("WAN", one.server.wan)):
+            if pool is None or log is None or (name == "LAN" and one.region != other.region):
+                continue
+            said = pool.other(log.server_id)
+            if said is None or said.status is not Status.ALIVE:
+                found.append(f"{one.name} misses {other.name} in its {name} pool")
+            elif (said.cluster_id, said.is_leader) != (log.cluster_id, log.is_leader):
+                found.append(f"{one.name} has old tags of {other.name} in its {name} pool")
+    return found
 
 
 def _of_volumes(state, nodes):

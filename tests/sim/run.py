@@ -19,7 +19,7 @@ from tests.sim.fence import fence
 from tests.sim.loop import Stuck
 from tests.sim.nodes import SimNode
 from tests.sim.plan import Plan
-from tests.sim.rest import overdue, unrest
+from tests.sim.rest import overdue, strangers, unrest
 from tests.sim.scenarios import SCENARIOS
 from tests.sim.servers import SimServer
 from tests.sim.users import Users
@@ -102,6 +102,8 @@ class Cluster:
             SimNode(world, number, [self.servers[number % plan.servers].target], plan.node_size)
             for number in range(1, plan.nodes + 1)
         ]
+        #: servers of other regions.
+        self.abroad = []
         self.faults = Faults(world, self.servers, self.nodes)
         self.users = Users(world, addresses, [node.identity.node_id for node in self.nodes], plan.operations)
 
@@ -135,6 +137,7 @@ class Cluster:
             left = ["nobody leads"]
             if leader := self.leader:
                 left = unrest(leader.state, self.nodes, leader.machine.wall_ns())
+                left += strangers([*self.servers, *self.abroad])
             late = self.leader is not None and world.loop.time() > calm_s + LOOKED_AT_S
             for what in overdue(self.leader.state, calm_ns)[:3] if late else ():
                 world.violated(what)

@@ -22,6 +22,7 @@ BANK = (0, 2, 3, 12, 16)
 #: caught by one of their first seeds, in seconds.
 QUICKLY_CAUGHT = (
     "skip an fsync",
+    "keep changes of tags to oneself",
     "crash in the runner of an allocation",
     "no re-check of a plan",
     "apply by the machine's own clock",
