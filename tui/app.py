@@ -17,16 +17,13 @@ from typing import Any, ClassVar
 from textual.app import App
 from textual.binding import Binding, BindingType
 
-from daemon.cli.alloc_choice import task_names
 from daemon.cli.settings import Settings
 from daemon.cli.text import clean
 from daemon.model.errors import EncampError
-from daemon.rpc.calls.allocs import ALLOC_GET
 from daemon.rpc.calls.views import ViewFrame, ViewSpec
 from tui.actions import by_id, call_of, possible
 from tui.commands import Runner
 from tui.dialogs import Confirm, Menu, help_text, keys_of
-from tui.editor import EditorPage
 from tui.events import EventsPage
 from tui.feed import Feed
 from tui.files import FilesPage
@@ -327,6 +324,9 @@ class Tui(App[None]):
 
     async def _with_task(self, target: Mapping[str, str], work: Callable[[str], None]) -> None:
         """Do something with a task of the allocation. If it has several, ask which."""
+        from daemon.cli.alloc_choice import task_names
+        from daemon.rpc.calls.allocs import ALLOC_GET
+
         try:
             found = await self.runner.ask(ALLOC_GET, target["namespace"], id=target["alloc"])
         except EncampError as error:
@@ -348,6 +348,9 @@ class Tui(App[None]):
 
     def action_edit(self) -> None:
         """Edit the job."""
+        # the first frame does not wait for it
+        from tui.editor import EditorPage
+
         if self.page is not None:
             self.push_screen(EditorPage(self.page.target))
 

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, ClassVar
 from rich.segment import Segment
 from rich.style import Style
 from textual.binding import BindingType
-from textual.geometry import Size
+from textual.geometry import Region, Size
 from textual.message import Message
 from textual.scroll_view import ScrollView
 from textual.strip import Strip
@@ -59,6 +59,8 @@ class Grid(ScrollView, can_focus=True):
         #: the column by which the rows are sorted, and whether from high to low.
         self.order = ("", False)
         self.is_old = False
+        self._width, self._plain = 0, Style()
+        self._laid: list[tuple[Column, int]] = []
         self.note = "loading ..."
         #: the rows that the next action is for, by their keys; none: the one under the cursor.
         self.marked: dict[tuple[str, str], Row] = {}
@@ -99,31 +101,29 @@ class Grid(ScrollView, can_focus=True):
 
     # ---- drawing ----
 
-    def render_line(self, y: int) -> Strip:
-        """The titles, or one row, in the colours of the theme."""
-        return self._line(y).apply_style(self.rich_style)
-
-    def _line(self, y: int) -> Strip:
-        width = self.scrollable_content_region.width
+    def render_lines(self, crop: Region) -> list[Strip]:
+        """Find out once what all lines need."""
+        self._width = self.scrollable_content_region.width
         # marks have a place of their own, while there are any
-        laid = lay_out(self.columns, width - 2 if self.marked else width)
-        if y == 0:
-            bold = Style(bold=True, dim=self.is_old)
-            titles = [
-                Segment("  " if self.marked else "", bold),
-                *(Segment(self._title(column, size), bold) for column, size in laid),
-            ]
-            return Strip(titles).crop_extend(0, width, Style())
+        self._laid = lay_out(self.columns, self._width - 2 if self.marked else self._width)
+        self._plain = self.rich_style + Style(dim=self.is_old)
+        return super().render_lines(crop)
+
+    def render_line(self, y: int) -> Strip:
+        """The titles, or one row."""
         index = int(self.scroll_offset.y) + y - 1
         at = index - self.start
-        if not self.count:
-            text = self.note if y == 2 else ""
-            return Strip([Segment(fit(clean(text), width), Style(dim=True))], width)
+        if y == 0:
+            titles = "".join(self._title(column, size) for column, size in self._laid)
+            return self._words(f"  {titles}" if self.marked else titles, Style(bold=True))
         if index >= self.count:
-            return Strip([Segment(" " * width)], width)
+            return self._words(clean(self.note) if y == 2 and not self.count else "", Style(dim=True))
         if not 0 <= at < len(self.rows):
-            return Strip([Segment("·".ljust(width), Style(dim=True))], width)
-        return self._row(self.rows[at], laid, width, is_cursor=index == self.cursor)
+            return self._words("·", Style(dim=True))
+        return self._row(self.rows[at], is_cursor=index == self.cursor)
+
+    def _words(self, text: str, style: Style) -> Strip:
+        return Strip([Segment(text, self._plain + style)]).crop_extend(0, self._width, self._plain)
 
     def _title(self, column: Column, size: int) -> str:
         """With the gap after it, which has room for the sign of the order."""
@@ -132,19 +132,19 @@ class Grid(ScrollView, can_focus=True):
         title = fit(column.title, size, right=column.right)
         return f"{title.rstrip()}{sign}".ljust(size + 2)
 
-    def _row(self, row: Row, laid: list[tuple[Column, int]], width: int, *, is_cursor: bool) -> Strip:
+    def _row(self, row: Row, *, is_cursor: bool) -> Strip:
         now = self.app.now_ns()
         segments: list[Segment] = []
-        base = Style(reverse=is_cursor and self.has_focus, bold=is_cursor, dim=self.is_old)
+        base = self._plain + Style(reverse=self.has_focus, bold=True) if is_cursor else self._plain
         if self.marked:
             segments.append(Segment("✓ " if _identity(row) in self.marked else "  ", base))
-        for column, size in laid:
+        for column, size in self._laid:
             look = column.look(row, now)
             # colours on a reversed row are hard to read; the signs say the same
             style = base + Style.parse(look.style) if look.style and not base.reverse else base
             segments.append(Segment(fit(look.text, size, right=column.right), style))
             segments.append(Segment("  ", base))
-        return Strip(segments).crop_extend(0, width, base)
+        return Strip(segments).crop_extend(0, self._width, base)
 
     # ---- moving ----
 

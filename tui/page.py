@@ -12,7 +12,7 @@ from textual.binding import BindingType
 from textual.containers import Container
 from textual.screen import Screen
 from textual.widget import Widget
-from textual.widgets import Input, Static, TextArea
+from textual.widgets import Input, Static
 
 from daemon.cli.registry import TABLE
 from daemon.model.errors import EncampError
@@ -195,7 +195,8 @@ class Page(Screen[None]):
         if known.changes and self.app.read_only:
             return False
         if id_ in TAKE_TEXT:
-            return not isinstance(self.focused, Input | TextArea)
+            # where letters are text, these keys are text too
+            return self.focused is None or not self.focused.check_consume_key("a", "a")
         if id_ == "next_tab":
             return len(self.panes) > 1
         if id_ == "choose" and self.grid is not None:
