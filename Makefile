@@ -34,7 +34,7 @@ cluster: $(VENV)/.base  ## three servers and two nodes on this machine, to play 
 quick: $(VENV)/.dev  ## the tests that start no cluster, in a few minutes
 	@$(BIN)/python -m pytest -q -n $(JOBS) -m "not slow and not long and not docker and not runc and not root" tests
 
-test: $(VENV)/.dev  ## everything but the long forms, about 25 minutes on 2 cores
+test: $(VENV)/.dev  ## everything but the long forms, about 20 minutes on 2 cores
 	@contrib/dev/prepare-machine
 	@$(BIN)/python -m pytest -q -n $(JOBS) --dist loadgroup -m "not long" -rsfE tests
 
