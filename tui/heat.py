@@ -37,13 +37,6 @@ class Line(NamedTuple):
     cells: Sequence[Cell] = ()
 
 
-class Map(NamedTuple):
-    """`each`: how many nodes share a cell."""
-
-    lines: Sequence[Line] = ()
-    each: int = 1
-
-
 def is_away(node: Row) -> bool:
     """Whether the servers do not hear of it."""
     return node["status"] in ("down", "disconnected")
@@ -94,11 +87,11 @@ def _size(counts: Sequence[int], name_width: int, room: int, height: int) -> tup
     return 1, each
 
 
-def heat_map(rows: Sequence[Row], source: str, width: int, height: int) -> Map:
+def heat_map(rows: Sequence[Row], source: str, width: int, height: int) -> list[Line]:
     """The map for so many columns and lines. `source`: cpu or memory."""
     found = places(rows)
     if not found:
-        return Map()
+        return []
     place_width = min(_NAME_MAX, max(map(len, found)))
     labels = [
         f"{fit(clean(name), place_width)} {len(nodes):>6,} {_load(nodes, source):>3.0f}%  "
@@ -119,7 +112,7 @@ def heat_map(rows: Sequence[Row], source: str, width: int, height: int) -> Map:
             ]
         )
     gap = [Line(Look(""))] if sum(map(len, blocks)) + len(blocks) - 1 <= height else []
-    return Map([line for block in blocks for line in (*gap, *block)][len(gap) :], each)
+    return [line for block in blocks for line in (*gap, *block)][len(gap) :]
 
 
 def worst(cell: Cell, source: str) -> Row:
@@ -130,7 +123,7 @@ def worst(cell: Cell, source: str) -> Row:
 def about(cell: Cell, source: str) -> list[Look]:
     """The line about the cell under the cursor."""
     node = worst(cell, source)
-    others = f"  worst of {len(cell.nodes)}" if len(cell.nodes) > 1 else ""
+    others = f"  worst of {len(cell.nodes)} here" if len(cell.nodes) > 1 else ""
     return [
         Look(f"{clean(node['name'])}  ", "bold"),
         status(node["status"]),

@@ -35,7 +35,7 @@ class HeatMap(Widget, can_focus=True):
         super().__init__()
         self.source = "cpu"
         self.is_old = False
-        self.map = heat.Map()
+        self._map: Sequence[heat.Line] = ()
         self._rows: Sequence[Row] = ()
         self._note = "loading ..."
         self._line = self._column = 0
@@ -52,10 +52,10 @@ class HeatMap(Widget, can_focus=True):
     def lay_out(self) -> None:
         """Make the map again."""
         id_ = self.cell.nodes[0]["id"] if self.cell is not None else ""
-        self.map = heat.heat_map(self._rows, self.source, self.size.width, self.size.height - _ABOVE)
+        self._map = heat.heat_map(self._rows, self.source, self.size.width, self.size.height - _ABOVE)
         places = (
             (line, column)
-            for line, each in enumerate(self.map.lines)
+            for line, each in enumerate(self._map)
             for column, cell in enumerate(each.cells)
             if any(node["id"] == id_ for node in cell.nodes)
         )
@@ -65,14 +65,14 @@ class HeatMap(Widget, can_focus=True):
     @property
     def cell(self) -> heat.Cell | None:
         """The cell under the cursor."""
-        return self.map.lines[self._line].cells[self._column] if self.map.lines else None
+        return self._map[self._line].cells[self._column] if self._map else None
 
     def move(self, down: int, right: int) -> None:
         """Move the cursor by one line or one cell."""
-        lines = [at for at, line in enumerate(self.map.lines) if line.cells]
+        lines = [at for at, line in enumerate(self._map) if line.cells]
         if lines:
             self._line = lines[max(0, min(lines.index(self._line) + down, len(lines) - 1))]
-            self._column = max(0, min(self._column + right, len(self.map.lines[self._line].cells) - 1))
+            self._column = max(0, min(self._column + right, len(self._map[self._line].cells) - 1))
             self.refresh()
 
     def render_line(self, y: int) -> Strip:
@@ -84,9 +84,9 @@ class HeatMap(Widget, can_focus=True):
             return self._strip((heat.legend(self.source), heat.about(cell, self.source), [])[y])
         # with more places than lines, the map scrolls with the cursor
         at = y - _ABOVE + max(0, self._line + 1 + _ABOVE - self.size.height)
-        if at >= len(self.map.lines):
+        if at >= len(self._map):
             return self._strip([])
-        line = self.map.lines[at]
+        line = self._map[at]
         looks = [each.look for each in line.cells]
         if at == self._line:
             text = cell.look.text
@@ -127,9 +127,8 @@ class TopologyPage(Page):
         if frame.serial == self._serial:
             rows = [dict(zip(frame.columns, row, strict=False)) for row in frame.rows]
             self._map.feed(rows, "nothing matches" if self.spec.search else "there is no node yet")
-            away, each = sum(map(heat.is_away, rows)), self._map.map.each
+            away = sum(map(heat.is_away, rows))
             self._note = many(len(rows), "node") + (f", {away:,} away" if away else "")
-            self._note += f", {each} in each sign" if each > 1 else ""
         self.draw()
 
     @property

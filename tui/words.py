@@ -94,11 +94,12 @@ def _filled(part: float, width: int) -> str:
     return ("■" * round(width * min(part, 1))).ljust(width, "·")
 
 
-_LEVELS = "⣀⠤⠒⠉"
+#: higher ones would run into the line above.
+_LEVELS = "▁▂▃▄▅▆"
 
 
 def trend(values: list[int], width: int) -> str:
-    """The last values as a line, between the lowest and the highest of them. Without a change it is at the bottom."""
+    """The last values as small columns, between the lowest and the highest of them. Without a change they are flat."""
     shown = values[-width:]
     low, high = min(shown, default=0), max(shown, default=0)
     return "".join(_LEVELS[round((len(_LEVELS) - 1) * (value - low) / max(1, high - low))] for value in shown)

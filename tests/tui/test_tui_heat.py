@@ -20,17 +20,17 @@ def nodes(count, places, **cells):
 )
 def test_each_node_is_in_one_cell_and_the_map_fits(count, places, width, height):
     made = heat.heat_map(nodes(count, places), "cpu", width, height)
-    ids = [node["id"] for line in made.lines for cell in line.cells for node in cell.nodes]
+    ids = [node["id"] for line in made for cell in line.cells for node in cell.nodes]
     assert len(ids) == len(set(ids)) == count
-    assert len(made.lines) <= max(height, places)
+    assert len(made) <= max(height, places)
     assert (
-        max(cell_len(line.label.text + "".join(cell.look.text for cell in line.cells)) for line in made.lines)
+        max(cell_len(line.label.text + "".join(cell.look.text for cell in line.cells)) for line in made)
         <= width
     )
 
 
 def test_few_nodes_have_their_names():
-    (line,) = heat.heat_map(nodes(2, 1, cpu=45), "cpu", 80, 18).lines
+    (line,) = heat.heat_map(nodes(2, 1, cpu=45), "cpu", 80, 18)
     assert [cell.look.text.strip() for cell in line.cells] == ["▒ node-0  45%", "▒ node-1  45%"]
 
 
