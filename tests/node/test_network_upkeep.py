@@ -267,3 +267,22 @@ def test_a_network_that_was_only_half_made_again_is_completed_by_the_next_try(tm
     assert f" {network.address}/20 " in run("nsenter", f"--net={network.namespace}", "ip", "address")
     made.detach([A])
     made.close()
+
+
+def test_a_repair_that_waited_for_the_last_removal_makes_no_bridge(tmp_path):
+    class Overtaken:
+        """A lock that lets the removal go first."""
+
+        def __enter__(self):
+            made._lock = real
+            made.detach([A])
+
+        def __exit__(self, *_):
+            pass
+
+    made = opened(tmp_path)
+    attach(made, A, PORTS)
+    real, made._lock = made._lock, Overtaken()
+    made.repair()
+    made.close()
+    assert left() == NOTHING

@@ -280,11 +280,13 @@ class Networks:
 
     def repair(self) -> None:
         """Put back the bridge and the rules if another program has removed them."""
-        if self._leases and not self.problem:
+        if not self.problem:
             self._try(self._repair)
 
     def _repair(self) -> None:
         with self._lock:
+            if not self._leases:
+                return
             self._make_bridge()
             programs.change_filter_rules(self.bridge, forwarding)
             if not self._rules or programs.rules(self.bridge) != self._rules:
