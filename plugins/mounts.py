@@ -8,12 +8,12 @@ Linux only. It calls mount(2) and umount2(2) directly, so that no program is nee
 
 from __future__ import annotations
 
-import ctypes
 import errno
 import os
 from collections.abc import Iterable
 from pathlib import Path
 
+from plugins import syscalls
 from plugins.folder import Folder, by_descriptor
 
 _MS_RDONLY = 1
@@ -35,17 +35,6 @@ _FLAGS = {
     "nodiratime": 2048,
 }
 
-_libc = ctypes.CDLL(None, use_errno=True)
-
-
-def _mount(source: str, target: str, kind: str, flags: int, data: str = "") -> None:
-    code = _libc.mount(
-        os.fsencode(source), os.fsencode(target), kind.encode(), ctypes.c_ulong(flags), data.encode() or None
-    )
-    if code != 0:
-        number = ctypes.get_errno()
-        raise OSError(number, os.strerror(number), target)
-
 
 def can_mount() -> bool:
     """True for root. A container without the privilege finds out only when it tries to mount."""
@@ -55,14 +44,14 @@ def can_mount() -> bool:
 def mount_tmpfs(target: Folder, *, size_mb: int, mode: int, uid: int, gid: int) -> None:
     """Mount a tmpfs over a directory. Raises OSError."""
     options = f"size={size_mb}m,mode={mode:o},uid={uid},gid={gid}"
-    _mount("tmpfs", by_descriptor(target.fd), "tmpfs", _MS_NOSUID | _MS_NODEV | _MS_NOEXEC, options)
+    syscalls.mount("tmpfs", by_descriptor(target.fd), "tmpfs", _MS_NOSUID | _MS_NODEV | _MS_NOEXEC, options)
 
 
 def bind(source: int, parent: Folder, name: str) -> None:
     """Bind-mount what a file descriptor refers to, with all mounts inside, on a file or directory. Raises OSError."""
     target = parent.handle(name)
     try:
-        _mount(by_descriptor(source), by_descriptor(target), "", _MS_BIND | _MS_REC)
+        syscalls.mount(by_descriptor(source), by_descriptor(target), "", _MS_BIND | _MS_REC)
     finally:
         os.close(target)
 
@@ -70,32 +59,25 @@ def bind(source: int, parent: Folder, name: str) -> None:
 def bind_with(flags: Iterable[str], source: str, parent: Folder, name: str) -> None:
     """Bind-mount `source` on a directory, with these flags besides its own. Raises OSError; then nothing is mounted."""
     with parent.folder(name) as hidden:
-        _mount(source, by_descriptor(hidden.fd), "", _MS_BIND)
+        syscalls.mount(source, by_descriptor(hidden.fd), "", _MS_BIND)
     with parent.folder(name) as shown:
         if mount_of(shown) == mount_of(parent):
             raise OSError(errno.ESTALE, "the directory was moved while a volume was mounted there", name)
         target = by_descriptor(shown.fd)
         try:
-            _mount("", target, "", _MS_PRIVATE)
+            syscalls.mount("", target, "", _MS_PRIVATE)
             kept = os.statvfs(shown.fd).f_flag & sum(_FLAGS.values())
-            _mount("", target, "", _MS_BIND | _MS_REMOUNT | kept | sum({_FLAGS[each] for each in flags}))
+            syscalls.mount(
+                "", target, "", _MS_BIND | _MS_REMOUNT | kept | sum({_FLAGS[each] for each in flags})
+            )
         except OSError:
-            _unmount(target)
+            syscalls.umount(target, _MNT_DETACH)
             raise
-
-
-def _unmount(target: str) -> None:
-    code = _libc.umount2(os.fsencode(target), _MNT_DETACH)
-    if code != 0:
-        number = ctypes.get_errno()
-        raise OSError(number, os.strerror(number), target)
 
 
 def sync(folder: Folder) -> None:
     """Wait until the file system of a directory has everything on disk. Raises OSError."""
-    if _libc.syncfs(folder.fd) != 0:
-        number = ctypes.get_errno()
-        raise OSError(number, os.strerror(number))
+    syscalls.syncfs(folder.fd)
 
 
 def mount_of(folder: Folder) -> str:
@@ -129,6 +111,6 @@ def unmount_below(root: Path) -> None:
         with Folder.at(real.parent) as top, top.reach(parts) as parent:
             handle = parent.handle(last)
         try:
-            _unmount(by_descriptor(handle))
+            syscalls.umount(by_descriptor(handle), _MNT_DETACH)
         finally:
             os.close(handle)

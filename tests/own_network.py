@@ -6,7 +6,6 @@ they are. `neighbour` is a second machine, on a cable to the first one.
 
 from __future__ import annotations
 
-import ctypes
 import os
 import shutil
 import subprocess
@@ -16,9 +15,8 @@ from contextlib import contextmanager
 
 import pytest
 
-from plugins.supervisor.kernel import join_network
+from plugins import syscalls
 
-_CLONE_NEWNET = 0x40000000
 #: the addresses on the cable.
 HERE, THERE = "10.98.0.1", "10.98.0.2"
 
@@ -63,11 +61,11 @@ def own_network() -> Iterator[None]:
     """Move this thread, and what it starts, to a machine without any network but the loopback interface."""
     before = os.open("/proc/thread-self/ns/net", os.O_RDONLY | os.O_CLOEXEC)
     try:
-        assert ctypes.CDLL(None).unshare(_CLONE_NEWNET) == 0
+        syscalls.unshare(syscalls.CLONE_NEWNET)
         run("ip", "link", "set", "lo", "up")
         yield
     finally:
-        join_network(before)
+        syscalls.setns(before, syscalls.CLONE_NEWNET)
         os.close(before)
 
 

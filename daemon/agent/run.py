@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import ctypes
 import faulthandler
 import gc
 import logging
@@ -26,12 +25,11 @@ from daemon.agent.notify import Notifier
 from daemon.agent.stacks import stacks
 from daemon.config.settings import AgentConfig
 from daemon.model.errors import EncampError
-from plugins import openfiles
+from plugins import openfiles, syscalls
 from plugins.private import private_directory
 
 log = logging.getLogger("encamp.agent")
 
-_PR_SET_CHILD_SUBREAPER = 36
 #: open files that an agent may need: one for each connected agent and command, two for each task, and some of its own.
 _FILES_MAX = 65_536
 _FILES_MIN = 512
@@ -82,7 +80,7 @@ def run_agent(config: AgentConfig, read_again: Callable[[], AgentConfig] | None 
             for warning in config.warnings:
                 log.warning("%s", warning)
             # orphans of a dead supervisor become our children, so that their exit codes are not lost
-            ctypes.CDLL(None, use_errno=True).prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+            syscalls.become_subreaper()
             if allow_files() < _FILES_MIN:
                 log.warning(
                     "this process may have %d open files, which is too few for more than a handful of connections; "

@@ -12,7 +12,6 @@ Not here: retries, attempts, commits (daemon.evaluation.service). It imports nei
 from __future__ import annotations
 
 import argparse
-import ctypes
 import gc
 import os
 import resource
@@ -29,8 +28,7 @@ from daemon.fleet.fleet import Fleet
 from daemon.model.base import decode, encode
 from daemon.model.plan import EvalInput
 from daemon.scheduler.schedule import schedule
-
-_PR_SET_PDEATHSIG = 1
+from plugins import syscalls
 
 
 class Worker:
@@ -86,7 +84,7 @@ def main() -> None:
     parser.add_argument("--name", required=True)
     parser.add_argument("--parent", type=int, required=True)
     options = parser.parse_args()
-    ctypes.CDLL(None, use_errno=True).prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
+    syscalls.die_with_parent()
     if os.getppid() != options.parent:
         sys.exit("the agent that started this worker is gone")
     signal.signal(signal.SIGINT, signal.SIG_IGN)

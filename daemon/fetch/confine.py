@@ -8,30 +8,19 @@ Source: prctl(2), unshare(2), mount_namespaces(7).
 
 from __future__ import annotations
 
-import ctypes
 import os
 import resource
-import signal
 from contextlib import suppress
 
 from daemon.fetch.order import Order
+from plugins import syscalls
 
-_PR_SET_PDEATHSIG = 1
-_PR_SET_NO_NEW_PRIVS = 38
-_CLONE_NEWNS = 0x00020000
 _MS_BIND, _MS_REC, _MS_PRIVATE = 4096, 16384, 1 << 18
 #: memory that even the largest archives need.
 _MEMORY_BYTES = 2 << 30
 _FILES_OPEN = 256
 #: this process is ended before the agent and before tasks when memory runs out.
 _OOM_SCORE = 900
-
-_libc = ctypes.CDLL(None, use_errno=True)
-
-
-def die_with_parent() -> None:
-    """Have this process killed when its parent ends. Called between fork and exec too, so it only makes one call."""
-    _libc.prctl(_PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
 
 
 def confine(order: Order) -> None:
@@ -55,8 +44,8 @@ def confine(order: Order) -> None:
         os.setgroups([])
         os.setresgid(order.gid, order.gid, order.gid)
         os.setresuid(order.uid, order.uid, order.uid)
-    _libc.prctl(_PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
-    die_with_parent()
+    syscalls.forbid_new_privileges()
+    syscalls.die_with_parent()
 
 
 def _limit(kind: int, limit: int) -> None:
@@ -68,9 +57,10 @@ def _limit(kind: int, limit: int) -> None:
 def _show_folder_as_tmp() -> None:
     """Mount the current folder over /tmp, for this process alone. A container may forbid it; then git works where the
     path allows it."""
-    if _libc.unshare(_CLONE_NEWNS) != 0:
+    try:
+        syscalls.unshare(syscalls.CLONE_NEWNS)
+        syscalls.mount("none", "/", "", _MS_REC | _MS_PRIVATE)
+        syscalls.mount(".", "/tmp", "", _MS_BIND)
+    except OSError:
         return
-    if _libc.mount(b"none", b"/", None, ctypes.c_ulong(_MS_REC | _MS_PRIVATE), None) != 0:
-        return
-    if _libc.mount(b".", b"/tmp", None, ctypes.c_ulong(_MS_BIND), None) == 0:
-        os.chdir("/tmp")
+    os.chdir("/tmp")

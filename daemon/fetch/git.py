@@ -18,9 +18,9 @@ from contextlib import suppress
 from urllib.parse import urlsplit, urlunsplit
 
 from daemon.fetch.addresses import Gate
-from daemon.fetch.confine import die_with_parent
 from daemon.fetch.order import FetchError, Order, shown, size
 from daemon.fetch.relay import Relay
+from plugins import syscalls
 
 #: seconds between two looks at the size.
 _LOOK_S = 1.0
@@ -146,7 +146,7 @@ class Git:
                     stdin=subprocess.DEVNULL,
                     stdout=subprocess.DEVNULL,
                     stderr=errors,
-                    preexec_fn=die_with_parent,
+                    preexec_fn=syscalls.die_with_parent,
                 )
             except FileNotFoundError:
                 raise FetchError("this node has no git program: install git on it") from None
@@ -166,7 +166,7 @@ class Git:
 
     def _attend(self, process: subprocess.Popen[bytes]) -> None:
         """Serve git's connections and watch its folder until it ends."""
-        end = os.pidfd_open(process.pid)
+        end = syscalls.pidfd_open(process.pid)
         try:
             look_s = time.monotonic() + _LOOK_S
             while process.poll() is None:

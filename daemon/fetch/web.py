@@ -21,6 +21,7 @@ from urllib.parse import quote, unquote, urljoin, urlsplit
 
 from daemon.fetch.addresses import Gate
 from daemon.fetch.order import FetchError, Order, WrongFile, shown, size
+from plugins.tls import client_context
 
 #: (bytes so far, bytes in all or 0).
 Progress = Callable[[int, int], None]
@@ -44,11 +45,7 @@ class _Digest(Protocol):
 @cache
 def tls(verifies: bool) -> ssl.SSLContext:
     """How https is spoken. The first call reads the certificates of the machine."""
-    context = ssl.create_default_context()
-    if not verifies:
-        context.check_hostname = False
-        context.verify_mode = ssl.CERT_NONE
-    return context
+    return client_context(verify=verifies)
 
 
 @contextmanager

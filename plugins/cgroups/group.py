@@ -12,6 +12,7 @@ import errno
 import os
 import signal
 
+from plugins import syscalls
 from plugins.cgroups.detect import V2_CONTROLLERS
 
 TYPE_CHECKING = False
@@ -153,12 +154,12 @@ def _try_write(path: str, value: str) -> None:
 
 def _kill_member(layout: Layout, pid: int) -> None:
     try:
-        fd = os.pidfd_open(pid)
+        fd = syscalls.pidfd_open(pid)
     except OSError:
         return
     try:
         if is_member(layout, pid):
-            signal.pidfd_send_signal(fd, signal.SIGKILL)
+            syscalls.pidfd_send_signal(fd, signal.SIGKILL)
     except ProcessLookupError:
         pass
     finally:

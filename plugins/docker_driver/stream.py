@@ -22,6 +22,7 @@ from urllib.parse import quote, urlencode, urlsplit
 import msgspec
 
 from plugins.driver import DriverError
+from plugins.tls import client_context
 
 DEFAULT_ENDPOINT: Final = "unix:///var/run/docker.sock"
 CONNECT_TIMEOUT_S: Final = 5.0
@@ -187,7 +188,7 @@ async def _connect(address: Address) -> tuple[asyncio.StreamReader, asyncio.Stre
     host, secure = parts.hostname or "127.0.0.1", address.has_tls or parts.scheme == "https"
     context: ssl.SSLContext | None = None
     if secure:
-        context = ssl.create_default_context(cafile=address.ca or None)
+        context = client_context(ca_file=address.ca)
         if address.cert:
             context.load_cert_chain(address.cert, address.key or None)
     port = parts.port or (2376 if secure else 2375)

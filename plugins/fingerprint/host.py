@@ -2,32 +2,14 @@
 
 from __future__ import annotations
 
-import ctypes
 import platform
 import shlex
 from collections.abc import Callable
-from typing import ClassVar, Final
+from typing import ClassVar
 
 from plugins.fingerprint.base import Fingerprinter, ProbeContext, ProbeResult
 from plugins.fingerprint.files import text_of
-
-#: number of the system call. Calls that Linux added after 5.1 have the same number on every architecture.
-_LANDLOCK_CREATE_RULESET: Final = 444
-_LANDLOCK_VERSION_FLAG: Final = 1
-
-
-def landlock_version() -> int:
-    """The kernel's Landlock ABI version; 0 when Landlock is missing or disabled."""
-    libc = ctypes.CDLL(None, use_errno=True)
-    found = int(
-        libc.syscall(
-            ctypes.c_long(_LANDLOCK_CREATE_RULESET),
-            ctypes.c_void_p(None),
-            ctypes.c_size_t(0),
-            ctypes.c_uint(_LANDLOCK_VERSION_FLAG),
-        )
-    )
-    return max(0, found)
+from plugins.syscalls import landlock_version
 
 
 class HostProbe(Fingerprinter):

@@ -8,7 +8,6 @@ plugin brings, as JSON; with `examine`, what is wrong with it.
 from __future__ import annotations
 
 import asyncio
-import ctypes
 import logging
 import os
 import signal
@@ -19,13 +18,13 @@ from importlib.metadata import EntryPoint
 
 import msgspec
 
+from plugins import syscalls
 from plugins.hosts.calls import UNUSABLE_STATUS
 from plugins.hosts.channel import Channel
 from plugins.hosts.inside import Inside, description_of
 from plugins.manager import PluginError, PluginManager, installed_points
 from plugins.spec import ENTRY_POINT_GROUP
 
-_PR_SET_PDEATHSIG = 1
 #: a plugin that takes too much memory is ended before the agent and before the tasks.
 _OOM_SCORE = 900
 
@@ -40,7 +39,7 @@ async def _serve(sock: socket.socket, plugins: PluginManager) -> None:
 def main(argv: list[str]) -> int:
     """Load the plugin, and serve the agent until it closes the socket. Returns the exit status."""
     number, name, value = argv[1:]
-    ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
+    syscalls.die_with_parent()
     with suppress(OSError), open("/proc/self/oom_score_adj", "w") as file:
         file.write(str(_OOM_SCORE))
     # Ctrl-C in the agent's terminal is for the agent, which then ends this process

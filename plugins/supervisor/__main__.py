@@ -19,10 +19,10 @@ import sys
 from plugins.openfiles import GIVEN, raise_own
 from plugins.supervisor import protocol
 from plugins.supervisor.former import end_former
-from plugins.supervisor.kernel import become_subreaper
 from plugins.supervisor.loop import log
 from plugins.supervisor.server import Supervisor
 from plugins.supervisor.witness import fork_below_witness
+from plugins.syscalls import become_subreaper
 
 _INHERIT = "ENCAMP_SUPERVISOR_INHERIT"
 #: exit status when another supervisor already uses the directory.

@@ -1,4 +1,4 @@
-"""Kernel functions that the standard library lacks: the identity of processes, and the subreaper setting.
+"""The identity of processes, and signals that cannot reach the wrong one.
 
 Theory: a pid alone does not identify a process, because the kernel reuses it. (pid, start time in ticks, boot id)
 identifies exactly one process, and a pidfd refers to the same process while it is open. So the code opens the pidfd
@@ -9,13 +9,9 @@ Not here: waiting and reaping (server and client do that).
 
 from __future__ import annotations
 
-import ctypes
 import os
-import signal
 
-_PR_SET_PDEATHSIG = 1
-_PR_SET_CHILD_SUBREAPER = 36
-_CLONE_NEWNET = 0x40000000
+from plugins import syscalls
 
 
 class Stat:
@@ -64,7 +60,7 @@ def boot_id() -> str:
 def open_process(pid: int, start: int) -> int | None:
     """Return a pidfd for exactly the process (pid, start), or None when it has ended and was reaped."""
     try:
-        fd = os.pidfd_open(pid)
+        fd = syscalls.pidfd_open(pid)
     except OSError:
         return None
     stat = read_stat(pid)
@@ -77,32 +73,7 @@ def open_process(pid: int, start: int) -> int | None:
 def send_signal(pidfd: int, number: int) -> bool:
     """Send a signal through a pidfd. False: the process has ended."""
     try:
-        signal.pidfd_send_signal(pidfd, number)
+        syscalls.pidfd_send_signal(pidfd, number)
     except ProcessLookupError:
         return False
     return True
-
-
-def join_network(namespace: int) -> None:
-    """Move this thread, and what it starts, into the network namespace that a descriptor refers to. Raises: OSError."""
-    libc = ctypes.CDLL(None, use_errno=True)
-    if libc.setns(namespace, _CLONE_NEWNET) != 0:
-        errno = ctypes.get_errno()
-        raise OSError(errno, os.strerror(errno))
-
-
-def _prctl(option: int, value: int) -> None:
-    libc = ctypes.CDLL(None, use_errno=True)
-    if libc.prctl(option, value, 0, 0, 0) != 0:
-        errno = ctypes.get_errno()
-        raise OSError(errno, f"prctl({option}, {value}): {os.strerror(errno)}")
-
-
-def become_subreaper() -> None:
-    """Make this process the parent of all orphans among its descendants."""
-    _prctl(_PR_SET_CHILD_SUBREAPER, 1)
-
-
-def die_with_parent() -> None:
-    """Request SIGKILL for this process when its parent ends. Call it after a change of user, which clears this."""
-    _prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)

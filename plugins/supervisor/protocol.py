@@ -20,6 +20,8 @@ import json
 import os
 import socket
 
+from plugins import syscalls
+
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
@@ -59,7 +61,7 @@ def encode(message: dict[str, Any], fds: list[int] | None = None) -> tuple[bytes
         return data, fds, None
     if len(data) > BODY_MAX_BYTES:
         raise BadMessage(f"message of {len(data)} bytes; at most {BODY_MAX_BYTES} are allowed")
-    body = os.memfd_create("encamp-message", os.MFD_CLOEXEC)
+    body = syscalls.memfd_create("encamp-message")
     with open(body, "wb", closefd=False) as file:
         file.write(data)
     return json.dumps({"body": len(data)}).encode(), [*fds, body], body

@@ -17,7 +17,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from plugins.supervisor.kernel import become_subreaper, open_process, read_stat
+from plugins import syscalls
+from plugins.supervisor.kernel import open_process, read_stat
 
 _is_subreaper = False
 #: seconds after the end of an adopted task for which its other processes are still searched for.
@@ -30,7 +31,7 @@ def ensure_subreaper() -> None:
     """Make this process a child subreaper, once."""
     global _is_subreaper
     if not _is_subreaper:
-        become_subreaper()
+        syscalls.become_subreaper()
         _is_subreaper = True
 
 
@@ -69,7 +70,7 @@ class Reaper:
 
     def _on_ready(self, pidfd: int) -> None:
         try:
-            result = os.waitid(os.P_PIDFD, pidfd, os.WEXITED | os.WNOHANG)
+            result = os.waitid(syscalls.P_PIDFD, pidfd, os.WEXITED | os.WNOHANG)
         except ChildProcessError:
             result = None
         if result is None:

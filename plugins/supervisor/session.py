@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 
+from plugins import syscalls
 from plugins.supervisor import spawn
 from plugins.supervisor.kernel import read_stat
 from plugins.supervisor.kill import kill_members
@@ -46,7 +47,7 @@ class Session:
         self.pid = self._child.pid
         stat = read_stat(self.pid)
         self._start = stat.start if stat else 0
-        self._pidfd = os.pidfd_open(self.pid)
+        self._pidfd = syscalls.pidfd_open(self.pid)
         self._error: StartError | None = None
         loop.watch(self._child.error_fd, self._on_exec)
         loop.watch(self._pidfd, self._on_exit)
@@ -62,7 +63,7 @@ class Session:
             self._error = StartError("spawn", os.strerror(number), errno=number, stage=stage)
 
     def _on_exit(self) -> None:
-        result = os.waitid(os.P_PIDFD, self._pidfd, os.WEXITED | os.WNOHANG)
+        result = os.waitid(syscalls.P_PIDFD, self._pidfd, os.WEXITED | os.WNOHANG)
         if result is None:
             return
         self._on_exec()

@@ -16,8 +16,7 @@ import os
 import signal
 import termios
 
-from plugins import openfiles
-from plugins.supervisor.kernel import die_with_parent, join_network
+from plugins import openfiles, syscalls
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -113,7 +112,7 @@ def _steps(spec: dict[str, Any], stdio: tuple[int, int, int], tied: bool) -> lis
         ("limits", lambda: openfiles.give(Files.given)),
         ("user", lambda: _become(spec)),
         ("work_dir", lambda: os.chdir(spec.get("cwd") or "/")),
-        ("tie", die_with_parent if tied else lambda: None),
+        ("tie", syscalls.die_with_parent if tied else lambda: None),
         ("signals", _reset_signals),
         ("exec", lambda: os.execve(spec["argv"][0], spec["argv"], spec["env"])),  # noqa: S606
     ]
@@ -139,7 +138,7 @@ def _join(groups: list[str]) -> None:
 def _enter(namespace: str) -> None:
     if namespace:
         fd = os.open(namespace, os.O_RDONLY | os.O_CLOEXEC)
-        join_network(fd)
+        syscalls.setns(fd, syscalls.CLONE_NEWNET)
         os.close(fd)
 
 

@@ -15,6 +15,7 @@ import os
 import signal
 import time
 
+from plugins import syscalls
 from plugins.cgroups import group
 from plugins.logs.limit import Bucket
 from plugins.supervisor import spawn
@@ -165,7 +166,7 @@ class Task:
         stat = read_stat(child.pid)
         # it is an unreaped child of this process, so it still exists
         start = stat.start if stat else 0
-        self.pidfd = os.pidfd_open(child.pid)
+        self.pidfd = syscalls.pidfd_open(child.pid)
         state = "launching" if self.spec.get("launcher") else "starting"
         self.save(state, pid=child.pid, start=start, boot=boot_id())
         self.loop.watch(child.error_fd, self._on_exec)
@@ -254,7 +255,7 @@ class Task:
         if self.pidfd < 0:
             return None
         try:
-            result = os.waitid(os.P_PIDFD, self.pidfd, os.WEXITED | os.WNOHANG)
+            result = os.waitid(syscalls.P_PIDFD, self.pidfd, os.WEXITED | os.WNOHANG)
         except ChildProcessError:
             return None
         if result is None:
@@ -267,7 +268,7 @@ class Task:
         """Handle the end of the main process, whose pidfd became readable."""
         self.loop.unwatch(self.pidfd)
         try:
-            result = os.waitid(os.P_PIDFD, self.pidfd, os.WEXITED | os.WNOHANG | os.WNOWAIT)
+            result = os.waitid(syscalls.P_PIDFD, self.pidfd, os.WEXITED | os.WNOHANG | os.WNOWAIT)
         except ChildProcessError:
             self.save("lost")
             self.on_change(self, "lost")
@@ -328,7 +329,7 @@ class Task:
     def _on_failed(self) -> None:
         if self.pidfd >= 0:
             try:
-                os.waitid(os.P_PIDFD, self.pidfd, os.WEXITED)
+                os.waitid(syscalls.P_PIDFD, self.pidfd, os.WEXITED)
             except ChildProcessError:
                 pass  # it was reaped already
         self.dispose()

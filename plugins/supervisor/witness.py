@@ -11,8 +11,9 @@ from __future__ import annotations
 import os
 import signal
 
-from plugins.supervisor.kernel import become_subreaper, read_stat
+from plugins.supervisor.kernel import read_stat
 from plugins.supervisor.records import Records
+from plugins.syscalls import become_subreaper
 
 
 def fork_below_witness(base: str) -> None:

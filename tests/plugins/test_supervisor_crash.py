@@ -198,7 +198,7 @@ def zombies(family: list[int]) -> list[int]:
 #: what init is on a real machine: the last subreaper, which reaps and tells nobody.
 INIT = """
 import os, subprocess, sys, signal
-from plugins.supervisor.kernel import become_subreaper
+from plugins.syscalls import become_subreaper
 become_subreaper()
 agent = subprocess.Popen([sys.executable, "-c", *sys.argv[1:]])
 signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))

@@ -10,6 +10,7 @@ import h11
 
 import encamp
 from daemon.node.services.probes import Probe, Result
+from plugins.tls import client_context
 
 #: bytes of an answer that are kept.
 OUTPUT_MAX = 3072
@@ -36,11 +37,7 @@ async def _tcp(probe: Probe) -> Result:
 @cache
 def _tls(verifies: bool) -> ssl.SSLContext:
     """One context for all probes: reading the machine's certificates takes long."""
-    context = ssl.create_default_context()
-    if not verifies:
-        context.check_hostname = False
-        context.verify_mode = ssl.CERT_NONE
-    return context
+    return client_context(verify=verifies)
 
 
 async def _http(probe: Probe) -> Result:

@@ -1,0 +1,119 @@
+"""Linux system calls that the standard library lacks, in every build of Python or in some.
+
+Theory: whether `os` has `pidfd_open` or `memfd_create` depends on the headers that Python was compiled with, not on its
+version or on the running kernel. conda-forge compiles against an old C library, so its builds have neither. These calls
+therefore always go to the C library of the machine, and every build runs the same code. Each function raises OSError as
+its counterpart in `os` would. This is the only module that uses ctypes.
+
+The supervisor imports this module: keep it small.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import os
+import signal
+
+CLONE_NEWNS = 0x00020000
+CLONE_NEWNET = 0x40000000
+#: the `idtype` with which `os.waitid` takes a pidfd.
+P_PIDFD = 3
+
+# system calls that were added in Linux 5.1 or later have the same number on all common architectures
+_PIDFD_SEND_SIGNAL = 424
+_PIDFD_OPEN = 434
+_LANDLOCK_CREATE_RULESET = 444
+_LANDLOCK_VERSION_FLAG = 1
+_MFD_CLOEXEC = 1
+_SPLICE_F_NONBLOCK = 2
+_PR_SET_PDEATHSIG = 1
+_PR_SET_CHILD_SUBREAPER = 36
+_PR_SET_NO_NEW_PRIVS = 38
+
+_libc = ctypes.CDLL(None, use_errno=True)
+# resolved now: `die_with_parent` runs between fork and exec, where the dynamic linker's lock may be held
+_libc_prctl = _libc.prctl
+
+
+def _checked(result: int, path: str | None = None) -> int:
+    if result < 0:
+        number = ctypes.get_errno()
+        raise OSError(number, os.strerror(number), path)
+    return result
+
+
+def _syscall(*words: int) -> int:
+    return _checked(_libc.syscall(*map(ctypes.c_long, words)))
+
+
+def _prctl(option: int, value: int) -> None:
+    _checked(_libc_prctl(option, *map(ctypes.c_ulong, (value, 0, 0, 0))))
+
+
+def pidfd_open(pid: int) -> int:
+    """Return a file descriptor that refers to a process, and becomes readable when it exits."""
+    return _syscall(_PIDFD_OPEN, pid, 0)
+
+
+def pidfd_send_signal(pidfd: int, number: int) -> None:
+    """Send a signal to the process of a pidfd."""
+    _syscall(_PIDFD_SEND_SIGNAL, pidfd, number, 0, 0)
+
+
+def memfd_create(name: str) -> int:
+    """Return a file descriptor of a new file in memory. It is closed on exec."""
+    return _checked(_libc.memfd_create(name.encode(), _MFD_CLOEXEC))
+
+
+def tee(source: int, target: int, count: int) -> int:
+    """Copy up to `count` bytes between two pipes without consuming them or blocking. Returns the number copied."""
+    return _checked(_libc.tee(source, target, ctypes.c_size_t(count), _SPLICE_F_NONBLOCK))
+
+
+def setns(namespace: int, kind: int) -> None:
+    """Move this thread, and the processes it starts, into the namespace that a file descriptor refers to."""
+    _checked(_libc.setns(namespace, kind))
+
+
+def unshare(kinds: int) -> None:
+    """Move this thread into new namespaces."""
+    _checked(_libc.unshare(kinds))
+
+
+def mount(source: str, target: str, kind: str, flags: int, data: str = "") -> None:
+    """Call mount(2)."""
+    paths = os.fsencode(source), os.fsencode(target)
+    _checked(_libc.mount(*paths, kind.encode(), ctypes.c_ulong(flags), data.encode() or None), target)
+
+
+def umount(target: str, flags: int) -> None:
+    """Call umount2(2)."""
+    _checked(_libc.umount2(os.fsencode(target), flags), target)
+
+
+def syncfs(fd: int) -> None:
+    """Wait until the file system that contains a file has written everything to disk."""
+    _checked(_libc.syncfs(fd))
+
+
+def become_subreaper() -> None:
+    """Make this process the parent of all orphans among its descendants."""
+    _prctl(_PR_SET_CHILD_SUBREAPER, 1)
+
+
+def die_with_parent(number: int = signal.SIGKILL) -> None:
+    """Request a signal for this process when its parent exits. A change of user clears the request."""
+    _prctl(_PR_SET_PDEATHSIG, number)
+
+
+def forbid_new_privileges() -> None:
+    """Make set-user-ID bits and file capabilities ineffective for this process and its descendants."""
+    _prctl(_PR_SET_NO_NEW_PRIVS, 1)
+
+
+def landlock_version() -> int:
+    """Return the kernel's Landlock ABI version; 0 when Landlock is missing or disabled."""
+    try:
+        return _syscall(_LANDLOCK_CREATE_RULESET, 0, 0, _LANDLOCK_VERSION_FLAG)
+    except OSError:
+        return 0
