@@ -21,7 +21,7 @@ async def leader() -> AsyncIterator[Host]:
     network = Network()
     await network.three()
     found = await network.leader()
-    await until("the level", lambda: found.server.context.state.feature_level == 2)
+    await until("the level", lambda: found.server.context.state.feature_level >= 2)
     yield found
     await network.close()
 

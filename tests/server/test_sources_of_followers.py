@@ -35,7 +35,7 @@ async def test_a_follower_signs_tokens_and_reads_variables_by_itself(network):
     hosts = await network.three()
     leader = await network.leader()
     near = next(host for host in hosts if host is not leader)
-    await until("the level", lambda: near.server.context.state.feature_level == 2)
+    await until("the level", lambda: near.server.context.state.feature_level >= 2)
     node = make_node("n1")
     node = replace(node, attributes={**node.attributes, ATTRIBUTE: str(LEVEL)})
     # nodes get no detour by way of a third server

@@ -53,7 +53,7 @@ async def test_a_write_whose_answer_was_lost_does_not_undo_a_later_one(
     hosts = await network.three()
     leader = await network.leader()
     follower = next(host for host in hosts if host is not leader)
-    await until("the level", lambda: follower.server.context.state.feature_level == 2)
+    await until("the level", lambda: follower.server.context.state.feature_level >= 2)
     network.cut.add((leader.name, follower.name))
     first = asyncio.create_task(follower.call(methods.JOB_REGISTER, marked("A")))
     await until("A to be written", lambda: mark(leader) == "A")
