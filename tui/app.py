@@ -16,6 +16,7 @@ from typing import Any, ClassVar
 
 from textual.app import App
 from textual.binding import Binding, BindingType
+from textual.events import Event, Key, Paste
 
 from daemon.cli.settings import Settings
 from daemon.cli.text import clean
@@ -29,6 +30,7 @@ from tui.feed import Feed
 from tui.files import FilesPage
 from tui.frame import counts_of
 from tui.grid import Grid
+from tui.keyboard import Keyboard
 from tui.keymap import read_keys
 from tui.lines import Lines
 from tui.output import Pane
@@ -83,6 +85,7 @@ class Tui(App[None]):
         self._heard_at = time.monotonic()
         self._points: dict[str, deque[int]] = {}
         self.feed = self.make_feed(settings)
+        self.keyboard = Keyboard(self)
 
     def make_runner(self, settings: Settings) -> Runner:
         """What runs commands."""
@@ -107,6 +110,11 @@ class Tui(App[None]):
         """End the thread of the feed."""
         self.feed.close()
         self.runner.close()
+
+    async def on_event(self, event: Event) -> None:
+        """Input from the terminal is handled in order."""
+        if event.is_forwarded or not isinstance(event, Key | Paste) or not self.keyboard.intercept(event):
+            await super().on_event(event)
 
     def _read_keys(self) -> None:
         """Use the keys of the user's own file."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import ClassVar
+from typing import TYPE_CHECKING, ClassVar, TypeVar
 
 from rich.text import Text
 from textual.app import ComposeResult
@@ -16,6 +16,11 @@ from textual.widgets.option_list import Option
 
 from tui.actions import ACTIONS, Action
 
+if TYPE_CHECKING:
+    from tui.app import Tui
+
+T = TypeVar("T")
+
 _BOX = """
 {name} {{ align: center middle; }}
 {name} > Vertical {{
@@ -25,7 +30,18 @@ _BOX = """
 """
 
 
-class Confirm(ModalScreen[bool]):
+class Dialog(ModalScreen[T]):
+    """A modal screen with one result."""
+
+    app: Tui
+
+    def answer(self, result: T) -> None:
+        """Close the dialog. Only the first answer counts: a second one would close the page below."""
+        if self.is_active:
+            self.dismiss(result)
+
+
+class Confirm(Dialog[bool]):
     """A question. Only `y` means yes."""
 
     DEFAULT_CSS = _BOX.format(name="Confirm", width=64)
@@ -41,13 +57,14 @@ class Confirm(ModalScreen[bool]):
             yield Static(Text("y  yes      any other key  no", style="dim"))
 
     def on_key(self, event: Key) -> None:
-        """Any key that is not a yes is a no. The page below does not get it."""
+        """Any key that is not a yes is a no. The page below gets neither it nor the rest of the word."""
         event.stop()
         event.prevent_default()
-        self.dismiss(event.character in ("y", "Y"))
+        self.app.keyboard.drop_rest_of_answer(event)
+        self.answer(event.character in ("y", "Y"))
 
 
-class Menu(ModalScreen[str]):
+class Menu(Dialog[str]):
     """A list to choose from. The result is the id of the choice; "" for none."""
 
     DEFAULT_CSS = (
@@ -74,11 +91,11 @@ class Menu(ModalScreen[str]):
 
     def on_option_list_option_selected(self, event: OptionList.OptionSelected) -> None:
         """The choice."""
-        self.dismiss(event.option_id or "")
+        self.answer(event.option_id or "")
 
     def action_nothing(self) -> None:
         """Close the menu."""
-        self.dismiss("")
+        self.answer("")
 
     def action_down(self) -> None:
         """One line down."""

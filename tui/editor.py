@@ -2,7 +2,8 @@
 
 Theory: the servers keep the text of a job and its `-var` values, but not what came from other files or from the
 environment, and a job may have been scaled since. So the unchanged text is planned once. If that would change the job,
-running asks first.
+running asks first. A run is tied to the job's modify index (`-check-index`), so that it never overwrites a change that
+the user has not been told about.
 """
 
 from __future__ import annotations
@@ -21,8 +22,8 @@ from textual.widget import Widget
 from textual.widgets import TextArea
 
 from daemon.model.errors import EncampError, NotFound
-from daemon.model.job import JobSource
-from daemon.rpc.calls.jobs import JOB_SOURCE
+from daemon.model.job import Job, JobSource
+from daemon.rpc.calls.jobs import JOB_GET, JOB_SOURCE
 from tui.dialogs import Confirm
 from tui.lines import Lines
 from tui.output import Pane
@@ -58,6 +59,10 @@ class EditorPage(Page):
         #: the job is what its text says, or the user wants it to become that.
         self._is_as_written = False
         self._compared = asyncio.Event()
+        #: the job that the text is based on; None: it does not exist.
+        self._base: Job | None = None
+        #: the text that was run last, until the version that it made is the base.
+        self._submitted = ""
 
     def body(self) -> Widget:
         """Both parts."""
@@ -96,6 +101,8 @@ class EditorPage(Page):
     async def _read_source(self) -> None:
         job, namespace, said = self.subject["job"], self.subject.get("namespace", ""), self.query_one(Lines)
         try:
+            # before the text: a change in between must count as a conflict
+            self._base = await self._job()
             try:
                 kept = await self._source()
             except NotFound:
@@ -126,25 +133,51 @@ class EditorPage(Page):
             said.show(f"\x1b[33m{_DIFFERS} F3 shows what running it would change.\x1b[0m")
 
     def action_order(self, command: str) -> None:
-        """Check, plan or run what is written."""
-        self.run_worker(
-            self._run_if_sure() if command == "run" else self._order(command), group="order", exclusive=True
+        """Check, plan or run what is written at this moment."""
+        text = self.query_one(TextArea).text
+        if text:
+            work = self._run_if_sure(text) if command == "run" else self._order(text, command)
+            self.run_worker(work, group="order", exclusive=True)
+
+    async def _run_if_sure(self, text: str) -> None:
+        await self._compared.wait()
+        try:
+            current = await self._job()
+            conflict = await self._conflict(current)
+        except EncampError as error:
+            self.query_one(Lines).show(f"The job was not run: {error}")
+            return
+        if warning := conflict or ("" if self._is_as_written else _DIFFERS):
+            question = f"{warning} Run job {self.subject['job']} as it is written here?"
+            if not await self.app.push_screen_wait(Confirm(question)):
+                return
+        self._base, self._submitted, self._is_as_written = current, text, True
+        await self._order(text, "run", f"-check-index={current.job_modify_index if current else 0}")
+
+    async def _conflict(self, current: Job | None) -> str:
+        """What somebody else has done to the job since its text was read; "" for nothing."""
+        base = self._base
+        if current is None:
+            return "The job was deleted while you were editing it." if base is not None else ""
+        if base is not None and current.job_modify_index == base.job_modify_index:
+            return ""
+        is_next = current.version == (base.version + 1 if base is not None else 0)
+        if self._submitted and is_next and not current.stop:
+            with suppress(NotFound):
+                kept = await self._source()
+                if kept.source == self._submitted:
+                    return ""
+        return (
+            f"The job was {'stopped' if current.stop else 'changed'} while you were editing it, and is now at "
+            f"version {current.version}. Running this text undoes that; F3 shows the difference."
         )
 
-    async def _run_if_sure(self) -> None:
-        await self._compared.wait()
-        if not self._is_as_written:
-            question = f"{_DIFFERS} Run job {self.subject['job']} as it is written here?"
-            self._is_as_written = await self.app.push_screen_wait(Confirm(question))
-        if self._is_as_written:
-            await self._order("run")
-
-    async def _order(self, command: str) -> None:
-        text, said = self.query_one(TextArea).text, self.query_one(Lines)
-        # a plan is read from its beginning, a rollout is followed
+    async def _order(self, text: str, command: str, *options: str) -> None:
+        said = self.query_one(Lines)
+        # a plan is read from its beginning, a deployment is followed
         said.follows = command == "run"
         said.show(f"\x1b[2mencamp job {command} ...\x1b[0m")
-        async for lines in self._command(text, command):
+        async for lines in self._command(text, command, *options):
             said.add(lines)
 
     async def _command(self, text: str, *words: str) -> AsyncIterator[list[str]]:
@@ -172,6 +205,16 @@ class EditorPage(Page):
                 is_kept = text.strip() == (await self._source()).source.strip()
         if is_kept or await self.app.push_screen_wait(Confirm("Leave, and forget what you have changed?")):
             self.app.go_back()
+
+    async def _job(self) -> Job | None:
+        """The job as it is now; None if it does not exist. Raises: EncampError."""
+        try:
+            found = await self.app.runner.ask(
+                JOB_GET, self.subject.get("namespace", ""), id=self.subject["job"]
+            )
+        except NotFound:
+            return None
+        return found.job
 
     async def _source(self) -> JobSource:
         """What the servers keep of the newest version. Raises: EncampError."""

@@ -11,12 +11,12 @@ from msgspec.structs import replace
 
 from daemon.cli.settings import Settings
 from daemon.model.alloc import Allocation
-from daemon.model.job import JobSource
+from daemon.model.job import Job, JobSource
 from daemon.model.server import ServerHealth
 from daemon.model.tasks import TaskState
 from daemon.rpc.calls.allocs import ALLOC_GET
 from daemon.rpc.calls.autopilot import SERVER_MEMBERS, MembersResponse
-from daemon.rpc.calls.jobs import JOB_SOURCE
+from daemon.rpc.calls.jobs import JOB_GET, JOB_SOURCE
 from daemon.rpc.calls.regions import REGION_LIST, Region
 from daemon.rpc.calls.views import KnownServer, Lately, Overview, ViewFrame, ViewSpec
 from daemon.rpc.method import Method
@@ -271,6 +271,7 @@ class StageRunner:
         #: of each allocation.
         self.tasks = ["server"]
         self.source = JobSource(source=SOURCE)
+        self.job = Job(id="billing", version=4, job_modify_index=4700)
         #: what a plan of that text finds.
         self.diff = "None"
 
@@ -295,6 +296,7 @@ class StageRunner:
         return {
             SERVER_MEMBERS.name: _servers(),
             REGION_LIST.name: REGION_LIST.response(regions=regions),
+            JOB_GET.name: JOB_GET.response(job=self.job),
             JOB_SOURCE.name: JOB_SOURCE.response(submission=self.source),
             ALLOC_GET.name: ALLOC_GET.response(allocation=alloc),
         }[method.name]

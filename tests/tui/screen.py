@@ -29,12 +29,15 @@ class Hands:
             await self._pilot.press(key)
             await self.settle()
 
-    async def answer(self, key, answer):
-        """Press a key whose work waits for the answer to a question, and give it."""
+    async def ask(self, key):
+        """Press a key whose work waits for the answer to a question."""
         await self._pilot.press(key)
         async with asyncio.timeout(10):
             while not isinstance(self.app.screen, Confirm):
                 await self._pilot.pause()
+
+    async def answer(self, key, answer):
+        await self.ask(key)
         await self.press(answer)
 
     async def type(self, text):

@@ -418,7 +418,7 @@ async def test_the_editor_runs_a_job_with_the_values_that_it_was_given():
     async with stage() as hands:
         hands.app.runner.source = JobSource(source="job {}", variables={"image": "web:2"})
         await hands.press("2", "e", "f4")
-        assert hands.app.runner.ran[-1][:3] == ("job", "run", "-var=image=web:2")
+        assert hands.app.runner.ran[-1][:4] == ("job", "run", "-check-index=4700", "-var=image=web:2")
 
 
 @pytest.mark.parametrize(("answer", "command"), [("y", "run"), ("n", "plan")])

@@ -7,6 +7,7 @@ import time
 from contextlib import asynccontextmanager
 
 import pytest
+from textual.widgets import TextArea
 
 from daemon.cli.settings import Settings
 from daemon.rpc.address import Address
@@ -79,6 +80,57 @@ async def test_a_job_is_watched_explained_and_stopped(kit):
         await kit.until("its end", lambda: kit.server.context.state.job("default", "web").stop)
         await live.press("escape")
         await live.shows("stopped")
+
+
+def job_file(count):
+    return f"""job "web" {{
+  type = "batch"
+  parameterized {{}}
+  group "g" {{
+    count = {count}
+    task "t" {{
+      driver = "raw_exec"
+      config {{ command = "/bin/true" }}
+    }}
+  }}
+}}
+"""
+
+
+async def test_the_editor_never_undoes_a_change_of_somebody_else_without_asking(kit, tmp_path):
+    def stored():
+        return kit.server.context.state.job("default", "web")
+
+    async def submit(count):
+        (tmp_path / "web.hcl").write_text(job_file(count))
+        return [lines async for lines in live.app.runner.follow(("job", "run", str(tmp_path / "web.hcl")))]
+
+    async def run(count):
+        live.app.page.query_one(TextArea).text = job_file(count)
+        await live.press("f4")
+
+    async with watching(kit) as live:
+        await submit(1)
+        await live.press("2")
+        await live.shows("web")
+        await live.press("e")
+        await live.shows("count = 1")
+        # the editor's own runs are no conflict
+        for count in (2, 3):
+            await run(count)
+            await kit.until("the run", lambda count=count: stored().task_groups[0].count == count, 20)
+        await submit(7)
+        await run(4)
+        await live.shows("The job was changed", "version 3")
+        # a change while the question is open is refused by the servers
+        await submit(8)
+        await live.press("y")
+        await live.shows("conflicting job modify index")
+        assert stored().task_groups[0].count == 8
+        await run(4)
+        await live.shows("version 4")
+        await live.press("y")
+        await kit.until("the run", lambda: stored().task_groups[0].count == 4, 20)
 
 
 async def test_servers_and_events(kit):
