@@ -14,13 +14,13 @@ import time
 import msgspec
 
 from daemon.fetch.confine import confine
-from daemon.fetch.order import FetchError, Order, Said, WrongFile, size
+from daemon.fetch.order import FetchError, Order, Said, WrongFile, printable, size
 from daemon.fetch.web import tls
 from daemon.fetch.work import carry_out
 
 #: for names of hosts, and of files in zip archives. Python loads these modules when they are needed, and then this
 #: process may not be able to read them any more.
-_CODECS = ("idna", "cp437")
+_CODECS = ("idna", "cp437", "utf-16")
 #: seconds between two lines of progress.
 _EVERY_S = 0.5
 
@@ -35,7 +35,7 @@ def _explain(error: OSError, order: Order) -> str:
     if error.errno == errno.EFBIG:
         most = size(max(order.limits.download_bytes, order.limits.unpacked_bytes))
         return f"{order.name} has a file of more than {most}, which the agent's artifact block allows"
-    return f"{order.name} cannot be written: {error}"
+    return printable(f"{order.name} cannot be written: {error}")
 
 
 def main() -> int:
@@ -63,7 +63,7 @@ def main() -> int:
     try:
         carry_out(order, progress)
     except FetchError as error:
-        _say(Said(is_end=True, error=str(error), is_wrong=isinstance(error, WrongFile)))
+        _say(Said(is_end=True, error=printable(str(error)), is_wrong=isinstance(error, WrongFile)))
     except OSError as error:
         _say(Said(is_end=True, error=_explain(error, order)))
     except MemoryError:

@@ -8,50 +8,35 @@ states may be lies.
 
 from __future__ import annotations
 
-import bz2
-import gzip
-import lzma
 import os
-import stat
-import sys
+import struct
 import tarfile
 import zipfile
-import zlib
-from collections.abc import Callable
 from contextlib import suppress
-from typing import BinaryIO, cast
+from typing import BinaryIO
 
-from daemon.fetch.order import FetchError, Limits, size
-
-if sys.version_info >= (3, 14):
-    from compression import zstd
-else:
-    from backports import zstd
+from daemon.fetch.compression import CORRUPT, Damaged, Decompressed
+from daemon.fetch.members import Member, Readable, tar_members, zip_members
+from daemon.fetch.order import DEPTH_MAX, FetchError, Limits, size
 
 _PIECE = 1 << 20
-_LINK_MAX = 4096
-_ZSTD_MAGIC = b"\x28\xb5\x2f\xfd"
-_PACKED: dict[str, Callable[[BinaryIO], object]] = {
-    "gz": lambda file: gzip.GzipFile(fileobj=file),
-    "bz2": bz2.BZ2File,
-    "xz": lzma.LZMAFile,
-    "zst": zstd.ZstdFile,
-}
 #: what the libraries raise for damaged files. zipfile has no class of its own for a password.
 _DAMAGED = (
-    *(tarfile.TarError, zipfile.BadZipFile, lzma.LZMAError, zlib.error, zstd.ZstdError),
-    *(EOFError, ValueError, RuntimeError, NotImplementedError, UnicodeError),
+    *(Damaged, tarfile.TarError, zipfile.BadZipFile, *CORRUPT),
+    *(EOFError, ValueError, RuntimeError, OverflowError, struct.error),
 )
 
 
 class Unpacker:
-    """Counts what is written, over all files of one artifact."""
+    """Counts what is written, over all files of one artifact. `is_verified`: it has matched the job's checksum."""
 
-    def __init__(self, name: str, limits: Limits) -> None:
+    def __init__(self, name: str, limits: Limits, *, is_verified: bool = False) -> None:
         self._name = name
         self._limits = limits
+        self._is_verified = is_verified
         self._bytes = 0
         self._files = 0
+        self._folders: set[str] = set()
         self._links: dict[str, str] = {}
 
     def unpack(self, file: BinaryIO, kind: str, target: str) -> None:
@@ -60,103 +45,106 @@ class Unpacker:
         Raises: FetchError, OSError.
         """
         try:
-            if kind in _PACKED:
-                with cast(BinaryIO, _PACKED[kind](file)) as packed:
-                    self._write(packed, target, 0o644)
+            if kind not in ("tar", "zip"):
+                self.copy(Decompressed(file, kind), target)
                 return
             os.mkdir(target)
-            if kind == "zip":
-                self._zip(file, target)
-            else:
-                self._tar(file, target)
-        except _DAMAGED as error:
-            why = str(error).partition("\n")[0] or type(error).__name__
-            raise FetchError(f"{self._name} cannot be unpacked as {kind}: {why}") from None
-        except OSError as error:
-            if error.errno is not None:
+            self._folders.add(target)
+            is_strict = not self._is_verified
+            for member in (
+                zip_members(file) if kind == "zip" else tar_members(file, needs_end_marker=is_strict)
+            ):
+                self._extract(member, target)
+        except (*_DAMAGED, OSError) as error:
+            # bz2 reports damaged data as an OSError without a number
+            if isinstance(error, OSError) and error.errno is not None:
                 raise
-            # gzip and bz2 report damaged data this way
-            raise FetchError(f"{self._name} cannot be unpacked as {kind}: {error}") from None
+            why = str(error).partition("\n")[0] or "it is truncated"
+            raise FetchError(f"{self._name} cannot be unpacked as {kind}: {why}") from None
         for path, leads_to in self._links.items():
             if not os.path.lexists(path):
                 os.symlink(leads_to, path)
 
-    def copy(self, file: BinaryIO, target: str) -> None:
+    def copy(self, file: Readable, target: str) -> None:
         """Write the file as it is."""
         self._write(file, target, 0o644)
 
-    def _tar(self, file: BinaryIO, top: str) -> None:
-        is_zstd = file.read(len(_ZSTD_MAGIC)) == _ZSTD_MAGIC
-        file.seek(0)
-        with tarfile.open(fileobj=zstd.ZstdFile(file) if is_zstd else file, mode="r:*") as archive:
-            for member in archive:
-                path = self._place(top, member.name)
-                if member.isdir():
-                    self._folder(path, member.mode)
-                elif member.issym():
-                    self._links[path] = member.linkname
-                elif member.islnk():
-                    self._same(path, self._place(top, member.linkname))
-                elif member.isreg():
-                    content = archive.extractfile(member)
-                    assert content is not None
-                    self._write(cast(BinaryIO, content), path, member.mode)
-                    with suppress(OverflowError):
-                        os.utime(path, (member.mtime, member.mtime))
-                else:
-                    raise FetchError(f"{self._name} contains {member.name}, which is a device or a pipe")
-                # the library remembers every member that it has read
-                archive.members.clear()  # type: ignore[attr-defined]
+    def _extract(self, member: Member, top: str) -> None:
+        if member.kind == "special":
+            raise FetchError(f"{self._name} contains {member.name}, which is a device or a pipe")
+        self._count()
+        *folders, path = self._paths(top, member.name)
+        for folder in folders:
+            if folder not in self._folders:
+                self._count()
+                self._make_folder(folder)
+        if member.kind == "folder":
+            self._make_folder(path)
+            os.chmod(path, (member.mode & 0o777) | 0o700)
+        elif member.kind == "hardlink":
+            self._hardlink(path, self._paths(top, member.target)[-1])
+        elif member.content is None:
+            self._symlink(path, member.target)
+        else:
+            self._remove(path)
+            self._write(member.content, path, member.mode)
+            if member.mtime is not None:
+                with suppress(OverflowError):
+                    os.utime(path, (member.mtime, member.mtime))
 
-    def _zip(self, file: BinaryIO, top: str) -> None:
-        with zipfile.ZipFile(file) as archive:
-            for member in archive.infolist():
-                path, mode = self._place(top, member.filename), member.external_attr >> 16
-                if member.is_dir():
-                    self._folder(path, mode or 0o755)
-                    continue
-                with archive.open(member) as content:
-                    if stat.S_ISLNK(mode):
-                        self._links[path] = os.fsdecode(content.read(_LINK_MAX))
-                    elif stat.S_IFMT(mode) in (0, stat.S_IFREG):
-                        self._write(cast(BinaryIO, content), path, mode or 0o644)
-                    else:
-                        raise FetchError(
-                            f"{self._name} contains {member.filename}, which is a device or a pipe"
-                        )
-
-    def _place(self, top: str, name: str) -> str:
-        """Where a member is written. The folders above it are created."""
+    def _count(self) -> None:
         self._files += 1
         if self._files > self._limits.files:
             limit = "artifact.decompression_file_count_limit of the agent"
             raise FetchError(
                 f"{self._name} contains more than {self._limits.files} files, which {limit} allows"
             )
+
+    def _paths(self, top: str, name: str) -> list[str]:
+        """The paths from `top` down to a member. A leading slash is dropped, as tar and unzip do."""
         parts = [part for part in name.split("/") if part not in ("", ".")]
-        if name.startswith("/") or ".." in parts or "\0" in name:
+        if ".." in parts or "\0" in name:
             raise FetchError(f"{self._name} contains {name!r}, which leads out of the archive")
-        path = "/".join((top, *parts))
-        os.makedirs("/".join((top, *parts[:-1])), exist_ok=True)
-        return path
+        if len(parts) > DEPTH_MAX:
+            raise FetchError(f"{self._name} has folders in more than {DEPTH_MAX} levels")
+        return ["/".join((top, *parts[:depth])) for depth in range(len(parts) + 1)]
 
-    @staticmethod
-    def _folder(path: str, mode: int) -> None:
-        os.makedirs(path, exist_ok=True)
-        os.chmod(path, (mode & 0o777) | 0o700)
+    def _make_folder(self, path: str) -> None:
+        if path not in self._folders:
+            try:
+                os.mkdir(path)
+            except FileExistsError:
+                raise self._clash(path) from None
+            self._folders.add(path)
 
-    def _same(self, path: str, source: str) -> None:
-        """A second name of a file in the archive."""
-        if not os.path.isfile(source):
-            raise FetchError(f"{self._name} contains a second name for a file that is not in it")
-        if path != source:
-            with suppress(FileNotFoundError):
-                os.unlink(path)
-            os.link(source, path)
+    def _clash(self, path: str) -> FetchError:
+        return FetchError(f"{self._name} contains {os.path.basename(path)!r} both as a file and as a folder")
 
-    def _write(self, content: BinaryIO, path: str, mode: int) -> None:
+    def _remove(self, path: str) -> None:
+        """Of two members with one name, the later one counts."""
+        if path in self._folders:
+            raise self._clash(path)
+        self._links.pop(path, None)
         with suppress(FileNotFoundError):
             os.unlink(path)
+
+    def _symlink(self, path: str, target: str) -> None:
+        if not target or "\0" in target:
+            raise Damaged(f"the link {os.path.basename(path)!r} has no valid target")
+        if path not in self._folders:
+            self._remove(path)
+            self._links[path] = target
+
+    def _hardlink(self, path: str, source: str) -> None:
+        if source in self._links:
+            self._symlink(path, self._links[source])
+        elif not os.path.isfile(source):
+            raise FetchError(f"{self._name} contains a second name for a file that is not in it")
+        elif path != source:
+            self._remove(path)
+            os.link(source, path)
+
+    def _write(self, content: Readable, path: str, mode: int) -> None:
         with open(path, "xb") as file:
             while piece := content.read(_PIECE):
                 self._bytes += len(piece)

@@ -8,6 +8,8 @@ import msgspec
 
 #: what the process leaves in its folder: the result, a file or a folder; and with step `load`, what was downloaded.
 OUT, LOAD = "out", "load"
+#: levels of folders in a result.
+DEPTH_MAX = 100
 
 
 class Limits(msgspec.Struct, frozen=True, kw_only=True):
@@ -74,6 +76,16 @@ class FetchError(Exception):
 
 class WrongFile(FetchError):
     """The checksum is of another file."""
+
+
+def is_file_name(name: str) -> bool:
+    """Whether a text names an entry of a folder, and nothing outside of it."""
+    return name not in ("", ".", "..") and "/" not in name and "\0" not in name
+
+
+def printable(text: str) -> str:
+    """A message that can be encoded, although it may quote file names that are not UTF-8."""
+    return text.encode(errors="backslashreplace").decode()
 
 
 def shown(url: str) -> str:

@@ -8,19 +8,20 @@ the length that the server announced, and the checksum that the job gives.
 from __future__ import annotations
 
 import errno
-import hashlib
 import http.client
-import re
+import io
 import ssl
 from base64 import b64encode
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from functools import cache, partial
-from typing import BinaryIO, Protocol
+from typing import BinaryIO
 from urllib.parse import quote, unquote, urljoin, urlsplit
 
 from daemon.fetch.addresses import Gate
-from daemon.fetch.order import FetchError, Order, WrongFile, shown, size
+from daemon.fetch.checksums import checksum_of, find_sums, verify
+from daemon.fetch.encoding import codings_of, decode
+from daemon.fetch.order import FetchError, Order, shown, size
 from plugins.tls import client_context
 
 #: (bytes so far, bytes in all or 0).
@@ -33,13 +34,7 @@ _PIECE = 1 << 18
 _SUMS_MAX = 4 << 20
 #: what a URL may contain as it is.
 _PLAIN = "!#$%&'()*+,/:;=?@[]~"
-_BSD_SUM = re.compile(r"\w+ ?\((.+)\) = ([0-9a-fA-F]+)")
-_TYPES = {32: "md5", 40: "sha1", 64: "sha256", 128: "sha512"}
-
-
-class _Digest(Protocol):
-    def update(self, data: bytes, /) -> None: ...
-    def hexdigest(self) -> str: ...
+_COMPRESSED_ENDINGS = {"gz": "gz", "tgz": "gz", "zst": "zst", "tzst": "zst"}
 
 
 @cache
@@ -79,45 +74,47 @@ class Web:
         self._progress = progress
 
     def download(self, into: BinaryIO) -> None:
-        """Write the file of the order. Raises: FetchError, OSError."""
-        order = self._order
-        checksum = order.checksum or (self._listed(order.checksum_url) if order.checksum_url else "")
-        digest = digest_for(checksum)
+        """Write the file of the order to `into`, which must also be readable. Raises: FetchError, OSError."""
+        order, most = self._order, self._order.limits.download_bytes
+        accepted = self._checksums()
+        codings = self._get(order.url, into, most, "artifact.http_max_size of the agent")
+        # a checksum or a header of the job may ask for the bytes as they are sent
+        wants_encoded = any(key.lower() == "accept-encoding" for key in order.headers)
+        if codings and not wants_encoded and not (accepted and checksum_of(into, accepted[0]) in accepted):
+            ending = _path(order.url).rpartition(".")[2].lower()
+            expected = _COMPRESSED_ENDINGS.get(order.archive) or _COMPRESSED_ENDINGS.get(ending, "")
+            decode(into, codings, expected=expected, limit_bytes=most, url=shown(order.url))
+        verify(order, into, accepted)
 
-        def take(data: bytes) -> None:
-            into.write(data)
-            digest.update(data)
-
-        self._get(order.url, take, order.limits.download_bytes, "artifact.http_max_size of the agent")
-        compare(order, digest, checksum)
-
-    def _listed(self, url: str) -> str:
-        """The checksum of our file in a file with checksums."""
-        pieces: list[bytes] = []
-        self._get(url, pieces.append, _SUMS_MAX, "a file with checksums")
-        found = find_sum(
-            b"".join(pieces).decode(errors="replace"), self._order.name, urlname(self._order.url)
-        )
+    def _checksums(self) -> list[str]:
+        """The file must have one of these; none: the job gives no checksum."""
+        order, url, listing = self._order, self._order.checksum_url, io.BytesIO()
+        if not url:
+            return [order.checksum] if order.checksum else []
+        codings = self._get(url, listing, _SUMS_MAX, "a file with checksums")
+        decode(listing, codings, expected="", limit_bytes=_SUMS_MAX, url=shown(url))
+        found = find_sums(listing.getvalue(), _path(order.url), order.name)
         if not found:
-            raise FetchError(f"{shown(url)} has no checksum for {self._order.name}")
+            expected = "expected a line as sha256sum writes it: HEX  NAME"
+            raise FetchError(f"{shown(url)} has no checksum for {order.name}; {expected}")
         return found
 
-    def _get(self, url: str, take: Callable[[bytes], None], most: int, limit: str) -> None:
+    def _get(self, url: str, into: BinaryIO, most: int, limit: str) -> list[str]:
+        """Write the body as it is sent. Returns its content codings."""
         asked, ours = url, urlsplit(self._order.url)
         for _ in range(_REDIRECTS_MAX + 1):
             parts = urlsplit(url)
-            if parts.scheme not in ("http", "https") or not parts.hostname:
-                why = "and only http and https are followed"
-                raise FetchError(f"{shown(asked)} leads to {shown(url)}, {why}")
             is_same = (parts.hostname, parts.port) == (ours.hostname, ours.port)
             is_same = is_same and parts.scheme in (ours.scheme, "https")
-            connection = self._connection(parts.scheme, parts.hostname, parts.port)
-            with closing(connection), _explained(url, self._order.limits.silence_s):
+            with (
+                _explained(url, self._order.limits.silence_s),
+                closing(self._connection(parts.scheme, parts.hostname or "", parts.port)) as connection,
+            ):
                 answer = self._ask(connection, url, with_headers=is_same)
                 if answer.status not in _REDIRECTS:
-                    self._read(answer, asked, url, take, most, limit)
-                    return
-                url = urljoin(url, answer.getheader("Location") or "")
+                    self._read(answer, asked, url, into, most, limit)
+                    return codings_of(answer.getheader("Content-Encoding", ""))
+                url = _redirect_target(url, answer)
         raise FetchError(f"{shown(asked)} was redirected more than {_REDIRECTS_MAX} times")
 
     def _connection(self, scheme: str, host: str, port: int | None) -> http.client.HTTPConnection:
@@ -151,9 +148,12 @@ class Web:
             pair = f"{unquote(who.username)}:{unquote(who.password or '')}"
             kept["Authorization"] = f"Basic {b64encode(pair.encode()).decode()}"
         own = {key: value for key, value in headers.items() if key.lower() not in map(str.lower, kept)}
-        target = quote(parts.path or "/", safe=_PLAIN) + (
-            f"?{quote(parts.query, safe=_PLAIN)}" if parts.query else ""
-        )
+        path = f"{parts.path or '/'}?{parts.query}" if parts.query else parts.path or "/"
+        target = quote(path, safe=_PLAIN, errors="surrogateescape")
+        for key, value in kept.items():
+            # a secret that was read from a file often ends with one, and the error of http.client would quote it
+            if set(value) & set("\r\n\0"):
+                raise FetchError(f'the value of the header "{key}" contains a line break or a NUL character')
         encoded = {key: value.encode() for key, value in {**own, **kept}.items()}
         connection.request("GET", target, headers=encoded)
         return connection.getresponse()
@@ -163,12 +163,13 @@ class Web:
         answer: http.client.HTTPResponse,
         asked: str,
         url: str,
-        take: Callable[[bytes], None],
+        into: BinaryIO,
         most: int,
         limit: str,
     ) -> None:
         by = f" (redirected to {shown(url)})" if url != asked else ""
-        if answer.status != 200:
+        wants_part = any(key.lower() == "range" for key in self._order.headers)
+        if answer.status not in (200, 203) and not (answer.status == 206 and wants_part):
             raise FetchError(f"{shown(asked)}{by} answered {answer.status} {answer.reason}")
         total, done = answer.length or 0, 0
         if total > most:
@@ -177,7 +178,7 @@ class Web:
             done += len(piece)
             if done > most:
                 raise FetchError(f"{shown(asked)} has more than {size(most)}, which {limit} allows")
-            take(piece)
+            into.write(piece)
             self._progress(done, total)
         if done < total:
             raise FetchError(
@@ -185,33 +186,22 @@ class Web:
             )
 
 
-def urlname(url: str) -> str:
-    """The name at the end of a URL."""
-    return unquote(urlsplit(url).path.rpartition("/")[2])
+def _redirect_target(url: str, answer: http.client.HTTPResponse) -> str:
+    """Raises: FetchError."""
+    # http.client reads headers as Latin-1, and servers send raw UTF-8
+    location = answer.getheader("Location", "").encode("latin-1").decode(errors="surrogateescape")
+    if not location:
+        raise FetchError(f"{shown(url)} answered {answer.status} {answer.reason} without a Location header")
+    try:
+        target = urljoin(url, location)
+        parts = urlsplit(target)
+        is_valid = parts.port != 0
+    except ValueError:
+        raise FetchError(f"{shown(url)} redirects to {shown(location)}, which is not a valid URL") from None
+    if parts.scheme not in ("http", "https") or not parts.hostname or not is_valid:
+        raise FetchError(f"{shown(url)} leads to {shown(target)}, and only http and https are followed")
+    return target
 
 
-def digest_for(checksum: str) -> _Digest:
-    """Computes a checksum of the same type."""
-    return hashlib.new(checksum.partition(":")[0] or "sha256", usedforsecurity=False)
-
-
-def compare(order: Order, digest: _Digest, checksum: str) -> None:
-    """Raises: WrongFile."""
-    kind, _, wanted = checksum.partition(":")
-    if wanted and digest.hexdigest() != wanted:
-        raise WrongFile(
-            f"{shown(order.url)} has the {kind} checksum {digest.hexdigest()}, and the job expects {wanted}: the file "
-            "has changed, or the checksum is of another one"
-        )
-
-
-def find_sum(text: str, *names: str) -> str:
-    """The checksum of a file in the output of programs such as sha256sum, as TYPE:HEX; "" when it is not there."""
-    lines = [line.strip() for line in text.splitlines() if line.strip() and not line.startswith("#")]
-    for line in lines:
-        bsd = _BSD_SUM.fullmatch(line)
-        value, name = (bsd[2], bsd[1]) if bsd else (line.split()[0], line.partition(" ")[2].strip(" *"))
-        is_ours = name.rpartition("/")[2] in names or (not name and len(lines) == 1)
-        if is_ours and len(value) in _TYPES and set(value.lower()) <= set("0123456789abcdef"):
-            return f"{_TYPES[len(value)]}:{value.lower()}"
-    return ""
+def _path(url: str) -> str:
+    return unquote(urlsplit(url).path)

@@ -12,12 +12,12 @@ from typing import BinaryIO
 
 from daemon.fetch.addresses import Gate
 from daemon.fetch.archives import Unpacker
+from daemon.fetch.checksums import verify
 from daemon.fetch.git import Git
-from daemon.fetch.order import LOAD, OUT, FetchError, Order
-from daemon.fetch.web import Progress, Web, compare, digest_for
+from daemon.fetch.order import LOAD, OUT, FetchError, Order, is_file_name
+from daemon.fetch.web import Progress, Web
 
 _TREE = "tree"
-_PIECE = 1 << 20
 
 
 def carry_out(order: Order, progress: Progress) -> None:
@@ -25,7 +25,8 @@ def carry_out(order: Order, progress: Progress) -> None:
     gate = Gate(order.refused, allow_loopback=order.allow_loopback)
     if order.step == "unpack":
         with open(order.blob, "rb") as blob:
-            _verify(order, blob)
+            # the cached file may have been damaged since it was downloaded
+            verify(order, blob, [order.checksum] if order.checksum else [])
             _unpack(order, blob, "tar" if order.is_git else order.archive)
         return
     if order.is_git:
@@ -35,22 +36,12 @@ def carry_out(order: Order, progress: Progress) -> None:
         else:
             _give(order)
         return
-    with open(LOAD, "xb") as file:
+    with open(LOAD, "x+b") as file:
         Web(order, gate, progress).download(file)
     if order.step == "all":
         with open(LOAD, "rb") as file:
             _unpack(order, file, order.archive)
         os.unlink(LOAD)
-
-
-def _verify(order: Order, blob: BinaryIO) -> None:
-    """What was kept may have been damaged since."""
-    if order.checksum:
-        digest = digest_for(order.checksum)
-        while piece := blob.read(_PIECE):
-            digest.update(piece)
-        compare(order, digest, order.checksum)
-    blob.seek(0)
 
 
 def _pack() -> None:
@@ -61,13 +52,15 @@ def _pack() -> None:
 
 
 def _unpack(order: Order, file: BinaryIO, kind: str) -> None:
-    unpacker = Unpacker(order.name, order.limits)
+    unpacker = Unpacker(order.name, order.limits, is_verified=bool(order.checksum or order.checksum_url))
     if kind in ("tar", "zip"):
         unpacker.unpack(file, kind, _TREE)
         _give(order)
         return
     target = OUT
     if not order.wants_file:
+        if not is_file_name(order.name):
+            raise FetchError(f"{order.name!r} cannot name a file")
         os.mkdir(OUT)
         target = f"{OUT}/{order.name}"
     if kind:

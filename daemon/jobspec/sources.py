@@ -12,6 +12,7 @@ from collections.abc import Mapping
 from typing import NamedTuple
 from urllib.parse import SplitResult, unquote, urlencode, urlsplit
 
+from daemon.fetch.order import is_file_name
 from daemon.jobspec.diagnostics import nearest
 
 #: length of the checksums in hexadecimal digits.
@@ -23,15 +24,18 @@ ARCHIVES = {
 }
 #: archives of one file, which has no name in them.
 PACKED_FILES = ("gz", "bz2", "xz", "zst")
-_HTTP_OPTIONS = ("archive", "checksum", "filename")
-_GIT_OPTIONS = ("ref", "depth", "sshkey")
+_LINKS = "external_links"
+_HTTP_OPTIONS = ("archive", "checksum", "filename", _LINKS)
+_GIT_OPTIONS = ("ref", "depth", "sshkey", _LINKS)
 #: values of `archive` that leave a file packed. In Nomad the second kind does, too.
 _NO, _YES = ("false", "0"), ("true", "1")
 _FORCED = re.compile(r"([A-Za-z0-9]+)::(.+)", re.DOTALL)
-_SCP = re.compile(r"([\w.-]+)@([\w.-]+):(?!//)(.+)")
+_SCP = re.compile(r"([\w.-]+)@([\w.-]+):(?!//)/?(.+)")
 _HOSTERS = ("github.com/", "gitlab.com/", "bitbucket.org/")
 _COMMIT = re.compile(r"[0-9a-f]{40}")
 _GCS = re.compile(r"(?:(?:https://)?www\.googleapis\.com/storage/v1/|gs://)(.+)")
+#: the path of an object in Google's JSON API, which has the same prefix as the short form.
+_GCS_API = re.compile(r"b/[^/]+/o/.+")
 _S3 = re.compile(r"(?:s3://)?([\w.-]+\.amazonaws\.com/.+)")
 
 
@@ -68,6 +72,8 @@ class Source(NamedTuple):
     #: commits of the history; 0: all.
     depth: int = 0
     ssh_key: str = ""
+    #: symbolic links may point outside the artifact.
+    external_links: bool = False
     #: warnings about options that may not do what their author expects.
     doubts: tuple[str, ...] = ()
 
@@ -84,10 +90,12 @@ def read_source(source: str, options: Mapping[str, str]) -> Source:
     text, inner = _inner(text)
     url, taken = _without_options(text, _GIT_OPTIONS if is_git else _HTTP_OPTIONS)
     parts = _split(url, is_git=is_git)
-    name = unquote(parts.path.rstrip("/").rpartition("/")[2])
+    # decoded first: an encoded slash separates folders, too
+    name = unquote(parts.path).rstrip("/").rpartition("/")[2]
     given = {**taken, **options}
+    external_links = _flag(_LINKS, given.pop(_LINKS, "false"))
     if is_git:
-        return _git(url, name.removesuffix(".git"), inner, given)
+        return _git(url, name.removesuffix(".git"), inner, given)._replace(external_links=external_links)
     is_s3 = (
         source.strip().lower().startswith("s3:") or _S3.fullmatch(url.removeprefix("https://")) is not None
     )
@@ -95,7 +103,13 @@ def read_source(source: str, options: Mapping[str, str]) -> Source:
     found = _file(url, name, inner, given, bare_checksum="checksum" not in options)
     if given.get("archive", "").lower() in _YES:
         doubts += ('archive = "true" names no kind of archive, so the file is not unpacked; leave it out',)
-    return found._replace(doubts=doubts)
+    return found._replace(doubts=doubts, external_links=external_links)
+
+
+def _flag(key: str, value: str) -> bool:
+    if value.lower() not in (*_NO, *_YES):
+        raise SourceError(f'{key} is true or false, not "{value}"', "", "options")
+    return value.lower() in _YES
 
 
 def _with_plain_spaces(text: str) -> str:
@@ -139,9 +153,15 @@ def _getter(text: str) -> tuple[bool, str]:
         )
     # objects in buckets are plain downloads, without the node's credentials: they are public, or the URL is signed
     if google := _GCS.fullmatch(text):
+        if _GCS_API.fullmatch(google[1]) and not text.startswith("gs://"):
+            return False, f"https://www.googleapis.com/storage/v1/{google[1]}"
         return False, f"https://storage.googleapis.com/{google[1]}"
     if amazon := _S3.fullmatch(text):
         return getter == "git", f"https://{amazon[1]}"
+    if text.startswith("s3://"):
+        bucket, _, key = text.removeprefix("s3://").partition("?")[0].partition("/")
+        advice = f"https://{bucket}.s3.REGION.amazonaws.com/{key}, or a signed URL from `aws s3 presign`"
+        raise SourceError("s3://BUCKET/KEY does not say which server has the bucket", advice)
     if _SCP.fullmatch(text):
         user, host, path = _SCP.fullmatch(text).groups()  # type: ignore[union-attr]
         return True, f"ssh://{user}@{host}/{path}"
@@ -171,8 +191,8 @@ def _inner(text: str) -> tuple[str, str]:
     if not slashes:
         return text + mark + query, ""
     outer, _, inner = rest.partition("//")
-    inner = unquote(inner).strip("/")
-    if inner and any(part in ("", ".", "..") for part in inner.split("/")):
+    inner = "/".join(part for part in unquote(inner).split("/") if part not in ("", "."))
+    if ".." in inner.split("/") or "\0" in inner:
         raise SourceError(f'"//{inner}" names no folder in the source', "URL//folder")
     return f"{scheme}://{outer}{mark}{query}", inner
 
@@ -222,15 +242,21 @@ def _git(url: str, name: str, inner: str, given: dict[str, str]) -> Source:
     ref, key = given.get("ref", ""), given.get("sshkey", "")
     if ref.startswith("-") or any(char.isspace() for char in ref):
         raise SourceError(f'"{ref}" is not a branch, a tag or a commit', "", "options")
-    if key and not url.startswith("ssh://"):
-        raise SourceError("sshkey is for URLs of ssh", "git::ssh://git@HOST/PATH", "options")
-    return Source(True, url, name, inner, ref=ref, depth=int(depth), ssh_key=key)
+    is_idle = key and not url.startswith("ssh://")
+    doubts = (
+        ("sshkey is used only for submodules over ssh, because the source is no ssh URL",) if is_idle else ()
+    )
+    return Source(True, url, name, inner, ref=ref, depth=int(depth), ssh_key=key, doubts=doubts)
 
 
 def _file(url: str, name: str, inner: str, given: dict[str, str], *, bare_checksum: bool) -> Source:
     wanted = given.get("filename", "")
-    if wanted and ("/" in wanted or wanted in (".", "..") or "\0" in wanted):
+    if wanted and not is_file_name(wanted):
         raise SourceError(f'filename is a name without folders, not "{wanted}"', "", "options")
+    if name and not wanted and not is_file_name(name):
+        raise SourceError(
+            f"the URL ends with {name!r}, which cannot name a file", 'filename = "NAME" in options'
+        )
     archive = archive_of(name, given.get("archive", ""))
     if inner and archive in ("", *PACKED_FILES):
         raise SourceError(f'"//{inner}" is in an archive or a repository, and {name or url} is neither')

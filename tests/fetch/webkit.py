@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import subprocess
 import threading
+from base64 import b64encode
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -84,9 +85,15 @@ class GitHandler(Handler):
     """Passes requests on to `git http-backend`."""
 
     folder = Path()
+    login = ""
 
     def do_GET(self) -> None:
         self.server.asked.append((self.path, dict(self.headers)))
+        if self.login and self.headers["Authorization"] != f"Basic {b64encode(self.login.encode()).decode()}":
+            self.send_response(401)
+            self.send_header("WWW-Authenticate", 'Basic realm="git"')
+            self.end_headers()
+            return
         parts = urlsplit(self.path)
         env = {
             "PATH": os.environ["PATH"],
@@ -143,8 +150,8 @@ def repository(folder: Path) -> str:
 
 
 @contextmanager
-def git_server(folder: Path) -> Iterator[Web]:
-    """Serves the repositories in a folder."""
-    handler = type("Handler", (GitHandler,), {"folder": folder})
+def git_server(folder: Path, login: str = "") -> Iterator[Web]:
+    """Serves the repositories in a folder. `login`: the USER:PASSWORD that it demands."""
+    handler = type("Handler", (GitHandler,), {"folder": folder, "login": login})
     with serving(Web({}, handler=handler)) as web:
         yield web

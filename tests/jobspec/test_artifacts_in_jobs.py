@@ -51,6 +51,8 @@ def test_a_destination_outside_the_allocation_is_refused_at_submission():
         ("github.com/user/repo/a?ref=v1", "https://github.com/user/repo.git", "a", "v1"),
         ("git::github.com/user/repo", "https://github.com/user/repo.git", "", ""),
         ("git@git.example:user/repo.git//a", "ssh://git@git.example/user/repo.git", "a", ""),
+        ("git@git.example:/srv/repo.git//./a/", "ssh://git@git.example/srv/repo.git", "a", ""),
+        ("git::https://git.example/repo//.", "https://git.example/repo", "", ""),
         ("git::git@git.example:repo", "ssh://git@git.example/repo", "", ""),
         ("git::ssh://git@git.example:22/repo?ref=x&z=1", "ssh://git@git.example:22/repo?z=1", "", "x"),
     ],
@@ -79,6 +81,10 @@ def test_what_is_no_url_is_refused(text):
         ("s3://b.s3-eu-west-1.amazonaws.com/x", "https://b.s3-eu-west-1.amazonaws.com/x"),
         ("b.s3.amazonaws.com/x", "https://b.s3.amazonaws.com/x"),
         ("gcs::https://www.googleapis.com/storage/v1/b/x", "https://storage.googleapis.com/b/x"),
+        (
+            "https://www.googleapis.com/storage/v1/b/shop/o/a%2Fb?alt=media",
+            "https://www.googleapis.com/storage/v1/b/shop/o/a%2Fb?alt=media",
+        ),
         ("gs://b/x", "https://storage.googleapis.com/b/x"),
     ],
 )
@@ -107,6 +113,21 @@ def test_sources_that_work_in_nomad_are_accepted_with_a_warning_if_they_look_odd
     found = read_source(text, options)
     assert (found.url, found.archive, bool(found.doubts)) == (url, "", bool(doubt))
     assert doubt in problems(text, options=options)
+
+
+@pytest.mark.parametrize(
+    ("source", "facts", "why"),
+    [
+        ("https://a/x%2F..", {}, "cannot name a file"),
+        ("https://a/%2e", {}, "cannot name a file"),
+        ("https://a/x%00", {}, "cannot name a file"),
+        ("s3://shop/app.tgz", {}, "https://shop.s3.REGION.amazonaws.com/app.tgz"),
+        ("https://a/x.tgz", {"options": {"external_links": "yes"}}, "true or false"),
+        ("https://a/x.tgz?external_links=true", {"destination": "app"}, "needs a destination in local"),
+    ],
+)
+def test_a_source_that_cannot_work_is_refused_with_advice(source, facts, why):
+    assert why in problems(source, **facts)
 
 
 def test_a_typo_in_the_name_of_the_checksum_is_refused():

@@ -8,6 +8,8 @@ _ADDRESSES = "tests/fetch/test_fetch_addresses.py"
 _GUARDS = "tests/node/test_artifact_guards.py"
 _CASES = "tests/node/test_artifact_cases.py"
 _CACHED = "tests/node/test_artifact_cache.py"
+_WHOLE = "tests/fetch/test_fetch_archives.py"
+_GIT = "tests/fetch/test_fetch_git.py"
 _STAGING = "daemon/node/artifacts/staging.py"
 _ARCHIVES = "daemon/fetch/archives.py"
 
@@ -17,9 +19,13 @@ _TEXTS = [
     ("daemon/fetch/addresses.py", "in self.look_up(host, port):", "in [host]:", _ADDRESSES, ""),
     ("daemon/fetch/web.py", "if with_headers or key", "if True or key", _CASES, "redirects"),
     ("daemon/fetch/web.py", "if done < total:", "if False:", _GUARDS, "gone"),
-    ("daemon/fetch/web.py", "if wanted and digest", "if False and digest", _CASES, "another_checksum"),
+    ("daemon/fetch/checksums.py", "if accepted and (", "if False and (", _CASES, "another_checksum"),
+    ("daemon/fetch/members.py", "        _check_padding(cast(Readable, tar.fileobj))\n", "", _WHOLE, "truncated"),
+    ("daemon/fetch/members.py", "if needs_end_marker:", "if False:", _WHOLE, "truncated"),
+    ("daemon/fetch/git.py", "credentials.without_credentials(order.url)", "order.url", _GIT, "written_nowhere"),
+    ("daemon/fetch/credentials.py", ".{parts.scheme}://{host}.helper", ".helper", _GIT, "not_given"),
     ("daemon/fetch/confine.py", "    os.setgroups([])\n", "", _GUARDS, "no_rights"),
-    (_ARCHIVES, 'or ".." in parts ', "", _GUARDS, "leads_out"),
+    (_ARCHIVES, '".." in parts or ', "", _GUARDS, "leads_out"),
     (_ARCHIVES, "if self._bytes > self._limits.unpacked_bytes:", "if False:", _GUARDS, "unfold"),
     (_STAGING, "if leaves(path[:-1], target, ways):", "if False:", _GUARDS, "leads_out"),
     (_STAGING, "if shown in self._reserved:", "if False:", _GUARDS, "private"),

@@ -94,3 +94,9 @@ def test_only_what_can_never_change_has_a_place_in_the_cache():
     assert key(url, weak) != key("https://mirror.example/y", weak)
     # who knows the id of a commit may not be allowed to read its repository
     assert key(f"git::{url}", {"ref": commit}) != key("git::https://me:pw@a.example/x", {"ref": commit})
+
+
+def test_repositories_that_older_agents_cached_with_their_passwords_are_removed(tmp_path):
+    (tmp_path / f"git-{'a' * 40}-0").touch()
+    assert Cache(tmp_path, 100).open("other") is None
+    assert list(tmp_path.iterdir()) == []

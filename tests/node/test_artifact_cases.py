@@ -12,7 +12,7 @@ import zipfile
 
 import pytest
 
-from daemon.fetch.archives import zstd
+from daemon.fetch.compression import zstd
 from daemon.model.artifact import Artifact
 from daemon.node.artifacts.hand import ArtifactTrouble
 from plugins.driver import Capabilities

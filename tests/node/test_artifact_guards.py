@@ -82,14 +82,14 @@ async def test_downloads_that_are_larger_than_allowed_are_given_up(place, web):
     ("members", "why"),
     [
         ([("../out", b"x")], "leads out of the archive"),
-        ([("/tmp/out", b"x")], "leads out of the archive"),
+        ([("/../out", b"x")], "leads out of the archive"),
         ([("a/../../out", b"x")], "leads out of the archive"),
         ([("link", "-> /etc"), ("ok", b"x")], "link leads out of it, to /etc"),
         ([("link", "-> ../../secrets")], "link leads out of it"),
         ([("d/s", "-> .."), ("d/t", "-> s/..")], "link d/t leads out of it"),
         ([("a", "-> b"), ("b", "-> a")], "leads out of it"),
         ([("second", "= ../../../private/x")], "leads out of the archive"),
-        ([("second", "= /etc/passwd")], "leads out of the archive"),
+        ([("second", "= /etc/passwd")], "a file that is not in it"),
         ([("null", tarfile.CHRTYPE)], "which is a device or a pipe"),
         ([("pipe", tarfile.FIFOTYPE)], "which is a device or a pipe"),
     ],
@@ -97,6 +97,32 @@ async def test_downloads_that_are_larger_than_allowed_are_given_up(place, web):
 async def test_nothing_in_an_archive_leads_out_of_it(place, web, members, why):
     web.pages["/a.tgz"] = tarball(*members)
     assert why in await trouble(place, f"{web.url}/a.tgz")
+
+
+async def test_a_job_may_allow_external_links_where_its_task_could_create_them(place, web, tmp_path):
+    web.pages["/a.tgz"] = tarball(("bin/python", "-> /usr/bin/python3"), ("data", f"-> {tmp_path}"))
+    web.pages["/b.tgz"] = tarball(("data/planted", b"x"))
+    url, allow = f"{web.url}/a.tgz", {"external_links": "true"}
+    assert "external_links = true in options allows" in await trouble(place, url)
+    assert "needs a destination in local" in await trouble(place, url, options=allow, destination=".")
+    await place.fetch(Artifact(source=url, options=allow))
+    assert os.readlink(place.task / "local/bin/python") == "/usr/bin/python3"
+    with pytest.raises(ArtifactTrouble, match="data is a file at the destination"):
+        await place.fetch(Artifact(source=f"{web.url}/b.tgz"))
+    assert not (tmp_path / "planted").exists()
+
+
+async def test_an_encoded_slash_in_a_url_does_not_become_part_of_the_name(place, web):
+    web.pages["/..%2F..%2Fconf%2Fapp.yml"] = b"x"
+    await place.fetch(Artifact(source=f"{web.url}/..%2F..%2Fconf%2Fapp.yml"))
+    assert place.names() == ["app.yml"]
+
+
+async def test_an_error_may_quote_a_name_that_is_not_utf_8(place, web):
+    web.pages["/a.tgz"] = tarball(("\udcfc", tarfile.FIFOTYPE))
+    web.pages["/b.tgz"] = tarball(("\udcfc", "-> /"))
+    for name in "ab":
+        assert "\\udcfc" in await trouble(place, f"{web.url}/{name}.tgz")
 
 
 async def test_a_file_is_never_written_through_a_link_of_the_archive(place, web, tmp_path):

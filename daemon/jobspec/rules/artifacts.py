@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-import posixpath
 import re
+from collections.abc import Sequence
 
 from daemon.jobspec.rules.policies import one_of
 from daemon.jobspec.rules.problem import Report
 from daemon.jobspec.sources import PACKED_FILES, Source, SourceError, read_source
 from daemon.model.artifact import Artifact
 from daemon.model.job import Task
+from daemon.model.task_paths import place_of
 
 _MODES = ("any", "file", "dir")
 #: directories that the exec driver mounts over those of a task.
@@ -48,6 +49,10 @@ def _check(task: Task, artifact: Artifact, report: Report) -> None:
             report.error(error.key, error.message, error.advice)
         return
     _check_mode(artifact, source, report)
+    if artifact.destination and "${" not in artifact.destination:
+        parts = place_of(task.name, artifact.destination).split("/")
+        if trouble := links_trouble(source, parts):
+            report.error("destination", *trouble)
     for doubt in source.doubts:
         report.warn("options", doubt)
     if source.is_git:
@@ -76,12 +81,26 @@ def mode_trouble(mode: str, source: Source) -> tuple[str, str] | None:
     return None
 
 
+def links_trouble(source: Source, parts: Sequence[str]) -> tuple[str, str] | None:
+    """Why a source cannot have external links at this place below the allocation, and what to write instead.
+
+    They are allowed only where the task could create them itself. The rest of its directory is the root file system
+    of some drivers.
+    """
+    if not source.external_links or parts[0] == "alloc" or tuple(parts[1:2]) in (("local",), ("secrets",)):
+        return None
+    return (
+        "external_links needs a destination in local, secrets or the shared folder",
+        'destination = "local/"',
+    )
+
+
 def _check_destination(task: Task, artifact: Artifact, report: Report) -> None:
     path = artifact.destination
     if "\0" in path or "${" in path or not path:
         report.need("\0" not in path, "destination", "destination holds a NUL character")
         return
-    shown = posixpath.normpath(f"{task.name}/{path.lstrip('/')}")
+    shown = place_of(task.name, path)
     if shown == "." or shown.startswith(".."):
         report.error("destination", f'"{path}" leads outside the directory of the allocation')
     elif shown == task.name and artifact.mode == "file":

@@ -28,7 +28,7 @@ def key_of(source: Source) -> str:
     if source.is_git:
         if not source.is_commit:
             return ""
-        return f"git-{source.ref}-{_digest(f'{source.url} {source.depth} {source.ssh_key}')}"
+        return f"clone-{source.ref}-{_digest(f'{source.url} {source.depth} {source.ssh_key}')}"
     kind, _, value = source.checksum.partition(":")
     if kind in ("md5", "sha1"):
         return f"{kind}-{value}-{_digest(source.url)}"
@@ -48,6 +48,9 @@ class Cache:
 
     def open(self, key: str) -> int | None:
         """A file descriptor of a file, which the caller closes; None when it is not here."""
+        # older agents cached repositories under such names, with the password of their URL inside
+        for stale in self._folder.glob("git-*"):
+            stale.unlink(missing_ok=True)
         path = self._folder / key
         try:
             fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)

@@ -33,6 +33,8 @@ log = logging.getLogger("encamp.artifacts")
 #: (bytes so far, bytes in all or 0).
 Progress = Callable[[int, int], None]
 
+#: the name of a file whose URL has no path.
+UNNAMED = "download"
 #: processes at the same time, on the whole node.
 _TOGETHER = 12
 _LINE_MAX = 1 << 20
@@ -104,7 +106,7 @@ class Fetcher:
         uid, gid = downloader()
         return Order(
             url=source.url,
-            name=source.name or "download",
+            name=source.name or UNNAMED,
             limits=Limits(
                 download_bytes=limits.download_bytes,
                 unpacked_bytes=limits.unpacked_bytes,

@@ -17,15 +17,15 @@ from dataclasses import dataclass
 from msgspec.structs import replace
 
 from daemon.aio.threads import in_thread
-from daemon.fetch.order import shown, size
-from daemon.jobspec.rules.artifacts import mode_trouble
+from daemon.fetch.order import printable, shown, size
+from daemon.jobspec.rules.artifacts import links_trouble, mode_trouble
 from daemon.jobspec.sources import Source, SourceError, read_source
 from daemon.model.artifact import Artifact
 from daemon.model.base import encode
 from daemon.model.errors import InvalidInput
 from daemon.model.tasks import TaskEvent
 from daemon.node.artifacts import staging
-from daemon.node.artifacts.fetcher import DownloadFailed, downloader
+from daemon.node.artifacts.fetcher import UNNAMED, DownloadFailed, downloader
 from daemon.node.disk.layout import AllocLayout
 from daemon.node.runner import words
 from daemon.node.runner.deps import RunnerDeps
@@ -142,8 +142,10 @@ class ArtifactHand:
             trouble = mode_trouble(artifact.mode, source)
             if trouble:
                 raise SourceError(*trouble)
-            usual = f"local/{source.name}" if artifact.mode == "file" else "local/"
+            usual = f"local/{source.name or UNNAMED}" if artifact.mode == "file" else "local/"
             parts = self._destination(artifact.destination or usual, is_file=artifact.mode == "file")
+            if trouble := links_trouble(source, parts):
+                raise SourceError(*trouble)
             owner = os.geteuid(), os.getegid()
             if artifact.chown and user:
                 account = find_account(user)
@@ -187,7 +189,7 @@ class ArtifactHand:
             except DownloadFailed as error:
                 problems[at] = str(error)
             except (InvalidInput, OSError) as error:
-                problems[at] = f"{download.name} was downloaded, and cannot be used: {error}"
+                problems[at] = printable(f"{download.name} was downloaded, and cannot be used: {error}")
         return problems
 
     async def _wait(
@@ -215,7 +217,8 @@ def _place(download: _Download, folder: Folder, layout: AllocLayout) -> None:
     made_by = downloader()[0]
     # in the directory of a task, this name is the agent's
     reserved = ("private",) if len(download.parts) == 1 and download.parts != ("alloc",) else ()
-    staging.Inspection(made_by if made_by >= 0 else os.geteuid(), download.owner, reserved).settle(folder)
+    inspection = staging.Inspection(made_by if made_by >= 0 else os.geteuid(), download.owner, reserved)
+    inspection.settle(folder, external_links=download.source.external_links)
     staging.put(folder, layout, download.parts)
 
 

@@ -1,9 +1,10 @@
 """The folder into which a process downloads, and the way of its result into the allocation's directory.
 
 Theory: the process has no privileges, and is not trusted. Before anything moves, the agent looks at the whole result:
-only regular files, folders and links that stay inside, all of them created by that process. Then files take their
-places by renaming, so each is there completely or not at all; a destination that did not exist appears at once. What is
-there already stays, unless the artifact has a file of that name. Blocking; run in a thread.
+only regular files, folders and links that stay inside (unless the job allows others), all of them created by that
+process. Then files take their places by renaming, so each is there completely or not at all; a destination that did not
+exist appears at once. What is there already stays, unless the artifact has a file of that name. Blocking; run in a
+thread.
 """
 
 from __future__ import annotations
@@ -16,14 +17,14 @@ import stat
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 
-from daemon.fetch.order import OUT
+from daemon.fetch.order import DEPTH_MAX, OUT
 from daemon.model.errors import InvalidInput
 from daemon.node.disk.layout import AllocLayout
 from plugins.folder import Folder
 
 #: in the task's private directory: the artifacts that it has.
 _MARKS = "artifacts"
-_DEPTH_MAX, _HOPS_MAX = 100, 40
+_HOPS_MAX = 40
 Path = tuple[str, ...]
 
 
@@ -62,13 +63,16 @@ class Inspection:
         #: files that have several names, and were looked at by one of them.
         self._seen: set[tuple[int, int]] = set()
 
-    def settle(self, folder: Folder) -> None:
+    def settle(self, folder: Folder, *, external_links: bool = False) -> None:
         """Raises: InvalidInput when the result contains what no artifact may, OSError."""
         self._entry(folder, OUT, ())
+        if external_links:
+            return
         ways = self._links | {(name,): "/" for name in self._reserved}
         for path, target in self._links.items():
             if leaves(path[:-1], target, ways):
-                raise InvalidInput(f"its link {'/'.join(path)} leads out of it, to {target}")
+                advice = "external_links = true in options allows such links"
+                raise InvalidInput(f"its link {'/'.join(path)} leads out of it, to {target}; {advice}")
 
     def _entry(self, folder: Folder, name: str, path: Path) -> None:
         facts, shown = folder.look(name), "/".join(path)
@@ -83,8 +87,8 @@ class Inspection:
         if facts.st_uid != self._made_by:
             # a second name for a file of somebody else
             raise InvalidInput(f"its file {shown} belongs to another user")
-        if len(path) > _DEPTH_MAX:
-            raise InvalidInput(f"it has folders in more than {_DEPTH_MAX} levels")
+        if len(path) > DEPTH_MAX:
+            raise InvalidInput(f"it has folders in more than {DEPTH_MAX} levels")
         if stat.S_ISLNK(facts.st_mode):
             if not path:
                 raise InvalidInput("it is a link, and neither a file nor a folder")

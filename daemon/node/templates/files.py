@@ -14,6 +14,7 @@ import posixpath
 from collections.abc import Mapping
 
 from daemon.model.errors import InvalidInput
+from daemon.model.task_paths import place_of
 from daemon.model.template import Template
 from daemon.model.text import NotText, read_text
 from daemon.node.disk.layout import AllocLayout
@@ -33,13 +34,8 @@ _MARKS = "templates"
 def parts_of(layout: AllocLayout, task: str, path: str) -> tuple[str, ...]:
     """Names from the allocation's directory to a file. Raises: InvalidInput, when the path leads out of it."""
     root = f"{layout.root}/"
-    if path.startswith(root):
-        shown = path.removeprefix(root)
-    elif path.startswith("/alloc/"):
-        shown = path.lstrip("/")
-    else:
-        shown = f"{task}/{path.lstrip('/')}"
-    parts = tuple(posixpath.normpath(shown).split("/"))
+    shown = posixpath.normpath(path.removeprefix(root)) if path.startswith(root) else place_of(task, path)
+    parts = tuple(shown.split("/"))
     if len(parts) < 2 or parts[0] == ".." or "\0" in path or (parts[0] != "alloc" and parts[1] == "private"):
         raise InvalidInput(f"{path!r} is not inside the directory of the allocation")
     return parts
