@@ -18,12 +18,13 @@ from typing import Any
 from daemon.aio.scope import Scope
 from daemon.aio.signal import Signal
 from daemon.consensus.applying import Applier, Installed, own_term, unknown
+from daemon.consensus.lag import Lag
 from daemon.consensus.logstore import LogStore, StoreBroken, StoreFull
 from daemon.consensus.options import LogOptions
 from daemon.consensus.port import Entry, Ready, Role, SnapshotMark
 from daemon.consensus.proposals import ProposalQueue, settle
 from daemon.consensus.raft.core import RaftCore
-from daemon.consensus.raft.messages import AnyMessage
+from daemon.consensus.raft.messages import AnyMessage, Append
 from daemon.consensus.reading import Questions
 from daemon.consensus.snapshotting import Snapshotter
 from daemon.consensus.transport import Transport
@@ -70,6 +71,7 @@ class Engine:
             on_turn=self._on_applied_turn,
         )
         self.questions = Questions(core, self.applier, self.kick)
+        self.lag = Lag()
         self.fault: EncampError | None = None
         #: the error with which writes are refused while the disk is full.
         self.full: StoreFull | None = None
@@ -140,6 +142,7 @@ class Engine:
             await asyncio.sleep(self._options.tick_s)
             self._snapshot_if_due()
             self.core.tick()
+            self.lag.tick(self.applier.state.log_index)
             self.kick()
 
     def on_message(self, sender: str, message: AnyMessage) -> None:
@@ -149,6 +152,8 @@ class Engine:
         except PeerFault as fault:
             self._complain(sender, fault)
             return
+        if isinstance(message, Append) and sender == self.core.leader:
+            self.lag.heard(message.commit)
         self.kick()
 
     def _complain(self, sender: str, fault: PeerFault) -> None:

@@ -144,6 +144,11 @@ class Log:
             self.seat.engine.core.silent_ticks * self._options.tick_s if self.seat.engine is not None else 0.0
         )
 
+    @property
+    def lag_s(self) -> float:
+        """For how many seconds the state has lacked an entry that the leader has committed."""
+        return self.seat.engine.lag.ticks * self._options.tick_s if self.seat.engine is not None else 0.0
+
     def members(self) -> list[Standing]:
         """The status of all members, as this server knows it; empty while it belongs to no cluster."""
         engine = self.seat.engine

@@ -96,8 +96,8 @@ def _service(job: Job, group: TaskGroup, task: str, service: Service) -> Service
             check,
             name=check.name or f'service: "{name}" check',
             type=check.type.lower(),
-            method=check.method.upper(),
-            protocol=check.protocol.lower(),
+            method=check.method if "${" in check.method else check.method.upper(),
+            protocol=check.protocol if "${" in check.protocol else check.protocol.lower(),
             # checks pass or fail, and never warn
             on_update="require_healthy" if check.on_update == "ignore_warnings" else check.on_update,
         )

@@ -69,7 +69,7 @@ class Service(Wire, frozen=True, kw_only=True):
 class Health(StrEnum):
     """What the checks of a service say together."""
 
-    #: it has no checks.
+    #: it has no checks, or an in-place update has just changed them.
     UNCHECKED = ""
     #: not all of them have run yet.
     PENDING = "pending"

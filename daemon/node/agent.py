@@ -147,7 +147,7 @@ class NodeAgent:
         await self._drivers.start()
         await self._loops.drain()
         if self.config.dns is not None:
-            await self.names.open(*self.config.dns, self._machine.networks)
+            await self.names.open(*self.config.dns, self._machine.networks, self._view().host_ip)
         await self._restore()
         for name, loop in (
             ("presence", self._speak()),
@@ -219,7 +219,7 @@ class NodeAgent:
             fetch_disk=self._migration.fetch,
             holds=self.runners.__contains__,
             alloc_dir=config.alloc_path,
-            view=lambda: NodeView.of(self.node, config.region, self._host_env),
+            view=self._view,
             report=self._reporter.put,
             predecessors=self._allocations.predecessors,
             max_kill_timeout_ns=int(config.max_kill_timeout_s * 1e9),
@@ -230,6 +230,9 @@ class NodeAgent:
             now_ns=self._machine.clock.now_ns,
             random_=self._random,
         )
+
+    def _view(self) -> NodeView:
+        return NodeView.of(self.node, self.config.region, self._host_env)
 
     async def _restore(self) -> None:
         known = await self._store.load()

@@ -7,6 +7,7 @@ Theory: handlers are typed coroutines and know nothing of the wire format. Reque
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from contextlib import AbstractAsyncContextManager
 from typing import Any, Protocol
 
 import msgspec
@@ -56,6 +57,9 @@ class Router(Protocol):
         self, method: Method[Any, Any], request: Any, body: bytes, caller: Caller, timeout_s: float
     ) -> bytes | None:
         """The answer of another server, or None when this server shall answer. `body`: the request in encoded form."""
+
+    def answering(self, method: Method[Any, Any]) -> AbstractAsyncContextManager[None]:
+        """Surrounds the handler; it raises Unavailable when this server's state has become too old for the answer."""
 
     def answer_again(self, method: Method[Any, Any], request: Any, error: Conflict) -> Any:
         """The first answer to a write that turned out to be a copy. Raises `error` when the write is not a copy."""
@@ -138,7 +142,8 @@ class Dispatcher:
             if elsewhere is not None:
                 return elsewhere
         try:
-            answer = await handler(request, caller)
+            async with self._router.answering(method):
+                answer = await handler(request, caller)
         except Conflict as error:
             answer = self._router.answer_again(method, request, error)
         return encode(self._router.stamp(answer))

@@ -44,6 +44,8 @@ LOST_S = 4.0
 #: a leader sends messages many times a second. After this long a silence, a missing answer may be lost together with
 #: the leader.
 SILENT_S = 1.0
+#: a follower whose state is so far behind the log stops answering nodes from it.
+LAG_S = 2.0
 #: how long a server waits for a node's answer, e.g. to a restart that waits for a kill timeout.
 TO_NODE_CALL_S = 60.0
 #: a node asks another one for data, through the servers.
@@ -57,6 +59,12 @@ _SHARE_MAX_S = 1.0
 def beat_interval_s(nodes: int) -> float:
     """Seconds between two heartbeats of a node, in a cluster of so many nodes."""
     return max(BEAT_S, math.ceil(2 * nodes / BEATS_PER_S) / 2)
+
+
+def lag_max_s(nodes: int) -> float:
+    """The lag at which a follower sends its nodes elsewhere. It grows as the interval of heartbeats does: thousands of
+    nodes that fail over cost more than a busy moment of their server."""
+    return LAG_S * beat_interval_s(nodes) / BEAT_S
 
 
 def report_interval_s(beat_s: float) -> float:

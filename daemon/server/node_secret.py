@@ -5,6 +5,7 @@ from __future__ import annotations
 import hmac
 
 from daemon.model.alloc import Allocation
+from daemon.model.enums import ClientStatus, TaskStateName
 from daemon.model.errors import NotFound, PermissionDenied
 from daemon.model.node import Node
 from daemon.rpc.dispatch import require
@@ -26,10 +27,20 @@ def authenticate(state: State, node_id: str, secret_id: str) -> Node:
     return node
 
 
+def runs_on(alloc: Allocation, node_id: str) -> bool:
+    """Whether the node may still run tasks of the allocation. It does after the allocation was told to stop, or was
+    lost: until their `shutdown_delay` is over, and as `poststop` tasks."""
+    if alloc.client_status == ClientStatus.LOST:
+        is_live = any(each.state != TaskStateName.DEAD for each in alloc.task_states.values())
+    else:
+        is_live = not alloc.client_terminal
+    return alloc.node_id == node_id and is_live
+
+
 def own_alloc(state: State, node_id: str, secret_id: str, alloc_id: str) -> Allocation:
     """The allocation, if the node with this secret runs it now. Raises: NotFound, PermissionDenied."""
     authenticate(state, node_id, secret_id)
     alloc = state.alloc(alloc_id)
-    if alloc is None or alloc.node_id != node_id or alloc.terminal:
+    if alloc is None or not runs_on(alloc, node_id):
         raise PermissionDenied(f"node {node_id} does not run allocation {alloc_id!r}")
     return alloc

@@ -237,6 +237,7 @@ class Server:
             self._served_term,
         )
         self._scope.spawn(router.watch(), "router")
+        self._scope.spawn(router.lagging.watch(), "lag")
         dispatcher.use(router, self.regions)
 
     def _in_pool(self) -> Sequence[Presence]:

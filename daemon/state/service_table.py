@@ -3,17 +3,24 @@
 Theory: a node reports all instances of an allocation at once, so they are one row. Each name has an index of its own,
 so that a program that follows one service is not woken by the others. These indexes are not part of a snapshot: a
 server that has just restored one takes its index for all names, which is never too low.
+
+The instances of a node that is not ready stay in the table, because its tasks may still run, but readers of the catalog
+do not get them.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
+from typing import TypeVar
 
 from msgspec.structs import replace
 
+from daemon.model.enums import NodeStatus
+from daemon.model.node import Node
 from daemon.model.service import ServiceInstance
 from daemon.state.table import ID_SHARDS, Table, id_shard
 
+K = TypeVar("K")
 Row = tuple[ServiceInstance, ...]
 #: (namespace, name).
 ServiceKey = tuple[str, str]
@@ -24,10 +31,16 @@ _GONE_MAX = 10_000
 class ServiceTable:
     """Rows by allocation."""
 
-    def __init__(self) -> None:
+    def __init__(self, nodes: Table[str, Node]) -> None:
         self.rows: Table[str, Row] = Table(ID_SHARDS, id_shard)
+        self._nodes = nodes
         #: name -> the allocations that have it.
         self._names: dict[ServiceKey, dict[str, None]] = {}
+        #: name in lower case -> the allocations that have it with capitals.
+        self._capitals: dict[ServiceKey, dict[str, None]] = {}
+        #: node -> its allocations that have services.
+        self._on_node: dict[str, dict[str, None]] = {}
+        #: by name in lower case.
         self._index: dict[ServiceKey, int] = {}
         #: for names without an index of their own.
         self._floor = 0
@@ -36,23 +49,42 @@ class ServiceTable:
         """The instances of one allocation."""
         return self.rows.get(alloc_id) or ()
 
-    def named(self, namespace: str, name: str) -> list[ServiceInstance]:
-        """All instances of one service, by id."""
-        found = [
-            each
-            for alloc_id in self._names.get((namespace, name), ())
-            for each in self.of_alloc(alloc_id)
-            if each.key == (namespace, name)
-        ]
-        return sorted(found, key=lambda each: each.id)
+    def registered(self, namespace: str, name: str) -> Iterator[ServiceInstance]:
+        """The instances of one service, including those on unreachable nodes."""
+        for alloc_id in self._names.get((namespace, name), ()):
+            yield from (each for each in self.of_alloc(alloc_id) if each.key == (namespace, name))
+
+    def named(self, namespace: str, name: str, *, any_case: bool = False) -> list[ServiceInstance]:
+        """The instances of one service on reachable nodes, by id."""
+        spellings = {name}
+        if any_case:
+            key = _folded((namespace, name))
+            others = (each for alloc_id in self._capitals.get(key, ()) for each in self.of_alloc(alloc_id))
+            spellings = {key[1], *(each.service_name for each in others if _folded(each.key) == key)}
+        found = (each for spelling in spellings for each in self.registered(namespace, spelling))
+        return sorted(filter(self._is_reachable, found), key=lambda each: each.id)
 
     def names(self) -> Iterator[ServiceKey]:
-        """Every service that has an instance, sorted."""
-        return iter(sorted(self._names))
+        """Every service that has an instance on a reachable node, sorted."""
+        return (key for key in sorted(self._names) if any(map(self._is_reachable, self.registered(*key))))
+
+    def _is_reachable(self, instance: ServiceInstance) -> bool:
+        node = self._nodes.get(instance.node_id)
+        return node is not None and node.status == NodeStatus.READY
 
     def index(self, namespace: str, name: str) -> int:
         """Log index of the last change of a service."""
-        return self._index.get((namespace, name), self._floor)
+        return self._index.get(_folded((namespace, name)), self._floor)
+
+    def node_changed(self, before: Node, after: Node, index: int) -> set[ServiceKey]:
+        """Note a new status of a node. Returns the services whose instances readers now get, or no longer get."""
+        if (before.status == NodeStatus.READY) == (after.status == NodeStatus.READY):
+            return set()
+        changed = {
+            each.key for alloc_id in self._on_node.get(after.id, ()) for each in self.of_alloc(alloc_id)
+        }
+        self._index.update(dict.fromkeys(map(_folded, changed), index))
+        return changed
 
     def put(self, alloc_id: str, instances: Sequence[ServiceInstance], index: int) -> set[ServiceKey]:
         """Replace the instances of an allocation, and set their indexes. Returns the services that have changed."""
@@ -73,7 +105,7 @@ class ServiceTable:
         changed |= {each.key for each in before.values()}
         if changed:
             self._store(alloc_id, tuple(row))
-            self._index.update(dict.fromkeys(changed, index))
+            self._index.update(dict.fromkeys(map(_folded, changed), index))
             self._forget_names()
         return changed
 
@@ -83,13 +115,10 @@ class ServiceTable:
         self._store(row[0].alloc_id, row)
 
     def _store(self, alloc_id: str, row: Row) -> None:
-        for key in _keys(self.of_alloc(alloc_id)):
-            allocs = self._names[key]
-            del allocs[alloc_id]
-            if not allocs:
-                del self._names[key]
-        for key in _keys(row):
-            self._names.setdefault(key, {})[alloc_id] = None
+        before = self.of_alloc(alloc_id)
+        _move(self._names, alloc_id, _keys(before), _keys(row))
+        _move(self._capitals, alloc_id, _with_capitals(before), _with_capitals(row))
+        _move(self._on_node, alloc_id, {each.node_id for each in before}, {each.node_id for each in row})
         if row:
             self.rows.put(alloc_id, row)
         else:
@@ -99,9 +128,27 @@ class ServiceTable:
         """Keep the table of indexes small, whatever names come and go."""
         if len(self._index) <= len(self._names) + _GONE_MAX:
             return
-        gone = [key for key in self._index if key not in self._names]
+        gone = [key for key in self._index if key not in self._names and key not in self._capitals]
         self._floor = max(self._floor, *(self._index.pop(key) for key in gone))
+
+
+def _folded(key: ServiceKey) -> ServiceKey:
+    return key[0], key[1].lower()
 
 
 def _keys(row: Iterable[ServiceInstance]) -> set[ServiceKey]:
     return {each.key for each in row}
+
+
+def _with_capitals(row: Iterable[ServiceInstance]) -> set[ServiceKey]:
+    return {_folded(each.key) for each in row if _folded(each.key) != each.key}
+
+
+def _move(index: dict[K, dict[str, None]], alloc_id: str, before: set[K], after: set[K]) -> None:
+    """List an allocation under other keys of an index."""
+    for key in before - after:
+        del index[key][alloc_id]
+        if not index[key]:
+            del index[key]
+    for key in after - before:
+        index.setdefault(key, {})[alloc_id] = None

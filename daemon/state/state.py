@@ -209,6 +209,11 @@ class State:
         """One node."""
         return self._tables.nodes.get(node_id)
 
+    @property
+    def node_count(self) -> int:
+        """The number of nodes, whatever their status."""
+        return len(self._tables.nodes)
+
     def nodes(self) -> Iterator[Node]:
         """All nodes. Do not apply while iterating."""
         return self._tables.nodes.values()

@@ -130,7 +130,7 @@ class Tables:
         self.evals: Table[str, Evaluation] = Table(ID_SHARDS, id_shard)
         self.deployments = DeploymentTable()
         self.keys = KeyTable()
-        self.services = ServiceTable()
+        self.services = ServiceTable(self.nodes)
         #: by namespace and path.
         self.variables: Table[tuple[str, str], SealedVariable] = Table(64, name_shard)
         #: the keys that encrypt variables.

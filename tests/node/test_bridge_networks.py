@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+import shlex
 import shutil
 import socket
 import subprocess
@@ -479,3 +481,37 @@ async def test_mode_none_leaves_only_the_loopback_interface_and_dns_needs_no_bri
             assert await wait_for_output(data_dir, alloc, task) == "1\nnameserver 10.1.1.1\nend\n"
         plain = await server.status(server.place(make_job(echo(), networks=(network,))), "failed")
         assert "has no network mode 'none'" in str(plain.task_states["web"].events)
+
+
+async def test_a_mapped_port_leaves_other_loopback_addresses_to_the_machine(data_dir):
+    async with node(data_dir) as (server, _):
+        job = bridged(echo())
+        server.place(job, allocated_resources=ports(job, port("dns", 53, 8080)))
+        for address in ("127.0.0.1", "127.0.1.1", HERE):
+            await answers("hello", address, 53)
+        assert ask("127.0.0.53", 53) == ask("127.0.0.53", 53, "udp") == "ConnectionRefusedError"
+
+
+async def test_a_firewall_that_ends_with_a_reject_lets_mapped_ports_through(data_dir, machine):
+    run("iptables", "-A", "FORWARD", "-j", "REJECT")
+    async with node(data_dir) as (server, _):
+        job = bridged(echo())
+        server.place(job, allocated_resources=ports(job, port("http", 20001, 8080)))
+        await answers("hello", HERE, 20001, at=machine)
+    run("nft", "flush", "ruleset")
+
+
+async def test_the_rule_of_the_manual_closes_the_addresses_of_allocations_to_other_machines(
+    data_dir, machine
+):
+    page = (Path(__file__).parents[2] / "docs/manual/networks.md").read_text()
+    run("nsenter", f"--net={machine}", "ip", "route", "add", "172.26.64.0/20", "via", HERE)
+    async with node(data_dir) as (server, _):
+        job = bridged(echo())
+        server.place(job, allocated_resources=ports(job, port("http", 20001, 8080)))
+        await answers("hello", "172.26.64.2", 8080, at=machine)
+        for line in re.findall(r"^    (nft add .* private.*)$", page, re.MULTILINE):
+            run(*shlex.split(line))
+        assert ask("172.26.64.2", 8080, timeout_s=0.5, at=machine) == "TimeoutError"
+        assert ask(HERE, 20001, at=machine) == ask("172.26.64.2", 8080) == "hello"
+    run("nft", "flush", "ruleset")

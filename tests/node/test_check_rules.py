@@ -148,3 +148,13 @@ async def test_a_check_is_first_made_after_half_its_interval_and_then_at_each(mo
     with pytest.raises(asyncio.CancelledError):
         await made._repeat("a", PROBE, lambda *found: results.append(found))
     assert waits == [1, 2, 2]
+
+
+def test_an_edited_check_of_a_listed_instance_keeps_it_listed_and_holds_up_the_deployment():
+    edited = watched(probe=Probe(type="tcp", host="127.0.0.1", port=2, interval_s=2, timeout_s=1))
+    checks = made(watched())
+    checks.take("a", GOOD, SECOND)
+    checks.keep([edited], 2 * SECOND, listed={"a"})
+    # also for an agent that is restarted meanwhile
+    for each in (checks, made(edited, before=checks.statuses)):
+        assert (each.health([edited]), each.good_since_ns([edited])) == (Health.UNCHECKED, 0)

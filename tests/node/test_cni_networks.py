@@ -7,14 +7,23 @@ import os
 import shutil
 from collections.abc import Iterator
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from daemon.model.node import Node
-from daemon.model.resources import AllocatedPort, AllocatedResources, AllocatedShared, CNIConfig, Network
+from daemon.model.resources import (
+    AllocatedPort,
+    AllocatedResources,
+    AllocatedShared,
+    CNIConfig,
+    DNSConfig,
+    Network,
+)
 from daemon.node.network.cni import CniLease, CniNetworks, address_in, read_chain, request_for
 from daemon.node.network.links import is_namespace
 from daemon.node.network.programs import NAMESPACES, NetworkProblem
+from daemon.node.network.view import task_network
 from tests.node.nodekit import Server, make_job, make_task, running, until
 from tests.own_network import needs_networks, own_network, run
 
@@ -54,6 +63,37 @@ def test_the_address_of_an_allocation_is_the_first_of_ipv4() -> None:
     assert address_in({}) == ""
 
 
+def test_an_address_of_the_host_is_not_that_of_the_allocation() -> None:
+    interfaces = [{"name": "lan0"}, {"name": "eth0", "sandbox": "/run/netns/a"}]
+    ips = [{"address": "10.0.0.1/24", "interface": 0}, {"address": "10.0.0.2/24", "interface": 1}]
+    assert address_in({"interfaces": interfaces, "ips": ips}) == "10.0.0.2"
+
+
+@pytest.mark.parametrize(
+    ("versions", "chosen"),
+    [
+        ({"cniVersions": ["0.4.0", "1.1.0", "1.0.0"]}, "1.0.0"),
+        ({"cniVersion": "1.1.0", "cniVersions": ["0.3.1"]}, "0.3.1"),
+        ({"cniVersion": "1.1.0"}, "1.1.0"),
+        ({"cniVersions": 7}, "0.4.0"),
+    ],
+)
+def test_plugins_are_asked_in_the_newest_version_that_both_sides_support(versions, chosen) -> None:
+    assert read_chain(json.dumps({"name": "a", "type": "ptp", **versions})).version == chosen
+
+
+@real
+@needs_networks
+@pytest.mark.root
+def test_tasks_get_the_resolver_that_the_plugins_name_unless_the_job_has_its_own(networks) -> None:
+    network = networks.attach(A, PORTS, "Lan")
+    texts = SimpleNamespace(text=str)
+    for dns, expected in ((None, "10.90.0.53"), (DNSConfig(servers=("10.1.1.1",)), "10.1.1.1")):
+        made = task_network(network, Network(mode="cni/Lan", dns=dns), "t", {}, texts)
+        assert Path(made.resolver_file).read_text().startswith(f"nameserver {expected}\nsearch lan.example\n")
+    networks.detach(A)
+
+
 @pytest.fixture
 def networks(tmp_path: Path) -> Iterator[CniNetworks]:
     """A network `Lan` of the usual plugins, whose leases are in the test's directory."""
@@ -63,8 +103,9 @@ def networks(tmp_path: Path) -> Iterator[CniNetworks]:
         "dataDir": str(tmp_path / "leases"),
         "routes": [{"dst": "0.0.0.0/0"}],
     }
+    dns = {"nameservers": ["10.90.0.53"], "domain": "lan.example"}
     plugins = [
-        {"type": "bridge", "bridge": "lan0", "isGateway": True, "ipMasq": True, "ipam": ipam},
+        {"type": "bridge", "bridge": "lan0", "isGateway": True, "ipMasq": True, "ipam": ipam, "dns": dns},
         {"type": "portmap", "capabilities": {"portMappings": True}},
     ]
     files = tmp_path / "config"

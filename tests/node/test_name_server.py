@@ -9,6 +9,7 @@ from contextlib import ExitStack, closing
 import dns.asyncquery
 import dns.flags
 import dns.message
+import dns.opcode
 import dns.rcode
 import dns.rrset
 import pytest
@@ -18,7 +19,7 @@ from hypothesis import strategies as st
 from daemon.model.service import Health, ServiceInstance
 from daemon.node.identity import Identity
 from daemon.node.names import lookup, responder, upstream
-from daemon.node.names.zone import INSTANCES_MAX, Question
+from daemon.node.names.zone import INSTANCES_MAX, BadQuery, Question
 from daemon.rpc.calls.sources import Found, SourcesResponse
 from tests.node.nodekit import Server, running, until
 from tests.node.test_bridge_networks import bridged, isolated, script, wait_for_output
@@ -64,6 +65,8 @@ def answered(name, kind, instances=WEB, *, is_stream=False):
         ("0a000001.addr.encamp", "AAAA", "NOERROR"),
         ("web.service.encamp", "TXT", "NOERROR"),
         ("service.encamp", "NS", "NOERROR"),
+        ("encamp", "NS", ["encamp."]),
+        ("encamp", "SOA", ["encamp. encamp. 1 3600 600 86400 0"]),
         ("sick.web.service.encamp", "A", "NXDOMAIN"),
         ("web.service.other.encamp", "A", "NXDOMAIN"),
         ("0a00.addr.encamp", "A", "NXDOMAIN"),
@@ -89,10 +92,56 @@ def test_a_damaged_query_gets_a_whole_answer_or_none(changes, tail):
         question = Question(
             bytes(changes.get(at, byte) for at, byte in enumerate(good)) + tail, is_stream=False
         )
-    except ValueError:
+    except BadQuery as bad:
+        assert not bad.answer or dns.message.from_wire(bad.answer).flags & dns.flags.QR
         return
     for answer in (question.answer(WEB), question.refusal(), question.failure()):
         assert dns.message.from_wire(answer).flags & dns.flags.QR
+
+
+def test_queries_of_other_kinds_are_told_so_and_answers_are_never_answered():
+    query = dns.message.make_query("web.service.encamp", "A", id=7)
+    later = dns.message.make_query("web.service.encamp", "A", use_edns=1).to_wire()
+    assert told(dns.message.from_wire(Question(later, is_stream=False).answer(WEB))) == "BADVERS"
+    wire, answer = query.to_wire(), dns.message.make_response(query).to_wire()
+    query.set_opcode(dns.opcode.NOTIFY)
+    for data, expected in (
+        (query.to_wire(), "NOTIMP"),
+        (wire[:-3], "FORMERR"),
+        (answer, ""),
+        (wire[:11], ""),
+    ):
+        with pytest.raises(BadQuery) as bad:
+            Question(data, is_stream=False)
+        said = bad.value.answer and dns.message.from_wire(bad.value.answer)
+        assert ((said.id, told(said)) if said else (7, "")) == (7, expected)
+
+
+async def test_the_forwarder_goes_on_after_a_failure_and_asks_a_silent_server_last(tmp_path, monkeypatch):
+    asked, codes = [], {"10.0.0.2": dns.rcode.SERVFAIL, "10.0.0.3": dns.rcode.NXDOMAIN}
+
+    async def over_udp(server, query):
+        asked.append(server[-1])
+        if server not in codes:
+            raise TimeoutError
+        answer = dns.message.make_response(dns.message.from_wire(query))
+        answer.set_rcode(codes[server])
+        return answer.to_wire()
+
+    monkeypatch.setattr(upstream, "_over_udp", over_udp)
+    monkeypatch.setattr(upstream, "RESOLVER", tmp_path / "resolv.conf")
+    upstream.RESOLVER.write_text(
+        "nameserver 10.0.0.1 # the first\nnameserver 10.0.0.2\nnameserver 10.0.0.3\n"
+    )
+    forwarder, query = upstream.Upstream(), dns.message.make_query("www.example", "A").to_wire()
+
+    async def find():
+        asked.clear()
+        return told(dns.message.from_wire(await forwarder.ask(query, is_stream=False))), "".join(asked)
+
+    assert [await find(), await find()] == [("NXDOMAIN", "123"), ("NXDOMAIN", "23")]
+    codes["10.0.0.3"] = dns.rcode.REFUSED
+    assert await find() == ("REFUSED", "231")
 
 
 class Knowing(Server):

@@ -286,3 +286,34 @@ def test_a_repair_that_waited_for_the_last_removal_makes_no_bridge(tmp_path):
     made.repair()
     made.close()
     assert left() == NOTHING
+
+
+def test_rules_that_are_behind_a_last_reject_move_in_front_of_it(tmp_path):
+    run("iptables", "-P", "FORWARD", "DROP")
+    run("iptables", "-A", "FORWARD", "-d", "192.0.2.1", "-j", "DROP")
+    made = opened(tmp_path)
+    attach(made, A, PORTS)
+    run("iptables", "-I", "FORWARD", "2", "-j", "REJECT")
+    for _ in range(2):
+        made.repair()
+        assert [line.partition("-j ")[2][:4] for line in left()[2].splitlines()] == [
+            "DROP",
+            "ACCE",
+            "ACCE",
+            "REJE",
+        ]
+    made.detach([A])
+    made.close()
+    assert "encamp" not in left()[2]
+
+
+@pytest.mark.parametrize(("uplink", "expected"), [(1400, 1400), (9000, 1500)])
+def test_links_have_the_mtu_of_the_default_route_up_to_that_of_ethernet(tmp_path, uplink, expected):
+    run("ip", "link", "add", "up0", "mtu", str(uplink), "up", "type", "veth", "peer", "name", "up1")
+    run("ip", "route", "add", "default", "dev", "up0")
+    made = opened(tmp_path)
+    network = attach(made, A, PORTS)
+    assert f" mtu {expected} " in run("nsenter", f"--net={network.namespace}", "ip", "link", "show", "eth0")
+    assert [programs.links("dev", name)[0]["mtu"] for name in ("encamp", port_name(A))] == [expected] * 2
+    made.detach([A])
+    made.close()

@@ -12,6 +12,8 @@ from daemon.model.alloc import AllocHealth
 from daemon.model.policies import SECOND, Lifecycle, UpdateStrategy
 from daemon.model.resources import AllocatedPort, AllocatedResources, AllocatedShared, AllocatedTask
 from daemon.model.service import Check, CheckRestart, Health, Service
+from daemon.node.services import probe
+from daemon.node.services.probes import Probe
 from tests.node.nodekit import Server, make_job, make_task, running, until
 
 TICK_NS = SECOND // 20
@@ -25,13 +27,15 @@ class Web:
         self.status, self.body = 200, b"fine"
         self.requests = []
         self.port = 0
+        #: path -> (status, location).
+        self.redirects = {}
 
     async def answer(self, reader, writer):
         request = await reader.readuntil(b"\r\n\r\n")
         self.requests.append(request.decode())
-        writer.write(
-            b"HTTP/1.1 %d X\r\nContent-Length: %d\r\n\r\n%s" % (self.status, len(self.body), self.body)
-        )
+        status, location = self.redirects.get(request.split()[1].decode(), (self.status, ""))
+        head = f"HTTP/1.1 {status} X\r\nLocation: {location}\r\nContent-Length: {len(self.body)}\r\n\r\n"
+        writer.write(head.encode() + self.body)
         await writer.drain()
         writer.close()
 
@@ -301,3 +305,90 @@ async def test_an_endpoint_that_does_not_answer_fails_in_time(tmp_path):
         await until(lambda: server.services.get(alloc) and server.services[alloc][0].status == Health.FAILING)
         assert "no answer within 0.1 s" in agent.runners[alloc].checks.why_not()
     listener.close()
+
+
+def update(server, alloc, *services, **facts):
+    newer = replace(make_job(services=services, **facts), version=1)
+    server.jobs[newer.namespace, newer.id, 1] = newer
+    server.change(alloc, job_version=1)
+
+
+#: it does not run within a test.
+LATE = {"interval_ns": 3600 * SECOND}
+
+
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        ((http(),), {"checks": (http(**LATE),)}),
+        ((http(),), {"checks": (http(name="other", **LATE),)}),
+        ((http(),), {"checks": (http(), http(name="second", **LATE))}),
+        ((), {"checks": (http(**LATE),)}),
+        ((http(),), {"checks": (http(**LATE),), "port_label": "9000"}),
+    ],
+    ids=["edited", "renamed", "a second one", "the first one", "another port"],
+)
+async def test_an_update_of_the_checks_does_not_unlist_a_healthy_instance(tmp_path, web, before, after):
+    old = Service(name="web", port_label="http", checks=before)
+    async with placed(tmp_path, make_job(services=(old,)), port=web.port) as (server, _agent, alloc):
+        await until(lambda: server.services.get(alloc) and server.services[alloc][0].is_usable)
+        fresh = Service(name="fresh", port_label="http", checks=(http(**LATE),))
+        update(server, alloc, replace(old, **after), fresh)
+        await until(lambda: len(server.services[alloc]) == 2)
+        assert [each.is_usable for each in server.services[alloc]] == [True, False]
+
+
+async def test_an_edited_check_that_fails_unlists_the_instance(tmp_path, web):
+    old = Service(name="web", port_label="http", checks=(http(),))
+    async with placed(tmp_path, make_job(services=(old,)), port=web.port) as (server, _agent, alloc):
+        await until(lambda: server.services.get(alloc) and server.services[alloc][0].is_usable)
+        web.redirects["/wrong"] = (404, "")
+        update(server, alloc, replace(old, checks=(http(path="/wrong"),)))
+        await until(lambda: server.services[alloc][0].status == Health.FAILING)
+
+
+async def test_the_checks_end_when_an_update_removes_the_last_service(tmp_path, web):
+    job = make_job(services=(Service(name="web", port_label="http", checks=(http(),)),))
+    async with placed(tmp_path, job, port=web.port) as (server, agent, alloc):
+        await until(lambda: web.requests)
+        update(server, alloc)
+        await until(lambda: alloc not in agent._machine.prober._running)
+
+
+async def test_variables_are_filled_into_all_texts_of_a_service(tmp_path, web):
+    check = http(name="of ${NOMAD_JOB_ID}", method="${NOMAD_META_verb}", protocol="${NOMAD_META_scheme}")
+    service = Service(name="web", port_label="http", meta={"${NOMAD_JOB_ID}": "x"}, checks=(check,))
+    job = make_job(services=(service,), meta={"verb": "post", "scheme": "HTTP"})
+    async with placed(tmp_path, job, port=web.port) as (server, agent, alloc):
+        await until(lambda: web.requests and server.services.get(alloc))
+        assert web.requests[0].startswith("POST /health ") and server.services[alloc][0].meta == {"job": "x"}
+        assert agent.runners[alloc].checks.results()[0][0].check.name == "of job"
+
+
+async def probed(web, path="/health", **facts):
+    made = Probe(type="http", host="127.0.0.1", port=web.port, interval_s=1, timeout_s=30, path=path, **facts)
+    result = await probe.run(made)
+    return result.good, result.code, [each.partition(" HTTP/")[0] for each in web.requests]
+
+
+@pytest.mark.parametrize(
+    ("status", "location", "expected"),
+    [
+        (301, "/health/", (False, 503, ["POST /health", "GET /health/"])),
+        (308, "größe?a b", (False, 503, ["POST /health", "POST /gr%C3%B6%C3%9Fe?a%20b"])),
+        (302, "http://127.0.0.1:PORT/x", (False, 503, ["POST /health", "GET /x"])),
+        (302, "http://shop.example/x", (False, 503, ["POST /health", "GET /x"])),
+        (302, "https://login.example/", (True, 302, ["POST /health"])),
+        (302, "", (True, 302, ["POST /health"])),
+        (307, "/health", (False, 307, 11 * ["POST /health"])),
+        (302, "http://127.0.0.1:port/", (False, 0, ["POST /health"])),
+    ],
+)
+async def test_redirects_are_followed_on_the_same_host(web, status, location, expected):
+    web.status, web.redirects["/health"] = 503, (status, location.replace("PORT", str(web.port)))
+    assert await probed(web, method="POST", header=(("Host", "shop.example"),)) == expected
+
+
+async def test_what_cannot_be_sent_in_a_path_is_encoded_once(web):
+    found = await probed(web, "/a b/größe/%2F?q=a&b=[1]", header=(("X-Name", "Jürgen"),))
+    assert found == (True, 200, ["GET /a%20b/gr%C3%B6%C3%9Fe/%2F?q=a&b=[1]"])

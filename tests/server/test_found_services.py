@@ -13,6 +13,7 @@ from daemon.model.base import NS_PER_S
 from daemon.model.enums import ClientStatus
 from daemon.model.errors import InvalidInput, NotFound
 from daemon.model.levels import ATTRIBUTE, LEVEL
+from daemon.model.policies import DisconnectStrategy
 from daemon.model.service import Health, Service, ServiceInstance
 from daemon.rpc import messages as m
 from daemon.rpc import methods
@@ -207,3 +208,53 @@ async def test_why_names_what_runs_and_does_not_answer(kit):
     found = await kit.why("web")
     told = [line for group in found.groups for line in group.lines if "checks" in line]
     assert len(told) == 1 and first.name in told[0] and "the checks of web fail" in told[0]
+
+
+async def test_instances_on_an_unreachable_node_are_not_offered_until_it_is_back(kit):
+    node = await new_node(kit)
+    group = {
+        "services": (Service(name="web"),),
+        "disconnect": DisconnectStrategy(lost_after_ns=3600 * NS_PER_S),
+    }
+    await kit.run_and_settle(make_job("web", group=group))
+    (alloc,) = kit.allocs("web")
+    await offer(kit, node, alloc, instance(alloc))
+    index = (await kit.call(methods.SERVICE_GET, m.ServiceGetRequest(name="web"))).index
+    waiting = asyncio.ensure_future(named(kit, min_query_index=index, max_query_time_ns=60 * NS_PER_S))
+    heartbeats = kit.server.leader.heartbeats
+    usual, heartbeats.expiry_s = heartbeats.expiry_s, 0.1
+    assert await asyncio.wait_for(waiting, 30) == ()
+    assert not (await kit.call(methods.SERVICE_LIST, m.Query())).services
+    await kit.until("unknown", lambda: kit.server.context.state.alloc(alloc.id).client_status == "unknown")
+    heartbeats.expiry_s = usual
+    await kit.beat(node)
+    assert not await named(kit), "the node has not said yet what still runs"
+    await offer(kit, node, alloc, instance(alloc))
+    await kit.beat(node)
+    assert len(await named(kit)) == 1
+
+
+async def test_a_report_without_services_removes_those_of_before(kit):
+    node = await three(kit, count=1)
+    await kit.report(node, kit.allocs("web")[0], ClientStatus.RUNNING)
+    assert not await named(kit)
+
+
+async def test_dns_finds_a_service_in_every_spelling(kit):
+    node = await three(kit, count=2)
+    first, second = kit.allocs("web")
+
+    async def found(name, any_case=True):
+        want = m.Want(kind=m.SourceKind.SERVICE, name=name, any_case=any_case)
+        request = m.SourcesRequest(node_id=node.id, secret_id=node.secret_id, wants=(want,))
+        (answer,) = (await kit.call(methods.NODE_SOURCES, request)).found
+        return answer.index, sorted(each.service_name for each in answer.instances)
+
+    await offer(kit, node, first, instance(first, "Billing-API"))
+    await offer(kit, node, second, instance(second, "billing-api"))
+    index, both = await found("BILLING-api")
+    assert both == ["Billing-API", "billing-api"]
+    assert (await found("billing-api", any_case=False))[1] == ["billing-api"]
+    await offer(kit, node, first)
+    later, left = await found("billing-api")
+    assert later > index and left == ["billing-api"]

@@ -109,3 +109,13 @@ async def test_services_come_with_their_instances_and_tags(kit):
     assert [(each.address, each.port) for each in found.instances] == [("10.0.0.1", 5432)]
     (found,) = (await kit.call(NODE_SOURCES, asks(node, alloc, "", kind=SourceKind.SERVICES))).found
     assert found.tags == {"db": ("main",)}
+
+
+async def test_an_allocation_that_is_told_to_stop_reads_until_its_tasks_have_ended(kit):
+    """Its poststop tasks have templates, too."""
+    node, alloc = await runs(kit)
+    await put(kit, "nomad/jobs/web")
+    await kit.report(node, alloc, ClientStatus.RUNNING)
+    await kit.call(methods.JOB_DEREGISTER, m.JobDeregisterRequest(id="web"))
+    await kit.until("the stop", lambda: kit.server.context.state.alloc(alloc.id).server_terminal)
+    assert await paths(kit, asks(node, alloc, "nomad/jobs/web")) == ["nomad/jobs/web"]

@@ -14,6 +14,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
+from daemon.consensus.lag import Lag
 from daemon.consensus.shell import Log
 from daemon.consensus.writing import Disk
 from daemon.evaluation import commits
@@ -23,6 +24,7 @@ from daemon.fleet import view
 from daemon.model.plan import PlanResult
 from daemon.node import allocations
 from daemon.node.migration import Migration
+from daemon.node.runner import service_hand
 from daemon.node.runner.alloc_runner import AllocRunner
 from daemon.node.store import NodeStore
 from daemon.node.volumes.manager import VolumeManager
@@ -34,6 +36,7 @@ from daemon.server.cluster.regions import Regions
 from daemon.server.outages import Outages
 from daemon.state.apply import plan as apply_plan
 from daemon.state.apply.draft import Draft
+from daemon.state.service_table import ServiceTable
 from daemon.state.write_table import WriteTable
 from gossip import Gossip
 from tests.sim.disks import SimLogStore
@@ -146,6 +149,13 @@ def _unheld(real):
 
 
 BUGS = {
+    "unlist an instance whose check was edited": Bug(
+        service_hand, "still_listed", lambda real: lambda *_: (), "no check of it has failed", 1, "catalog"
+    ),
+    "offer the instances of unreachable nodes": Bug(
+        ServiceTable, "_is_reachable", lambda real: lambda *_: True, "on an unreachable node", 1, "catalog"
+    ),
+    "answer from a state that lags": Bug(Lag, "heard", _drop, "behind the catalog", 1, "catalog"),
     "crash in the runner of an allocation": Bug(
         AllocRunner, "_report", lambda real: lambda *_: {}["gone"], "has hit a bug", 1, "short"
     ),

@@ -18,6 +18,7 @@ from daemon.model.errors import EncampError
 from daemon.state.commands import JobRegister
 from daemon.state.state import State
 from daemon.state.write_table import Repeated, WriteTable
+from tests.sim.catalog import Catalog
 from tests.sim.process import CURRENT
 from tests.sim.tell import tell
 
@@ -43,6 +44,7 @@ class Checkers:
         self.given_up = {}
         #: set by scenarios that harm only servers.
         self.nodes_are_healthy = False
+        self.catalog = Catalog(world)
 
     @contextlib.contextmanager
     def watching(self):
@@ -102,6 +104,7 @@ class Checkers:
             self._check_healthy(changes)
             self._check_losses(changes)
             self._check_held(state, changes)
+            self.catalog.check(state, changes)
 
     def _check_region(self, region, command):
         """What is meant for one region is never written in another; such jobs end with its name."""

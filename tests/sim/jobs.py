@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from zlib import crc32
+
 from msgspec.structs import replace
 
 from daemon.model.enums import JobType
@@ -30,7 +32,7 @@ def make_job(random, id_, mark):
         count={"wide": random.randrange(6, 16), "system": 1}.get(shape, random.randrange(1, 5)),
         tasks=(_task(random, shape, mark),),
         networks=_networks(shape),
-        services=(Service(name=id_, port_label="api"),) if shape == "wide" else (),
+        services=_services(id_, shape, mark),
         restart_policy=RestartPolicy(attempts=1, interval_ns=30 * SECOND, delay_ns=SECOND, mode="fail"),
         reschedule_policy=_reschedule(type_),
         update=_update(random, shape) if type_ != JobType.BATCH else None,
@@ -76,6 +78,15 @@ def _task(random, shape, mark):
     return Task(
         name="task", driver="mock_driver", config=script, env=env, resources=Resources(cpu=cpu, memory_mb=cpu)
     )
+
+
+def _services(id_, shape, mark):
+    if shape == "patient":
+        # most versions edit the check, which is an update in place
+        timeout_ns = (1 + crc32(mark.encode()) % 3) * SECOND
+        check = Check(name="alive", type="tcp", interval_ns=2 * SECOND, timeout_ns=timeout_ns)
+        return (Service(name=id_, port_label="80", checks=(check,)),)
+    return (Service(name=id_, port_label="api"),) if shape == "wide" else ()
 
 
 def _networks(shape):

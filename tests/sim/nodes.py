@@ -94,11 +94,11 @@ class SimProber:
 
     def keep(self, alloc_id, probes, on_result):
         running = self._running.setdefault(alloc_id, {})
-        for check_id in [check_id for check_id in running if check_id not in probes]:
-            running.pop(check_id).cancel()
-        for check_id, probe in probes.items():
-            if check_id not in running:
-                running[check_id] = asyncio.ensure_future(self._repeat(check_id, probe, on_result))
+        for key in [key for key in running if key not in probes.items()]:
+            running.pop(key).cancel()
+        for key in probes.items():
+            if key not in running:
+                running[key] = asyncio.ensure_future(self._repeat(*key, on_result))
 
     async def _repeat(self, check_id, probe, on_result):
         await asyncio.sleep(probe.interval_s / 2)

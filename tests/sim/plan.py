@@ -31,6 +31,7 @@ PLANS = {
     "short": Plan(virtual_s=40.0, faults=8, operations=60),
     "tight": Plan(node_size=4000),
     **{name: Plan(scenario=name, faults=3) for name in SCENARIOS},
+    "catalog": Plan(scenario="catalog", faults=0, operations=0),
     "mass_loss": Plan(scenario="mass_loss", nodes=12, faults=0, operations=60),
     "servers_part_often": Plan(scenario="servers_part_often", virtual_s=200.0, faults=0, operations=10),
     "servers_fall_silent": Plan(scenario="servers_fall_silent", virtual_s=190.0, faults=0, operations=10),

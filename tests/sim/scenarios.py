@@ -18,6 +18,7 @@ from daemon.model.volume import DynamicVolume
 from daemon.rpc import messages as m
 from tests.sim.abroad import two_regions
 from tests.sim.bystanders import a_majority_returns, servers_fall_silent, servers_part_often
+from tests.sim.catalog import catalog
 from tests.sim.faults import DAY_S, HOUR_S
 from tests.sim.jobs import make_checked, make_job
 
@@ -333,6 +334,7 @@ SCENARIOS = {
         two_regions,
         mass_loss,
         failing_checks,
+        catalog,
         data_on_the_move,
         servers_part_often,
         servers_fall_silent,

@@ -21,6 +21,9 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 BANK = (0, 2, 3, 12, 16)
 #: caught by one of their first seeds, in seconds.
 QUICKLY_CAUGHT = (
+    "unlist an instance whose check was edited",
+    "offer the instances of unreachable nodes",
+    "answer from a state that lags",
     "skip an fsync",
     "keep changes of tags to oneself",
     "crash in the runner of an allocation",
@@ -50,7 +53,16 @@ def test_a_cluster_keeps_its_promises(seed):
 
 
 @pytest.mark.parametrize(
-    "name", ["lost_quorum", "rolling_restart", "clock_jumps", "late_copies", "mass_loss", "data_on_the_move"]
+    "name",
+    [
+        "lost_quorum",
+        "rolling_restart",
+        "clock_jumps",
+        "late_copies",
+        "mass_loss",
+        "data_on_the_move",
+        "catalog",
+    ],
 )
 def test_a_cluster_survives(name):
     check(0, name)

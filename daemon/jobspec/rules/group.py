@@ -157,6 +157,9 @@ def _check_names(network: Network, group: TaskGroup, report: Report) -> None:
     own = network.is_own
     message = 'needs a network of the allocation\'s own: mode = "bridge"'
     report.need(own or not network.hostname, "hostname", f"hostname {message}")
+    dns = (*network.dns.servers, *network.dns.searches, *network.dns.options) if network.dns else ()
+    for value in dns:
+        report.need(value.isprintable(), "dns", f"{value!r} has a line break or another control character")
     if network.dns is not None and all(task.driver == "raw_exec" for task in group.tasks):
         report.warn("dns", "dns has no effect: tasks of raw_exec use the name servers of the node")
     for task in group.tasks:

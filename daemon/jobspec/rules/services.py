@@ -16,6 +16,7 @@ from daemon.model.service import ALLOC_MODES, Check, Service
 _NAME = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9-]{0,61}[A-Za-z0-9])?\Z")
 _TYPES = ("http", "tcp")
 _METHODS = ("GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS", "TRACE", "CONNECT")
+_PROTOCOLS = ("http", "https")
 _ON_UPDATE = ("require_healthy", "ignore")
 
 
@@ -114,8 +115,12 @@ def _check_check(
     ):
         report.need(count >= 0, key, f"{key} cannot be negative")
     if check.type == "http":
-        one_of(report, "method", check.method, _METHODS)
-        one_of(report, "protocol", check.protocol, ("http", "https"))
+        for key, text, known in (
+            ("method", check.method, _METHODS),
+            ("protocol", check.protocol, _PROTOCOLS),
+        ):
+            if "${" not in text:
+                one_of(report, key, text, known)
         whole = "://" in check.path.partition("?")[0]
         report.need(bool(check.path) and not whole, "path", "an http check needs a path", 'path = "/health"')
         _check_header(check, report)

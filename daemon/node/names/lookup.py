@@ -40,10 +40,10 @@ class Lookup:
 
     async def instances(self, namespace: str, name: str) -> tuple[ServiceInstance, ...] | None:
         """All instances of a service; None when no server has told them."""
-        # resolvers change the case of letters as they like, but a service may have capitals
-        return await self._exactly(namespace.lower(), name.lower()) or await self._exactly(namespace, name)
+        # the second form is for servers before level 3, which find a name only in its exact spelling
+        return await self._cached(namespace.lower(), name.lower()) or await self._cached(namespace, name)
 
-    async def _exactly(self, namespace: str, name: str) -> tuple[ServiceInstance, ...] | None:
+    async def _cached(self, namespace: str, name: str) -> tuple[ServiceInstance, ...] | None:
         known = self._known.pop((namespace, name), None) or _Known()
         self._known[namespace, name] = known
         if len(self._known) > NAMES_MAX:
@@ -58,7 +58,11 @@ class Lookup:
 
     async def _ask(self, namespace: str, name: str, last: Found | None) -> Found | None:
         want = Want(
-            kind=SourceKind.SERVICE, name=name, namespace=namespace, known_index=last.index if last else -1
+            kind=SourceKind.SERVICE,
+            name=name,
+            namespace=namespace,
+            known_index=last.index if last else -1,
+            any_case=True,
         )
         request = SourcesRequest(
             node_id=self._identity.node_id, secret_id=self._identity.secret_id, wants=(want,)

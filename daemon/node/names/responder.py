@@ -20,8 +20,9 @@ from typing import Any
 
 from daemon.aio.scope import Scope
 from daemon.node.names.lookup import Lookup
-from daemon.node.names.upstream import ask_upstream, read_message, write_message
+from daemon.node.names.upstream import Upstream, read_message, write_message
 from daemon.node.network.kinds import AllNetworks
+from daemon.node.services.loopback import substituted, substitutes
 from daemon.rpc.doorstep import files_for_others
 
 log = logging.getLogger("encamp.dns")
@@ -46,6 +47,9 @@ class Responder:
 
     def __init__(self, lookup: Lookup) -> None:
         self._lookup = lookup
+        self._upstream = Upstream()
+        #: address of an instance -> the one that clients on the bridge get.
+        self._for_bridge: dict[str, str] = {}
         self._scope = Scope("dns")
         self._sockets = ExitStack()
         self._busy: Counter[str] = Counter()
@@ -53,10 +57,14 @@ class Responder:
         #: the port on the loopback interface; 0: nothing is answered there.
         self.port = 0
 
-    async def open(self, address: str, port: int, networks: AllNetworks) -> None:
-        """Listen at this address of the loopback interface, and at that of the bridge. A port in use is only logged."""
+    async def open(self, address: str, port: int, networks: AllNetworks, host_ip: str) -> None:
+        """Listen at this address of the loopback interface, and at that of the bridge. A port in use is only logged.
+
+        `host_ip`: the address at which the node registers its services.
+        """
         self.port = await self._listen(address, port, _LOOPBACK)
         if (bridge := networks.bridge) is not None:
+            self._for_bridge = substitutes(host_ip, bridge.gateway)
             networks.lead_dns_to(await self._listen(bridge.gateway, port, bridge.network))
 
     async def _listen(self, address: str, port: int, clients: ipaddress.IPv4Network) -> int:
@@ -151,19 +159,24 @@ class Responder:
             # the library needs a tenth of a second to load, and many nodes are never asked
             await asyncio.to_thread(importlib.import_module, "daemon.node.names.zone")
             self._is_loaded = True
-        from daemon.node.names.zone import Question
+        from daemon.node.names.zone import BadQuery, Question
 
         try:
             question = Question(query, is_stream=is_stream)
-        except ValueError:
-            return b""
+        except BadQuery as bad:
+            return bad.answer
+        is_on_bridge = not ipaddress.IPv4Address(client).is_loopback
         if not question.is_ours:
-            if ipaddress.IPv4Address(client).is_loopback:
+            if not is_on_bridge:
                 return question.refusal()
-            return await ask_upstream(query, is_stream=is_stream) or question.failure()
+            return await self._upstream.ask(query, is_stream=is_stream) or question.failure()
         found = await self._lookup.instances(question.namespace, question.service) if question.service else ()
+        if found is None:
+            return question.failure()
+        if is_on_bridge:
+            found = substituted(found, self._for_bridge)
         # most programs take the first address
-        return question.failure() if found is None else question.answer(random.sample(found, len(found)))
+        return question.answer(random.sample(found, len(found)))
 
     async def close(self) -> None:
         """Stop listening. Idempotent."""

@@ -4,29 +4,51 @@ from __future__ import annotations
 
 import asyncio
 import socket
-from contextlib import closing, suppress
+from contextlib import closing
 from pathlib import Path
 
-from daemon.node.network.etc import name_servers
+from daemon.node.network.etc import read_resolver
 
 RESOLVER = Path("/etc/resolv.conf")
 _PORT = 53
 _ANSWER_S = 3.0
 #: as in the C library.
 _SERVERS_MAX = 3
+#: for how long a server that has not answered is asked last.
+_SILENT_S = 30.0
+#: SERVFAIL, NOTIMP and REFUSED: the next server may know (RFC 1034, 5.3.3).
+_TRY_NEXT = (2, 4, 5)
+_HEADER_SIZE = 12
 
 
-async def ask_upstream(query: bytes, *, is_stream: bool) -> bytes | None:
-    """The first answer; None when no server gives one."""
-    try:
-        servers = name_servers(RESOLVER.read_text(errors="replace"))
-    except OSError:
-        return None
-    for server in servers[:_SERVERS_MAX]:
-        with suppress(OSError, EOFError, UnicodeError):
-            async with asyncio.timeout(_ANSWER_S):
-                return await (_over_tcp if is_stream else _over_udp)(server, query)
-    return None
+class Upstream:
+    """One for each node."""
+
+    def __init__(self) -> None:
+        #: server -> until when it is asked last.
+        self._silent_until_s: dict[str, float] = {}
+
+    async def ask(self, query: bytes, *, is_stream: bool) -> bytes | None:
+        """The first useful answer, else the last failure; None when no server answers."""
+        try:
+            servers = read_resolver(RESOLVER.read_text(errors="replace")).servers[:_SERVERS_MAX]
+        except OSError:
+            return None
+        now_s = asyncio.get_running_loop().time()
+        self._silent_until_s = {each: at for each, at in self._silent_until_s.items() if at > now_s}
+        failure = None
+        for server in sorted(servers, key=self._silent_until_s.__contains__):
+            try:
+                async with asyncio.timeout(_ANSWER_S):
+                    answer = await (_over_tcp if is_stream else _over_udp)(server, query)
+            except (OSError, EOFError):
+                self._silent_until_s[server] = now_s + _SILENT_S
+                continue
+            if len(answer) >= _HEADER_SIZE:
+                if answer[3] & 0xF not in _TRY_NEXT:
+                    return answer
+                failure = answer
+        return failure
 
 
 async def _over_udp(server: str, query: bytes) -> bytes:

@@ -4,12 +4,14 @@
     _NAME._TAG.service[.NAMESPACE].encamp     the same; `_tcp` and `_udp` stand for any tag
     HEX.addr.encamp                           this address, because an SRV record can only lead to a name
 
-Source: RFC 1035, RFC 2782 (SRV), RFC 2308 (negative answers), RFC 8020 (names that only have others below them).
+Source: RFC 1035, RFC 2782 (SRV), RFC 2308 (negative answers), RFC 8020 (names that only have others below them),
+RFC 6891 (EDNS).
 """
 
 from __future__ import annotations
 
 import ipaddress
+import struct
 from collections.abc import Sequence
 from contextlib import suppress
 
@@ -31,23 +33,39 @@ _ZONE = dns.name.from_text("encamp")
 #: nobody keeps an answer: an instance may end at any moment.
 _TTL = 0
 _SOA = dns.rrset.from_text(_ZONE, _TTL, "IN", "SOA", "encamp. encamp. 1 3600 600 86400 0")
+_APEX = (_SOA, dns.rrset.from_text(_ZONE, _TTL, "IN", "NS", "encamp."))
+_HEADER = struct.Struct("!HH8x")
 #: the most instances in one answer.
 INSTANCES_MAX = 64
 #: the largest datagram that no network splits.
 _DATAGRAM_MAX = 1232
 
 
+class BadQuery(ValueError):
+    """A message that is not one ordinary query. `answer`: what its sender gets; empty: nothing."""
+
+    def __init__(self, data: bytes) -> None:
+        super().__init__("not one query of DNS")
+        self.answer = b""
+        id_, flags = _HEADER.unpack_from(data) if len(data) >= _HEADER.size else (0, dns.flags.QR)
+        # an answer to an answer could go back and forth for ever
+        if not flags & dns.flags.QR:
+            opcode = dns.opcode.from_flags(flags)
+            code = Rcode.FORMERR if opcode == dns.opcode.QUERY else Rcode.NOTIMP
+            self.answer = _HEADER.pack(id_, dns.flags.QR | dns.opcode.to_flags(opcode) | code)
+
+
 class Question:
     """One query of a client, and the answers that can be made for it."""
 
     def __init__(self, data: bytes, *, is_stream: bool) -> None:
-        """Raises: ValueError for anything but one query, which gets no answer."""
+        """Raises: BadQuery."""
         try:
             query = self._query = dns.message.from_wire(data)
-        except (dns.exception.DNSException, NotImplementedError) as error:
-            raise ValueError(f"no message of DNS: {error}") from None
+        except (dns.exception.DNSException, NotImplementedError, ValueError):
+            raise BadQuery(data) from None
         if query.flags & dns.flags.QR or query.opcode() != dns.opcode.QUERY or len(query.question) != 1:
-            raise ValueError("not one query")
+            raise BadQuery(data)
         self._room = 65535 if is_stream else min(max(query.payload, 512), _DATAGRAM_MAX)
         asked = query.question[0]
         self._name = asked.name
@@ -67,6 +85,8 @@ class Question:
 
     def answer(self, instances: Sequence[ServiceInstance]) -> bytes:
         """The answer for a name of ours. `instances`: those of its service; of many, the first ones are named."""
+        if self._query.edns > 0:
+            return self._wire(self._response(Rcode.BADVERS))
         found = [
             each
             for each in instances
@@ -83,7 +103,9 @@ class Question:
         if self._type in (RdataType.SRV, RdataType.ANY):
             for each in found:
                 self._add_place(response, each)
-        records = (_record(self._name, each) for each in dict.fromkeys(addresses))
+        records = (
+            _APEX if self._name == _ZONE else (_record(self._name, each) for each in dict.fromkeys(addresses))
+        )
         response.answer += [each for each in records if self._type in (each.rdtype, RdataType.ANY)]
         if not response.answer:
             response.authority.append(_SOA)

@@ -24,7 +24,7 @@ import msgspec
 
 from daemon.model.job import Job, TaskGroup
 from daemon.model.node import Node, NodeNetwork
-from daemon.model.resources import AllocatedPort
+from daemon.model.resources import AllocatedPort, DNSConfig
 from daemon.model.text import NotText, read_text
 from daemon.node.env.interpolate import Interpolator
 from daemon.node.network import programs
@@ -37,6 +37,8 @@ from plugins.private import private_directory
 log = logging.getLogger("encamp.node")
 
 _LEASE = "lease.json"
+#: of the specification, oldest first. A file that offers only a later one is run with that.
+_VERSIONS = ("0.3.0", "0.3.1", "0.4.0", "1.0.0")
 
 
 class Chain(msgspec.Struct, frozen=True):
@@ -67,7 +69,15 @@ def read_chain(text: str) -> Chain:
         isinstance(each, dict) and isinstance(each.get("type"), str) for each in plugins
     ):
         raise ValueError("each plugin needs a type")
-    return Chain(found["name"], str(found.get("cniVersion", "0.4.0")), tuple(plugins))
+    return Chain(found["name"], _version(found), tuple(plugins))
+
+
+def _version(network: dict[str, Any]) -> str:
+    """The version in which the plugins are asked: the newest one that both the file and encamp support."""
+    listed = network.get("cniVersions")
+    offered = [*(listed if isinstance(listed, list) else ()), network.get("cniVersion")]
+    known = [each for each in _VERSIONS if each in offered]
+    return known[-1] if known else str(next(filter(None, offered), "0.4.0"))
 
 
 def arguments(job: Job, group: TaskGroup, texts: Interpolator) -> dict[str, str]:
@@ -94,9 +104,23 @@ def request_for(lease: CniLease, plugin: dict[str, Any], previous: dict[str, Any
 
 
 def address_in(result: dict[str, Any], *, ipv6: bool = False) -> str:
-    """The first address that the plugins gave: IPv4 before IPv6, or only of IPv6; "": none. Pure."""
-    given = [str(each.get("address", "")).partition("/")[0] for each in result.get("ips") or ()]
+    """The allocation's first address: IPv4 before IPv6, or only of IPv6; "": none. Pure."""
+    ips = result.get("ips") or ()
+    # a result may also list addresses of the host's interfaces, which have no sandbox
+    inside = [at for at, each in enumerate(result.get("interfaces") or ()) if each.get("sandbox")]
+    own = [each for each in ips if each.get("interface") in inside] or ips
+    given = [str(each.get("address", "")).partition("/")[0] for each in own]
     return next((each for each in given if (":" in each) == ipv6), given[0] if given and not ipv6 else "")
+
+
+def dns_in(result: dict[str, Any]) -> DNSConfig:
+    """The resolver settings that the plugins gave. Pure."""
+    dns = result.get("dns") or {}
+    return DNSConfig(
+        servers=tuple(map(str, dns.get("nameservers") or ())),
+        searches=tuple(map(str, dns.get("search") or filter(None, [dns.get("domain")]))),
+        options=tuple(map(str, dns.get("options") or ())),
+    )
 
 
 class CniNetworks:
@@ -172,6 +196,7 @@ class CniNetworks:
         return AllocNetwork(
             address=address_in(lease.result or {}),
             address_ipv6=address_in(lease.result or {}, ipv6=True),
+            dns=dns_in(lease.result or {}),
             namespace=str(namespace),
             directory=str(self._directory / alloc_id),
         )

@@ -6,59 +6,89 @@ Source: hosts(5), resolv.conf(5).
 from __future__ import annotations
 
 import ipaddress
+import re
 from collections.abc import Iterable
+
+from msgspec.structs import replace
 
 from daemon.model.resources import DNSConfig
 
+#: in `extra_hosts`, this stands for the address of the node.
+HOST_GATEWAY = "host-gateway"
 
-def hosts_file(address: str, hostname: str, extra: Iterable[str]) -> str:
-    """The names that need no name server. `extra`: `NAME:ADDRESS`, as in the `extra_hosts` of containers."""
+
+def hosts_file(address: str, hostname: str, extra: Iterable[str], gateway: str = "") -> str:
+    """The names that need no name server. `extra`: `NAME:ADDRESS`, as in the `extra_hosts` of containers.
+
+    `gateway`: the node's address in this network; "": it is not known. Raises: ValueError.
+    """
     names = f"{hostname} {hostname.partition('.')[0]}" if "." in hostname else hostname
     lines = ["127.0.0.1 localhost", "::1 localhost ip6-localhost ip6-loopback", f"{address} {names}"]
     for each in extra:
         name, _, place = each.partition(":")
-        lines.append(f"{place.strip('[]')} {name}")
+        place = gateway if place == HOST_GATEWAY else place.strip("[]")
+        if _address(place) is None:
+            also = f" or {HOST_GATEWAY}" if gateway else ""
+            raise ValueError(f'extra_hosts: "{each}" needs an IP address{also} after the colon')
+        lines.append(" ".join((place, *name.split())))
     return "\n".join(lines) + "\n"
 
 
-def resolver_file(dns: DNSConfig, host: str, node: str = "") -> str:
-    """The name servers and search domains. What the job leaves out comes from the host's file, whose text is `host`.
+def read_resolver(text: str) -> DNSConfig:
+    """The settings of a resolv.conf, as the C library reads them."""
+    servers: list[str] = []
+    searches: list[str] = []
+    options: list[str] = []
+    for line in text.splitlines():
+        key, *words = re.split("[#;]", line)[0].split() or [""]
+        if key == "nameserver" and words and _address(words[0]) is not None:
+            servers.append(words[0])
+        elif key in ("search", "domain") and words:
+            # the last of these lines counts, and `domain` has one name
+            searches = words if key == "search" else words[:1]
+        elif key == "options":
+            options += words
+    return DNSConfig(servers=tuple(servers), searches=tuple(searches), options=tuple(options))
 
-    `node`: the node's own name server. Those of the host follow it, and answer while the agent is away.
+
+def inherited(host: DNSConfig, node: str) -> DNSConfig:
+    """The host's settings for a task in a network of its own, where the host's loopback interface is out of reach.
+
+    `node`: the node's own name server; "": there is none. Those of the host follow it, and answer while the agent is
+    away.
     """
-    usual = (node, *(each for each in name_servers(host) if not _is_loopback(each))) if node else ()
-    given = {"nameserver": dns.servers or usual, "search": dns.searches, "options": dns.options}
-    lines = []
-    for key, values in given.items():
-        values = values or tuple(_values(host, key))
-        if key == "nameserver":
-            lines += [f"nameserver {value}" for value in values]
-        elif values:
-            lines.append(f"{key} {' '.join(values)}")
+    servers = tuple(each for each in host.servers if not is_loopback(each))
+    if not node:
+        return replace(host, servers=servers)
+    # with `rotate`, the other servers would be asked for names of services, too, and deny them
+    options = tuple(each for each in host.options if each != "rotate")
+    return replace(host, servers=(node, *servers), options=options)
+
+
+def resolver_file(*settings: DNSConfig) -> str:
+    """A resolv.conf. Name servers, search domains and options each come from the first of the settings that has any."""
+    servers, searches, options = (
+        next((" ".join(values).split() for values in column if values), [])
+        for column in zip(*((each.servers, each.searches, each.options) for each in settings), strict=True)
+    )
+    lines = [f"nameserver {each}" for each in servers]
+    lines += [" ".join((key, *words)) for key, words in (("search", searches), ("options", options)) if words]
     return "\n".join(lines) + "\n"
 
 
-def name_servers(host: str) -> list[str]:
-    """The name servers of the host's file."""
-    return _values(host, "nameserver")
+def is_out_of_reach(host: DNSConfig) -> bool:
+    """Whether all name servers of the host answer only on its own loopback interface."""
+    return bool(host.servers) and all(map(is_loopback, host.servers))
 
 
-def is_out_of_reach(host: str) -> bool:
-    """Whether all name servers of the host's file answer only on the host's own loopback interface."""
-    servers = name_servers(host)
-    return bool(servers) and all(_is_loopback(server) for server in servers)
+def is_loopback(text: str) -> bool:
+    """Whether the text is an address of the loopback interface."""
+    address = _address(text)
+    return address is not None and address.is_loopback
 
 
-def _is_loopback(server: str) -> bool:
+def _address(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
     try:
-        return ipaddress.ip_address(server.partition("%")[0]).is_loopback
+        return ipaddress.ip_address(text.partition("%")[0])
     except ValueError:
-        return False
-
-
-def _values(text: str, key: str) -> list[str]:
-    """All values of the lines with this key; of `search`, only the last line counts."""
-    found = [words[1:] for words in map(str.split, text.splitlines()) if words[:1] == [key]]
-    if key == "search":
-        found = found[-1:]
-    return [value for values in found for value in values]
+        return None

@@ -5,7 +5,10 @@ Each function raises NetworkProblem or OSError, and may then be called again.
 
 from __future__ import annotations
 
+import fcntl
 import os
+import socket
+import struct
 from collections.abc import Collection, Iterable
 from contextlib import suppress
 from pathlib import Path
@@ -22,8 +25,14 @@ from daemon.node.network.plan import (
     port_name,
     quiet,
     unplug,
+    uplinks,
 )
 from daemon.node.network.programs import NAMESPACES, has_link
+
+_ETHERNET_MTU = 1500
+#: netdevice(7): the request for an interface's MTU, and its `struct ifreq`.
+_SIOCGIFMTU = 0x8921
+_IFREQ = struct.Struct("16si20x")
 
 
 def namespace_of(bridge: Bridge, alloc_id: str) -> Path:
@@ -46,6 +55,7 @@ def is_connected(bridge: Bridge, alloc_id: str) -> bool:
 def connect(bridge: Bridge, leases: Collection[Lease]) -> None:
     """Make the namespaces that do not exist, and connect all of them anew with the bridge."""
     has_ipv6 = Path("/proc/sys/net/ipv6").exists()
+    mtu = _mtu()
     lines = unplug(bridge, _ports(lease.alloc_id for lease in leases))
     for lease in leases:
         namespace = namespace_of(bridge, lease.alloc_id)
@@ -53,7 +63,7 @@ def connect(bridge: Bridge, leases: Collection[Lease]) -> None:
             # a crash, or a reboot where /run is on a disk, leaves a file that is no namespace
             namespace.unlink(missing_ok=True)
             lines.append(f"netns add {namespace.name}")
-        lines.append(cable(bridge, lease.alloc_id))
+        lines.append(cable(bridge, lease.alloc_id, mtu))
         if has_ipv6:
             lines.append(quiet(port_name(lease.alloc_id)))
         lines += plug(bridge, lease.alloc_id)
@@ -62,6 +72,19 @@ def connect(bridge: Bridge, leases: Collection[Lease]) -> None:
     for lease in leases:
         inside = [*first, *inside_links(bridge, lease.address)]
         programs.ip(inside, namespace=namespace_name(bridge, lease.alloc_id))
+
+
+def _mtu() -> int:
+    """The largest packet that the node can pass on whole. Larger ones would hang wherever ICMP is filtered."""
+    found = [_ETHERNET_MTU]
+    with socket.socket(type=socket.SOCK_DGRAM) as asking:
+        for device in uplinks(Path("/proc/thread-self/net/route").read_text()):
+            # a route that rejects has no interface
+            with suppress(OSError):
+                found.append(
+                    _IFREQ.unpack(fcntl.ioctl(asking, _SIOCGIFMTU, _IFREQ.pack(device.encode(), 0)))[1]
+                )
+    return min(found)
 
 
 def disconnect(bridge: Bridge, alloc_ids: Collection[str]) -> None:

@@ -19,8 +19,9 @@ from pathlib import Path
 import msgspec
 
 from daemon.model.node import Node, NodeNetwork
-from daemon.model.resources import AllocatedPort
+from daemon.model.resources import AllocatedPort, DNSConfig
 from daemon.node.network import links, programs
+from daemon.node.network.firewall import forwarding, no_forwarding
 from daemon.node.network.plan import (
     MARK_MAX,
     Bridge,
@@ -35,7 +36,7 @@ from daemon.node.network.plan import (
     port_name,
 )
 from daemon.node.network.programs import NetworkProblem, has_link
-from daemon.node.network.rules import fewer_ports, forwarding, more_ports, no_forwarding, no_rules, ruleset
+from daemon.node.network.rules import fewer_ports, more_ports, no_rules, ruleset
 from plugins.private import private_directory
 
 log = logging.getLogger("encamp.node")
@@ -56,6 +57,10 @@ class AllocNetwork(msgspec.Struct, frozen=True, kw_only=True):
     address_ipv6: str = ""
     #: where the node answers for the names of services; "": it does not.
     name_server: str = ""
+    #: the node's address on the bridge; "" for a network of CNI plugins.
+    gateway: str = ""
+    #: what CNI plugins have set for the resolver.
+    dns: DNSConfig = DNSConfig()
 
 
 class Networks:
@@ -168,6 +173,7 @@ class Networks:
                 directory=str(self._directory / lease.alloc_id),
                 address_ipv6=self.bridge.ipv6_of(lease.address),
                 name_server=self.bridge.gateway if self.dns_port else "",
+                gateway=self.bridge.gateway,
             )
             for lease in leases
         ]

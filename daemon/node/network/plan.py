@@ -12,7 +12,7 @@ from __future__ import annotations
 import hashlib
 import ipaddress
 import zlib
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Iterator
 
 import msgspec
 
@@ -22,6 +22,8 @@ from daemon.model.resources import AllocatedPort
 INSIDE = "eth0"
 #: most characters of a bridge's mark; the kernel keeps 255 bytes.
 MARK_MAX = 250
+#: routes with a shorter prefix are default routes: a VPN splits 0.0.0.0/0 into 0.0.0.0/1 and 128.0.0.0/1.
+_SPECIFIC = 8
 
 
 class Bridge(msgspec.Struct, frozen=True, kw_only=True):
@@ -115,13 +117,21 @@ def conflict(bridge: Bridge, routes: str) -> str:
 
     `routes`: the text of /proc/net/route.
     """
-    for line in routes.splitlines()[1:]:
-        device, target, _, _, _, _, _, mask, *_ = line.split()
-        route = ipaddress.IPv4Network((_address(target), str(_address(mask))))
-        # the default route leads to everything that has no other one
-        if device != bridge.name and route.prefixlen and route.overlaps(bridge.network):
+    for device, route in _routes(routes):
+        if device != bridge.name and route.prefixlen >= _SPECIFIC and route.overlaps(bridge.network):
             return f"{route} of {device}"
     return ""
+
+
+def uplinks(routes: str) -> set[str]:
+    """The interfaces of the default routes. `routes`: the text of /proc/net/route."""
+    return {device for device, route in _routes(routes) if route.prefixlen < _SPECIFIC}
+
+
+def _routes(routes: str) -> Iterator[tuple[str, ipaddress.IPv4Network]]:
+    for line in routes.splitlines()[1:]:
+        device, target, _, _, _, _, _, mask, *_ = line.split()
+        yield device, ipaddress.IPv4Network((_address(target), str(_address(mask))))
 
 
 def conflict_ipv6(bridge: Bridge, routes: str) -> str:
@@ -130,7 +140,7 @@ def conflict_ipv6(bridge: Bridge, routes: str) -> str:
         route = ipaddress.IPv6Network((int(target, 16), int(length, 16)))
         if (
             device != bridge.name
-            and route.prefixlen
+            and route.prefixlen >= _SPECIFIC
             and route.overlaps(ipaddress.IPv6Network(bridge.subnet_ipv6))
         ):
             return f"{route} of {device}"
@@ -171,9 +181,10 @@ def bridge_links(bridge: Bridge, owner: str) -> list[str]:
     ]
 
 
-def cable(bridge: Bridge, alloc_id: str) -> str:
+def cable(bridge: Bridge, alloc_id: str, mtu: int) -> str:
     """The line for `ip -batch` that makes a pair of interfaces, with one end in the allocation's namespace."""
-    return f"link add name {port_name(alloc_id)} type veth peer name {INSIDE} netns {namespace_name(bridge, alloc_id)}"
+    peer = f"name {INSIDE} mtu {mtu} netns {namespace_name(bridge, alloc_id)}"
+    return f"link add name {port_name(alloc_id)} mtu {mtu} type veth peer {peer}"
 
 
 def quiet(device: str) -> str:

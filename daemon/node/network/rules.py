@@ -4,7 +4,8 @@ Theory: the node translates addresses: a packet to a mapped port of the node goe
 allocation sends to other machines comes from the node's address. `ruleset` describes the rules of all allocations
 together. So one call puts everything right, whatever was there before.
 
-Source: nft(8), iptables-restore(8).
+Not here: the rules in the machine's own firewall (firewall.py).
+Source: nft(8).
 """
 
 from __future__ import annotations
@@ -15,6 +16,9 @@ from daemon.node.network.plan import Bridge, Lease
 
 _PROTOCOLS = ("tcp", "udp")
 _LOOPBACK = "127.0.0.0/8"
+#: `localhost`, and the machine's own name on Debian. Other loopback addresses belong to local services, such as the
+#: resolver at 127.0.0.53, so ports that are mapped at all addresses leave them alone.
+_LOCALHOST = "{ 127.0.0.1, 127.0.1.1 }"
 
 
 def ruleset(bridge: Bridge, leases: Sequence[Lease], dns_port: int = 0) -> str:
@@ -53,6 +57,11 @@ def _table(bridge: Bridge, ip: str) -> list[str]:
         f"add chain {table} outgoing {{ type nat hook postrouting priority 100; }}",
         f"flush table {table}",
         *(here % (chain, f"{ip} daddr . ", "at") for chain in ("incoming", "local")),
+        *(
+            [f"add rule {table} local ip daddr {_LOOPBACK} ip daddr != {_LOCALHOST} return"]
+            if ip == "ip"
+            else []
+        ),
         *(here % (chain, "", "everywhere") for chain in ("incoming", "local")),
         f'add rule {table} outgoing {ip} saddr {inside} oifname != "{bridge.name}" masquerade',
         # otherwise an allocation would get the answer of another one from an address that it has not asked
@@ -93,31 +102,3 @@ def _targets(bridge: Bridge, leases: Iterable[Lease]) -> dict[str, str]:
                 for protocol in _PROTOCOLS:
                     found[f"{ip} {bridge.table} {place}{protocol} . {each.port}"] = f"{address} . {each.to}"
     return found
-
-
-def forwarding(bridge: Bridge, listed: str) -> str:
-    """What `iptables-restore` must add so that the node takes the packets of allocations; "": nothing.
-
-    `listed`: the output of `iptables -S`. Docker and firewalls let its chains drop what no rule accepts, and a rule of
-    another table cannot accept it there.
-    """
-    dropping = [rule for rule in _accepted(bridge) if f"-P {rule.split()[1]} DROP" in listed]
-    return _script([rule for rule in dropping if rule not in listed])
-
-
-def no_forwarding(bridge: Bridge, listed: str) -> str:
-    """What `iptables-restore` must do to remove these rules again; "": nothing."""
-    return _script([rule.replace("-A", "-D", 1) for rule in _accepted(bridge) if rule in listed])
-
-
-def _script(lines: list[str]) -> str:
-    return "\n".join(["*filter", *lines, "COMMIT\n"]) if lines else ""
-
-
-def _accepted(bridge: Bridge) -> tuple[str, ...]:
-    """The rules, exactly as iptables lists them."""
-    return (
-        f"-A FORWARD -i {bridge.name} -j ACCEPT",
-        f"-A FORWARD -o {bridge.name} -m conntrack --ctstate RELATED,ESTABLISHED,DNAT -j ACCEPT",
-        f"-A INPUT -i {bridge.name} -m conntrack --ctstate DNAT --ctorigdstport 53 -j ACCEPT",
-    )

@@ -12,7 +12,7 @@ import msgspec
 from daemon.model.alloc import Allocation, NetworkStatus
 from daemon.model.resources import DNSConfig, Network
 from daemon.node.env.interpolate import Interpolator
-from daemon.node.network.etc import hosts_file, is_out_of_reach, resolver_file
+from daemon.node.network.etc import hosts_file, inherited, is_out_of_reach, read_resolver, resolver_file
 from daemon.node.network.networks import AllocNetwork
 from daemon.node.network.plan import INSIDE
 from plugins.driver import DriverError, Mount, TaskNetwork
@@ -48,12 +48,13 @@ def task_network(
     if not _HOSTNAME.match(hostname):
         raise DriverError(f'hostname "{hostname}" is not valid: letters, digits, dashes and dots, 64 at most')
     extra = config.get("extra_hosts")
-    files = {
-        "hosts": hosts_file(network.address, hostname, map(str, extra if isinstance(extra, list) else ())),
-        "resolv.conf": resolver_file(
-            _filled(wanted.dns or DNSConfig(), texts), _resolver(), network.name_server
-        ),
-    }
+    extra = [str(each) for each in extra] if isinstance(extra, list) else []
+    try:
+        hosts = hosts_file(network.address, hostname, extra, network.gateway)
+    except ValueError as error:
+        raise DriverError(str(error)) from None
+    own, usual = _filled(wanted.dns or DNSConfig(), texts), inherited(_resolver(), network.name_server)
+    files = {"hosts": hosts, "resolv.conf": resolver_file(own, network.dns, usual)}
     for name, text in files.items():
         file = directory / f"{task}.{name}"
         file.write_text(text)
@@ -83,7 +84,9 @@ def _filled(dns: DNSConfig, texts: Interpolator) -> DNSConfig:
     )
 
 
-def _resolver() -> str:
-    """The host's file, as far as tasks can use it."""
-    text = _RESOLVER.read_text() if _RESOLVER.exists() else ""
-    return _BEHIND.read_text() if is_out_of_reach(text) and _BEHIND.exists() else text
+def _resolver() -> DNSConfig:
+    """The host's settings, with the name servers behind a local one if these are known."""
+    found = read_resolver(_RESOLVER.read_text(errors="replace") if _RESOLVER.exists() else "")
+    if is_out_of_reach(found) and _BEHIND.exists():
+        return read_resolver(_BEHIND.read_text(errors="replace"))
+    return found

@@ -19,7 +19,7 @@ from daemon.node.runner.records import AllocPhase, Phase
 from daemon.node.runner.specs import Role
 from daemon.node.runner.taskconfig import Placed
 from daemon.node.services.checks import Checks
-from daemon.node.services.offers import Offer, Watched, offers, own_address
+from daemon.node.services.offers import Offer, Watched, offers, own_address, still_listed
 from daemon.node.services.probes import Result
 
 
@@ -34,6 +34,8 @@ class ServiceHand:
         self._placed: Placed | None = None
         self._rendered: Mapping[str, Mapping[str, str]] = {}
         self._offers: tuple[Offer, ...] = ()
+        #: the instances that were reported last.
+        self._instances: tuple[ServiceInstance, ...] = ()
         #: ids of the checks that are being made.
         self._made: dict[str, Watched] = {}
         #: services that cannot be announced, of which an event tells.
@@ -50,15 +52,16 @@ class ServiceHand:
         if placed is not self._placed or rendered != self._rendered:
             self._placed, self._rendered = placed, rendered
             self._offers = offers(placed, self._deps.view(), rendered) if placed.group.all_services else ()
-        if not self._offers:
+        if not self._offers and not self._instances and not self._made:
             return None
         up = filter(self._is_up, self._offers)
         self._make(tuple(self._aimed(watched) for offer in up for watched in offer.checks))
-        return tuple(
+        self._instances = tuple(
             replace(instance, status=self.checks.health(offer.checks))
             for offer in self._offers
             if self._stands(offer) and (instance := self._reachable(offer)) is not None
         )
+        return self._instances if self._offers else None
 
     def _stands(self, offer: Offer) -> bool:
         """Whether the service is announced."""
@@ -107,7 +110,7 @@ class ServiceHand:
         if wanted == self._made:
             return
         self._made = wanted
-        self.checks.keep(watched, self._deps.now_ns())
+        self.checks.keep(watched, self._deps.now_ns(), still_listed(self._instances, self._offers))
         self._deps.prober.keep(
             self._core.spec.alloc_id, {id_: each.probe for id_, each in wanted.items()}, self._take
         )

@@ -9,7 +9,7 @@ from daemon.model.service import Health
 from daemon.node.services.checks import Checks
 from daemon.rpc.calls.allocs import CheckResult
 
-_WORDS = {Health.PENDING: "pending", Health.PASSING: "success", Health.FAILING: "failure"}
+_WORDS = {Health.PASSING: "success", Health.FAILING: "failure"}
 
 
 def results(checks: Checks) -> dict[str, CheckResult]:
@@ -20,7 +20,7 @@ def results(checks: Checks) -> dict[str, CheckResult]:
         found[id_] = CheckResult(
             id=id_,
             mode="readiness" if watched.check.may_fail else "healthiness",
-            status=_WORDS[status],
+            status=_WORDS.get(status, "pending"),
             status_code=result.code if result is not None else 0,
             output=result.output if result is not None else "encamp: waiting to run",
             timestamp=at_ns // NS_PER_S,

@@ -2,17 +2,21 @@
 
 Theory: only the newest result of a check counts. A check that has not run yet is pending, unless the agent was
 restarted: then the status before the restart holds until there is a new result, so that nothing changes for others.
+A check that an in-place update adds or edits while its instance is listed is `unchecked` instead: the instance stays
+listed until that check fails, but a deployment waits until it passes.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from typing import NamedTuple
 
 from daemon.model.service import Health
 from daemon.node.services.offers import Watched
 from daemon.node.services.probes import Result
+
+_WORST_FIRST = (Health.FAILING, Health.PENDING, Health.UNCHECKED, Health.PASSING)
 
 
 class Unwell(NamedTuple):
@@ -45,8 +49,8 @@ class Checks:
         self._before = dict(before)
         self._seen: dict[str, _Seen] = {}
 
-    def keep(self, watched: Iterable[Watched], now_ns: int) -> None:
-        """Make exactly these checks from now on."""
+    def keep(self, watched: Iterable[Watched], now_ns: int, listed: Collection[str] = ()) -> None:
+        """Run exactly these checks from now on. `listed`: ids of the checks whose instances are listed already."""
         wanted = {each.id: each for each in watched}
         for check_id in [check_id for check_id in self._seen if check_id not in wanted]:
             del self._seen[check_id]
@@ -55,7 +59,8 @@ class Checks:
             if seen is not None and seen.watched.probe == each.probe:
                 seen.watched = each
                 continue
-            status = Health(self._before.pop(check_id, Health.PENDING))
+            untried = Health.UNCHECKED if check_id in listed else Health.PENDING
+            status = Health(self._before.pop(check_id, untried))
             since_ns = now_ns if status == Health.PASSING else 0
             self._seen[check_id] = _Seen(each, status, now_ns, good_since_ns=since_ns)
 
@@ -97,11 +102,7 @@ class Checks:
     def health(self, checks: Iterable[Watched]) -> Health:
         """What these checks say together. Those that are not made now are pending."""
         found = [self._seen[each.id].status if each.id in self._seen else Health.PENDING for each in checks]
-        if not found:
-            return Health.UNCHECKED
-        return next(
-            (status for status in (Health.FAILING, Health.PENDING) if status in found), Health.PASSING
-        )
+        return next((status for status in _WORST_FIRST if status in found), Health.UNCHECKED)
 
     def good_since_ns(self, wanted: Iterable[Watched]) -> int:
         """Since when all of these checks are good enough for a rollout; 0: they are not."""

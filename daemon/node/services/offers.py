@@ -7,8 +7,10 @@ this module computes the rest once for each version of the allocation.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import NamedTuple
+
+from msgspec.structs import replace
 
 from daemon.model.job import Task
 from daemon.model.resources import AllocatedPort
@@ -48,6 +50,23 @@ def offers(placed: Placed, node: NodeView, rendered: Mapping[str, Mapping[str, s
     for task in placed.group.tasks:
         found += [_offer(placed, task, each, node, rendered.get(task.name, {})) for each in task.services]
     return tuple(found)
+
+
+def still_listed(before: Collection[ServiceInstance], after: Collection[Offer]) -> set[str]:
+    """Ids of the checks whose instances continue one that was listed before an in-place update.
+
+    An instance gets another id when the update moves it to another port label, or between a task and its group.
+    """
+    ids = {offer.instance.id for offer in after}
+    known = {each.id for each in before}
+    kept = {each.id for each in before if each.is_usable}
+    moved = {each.service_name for each in before if each.is_usable and each.id not in ids}
+    return {
+        watched.id
+        for instance, checks, _ in after
+        if instance.id in kept or (instance.id not in known and instance.service_name in moved)
+        for watched in checks
+    }
 
 
 def texts_of(placed: Placed, task: Task | None, node: NodeView) -> Interpolator:
@@ -90,7 +109,7 @@ def _offer(
         alloc_id=alloc.id,
         task=task.name if task is not None else "",
         tags=tuple(map(texts.text, tags)),
-        meta={key: texts.text(value) for key, value in meta.items()},
+        meta={texts.text(key): texts.text(value) for key, value in meta.items()},
         address=address,
         port=port_in_task(task, port, label) if of_task else _number(port, label, inside=of_alloc),
     )
@@ -117,7 +136,7 @@ def _offer(
                 group=alloc.name,
                 task=instance.task,
                 service=name,
-                check=check,
+                check=replace(check, name=texts.text(check.name)),
                 probe=probe,
             )
         )
@@ -162,8 +181,8 @@ def _probe(check: Check, texts: Interpolator, *, host: str, port: int) -> Probe:
         port=port,
         interval_s=check.interval_ns / _SECOND,
         timeout_s=check.timeout_ns / _SECOND,
-        protocol=check.protocol,
-        method=check.method,
+        protocol=texts.text(check.protocol).lower(),
+        method=texts.text(check.method).upper(),
         path=texts.text(check.path),
         header=tuple((name, texts.text(value)) for name, values in check.header.items() for value in values),
         body=check.body,

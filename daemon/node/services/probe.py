@@ -1,12 +1,20 @@
-"""Runs one check: connects, and for HTTP sends a request and reads the beginning of the answer."""
+"""Runs one check: connects, and for HTTP sends a request and reads the beginning of the answer.
+
+Redirects are followed as long as they lead to the same host: frameworks add them by themselves, and the status at the
+end is the one that counts. A redirect to another host, such as a login page, says nothing about this instance and
+passes.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import ssl
+import string
 from functools import cache
+from urllib.parse import quote, urljoin, urlsplit
 
 import h11
+from msgspec.structs import replace
 
 import encamp
 from daemon.node.services.probes import Probe, Result
@@ -14,6 +22,10 @@ from plugins.tls import client_context
 
 #: bytes of an answer that are kept.
 OUTPUT_MAX = 3072
+REDIRECTS_MAX = 10
+_PORTS = {"http": 80, "https": 443}
+#: status of a redirect -> whether the next request keeps the method and the body.
+_REDIRECTS = {301: False, 302: False, 303: False, 307: True, 308: True}
 
 
 async def run(probe: Probe) -> Result:
@@ -41,6 +53,37 @@ def _tls(verifies: bool) -> ssl.SSLContext:
 
 
 async def _http(probe: Probe) -> Result:
+    if probe.protocol not in _PORTS:
+        return Result(good=False, output=f'the protocol is "{probe.protocol}", not "http" or "https"')
+    for _ in range(REDIRECTS_MAX + 1):
+        result, location = await _request(probe)
+        following = _redirected(probe, result.code, location) if location else None
+        if following is None:
+            return result
+        probe = following
+    return Result(good=False, code=result.code, output=f"more than {REDIRECTS_MAX} redirects")
+
+
+def _redirected(probe: Probe, code: int, location: bytes) -> Probe | None:
+    """The request that a redirect asks for; None when it leads to another host. Raises: ValueError."""
+    here = urlsplit(f"{probe.protocol}://{_authority(probe)}{_target(probe.path)}")
+    there = urlsplit(urljoin(here.geturl(), quote(location, safe=string.punctuation)))
+    if there.scheme not in _PORTS:
+        return None
+    port = there.port or _PORTS[there.scheme]
+    if (there.scheme, there.hostname, port) == (here.scheme, here.hostname, here.port or _PORTS[here.scheme]):
+        # the URL may name the virtual host of the job's Host header
+        port = probe.port
+    elif there.hostname != probe.host:
+        return None
+    if not _REDIRECTS[code]:
+        probe = replace(probe, method="HEAD" if probe.method == "HEAD" else "GET", body="")
+    path = there.path + (f"?{there.query}" if there.query else "")
+    return replace(probe, protocol=there.scheme, port=port, path=path)
+
+
+async def _request(probe: Probe) -> tuple[Result, bytes]:
+    """The result of one request, and where it redirects to; b"": nowhere."""
     tls = _tls(probe.verifies) if probe.protocol == "https" else None
     reader, writer = await asyncio.open_connection(probe.host, probe.port, ssl=tls)
     try:
@@ -60,37 +103,45 @@ async def _http(probe: Probe) -> Result:
 
 
 def _target(path: str) -> str:
-    return path if path.startswith("/") else f"/{path}"
+    """The path with what cannot be sent percent-encoded; what the job has encoded itself stays."""
+    return quote(path if path.startswith("/") else f"/{path}", safe=string.punctuation)
 
 
-def _headers(probe: Probe, length: int) -> list[tuple[str, str]]:
+def _authority(probe: Probe) -> str:
+    host = f"[{probe.host}]" if ":" in probe.host else probe.host
+    return next((value for name, value in probe.header if name.lower() == "host"), f"{host}:{probe.port}")
+
+
+def _headers(probe: Probe, length: int) -> list[tuple[bytes, bytes]]:
     """Those of the job, and those that every request needs."""
     given = {name.lower() for name, _ in probe.header}
-    host = f"[{probe.host}]" if ":" in probe.host else probe.host
     usual = {
-        "Host": f"{host}:{probe.port}",
+        "Host": _authority(probe),
         "User-Agent": f"encamp/{encamp.__version__} (health check)",
         "Accept": "*/*",
         "Connection": "close",
         **({"Content-Length": str(length)} if length else {}),
     }
-    return [*((name, value) for name, value in usual.items() if name.lower() not in given), *probe.header]
+    headers = [*((name, value) for name, value in usual.items() if name.lower() not in given), *probe.header]
+    return [(name.encode(), value.encode()) for name, value in headers]
 
 
-async def _answer(connection: h11.Connection, reader: asyncio.StreamReader) -> Result:
-    """The status, and the beginning of the body."""
-    code, body = 0, b""
+async def _answer(connection: h11.Connection, reader: asyncio.StreamReader) -> tuple[Result, bytes]:
+    """The status and the beginning of the body, and the location of a redirect."""
+    code, body, location = 0, b"", b""
     while len(body) < OUTPUT_MAX:
         event = connection.next_event()
         if event is h11.NEED_DATA:
             connection.receive_data(await reader.read(OUTPUT_MAX))
         elif isinstance(event, h11.Response):
             code = event.status_code
-            if code == 200:
+            if code in _REDIRECTS and (location := dict(event.headers).get(b"location", b"")):
+                body = b"redirected to " + location
+            if code == 200 or location:
                 break
         elif isinstance(event, h11.Data):
             body += event.data
         elif isinstance(event, h11.EndOfMessage | h11.ConnectionClosed):
             break
     text = "the answer was 200" if code == 200 else body[:OUTPUT_MAX].decode(errors="replace")
-    return Result(good=0 < code < 400, code=code, output=text)
+    return Result(good=0 < code < 400, code=code, output=text), location

@@ -3,6 +3,9 @@
 Theory: a reader says after each render what it has read. Tasks of one job share what they read. The query goes again
 at once when there is something new to ask for; else it waits at the servers until something changes. When no server
 answers, the last values stay: a healthy task does not suffer from it.
+
+Variables are read in the name of one allocation, and the servers refuse an allocation that has ended. So an answer with
+a variable in it is shared, but a refusal counts only for the reader in whose name it was asked.
 """
 
 from __future__ import annotations
@@ -10,7 +13,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import random
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -61,12 +64,45 @@ class Reader:
 
 
 class _Row:
-    __slots__ = ("found", "readers")
+    """The readers of one key, each with its last answer; None: it has had none."""
+
+    __slots__ = ("answers", "shared")
 
     def __init__(self) -> None:
-        #: None: no server has answered yet.
-        self.found: Found | None = None
-        self.readers: dict[Reader, None] = {}
+        self.answers: dict[Reader, Found | None] = {}
+        #: the newest answer, if it holds for every reader.
+        self.shared: Found | None = None
+
+    def askers(self, *, again: bool) -> Iterator[tuple[Reader, int]]:
+        """In whose names to ask, with the index that each one knows: one of those that know most, and all that know
+        less. `again`: refusals are asked anew, since rights can change while the variable does not."""
+        known = {
+            reader: -1 if found is None or (again and found.is_refused) else found.index
+            for reader, found in self.answers.items()
+        }
+        newest = max(known.values())
+        yield next(each for each in known.items() if each[1] == newest)
+        yield from (each for each in known.items() if each[1] < newest)
+
+    def answered(self, key: Key, asker: Reader, found: Found) -> None:
+        """Store an answer, and wake the readers for which it is news."""
+        # a list leaves out what its reader may not read, so an empty one may be a refusal
+        is_own = found.is_refused or (key.kind == SourceKind.VARIABLES and not found.variables)
+        if any(old is not None and old.index > found.index for old in self.answers.values()):
+            # of a server that lags: other readers have seen newer data
+            is_own = True
+        else:
+            self.shared = None if is_own else found
+        content = _content(found)
+        #: by identity: most readers have the same answer.
+        is_news = {id(None): True}
+        for reader, old in self.answers.items():
+            if reader is asker or not is_own:
+                self.answers[reader] = found
+                if old is not None and id(old) not in is_news:
+                    is_news[id(old)] = _content(old) != content
+                if is_news[id(old)]:
+                    reader.changed.notify()
 
 
 class Feed:
@@ -80,24 +116,26 @@ class Feed:
         self._rows: dict[Key, _Row] = {}
         #: raised when there is something new to ask for.
         self._asked = Signal()
+        #: the last query has failed or brought nothing.
+        self._again = False
         self._random = random.Random()
 
-    def values(self, keys: Iterable[Key]) -> dict[Key, Found]:
-        """What is known of these."""
-        rows = ((key, self._rows.get(key)) for key in keys)
-        return {key: row.found for key, row in rows if row is not None and row.found is not None}
+    def values(self, reader: Reader) -> dict[Key, Found]:
+        """What is known of the keys that a reader follows."""
+        answers = ((key, self._rows[key].answers[reader]) for key in reader.keys)
+        return {key: found for key, found in answers if found is not None}
 
     def read(self, reader: Reader, keys: frozenset[Key]) -> None:
         """Follow exactly these for the reader from now on."""
         for key in keys - reader.keys:
-            if key not in self._rows:
-                self._rows[key] = _Row()
+            row = self._rows.setdefault(key, _Row())
+            if not row.answers or (row.shared is None and any(row.answers.values())):
                 self._asked.notify()
-            self._rows[key].readers[reader] = None
+            row.answers[reader] = row.shared
         for key in reader.keys - keys:
             row = self._rows[key]
-            del row.readers[reader]
-            if not row.readers:
+            del row.answers[reader]
+            if not row.answers:
                 del self._rows[key]
         reader.keys = keys
 
@@ -162,32 +200,30 @@ class Feed:
                 await asyncio.wait([asking, more])
 
     async def _ask(self) -> None:
-        asked = list(self._rows.items())
+        again, self._again = self._again, True
+        asked = [(key, row, *each) for key, row in self._rows.items() for each in row.askers(again=again)]
         request = SourcesRequest(
             node_id=self._identity.node_id,
             secret_id=self._identity.secret_id,
             state_index=self._known(),
-            wants=tuple(_want(key, row) for key, row in asked),
+            wants=tuple(_want(key, reader, index) for key, _, reader, index in asked),
             max_query_time_ns=int(NODE_WATCH_S * 1e9),
         )
         answer = await self._server.call(NODE_SOURCES, request, timeout_s=NODE_WATCH_CALL_S)
+        self._again = not answer.found
         for found in answer.found:
-            key, row = asked[found.at]
-            old, row.found = row.found, found
-            if self._rows.get(key) is row and (old is None or _content(old) != _content(found)):
-                for reader in row.readers:
-                    reader.changed.notify()
+            key, row, asker, _ = asked[found.at]
+            row.answered(key, asker, found)
 
 
-def _want(key: Key, row: _Row) -> Want:
-    reader = next(iter(row.readers))
+def _want(key: Key, reader: Reader, known_index: int) -> Want:
     return Want(
         kind=key.kind,
         name=key.name,
         namespace=key.namespace,
         alloc_id=reader.alloc_id,
         task=reader.task,
-        known_index=row.found.index if row.found is not None else -1,
+        known_index=known_index,
     )
 
 

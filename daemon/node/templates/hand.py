@@ -25,6 +25,7 @@ from daemon.node.runner import inputs as i
 from daemon.node.runner import words
 from daemon.node.runner.deps import RunnerDeps
 from daemon.node.runner.taskconfig import Placed, Rendered, environment_of, task_user
+from daemon.node.services.loopback import substitutes
 from daemon.node.templates import files, given
 from daemon.node.templates.feed import Reader
 from daemon.node.templates.given import Given
@@ -173,6 +174,7 @@ class TemplateHand:
             restarting=frozenset(each.destination for each in templates if each.change_mode == "restart"),
             own_services=frozenset(names.text(each.name) for each in placed.group.all_services),
             job_version=job.version,
+            addresses=substitutes(node.host_ip, placed.network.gateway if placed.network else ""),
         )
         return templates, around
 

@@ -12,9 +12,12 @@ from functools import partial
 from types import MappingProxyType
 from typing import Any, Generic, NamedTuple, TypeVar
 
+from msgspec.structs import replace
+
 from daemon.model.errors import EncampError
 from daemon.model.template import Secret, Template
 from daemon.node.disk.layout import AllocLayout
+from daemon.node.services.loopback import substituted
 from daemon.node.templates.data import Data, item_of_key, path_of_secret
 from daemon.node.templates.feed import Feed, Key, Reader, secrets_in
 from daemon.node.templates.files import read_file
@@ -64,6 +67,8 @@ class Surroundings(NamedTuple):
     #: the names of its allocation's services, and the version of the job that has them.
     own_services: frozenset[str]
     job_version: int
+    #: address of a service's instance -> the one at which this task reaches it.
+    addresses: Mapping[str, str] = MappingProxyType({})
     #: destination -> the time to render it with, if that is not now.
     rendered_ns: Mapping[str, int] = MappingProxyType({})
 
@@ -96,7 +101,7 @@ class Renderer:
 
     def values(self) -> set[str]:
         """The values of all variables that the task reads."""
-        return secrets_in(self._feed.values(self._reader.keys))
+        return secrets_in(self._feed.values(self._reader))
 
     async def texts(self, templates: Sequence[Template], around: Surroundings) -> dict[str, str]:
         """The texts of all templates by destination, once everything is there. Raises: TemplateTrouble."""
@@ -146,7 +151,10 @@ class Renderer:
         wait_s: float | None = PATIENCE_S
         while works:
             seen = self._reader.changed.value
-            known = self._feed.values(self._reader.keys)
+            known = {
+                key: replace(found, instances=substituted(found.instances, around.addresses))
+                for key, found in self._feed.values(self._reader).items()
+            }
             steady = self._own.steady(known, around.own_services, around.job_version)
             found = await asyncio.to_thread(_pass, works, around, known, steady)
             unknown = {key for each in found.values() for key in each.asked} - known.keys()
@@ -155,7 +163,7 @@ class Renderer:
             self._feed.read(self._reader, frozenset().union(*self._asked.values()))
             if not unknown:
                 return found
-            if self._feed.values(unknown):
+            if unknown & self._feed.values(self._reader).keys():
                 # another task has asked for it before
                 continue
             if not await self._reader.changed.wait_past(seen, timeout_s=wait_s):

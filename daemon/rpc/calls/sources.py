@@ -34,6 +34,8 @@ class Want(Wire, frozen=True, kw_only=True):
     task: str = ""
     #: the index of the last answer; -1: there was none.
     known_index: int = -1
+    #: a service's name is compared without case, as in DNS. Servers before level 3 ignore this.
+    any_case: bool = False
 
 
 class Found(Wire, frozen=True, kw_only=True):

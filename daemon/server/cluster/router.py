@@ -3,7 +3,7 @@
 One place decides for all requests, before any handler sees them. Writes go to the leader. Reads do, too, unless the
 caller accepts a stale answer; the leader checks that it still leads before it reads. A node's requests about its own
 work are answered by the server that the node is connected to. That server first waits until it knows at least as much
-as the node.
+as the node, and stops answering them while it lags behind the log (lagging.py).
 
 A request that no leader has received is tried again for a few seconds, so that an election is a pause and not an error.
 A write that may have taken effect is tried again, too, because it has an identity by which the cluster recognizes a
@@ -16,6 +16,7 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import Callable
+from contextlib import AbstractAsyncContextManager, nullcontext
 from typing import Any
 
 from msgspec.structs import replace
@@ -35,6 +36,7 @@ from daemon.rpc.limits import ANSWER_S, LEADER_WAIT_S, LOST_S, REPLACED_S, SILEN
 from daemon.rpc.method import Method, may_repeat
 from daemon.server.cluster.beats import Beats
 from daemon.server.cluster.detour import Detour
+from daemon.server.cluster.lagging import Lagging
 from daemon.server.cluster.peers import ToLeader
 from daemon.server.context import Ids, serve_write
 from daemon.server.daytime import shown
@@ -49,6 +51,8 @@ _LOCAL = frozenset(
     each.name
     for each in (methods.NODE_ALLOCS, methods.NODE_FETCH, methods.NODE_FETCH_DISK, NODE_SOURCES, NODE_TOKENS)
 )
+#: reads of the service catalog. Programs send traffic by them, so a lagging server forwards even the stale ones.
+_CATALOG = frozenset((methods.SERVICE_GET.name, methods.SERVICE_LIST.name))
 #: the feature level from which on log entries can contain the identity of a write.
 _KNOWN_SINCE = Command.newer["write_id"]
 
@@ -81,6 +85,7 @@ class Router:
         self._beats = beats
         self._verdict = verdict
         self._random = random.Random()
+        self.lagging = Lagging(log)
         #: calls to a leader that have no answer yet: their timeout, and the leader.
         self._asked: dict[asyncio.Timeout, str] = {}
 
@@ -127,16 +132,25 @@ class Router:
             return answer
 
     def _is_ours(self, method: Method[Any, Any], request: Any, caller: Caller) -> bool:
-        """True when this server answers without the leader."""
+        """True when this server answers without the leader. Raises: Unavailable, for a node that should fail over."""
         if method is methods.KEY_ENROL:
             # a node whose key is enrolled already needs no leader
             return caller.role is Role.NODE
         if method is NODE_TOKENS and not self._log.state.variables.root_keys:
             # the leader makes the first key
             return self._log.is_leader
+        has_leader = self._log.is_leader or self._log.silence_s < LOST_S
+        if has_leader and self.lagging.is_lagging and _must_be_current(method):
+            if caller.role is Role.NODE:
+                self.lagging.refuse_once(caller.node_id)
+            return False
         if method.name in _LOCAL:
-            return self._log.is_leader or self._log.silence_s < LOST_S
+            return has_leader
         return not method.write and method.stale_ok and bool(request.allow_stale)
+
+    def answering(self, method: Method[Any, Any]) -> AbstractAsyncContextManager[None]:
+        """Surrounds the handler of a request that this server answers itself."""
+        return self.lagging.local_read() if _must_be_current(method) else nullcontext()
 
     def _identity(self, given: WriteId | None) -> WriteId:
         found = given or WriteId(writer=self._ids.new(), number=1)
@@ -251,3 +265,7 @@ class Router:
             retry_after_s=1,
             no_leader=True,
         )
+
+
+def _must_be_current(method: Method[Any, Any]) -> bool:
+    return method.name in _LOCAL or method.name in _CATALOG

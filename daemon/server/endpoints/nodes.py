@@ -201,10 +201,11 @@ class NodeEndpoints:
         if node.status in (NodeStatus.DOWN, NodeStatus.DISCONNECTED):
             raise InvalidInput(f"node {node.id} is {node.status} for the servers; send a heartbeat first")
         stored = state.allocs_by_id([update.id for update in request.updates])
+        # a report without services is of a group that has none, also if an in-place update has just removed them
         services = {
-            alloc.id: _owned(request.services[alloc.id], alloc, node)
+            alloc.id: _owned(request.services.get(alloc.id, ()), alloc, node)
             for alloc in stored
-            if alloc is not None and alloc.id in request.services
+            if alloc is not None and (alloc.id in request.services or alloc.id in state.services.rows)
         }
         known = [
             (translated(update, request.sent_at_ns, self._context.clock), alloc)

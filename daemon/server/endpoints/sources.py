@@ -30,14 +30,14 @@ from daemon.rpc.calls.sources import (
 from daemon.rpc.dispatch import Caller, Dispatcher
 from daemon.server.context import ServerContext
 from daemon.server.leader import Leader
-from daemon.server.node_secret import authenticate, own_alloc
+from daemon.server.node_secret import authenticate, own_alloc, runs_on
 from daemon.server.parked import Topic
 from daemon.server.queries import WAIT_MAX_S
 from daemon.server.variables.encrypter import Encrypter
 from daemon.server.variables.tokens import claims
 
-#: how often it is looked whether a task may restart now.
-_LOOK_S = 1.0
+#: interval of polls for a restart slot.
+_POLL_S = 1.0
 #: bytes of variables in one answer; the node asks again for the rest.
 _BYTES_MAX = 8 * 1024 * 1024
 
@@ -90,7 +90,7 @@ class SourceEndpoints:
         while not (may := self._leader().turns.take(request.alloc_id)):
             if self._context.clock.mono_s() >= until:
                 break
-            await asyncio.sleep(_LOOK_S)
+            await asyncio.sleep(_POLL_S)
         return TurnResponse(index=self._context.state.index, may_restart=may)
 
     async def read(self, request: SourcesRequest, caller: Caller) -> SourcesResponse:
@@ -135,9 +135,8 @@ class SourceEndpoints:
         state = self._context.state
         match want.kind:
             case SourceKind.SERVICE:
-                return Found(
-                    at=at, index=index, instances=tuple(state.services.named(want.namespace, want.name))
-                )
+                instances = state.services.named(want.namespace, want.name, any_case=want.any_case)
+                return Found(at=at, index=index, instances=tuple(instances))
             case SourceKind.SERVICES:
                 names = [name for namespace, name in state.services.names() if namespace == want.namespace]
                 return Found(
@@ -163,7 +162,7 @@ class SourceEndpoints:
 
     def _may_read(self, alloc: Allocation, node_id: str, task: str, variable: SealedVariable) -> bool:
         """Whether a task of this allocation may read the variable, and the node may ask for it."""
-        if alloc.node_id != node_id or alloc.terminal or alloc.namespace != variable.namespace:
+        if not runs_on(alloc, node_id) or alloc.namespace != variable.namespace:
             return False
         job = self._context.state.job(alloc.namespace, alloc.job_id)
         # children of periodic and parameterized jobs read what their parent may

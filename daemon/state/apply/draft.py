@@ -54,8 +54,11 @@ class Draft(PlainDraft):
 
     def put_node(self, node: Node) -> None:
         """Insert or replace a node."""
-        _note(self._nodes, node.id, self.tables.nodes.get(node.id), node)
+        before = self.tables.nodes.get(node.id)
+        _note(self._nodes, node.id, before, node)
         self.tables.put_node(node)
+        if before is not None and (services := self.tables.services.node_changed(before, node, self.index)):
+            self.changes.services |= services
 
     def remove_node(self, node: Node) -> None:
         """Remove a node."""

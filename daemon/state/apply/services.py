@@ -10,9 +10,8 @@ from daemon.state.commands.services import ServiceDelete
 def apply_service_delete(draft: Draft, command: ServiceDelete) -> None:
     """Remove one instance."""
     services = draft.tables.services
-    found = next(
-        (each for each in services.named(command.namespace, command.name) if each.id == command.id), None
-    )
+    named = services.registered(command.namespace, command.name)
+    found = next((each for each in named if (each.service_name, each.id) == (command.name, command.id)), None)
     if found is None:
         draft.changes.result = NotFound(
             f"service {command.name!r} has no instance {command.id!r}; `encamp service info {command.name}` lists them"
