@@ -96,9 +96,9 @@ def syncfs(fd: int) -> None:
     _checked(_libc.syncfs(fd))
 
 
-def become_subreaper() -> None:
-    """Make this process the parent of all orphans among its descendants."""
-    _prctl(_PR_SET_CHILD_SUBREAPER, 1)
+def become_subreaper(*, enabled: bool = True) -> None:
+    """Make this process the parent of all orphans among its descendants, or end that."""
+    _prctl(_PR_SET_CHILD_SUBREAPER, enabled)
 
 
 def die_with_parent(number: int = signal.SIGKILL) -> None:

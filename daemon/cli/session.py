@@ -13,7 +13,7 @@ from typing import Any, Protocol, TypeVar
 from daemon.cli.console import Console
 from daemon.cli.settings import Settings
 from daemon.model.base import NS_PER_S
-from daemon.model.errors import Unavailable
+from daemon.model.errors import NotFound, Unavailable
 from daemon.model.levels import newest
 from daemon.rpc.address import Address
 from daemon.rpc.calls.base import Write
@@ -102,6 +102,12 @@ class Session:
             try:
                 with self.console.patience(f"the agent to answer {method.name}", asked_s):
                     return self._aged(self._connection.call(method, request, timeout_s=timeout_s))
+            except NotFound as error:
+                if error.message.startswith("no such RPC method"):
+                    raise Unavailable(
+                        f"a server does not support this command yet; {self._upgrade_advice()}"
+                    ) from None
+                raise
             except Unavailable as error:
                 # a busy server refuses a request before it writes anything, so a retry is safe
                 after_s = error.details.get("retry_after_s") if error.details.get("busy") else None
@@ -122,9 +128,21 @@ class Session:
 
         if self.call(SERVER_MEMBERS).feature_level < needed.level:
             raise Unavailable(
-                f"{needed.place} was not sent: not every server can read it yet; finish the upgrade of all servers "
-                "first (`encamp server members` shows their versions)"
+                f"{needed.place} was not sent: not every server can read it yet; {self._upgrade_advice()}"
             )
+
+    def _upgrade_advice(self) -> str:
+        """Names the servers of the oldest version."""
+        from daemon.rpc.calls.autopilot import SERVER_MEMBERS
+
+        servers = self._connection.call(
+            SERVER_MEMBERS, self._request(SERVER_MEMBERS, {}), timeout_s=CALL_S
+        ).servers
+        oldest = min((each.version for each in servers), key=_version_key, default="")
+        named = ", ".join(each.name or each.id for each in servers if each.version == oldest)
+        if not named:
+            return "finish the upgrade of all servers first"
+        return f"finish the upgrade of server {named} (version {oldest or 'unknown'}) first"
 
     def stream(self, method: Method[Any, Any], **fields: Any) -> StreamPort:
         """Open a stream, to be used as a context manager."""
@@ -164,3 +182,7 @@ class Session:
         if self.settings.stale and "allow_stale" in method.request.__struct_fields__:
             fields.setdefault("allow_stale", True)
         return method.request(region=self.settings.region, **fields)
+
+
+def _version_key(version: str) -> list[int]:
+    return [int(part) for part in version.split(".") if part.isdecimal()]

@@ -11,7 +11,8 @@ from types import SimpleNamespace
 import pytest
 
 from daemon.cli import variable_file
-from daemon.model.errors import Conflict, InvalidInput, NotFound, Unavailable
+from daemon.model.errors import Conflict, DeadlineExceeded, InvalidInput, NotFound, Unavailable
+from daemon.model.server import ServerHealth
 from daemon.model.variable import RootKey, Variable, VariableLock, VariableStub
 from daemon.rpc import messages as m
 from daemon.rpc import methods
@@ -182,6 +183,61 @@ def test_a_command_is_stopped_when_its_lock_is_lost(
     cluster.on(methods.VARIABLE_RELEASE, lambda _: (_ for _ in ()).throw(NotFound("not held")))
     done = encamp("var", "lock", "-max-retry", "0", "a", "exec sleep 60")
     assert done.code == 1 and str(error.args[0] if error.args else error) in done.err
+
+
+def fails(error):
+    def answer(_):
+        raise error
+
+    return answer
+
+
+def in_turn(*answers):
+    left = list(answers)
+    return lambda request: fails(left.pop(0))(request) if isinstance(left[0], Exception) else left.pop(0)
+
+
+@pytest.mark.parametrize("error", [Unavailable("no leader", retry_after_s=1), DeadlineExceeded("no answer")])
+def test_waiting_for_a_lock_outlasts_a_time_without_a_leader(cluster, encamp, monkeypatch, error):
+    monkeypatch.setattr("daemon.cli.commands.var_lock._RETRY_S", 0)
+    cluster.on(methods.VARIABLE_ACQUIRE, in_turn(Conflict("locked"), error, m.Empty(index=1)))
+    cluster.on(methods.VARIABLE_LIST, fails(error))
+    assert encamp("var", "lock", "a", "echo mine").out == "mine\n"
+
+
+def test_a_lock_whose_answer_was_lost_is_recognized_as_our_own(cluster, encamp, monkeypatch):
+    monkeypatch.setattr("daemon.cli.commands.var_lock._RETRY_S", 0)
+    cluster.on(methods.VARIABLE_ACQUIRE, in_turn(DeadlineExceeded("no answer"), Conflict("locked")))
+    assert encamp("var", "lock", "a", "echo mine").out == "mine\n"
+
+
+def test_a_release_that_fails_hides_nothing(cluster, encamp, monkeypatch):
+    cluster.on(methods.VARIABLE_RELEASE, fails(DeadlineExceeded("no answer to the release")))
+    done = encamp("var", "lock", "a", "true")
+    assert done.code == 0 and "expires by itself" in done.err
+    monkeypatch.setattr("daemon.cli.commands.var_lock._PARTS", 100)
+    cluster.on(methods.VARIABLE_RENEW, fails(DeadlineExceeded("no answer")))
+    done = encamp("var", "lock", "-max-retry", "0", "a", "exec sleep 60")
+    assert done.code == 1 and "the lock is lost, and the command was stopped" in done.err
+
+
+def test_a_command_that_does_not_exist_is_named(cluster, encamp):
+    done = encamp("var", "lock", "-shell=false", "a", "no-such-program")
+    assert (
+        done.code == 1
+        and "cannot run 'no-such-program'" in done.err
+        and cluster.called(methods.VARIABLE_RELEASE)
+    )
+
+
+def test_a_server_that_is_too_old_for_variables_is_named(cluster, encamp):
+    servers = tuple(
+        ServerHealth(id=name, version=version) for name, version in (("a", "0.10.0"), ("b", "0.1.0"))
+    )
+    cluster.on(methods.SERVER_MEMBERS, m.MembersResponse(servers=servers))
+    cluster.on(methods.VARIABLE_GET, fails(NotFound("no such RPC method: 'Variables.Read'")))
+    done = encamp("var", "get", "a")
+    assert done.code == 1 and "finish the upgrade of server b (version 0.1.0) first" in done.err
 
 
 def test_a_value_that_is_no_text_is_refused(tmp_path: Path) -> None:
