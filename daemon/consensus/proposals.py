@@ -10,6 +10,7 @@ import asyncio
 from collections import deque
 from typing import NamedTuple
 
+from daemon.aio.futures import fail
 from daemon.consensus.options import LogOptions
 from daemon.model.base import encode
 from daemon.model.errors import InvalidInput, Unavailable
@@ -93,6 +94,4 @@ def settle(future: asyncio.Future[Changes], outcome: Changes | Exception) -> Non
     if isinstance(outcome, Changes):
         future.set_result(outcome)
     else:
-        future.set_exception(outcome)
-        # marks the error as retrieved: without this, asyncio logs it if the proposer never reads the future.
-        future.exception()
+        fail(future, outcome)

@@ -13,6 +13,7 @@ import asyncio
 import itertools
 from collections.abc import Callable, Sequence
 
+from daemon.aio.futures import fail
 from daemon.consensus.applying import Applier
 from daemon.consensus.raft.core import RaftCore
 from daemon.model.errors import DeadlineExceeded, NotLeader
@@ -78,8 +79,6 @@ class Questions:
         if future is None or future.done():
             return
         if is_lost:
-            future.set_exception(
-                NotLeader("this server does not lead any more; ask again", leader=self._core.leader)
-            )
+            fail(future, NotLeader("this server does not lead any more; ask again", leader=self._core.leader))
         else:
             future.set_result(None)

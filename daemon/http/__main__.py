@@ -12,6 +12,7 @@ import sys
 
 import msgspec
 import uvicorn
+from uvicorn.protocols.http.h11_impl import H11Protocol
 
 from daemon.agent.http_setup import HttpSetup
 from daemon.http.app import Api
@@ -22,13 +23,47 @@ from daemon.rpc.client import Client
 REQUESTS_MAX = 10_000
 
 
+class Connection(H11Protocol):
+    """Closes a connection on which no whole request arrives in time; uvicorn has such a limit only for silent ones."""
+
+    #: from the start of the connection, and from each answer.
+    request_s = 10.0
+    _deadline: asyncio.TimerHandle | None = None
+
+    def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
+        """Start the first deadline."""
+        super().connection_made(transport)
+        self._expect_request()
+
+    def on_response_complete(self) -> None:
+        """Start the deadline of the next request."""
+        self._expect_request()
+        super().on_response_complete()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        """End the deadline."""
+        if self._deadline is not None:
+            self._deadline.cancel()
+        super().connection_lost(exc)
+
+    def _expect_request(self) -> None:
+        if self._deadline is not None:
+            self._deadline.cancel()
+        self._deadline = self.loop.call_later(self.request_s, self._close_if_idle)
+
+    def _close_if_idle(self) -> None:
+        if self.cycle is None or self.cycle.response_complete:
+            self.transport.close()
+
+
 async def serve(setup: HttpSetup) -> None:
     """Answer requests until the agent ends."""
     client = Client(Address("ipc", setup.agent))
     await client.start()
     config = uvicorn.Config(
         Api(setup, client).app(),
-        http="h11",
+        http=Connection,
+        proxy_headers=False,
         ws="none",
         lifespan="off",
         log_level="warning",

@@ -32,7 +32,7 @@ Q = TypeVar("Q")
 A = TypeVar("A")
 
 JWKS = "/.well-known/jwks.json"
-#: how long programs may keep the keys; a new key signs as soon as it is there.
+#: how long programs may keep the keys; a key that an operator asks for signs at once.
 JWKS_S = 60
 #: time for an answer, besides the time for which the request waits for a change.
 CALL_S = 10.0
@@ -95,9 +95,19 @@ class Api:
             return "only metrics are served at this address"
         if not self._setup.may_ask(client):
             return f"{client} may not ask: http.networks in the agent's configuration names who may"
-        if request.url.path != JWKS and not is_plain_host(request.headers.get("host", "")):
-            return "ask by an IP address, or by localhost"
-        return ""
+        if request.url.path == JWKS:
+            # these keys are public, and a reverse proxy is the usual way to offer them over TLS
+            return ""
+        # a proxy must not open the API to more clients than the configuration does
+        behind = ",".join(request.headers.getlist("x-forwarded-for")) if _is_local(client) else ""
+        origin = next(
+            (each for each in map(str.strip, reversed(behind.split(","))) if not _is_local(each)), ""
+        )
+        if origin and not self._setup.may_ask(origin):
+            return f"{origin} (X-Forwarded-For) may not ask: http.networks in the configuration names who may"
+        return (
+            "" if is_plain_host(request.headers.get("host", "")) else "ask by an IP address, or by localhost"
+        )
 
     async def _ask(self, request: Request, method: Method[Q, A], query: Q, wait_ns: int = 0) -> A:
         """Call the agent, until the client has gone."""
@@ -182,6 +192,10 @@ class Api:
         """GET /v1/metrics, in the text format of Prometheus."""
         answer = await self._ask(request, AGENT_METRICS, Query())
         return Response(text_of(answer.figures), media_type="text/plain; version=0.0.4")
+
+
+def _is_local(client: str) -> bool:
+    return client.removeprefix("::ffff:").startswith("127.") or client == "::1"
 
 
 async def _gone(request: Request) -> None:

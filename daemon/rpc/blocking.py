@@ -23,11 +23,12 @@ from daemon.rpc.frames import (
     STREAM_CREDIT,
     Header,
     Kind,
+    check_size,
     decode_failure,
     encode_header,
     frames_of,
 )
-from daemon.rpc.handshake import EVENTS, failure, read_event
+from daemon.rpc.handshake import EVENTS, failure, is_unconfirmed, read_event
 from daemon.rpc.method import Method
 from daemon.rpc.writer import Writer
 
@@ -39,6 +40,9 @@ A = TypeVar("A")
 
 #: a stream is dead when nothing has come on it for this long, not even a ping.
 SILENCE_S = 20.0
+
+#: before each round of handshakes. A server that is dying still accepts connections for a moment.
+_HANDSHAKE_PAUSES_S = (0.0, 0.05, 0.25)
 
 
 class Connection:
@@ -100,15 +104,12 @@ class Connection:
                     credentials = operator_credentials(key_file)
                 if credentials is None:
                     target.need_keys()
-                for attempt in range(len(credentials.servers) if credentials is not None else 1):
-                    connection = cls(target, context, credentials, attempt)
-                    error = connection._failure(timeout_s)
-                    if error is None:
-                        if target.transport == "ipc" and not (address or environment.get("ENCAMP_ADDR")):
-                            connection.others = others(target.target)
-                        return connection
-                    connection._socket.close(0)
-                    refused = error if isinstance(error, PermissionDenied) else refused
+                result = cls._connect(target, context, credentials, timeout_s)
+                if isinstance(result, Connection):
+                    if target.transport == "ipc" and not (address or environment.get("ENCAMP_ADDR")):
+                        result.others = others(target.target)
+                    return result
+                refused = result if isinstance(result, PermissionDenied) else refused
         except BaseException:
             context.destroy(0)
             raise
@@ -124,6 +125,30 @@ class Connection:
             f"no agent answers at {tried}: start one with `encamp agent -dev`, or name its address "
             "with -address or ENCAMP_ADDR"
         )
+
+    @classmethod
+    def _connect(
+        cls,
+        target: Address,
+        context: zmq.Context[zmq.Socket[bytes]],
+        credentials: Credentials | None,
+        timeout_s: float,
+    ) -> Connection | EncampError:
+        """A connection with any of the servers' keys, or the reason why there is none."""
+        for pause_s in _HANDSHAKE_PAUSES_S:
+            time.sleep(pause_s)
+            errors = []
+            for attempt in range(len(credentials.servers) if credentials is not None else 1):
+                connection = cls(target, context, credentials, attempt)
+                error = connection._failure(timeout_s)
+                if error is None:
+                    return connection
+                connection._socket.close(0)
+                errors.append(error)
+            if not any(map(is_unconfirmed, errors)):
+                break
+        # what the server has said counts more than a handshake that broke off
+        return min(errors, key=lambda each: (not isinstance(each, PermissionDenied), is_unconfirmed(each)))
 
     def _failure(self, timeout_s: float) -> EncampError | None:
         """Connect. Returns None once the connection is established, or the reason why it cannot be."""
@@ -191,6 +216,7 @@ class Connection:
         return stream
 
     def _request(self, method: str, body: bytes, timeout_s: float) -> int:
+        check_size(method, body)
         self._next_id += 1
         self._send(Header(Kind.REQUEST, True, self._next_id, method, int(timeout_s * 1000)), body)
         return self._next_id

@@ -24,6 +24,7 @@ from daemon.model.base import decode, encode
 from daemon.model.errors import DeadlineExceeded, EncampError, PermissionDenied, Unavailable
 from daemon.rpc.address import Address
 from daemon.rpc.dispatch import Dispatcher
+from daemon.rpc.handshake import is_unconfirmed
 from daemon.rpc.limits import STAY_MAX_S
 from daemon.rpc.link import Link
 from daemon.rpc.method import METHODS, Method
@@ -88,6 +89,8 @@ class Client:
         self._link: Link | None = None
         self._changed = Signal()
         self._why = "no server has answered yet"
+        #: the servers whose last handshake broke off.
+        self._broken_off: set[Address] = set()
         self._stay = Stay()
         self._scope = Scope("rpc client", on_failure=self._failed)
         self._closing = Scope("closed connections")
@@ -199,10 +202,11 @@ class Client:
                 if self._greet is not None:
                     await self._greet(link.peer)
                 tries = 0
+                self._broken_off.clear()
                 self._use(link)
                 error = await link.lost
             except EncampError as caught:
-                error = caught
+                error = self._confirmed(caught, last)
             finally:
                 self._link = None
                 link.close()
@@ -214,6 +218,15 @@ class Client:
                 round_, place = round_ + 1, 0
                 self._must_look = self._look is not None
             await asyncio.sleep(self._wait_s(error, tries))
+
+    def _confirmed(self, error: EncampError, address: Address) -> EncampError:
+        """The error of a connection attempt. It blames the keys only from the second time in a row."""
+        if not is_unconfirmed(error):
+            self._broken_off.discard(address)
+        elif address not in self._broken_off:
+            self._broken_off.add(address)
+            return Unavailable(f"the connection to {address} broke off during the handshake", retry_after_s=1)
+        return error
 
     def _round(self, tries: int) -> int:
         """Number of the current round over all servers and all their keys, after `tries` failures in a row."""

@@ -18,7 +18,7 @@ from typing import Any
 
 import msgspec
 
-from daemon.model.errors import EncampError, PeerFault, rebuild
+from daemon.model.errors import EncampError, InvalidInput, PeerFault, rebuild
 
 #: frames that a side may send before it needs more credit.
 STREAM_CREDIT = 32
@@ -81,6 +81,15 @@ def frames_of(parts: Sequence[bytes]) -> Iterator[tuple[Header, bytes]]:
         raise PeerFault(f"a message of {len(parts)} parts; headers and bodies come in pairs")
     for place in range(0, len(parts), 2):
         yield decode_header(parts[place]), parts[place + 1]
+
+
+def check_size(method: str, body: bytes) -> None:
+    """Raises InvalidInput for a request that the other side would drop, together with the connection."""
+    # encryption adds a few bytes
+    if len(body) > MESSAGE_BYTES_MAX - 1024:
+        raise InvalidInput(
+            f"{method} was not sent: it has {len(body) >> 20} MiB, and the limit is {MESSAGE_BYTES_MAX >> 20} MiB"
+        )
 
 
 def encode_header(header: Header) -> bytes:

@@ -1,7 +1,8 @@
 """Turns the events of a socket monitor into errors that people can understand, while a connection is being made.
 
 Theory: ZeroMQ distinguishes four outcomes. No process listens: the attempt is closed. A process listens, but the
-handshake fails: the keys do not match. The gate refuses our key. Or the connection is established.
+handshake fails: the keys do not match. The gate refuses our key. Or the connection is established. A server that dies
+during the handshake looks the same as one with other keys, so only a repeated failure says that the keys do not match.
 """
 
 from __future__ import annotations
@@ -50,12 +51,19 @@ def failure(event: int, address: Address, *, has_keys: bool) -> EncampError | No
     if has_keys:
         return PermissionDenied(
             f"somebody answers at {address}, but does not have the server key that we were given: the key file is of "
-            "another cluster or out of date, or that agent runs without keys"
+            "another cluster or out of date, or that agent runs without keys",
+            unconfirmed=True,
         )
     return PermissionDenied(
         f"the agent at {address} speaks with those only who have a key: name a key file with `key_file` in an agent's "
-        "configuration, with -key-file or ENCAMP_KEY_FILE for commands"
+        "configuration, with -key-file or ENCAMP_KEY_FILE for commands",
+        unconfirmed=True,
     )
+
+
+def is_unconfirmed(error: EncampError) -> bool:
+    """Whether the handshake broke off without a reason, so that another try may end differently."""
+    return bool(error.details.get("unconfirmed"))
 
 
 def _soon() -> dict[str, Any]:

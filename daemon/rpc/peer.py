@@ -14,11 +14,12 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from typing import Any, TypeVar
 
+from daemon.aio.futures import fail
 from daemon.aio.scope import Scope
 from daemon.model.base import decode, encode
 from daemon.model.errors import DeadlineExceeded, EncampError, PeerFault, Unavailable
 from daemon.rpc.dispatch import Caller, Dispatcher
-from daemon.rpc.frames import Header, Kind, decode_failure, encode_failure
+from daemon.rpc.frames import Header, Kind, check_size, decode_failure, encode_failure
 from daemon.rpc.limits import ANSWER_S
 from daemon.rpc.method import Method
 from daemon.rpc.stream import SendFrame, Stream
@@ -112,6 +113,7 @@ class Peer:
     ) -> None:
         if self.closed:
             raise Unavailable(f"the connection to {self.name} is closed", retry_after_s=1, unsent=True)
+        check_size(method, body)
         self._waiting[call_id] = future
         self._send(Header(Kind.REQUEST, True, call_id, method, int(timeout_s * 1000)), body)
 
@@ -143,7 +145,7 @@ class Peer:
                 if error is None:
                     future.set_result(body)
                 else:
-                    future.set_exception(error)
+                    fail(future, error)
         elif stream is not None and header.kind in (Kind.DATA, Kind.CREDIT, Kind.END):
             stream.feed(header.kind, header.number, body)
 
@@ -227,8 +229,7 @@ class Peer:
         for stream in list(self._out_streams.values()):
             stream.finish(error)
         for future in list(self._waiting.values()):
-            if not future.done():
-                future.set_exception(error)
+            fail(future, error)
         self._waiting.clear()
         for task in list(self._in_tasks.values()):
             task.cancel()

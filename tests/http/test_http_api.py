@@ -8,10 +8,14 @@ import http.client
 import json
 import os
 import signal
+import socket
 import time
 from contextlib import closing
 
 import pytest
+import uvicorn
+from starlette.responses import PlainTextResponse
+from uvicorn.server import ServerState
 
 from daemon.agent.endpoints import AgentEndpoints
 from daemon.agent.http_door import HttpDoor
@@ -20,6 +24,7 @@ from daemon.agent.logs import MonitorHandler
 from daemon.agent.metrics import gather
 from daemon.config.settings import AgentConfig, HttpSettings, Ports, TelemetrySettings
 from daemon.http import shape
+from daemon.http.__main__ import Connection
 from daemon.model.errors import InvalidInput
 from daemon.model.service import Health, Service, ServiceInstance
 from daemon.rpc import messages as m
@@ -217,3 +222,35 @@ def test_filters_about_tags():
 
 def test_the_api_may_be_switched_off():
     assert AgentConfig(http=HttpSettings(enabled=False)).http_address == "127.0.0.1"
+
+
+async def test_a_local_proxy_may_offer_the_public_keys_but_opens_nothing_else(site):
+    far = {"X-Forwarded-For": "127.0.0.1, 192.0.2.9, 127.0.0.1"}
+    assert (await site.get("/.well-known/jwks.json", **far))[0] == 200
+    status, _, body = await site.get("/v1/services", **far)
+    assert status == 403 and "192.0.2.9 (X-Forwarded-For)" in body
+    assert (await site.get("/v1/services", **{"X-Forwarded-For": "::1"}))[0] == 200
+
+
+async def test_a_huge_number_in_choose_is_the_fault_of_the_client(site):
+    assert (await site.get(f"/v1/service/web?choose={5000 * '9'}|key"))[0] == 400
+
+
+@pytest.mark.parametrize("sent", [b"", b"GET / HT", b"GET / HTTP/1.1\r\nHost: a\r\n\r\nGET / HT"])
+async def test_a_request_that_stays_incomplete_loses_its_connection_and_a_slow_answer_does_not(
+    sent, monkeypatch
+):
+    async def slow(scope, receive, send):
+        await asyncio.sleep(2 * Connection.request_s)
+        await PlainTextResponse("late")(scope, receive, send)
+
+    monkeypatch.setattr(Connection, "request_s", 0.1)
+    config = uvicorn.Config(slow, log_config=None, timeout_keep_alive=300)
+    state, loop = ServerState(), asyncio.get_running_loop()
+    async with await loop.create_server(lambda: Connection(config, state, {}), "127.0.0.1", 0) as server:
+        # sent before the server's loop runs, so that a busy machine does not miss the deadline
+        client = socket.create_connection(server.sockets[0].getsockname())
+        client.sendall(sent)
+        reader, writer = await asyncio.open_connection(sock=client)
+        with closing(writer):
+            assert (await asyncio.wait_for(reader.read(), 30)).endswith(b"late") == (b"Host" in sent)

@@ -28,7 +28,7 @@ from daemon.rpc.cluster_key import ClusterSecrets, derive, new_cluster_key, oper
 from daemon.rpc.dispatch import Caller, Dispatcher
 from daemon.rpc.keys import Kind, key_text, write_private
 from daemon.rpc.listener import Judge, Listener
-from daemon.rpc.security import Credentials, Gate, connect, judge, public_key
+from daemon.rpc.security import Credentials, Gate, connect, judge, operator_credentials, public_key
 
 ANY = parse_address("tcp://127.0.0.1:0")
 
@@ -505,3 +505,28 @@ async def test_any_other_caller_that_falls_silent_is_gone_later(cluster, monkeyp
         async with calling(server, credentials=operator) as client:
             await ask(client)
             await asyncio.wait_for(gone.wait(), 30)
+
+
+async def test_a_server_that_dies_in_the_handshake_is_not_taken_for_one_with_other_keys(key_file, caplog):
+    async def dies(reader, writer):
+        # the greeting of ZeroMQ with the mechanism CURVE, and then nothing
+        writer.write(b"\xff" + 8 * b"\0" + b"\x7f\3\1" + b"CURVE".ljust(20, b"\0") + b"\1" + 31 * b"\0")
+        await reader.readexactly(100)
+        server.close()
+        writer.close()
+
+    def address():
+        return "tcp://{}:{}".format(*server.sockets[0].getsockname())
+
+    server = await asyncio.start_server(dies, "127.0.0.1", 0)
+    with pytest.raises(Unavailable, match="no agent answers"):
+        await asyncio.to_thread(Connection.open, address(), environment={}, key_file=str(key_file))
+
+    server = await asyncio.start_server(dies, "127.0.0.1", 0)
+    client = Client(parse_address(address()), credentials=operator_credentials(str(key_file)), ready_s=0.05)
+    await client.start()
+    async with asyncio.timeout(30):
+        while "nobody answers" not in caplog.text:
+            await asyncio.sleep(0.01)
+    await client.close()
+    assert "broke off" in caplog.text and "server key" not in caplog.text

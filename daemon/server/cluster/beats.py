@@ -12,6 +12,7 @@ import asyncio
 import logging
 from dataclasses import dataclass, field
 
+from daemon.aio.futures import fail
 from daemon.aio.scope import Scope
 from daemon.model.errors import DeadlineExceeded, EncampError, NotFound, Unavailable, rebuild
 from daemon.rpc import methods
@@ -157,6 +158,6 @@ def _settle(beat: _Beat, outcome: bytes | EncampError | None) -> None:
     if beat.answer.done():
         return
     if isinstance(outcome, EncampError):
-        beat.answer.set_exception(outcome)
+        fail(beat.answer, outcome)
     else:
         beat.answer.set_result(outcome)

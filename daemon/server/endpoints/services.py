@@ -13,6 +13,8 @@ from daemon.server.context import ServerContext
 from daemon.server.queries import blocking, namespace_of, page
 from daemon.state.commands import ServiceDelete
 
+_DIGITS_MAX = 18
+
 
 class ServiceEndpoints:
     """Handlers about services."""
@@ -89,6 +91,6 @@ class ServiceEndpoints:
 def _read_choose(text: str) -> tuple[int, str]:
     """Number and key. Raises: InvalidInput."""
     number, bar, key = text.partition("|")
-    if not bar or not key or not number.isascii() or not number.isdigit():
-        raise InvalidInput(f"choose is NUMBER|KEY, such as 2|my-client, and not {text!r}")
+    if not bar or not key or not number.isascii() or not number.isdigit() or len(number) > _DIGITS_MAX:
+        raise InvalidInput(f"choose is NUMBER|KEY, such as 2|my-client, and not {text[:80]!r}")
     return int(number), key
