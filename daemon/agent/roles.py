@@ -31,6 +31,7 @@ def server_config(config: AgentConfig, data_dir: Path) -> ServerConfig:
             node_ns=int(server.node_gc_threshold_s * NS_PER_S),
         ),
         collect_interval_s=server.job_gc_interval_s,
+        jobs_read_all_variables=server.jobs_read_all_variables,
         backups=BackupConfig(
             directory=Path(server.snapshot.directory),
             interval_s=server.snapshot.interval_s,

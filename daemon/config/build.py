@@ -58,6 +58,7 @@ def build_config(layers: Layers, *, dev: bool) -> tuple[AgentConfig, list[Diagno
     if "level" in log:
         log["level"] = log["level"].upper()
     server = {"num_schedulers": max(1, (os.cpu_count() or 2) - 1), **_group(layers, ("server",), SERVER)}
+    server.setdefault("jobs_read_all_variables", dev)
     if server.get("retry_join"):
         server.setdefault("bootstrap_expect", 0)
     names = ("data_dir", "bind_addr", "key_file", "region", "datacenter")

@@ -34,6 +34,7 @@ SERVER = BlockDef(
         batch_eval_gc_threshold="duration",
         deployment_gc_threshold="duration",
         node_gc_threshold="duration",
+        jobs_read_all_variables="bool",
     ),
     (Child("server_join", SERVER_JOIN), Child("snapshot", SNAPSHOT)),
 )

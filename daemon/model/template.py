@@ -52,6 +52,11 @@ class Identity(Wire, frozen=True, kw_only=True):
     change_signal: str = ""
 
     @property
+    def audience(self) -> tuple[str, ...]:
+        """The `aud` of its tokens. Programs that accept Nomad's default token check for Nomad's value."""
+        return self.aud or (("nomadproject.io",) if self.name == "default" else ())
+
+    @property
     def variable(self) -> str:
         """Name of its variable."""
         return "NOMAD_TOKEN" if self.name == "default" else f"NOMAD_TOKEN_{self.name}"

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Mapping
+from typing import ClassVar
 
 from msgspec.structs import asdict, replace
 
@@ -105,6 +106,8 @@ class SealedVariable(Strict, frozen=True, kw_only=True):
 class RootKey(Strict, frozen=True, kw_only=True):
     """A key that encrypts variables, and one that signs tokens. The newest ones are in use."""
 
+    newer: ClassVar[dict[str, int]] = {"signs_from_ns": 3}
+
     id: str
     create_time_ns: int = 0
     #: index of the last change of any root key.
@@ -115,6 +118,8 @@ class RootKey(Strict, frozen=True, kw_only=True):
     signing: bytes = b""
     #: its public half.
     modulus: str = ""
+    #: until then the key before it signs, so that programs can fetch this one first.
+    signs_from_ns: int = 0
 
 
 def index_of(keys: Iterable[RootKey]) -> int:
@@ -126,9 +131,13 @@ def check_path(path: str) -> str:
     """The path without slashes at its ends. Raises: InvalidInput."""
     path = path.strip("/")
     if not _PATH.fullmatch(path):
-        raise InvalidInput(
-            f"{path!r} is no path of a variable: use 1 to {PATH_MAX} letters, digits, and - _ ~ /", path=path
-        )
+        message = f"{path!r} is no path of a variable: use 1 to {PATH_MAX} letters, digits, and - _ ~ /"
+        if path.startswith(f"{JOBS}/"):
+            job_id = path.split("/")[2]
+            message += (
+                f". Choose another path, and let the job read it: `encamp var put -job {job_id} PATH ...`"
+            )
+        raise InvalidInput(message, path=path)
     if _RESERVED.fullmatch(path):
         raise InvalidInput(
             f"the path {path!r} is reserved: below nomad/ there are only {JOBS}[/JOB[/GROUP[/TASK]]], "
@@ -162,3 +171,15 @@ def check_lock(lock: VariableLock) -> None:
 def paths_of_job(job_id: str, group: str, task: str) -> tuple[str, ...]:
     """The paths that a task may read because they name its job."""
     return (JOBS, f"{JOBS}/{job_id}", f"{JOBS}/{job_id}/{group}", f"{JOBS}/{job_id}/{group}/{task}")
+
+
+def item_of_key(key: str) -> tuple[str, str]:
+    """The variable and its item that stand for a key of Consul. Those at the top are in the variable of all jobs."""
+    path, _, item = key.strip("/").rpartition("/")
+    return path or JOBS, item
+
+
+def path_of_secret(path: str) -> str:
+    """The variable that stands for a secret of Vault."""
+    mount, _, rest = path.strip("/").partition("/data/")
+    return f"{mount}/{rest}" if rest else mount

@@ -65,6 +65,8 @@ class ServerConfig(msgspec.Struct, frozen=True, kw_only=True):
     workers: int = 1
     ages: Ages = Ages()
     collect_interval_s: float = 300.0
+    #: every job may read all variables of its namespace.
+    jobs_read_all_variables: bool = False
     limits: Limits = Limits()
     #: seconds after which a worker that does not answer is replaced.
     hang_s: float = 30.0

@@ -110,6 +110,8 @@ class ServerContext:
         self.clock = clock
         self.ids = ids
         self.region = region
+        #: every job may read all variables of its namespace.
+        self.jobs_read_all_variables = False
         #: called before new work is accepted: (what, stopping) -> raises Unavailable.
         self.admit: Callable[[str, bool], None] = lambda what, stopping: None
         #: whether this server leads now.

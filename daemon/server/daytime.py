@@ -41,7 +41,7 @@ MOMENTS: dict[type[msgspec.Struct], tuple[str, ...]] = {
     NodeEvent: ("timestamp_ns",),
     NodeQuarantine: ("since_ns",),
     RescheduleEvent: ("reschedule_time_ns",),
-    RootKey: ("create_time_ns",),
+    RootKey: ("create_time_ns", "signs_from_ns"),
     ScalingEvent: ("time_ns",),
     ServerHealth: ("stable_since_ns",),
     TaskEvent: ("time_ns",),

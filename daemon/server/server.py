@@ -127,6 +127,7 @@ class Server:
         self.directory.log = log_
         self._outages = Outages(has_restarted=bool(log_.cluster_id))
         self.context = ServerContext(log_.state, log_.propose, clock, ids, region=self.config.region)
+        self.context.jobs_read_all_variables = self.config.jobs_read_all_variables
         resume(clock, log_.state)
         self.context.is_leader = lambda: log_.is_leader
         self.context.read_barrier = log_.read_barrier

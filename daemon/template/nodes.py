@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 
@@ -139,12 +139,21 @@ class Tree(NamedTuple):
 
 def functions_of(tree: Tree) -> set[str]:
     """The names of the functions that a template calls."""
-    found = set()
+    return {each.name for each in _walk(tree) if isinstance(each, Function)}
+
+
+def literal_calls(tree: Tree) -> Iterator[tuple[str, str]]:
+    """(function, its first argument) of the calls where that is a string as written: `f "a"`, or `"a" | f`."""
+    for pipe in (each for each in _walk(tree) if isinstance(each, Pipe)):
+        for before, command in zip(((), *pipe.commands), pipe.commands, strict=False):
+            match (*command, *(before if len(before) == 1 else ())):
+                case (Function(name=name), Text(value=value), *_):
+                    yield name, value
+
+
+def _walk(tree: Tree) -> Iterator[object]:
     left: list[object] = [tree.body, *tree.defined.values()]
     while left:
-        each = left.pop()
-        if isinstance(each, Function):
-            found.add(each.name)
-        elif isinstance(each, tuple):
+        yield (each := left.pop())
+        if isinstance(each, tuple):
             left += each
-    return found

@@ -62,6 +62,7 @@ server {
   batch_eval_gc_threshold = "4m"
   deployment_gc_threshold = "5m"
   node_gc_threshold       = "6m"
+  jobs_read_all_variables = true
   snapshot {
     directory = "/srv/backups"
     interval  = "2h"

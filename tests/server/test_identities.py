@@ -11,6 +11,7 @@ from cryptography.hazmat.primitives.asymmetric import padding, rsa
 from cryptography.hazmat.primitives.hashes import SHA256
 from msgspec.structs import replace
 
+from daemon.model.enums import ClientStatus
 from daemon.model.errors import Conflict, NotFound, PermissionDenied
 from daemon.model.levels import ATTRIBUTE, LEVEL
 from daemon.model.template import Identity
@@ -18,6 +19,7 @@ from daemon.rpc import messages as m
 from daemon.rpc import methods
 from daemon.rpc.calls.sources import NODE_TOKENS, TokensRequest
 from daemon.server.config import ServerConfig
+from daemon.server.variables.keeper import AGE_NS, PUBLISH_NS
 from daemon.server.variables.tokens import jwks
 from tests.server.serverkit import Kit, make_job, make_node
 
@@ -109,3 +111,51 @@ async def test_the_state_holds_no_key_that_signs(kit):
         kit.server.context.state.snapshot().pieces()
     )
     assert replace(key, signing=b"").modulus
+
+
+async def test_the_default_identity_has_the_audience_that_it_has_in_nomad(kit):
+    node, alloc = await runs(kit, Identity(file=True), Identity(name="other", file=True))
+    found, keys = await tokens(kit, node, alloc), await public_keys(kit)
+    assert read(found["default"], keys)["aud"] == "nomadproject.io" and "aud" not in read(
+        found["other"], keys
+    )
+
+
+@pytest.fixture
+def later(kit, monkeypatch):
+    """Lets time pass for the keys, and makes one pass over them."""
+    clock, ahead = kit.server.context.clock, [0]
+    real = clock.now_ns
+    monkeypatch.setattr(clock, "now_ns", lambda: real() + ahead[0])
+
+    async def move(by_ns):
+        ahead[0] += by_ns
+        await kit.server.leader.keeper.look_after()
+
+    return move
+
+
+async def test_a_scheduled_key_is_published_before_it_signs(kit, later):
+    node, alloc = await runs(kit, VAULT)
+    await tokens(kit, node, alloc)
+    cached = await public_keys(kit)
+    await later(AGE_NS + 1)
+    assert read((await tokens(kit, node, alloc))["vault"], cached)
+    published = await public_keys(kit)
+    await later(PUBLISH_NS)
+    token = (await tokens(kit, node, alloc))["vault"]
+    assert read(token, published)
+    with pytest.raises(KeyError):
+        read(token, cached)
+
+
+async def test_a_key_stays_while_a_task_has_a_token_of_it_that_never_expires(kit, later):
+    node, alloc = await runs(kit, Identity(file=True))
+    token = (await tokens(kit, node, alloc))["default"]
+    for _ in range(3):
+        await later(AGE_NS + 2 * PUBLISH_NS)
+    assert read(token, await public_keys(kit))
+    await kit.report(node, alloc, ClientStatus.COMPLETE)
+    await later(0)
+    with pytest.raises(KeyError):
+        read(token, await public_keys(kit))

@@ -8,9 +8,10 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.model.enums import ClientStatus
-from daemon.model.errors import PermissionDenied
+from daemon.model.errors import InvalidInput, PermissionDenied
 from daemon.model.levels import ATTRIBUTE, LEVEL
 from daemon.model.service import Service, ServiceInstance
+from daemon.model.template import Secret, Template
 from daemon.rpc import messages as m
 from daemon.rpc import methods
 from daemon.rpc.calls.sources import NODE_SOURCES, SourceKind, SourcesRequest, Want
@@ -119,3 +120,50 @@ async def test_an_allocation_that_is_told_to_stop_reads_until_its_tasks_have_end
     await kit.call(methods.JOB_DEREGISTER, m.JobDeregisterRequest(id="web"))
     await kit.until("the stop", lambda: kit.server.context.state.alloc(alloc.id).server_terminal)
     assert await paths(kit, asks(node, alloc, "nomad/jobs/web")) == ["nomad/jobs/web"]
+
+
+READS = """
+{{ with nomadVar "app/db" }}{{ end }} {{ "app/keys/one" | key }} {{ with secret "kv/data/mail" }}{{ end }}
+{{ keyOrDefault "absent/item" "" }} {{ if nomadVarExists "hidden" }}{{ end }} {{ nomadVar "shared@default" }}
+{{ nomadVar "nomad/jobs/web" }} {{ nomadVar (env "PATH_OF_IT") }}
+"""
+
+
+async def test_plan_and_run_name_the_variables_that_a_job_may_not_read(kit):
+    await put(kit, "app/db", jobs=("api",))
+    await put(kit, "hidden")
+    await put(kit, "shared", jobs=("web",))
+    blocks = {
+        "templates": (Template(data=READS, destination="secrets/a"),),
+        "secrets": (Secret(name="s", provider="nomad", path="/app/token"),),
+    }
+    job = make_job("web", task=blocks)
+    planned = (await kit.call(methods.JOB_PLAN, m.JobPlanRequest(job=job))).warnings
+    assert planned == (await kit.run(job)).warnings
+    assert sorted(each.partition("To allow it: ")[2] for each in planned) == [
+        "encamp var get app/db | encamp var put -job api -job web -",
+        "encamp var get hidden | encamp var put -job web -",
+        "encamp var put -job web app/keys KEY=VALUE",
+        "encamp var put -job web app/token KEY=VALUE",
+        "encamp var put -job web kv/mail KEY=VALUE",
+    ]
+    assert sum("will wait" in each for each in planned) == 4
+
+
+async def test_a_setting_lets_jobs_read_all_variables_of_their_namespace_with_a_warning():
+    kit = await Kit(ServerConfig(data_dir=None, jobs_read_all_variables=True)).start()
+    try:
+        node, alloc = await runs(kit)
+        await put(kit, "app/db")
+        assert await paths(kit, asks(node, alloc, "app/db")) == ["app/db"]
+        assert await paths(kit, asks(await kit.node("n2"), alloc, "app/db")) == [True]
+        job = make_job("web", task={"secrets": (Secret(name="s", provider="nomad", path="app/db"),)})
+        (warning,) = (await kit.run(job)).warnings
+        assert "works only with -dev or `jobs_read_all_variables`" in warning
+    finally:
+        await kit.close()
+
+
+async def test_a_job_whose_name_cannot_be_a_path_is_told_the_other_way(kit):
+    with pytest.raises(InvalidInput, match=r"var put -job wiki\.example PATH"):
+        await put(kit, "nomad/jobs/wiki.example/g")

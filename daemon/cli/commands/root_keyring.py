@@ -42,8 +42,8 @@ def remove(session: Session, key: str) -> None:
 def rotate(session: Session, now: bool, full: bool) -> None:
     """Make a new key, and encrypt all variables with it.
 
-    The servers do this by themselves every 30 days. The old key then stays for 30 days, for tokens of tasks that it has
-    signed.
+    The servers do this by themselves every 30 days. The old key is kept for the tokens of tasks that it has
+    signed: for 30 days, and as long as a task has one without a ttl.
     """
     del now, full
     session.call(ROOT_KEY_ROTATE)

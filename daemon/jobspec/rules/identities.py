@@ -36,7 +36,7 @@ def _check_identity(task: Task, identity: Identity, report: Report) -> None:
         check_path(task, identity.filepath, "filepath", report)
     if not identity.env and not identity.file:
         report.warn("", f'the task does not get the identity "{identity.name}"', "file = true or env = true")
-    elif not identity.aud:
+    elif not identity.audience:
         report.warn(
             "aud", "a token without an audience is accepted by every program", 'aud = ["vault.example"]'
         )

@@ -12,7 +12,7 @@ from datetime import datetime
 from typing import Any
 
 from daemon.model.service import Health, ServiceInstance, rank
-from daemon.model.variable import JOBS, Variable
+from daemon.model.variable import Variable, item_of_key, path_of_secret
 from daemon.node.templates.feed import Key
 from daemon.rpc.calls.sources import Found, SourceKind
 from daemon.template.sources import Interface, Service
@@ -144,18 +144,6 @@ class Data:
     def interfaces(self) -> Sequence[Interface]:
         """The machine's addresses."""
         return self._interfaces()
-
-
-def item_of_key(key: str) -> tuple[str, str]:
-    """The variable and its item that stand for a key of Consul. Those at the top are in the variable of all jobs."""
-    path, _, item = key.strip("/").rpartition("/")
-    return path or JOBS, item
-
-
-def path_of_secret(path: str) -> str:
-    """The variable that stands for a secret of Vault."""
-    mount, _, rest = path.strip("/").partition("/data/")
-    return f"{mount}/{rest}" if rest else mount
 
 
 def _id(path: str) -> str:

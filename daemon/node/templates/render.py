@@ -16,9 +16,10 @@ from msgspec.structs import replace
 
 from daemon.model.errors import EncampError
 from daemon.model.template import Secret, Template
+from daemon.model.variable import item_of_key, path_of_secret
 from daemon.node.disk.layout import AllocLayout
 from daemon.node.services.loopback import substituted
-from daemon.node.templates.data import Data, item_of_key, path_of_secret
+from daemon.node.templates.data import Data
 from daemon.node.templates.feed import Feed, Key, Reader, secrets_in
 from daemon.node.templates.files import read_file
 from daemon.node.templates.own import OwnServices

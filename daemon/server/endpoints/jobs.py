@@ -25,6 +25,7 @@ from daemon.server.context import ServerContext, is_parent
 from daemon.server.dryrun import DryRunner
 from daemon.server.periodic import next_ns
 from daemon.server.queries import namespace_of
+from daemon.server.variables.access import access_warnings
 from daemon.server.why import why
 from daemon.state.apply.jobs import changed_kind
 from daemon.state.changes import JobRegistered
@@ -68,9 +69,15 @@ class JobEndpoints:
             else self._context.evaluation(job, Trigger.JOB_REGISTER, priority=request.eval_priority)
         )
         source = request.submission
-        warnings: tuple[str, ...] = ()
+        warnings = self._warnings(job)
         if source is not None and len(source.source) > SOURCE_BYTES_MAX:
-            source, warnings = None, ("the job file is larger than 1 MB; its text is not kept",)
+            source, warnings = (
+                None,
+                (
+                    *warnings,
+                    "the job file is larger than 1 MB; its text is not kept",
+                ),
+            )
         changes = await self._context.propose(
             JobRegister(
                 time_ns=self._context.clock.now_ns(),
@@ -89,6 +96,12 @@ class JobEndpoints:
             job_modify_index=registered.job_modify_index,
             version=registered.version,
             warnings=warnings,
+        )
+
+    def _warnings(self, job: Job) -> tuple[str, ...]:
+        """What only the servers can know to be wrong with a valid job."""
+        return access_warnings(
+            job, self._context.state.variables, reads_all=self._context.jobs_read_all_variables
         )
 
     def _admit(self, job: Job, namespace: str) -> Job:
@@ -154,6 +167,7 @@ class JobEndpoints:
             annotations=annotations,
             failed_tg_allocs=failed,
             explanations=explanations,
+            warnings=self._warnings(job),
             job_modify_index=before.job_modify_index if before is not None else 0,
             next_periodic_launch_ns=next_ns(job, None, self._context.clock.wall_ns()),
         )

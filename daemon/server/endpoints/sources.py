@@ -12,7 +12,7 @@ from collections.abc import Callable
 
 from daemon.model.alloc import Allocation
 from daemon.model.errors import NotFound
-from daemon.model.variable import SealedVariable, paths_of_job
+from daemon.model.variable import SealedVariable
 from daemon.rpc.calls.sources import (
     NODE_SOURCES,
     NODE_TOKENS,
@@ -33,6 +33,7 @@ from daemon.server.leader import Leader
 from daemon.server.node_secret import authenticate, own_alloc, runs_on
 from daemon.server.parked import Topic
 from daemon.server.queries import WAIT_MAX_S
+from daemon.server.variables.access import may_read
 from daemon.server.variables.encrypter import Encrypter
 from daemon.server.variables.tokens import claims
 
@@ -80,7 +81,7 @@ class SourceEndpoints:
                 now_ns=now_ns,
                 token_id=self._context.ids.new(),
             )
-            tokens[each.name] = self._encrypter.sign(said)
+            tokens[each.name] = self._encrypter.sign(said, self._context.clock.now_ns())
         return TokensResponse(index=state.index, tokens=tokens)
 
     async def turn(self, request: TurnRequest, caller: Caller) -> TurnResponse:
@@ -167,7 +168,9 @@ class SourceEndpoints:
         job = self._context.state.job(alloc.namespace, alloc.job_id)
         # children of periodic and parameterized jobs read what their parent may
         own = (job.parent_id if job is not None else "") or alloc.job_id
-        return variable.path in paths_of_job(own, alloc.task_group, task) or own in variable.jobs
+        return self._context.jobs_read_all_variables or may_read(
+            own, alloc.task_group, task, variable.path, variable
+        )
 
 
 def _topic(want: Want) -> Topic:

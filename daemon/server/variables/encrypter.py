@@ -61,9 +61,10 @@ class Encrypter:
         key = RootKey(id=key_id, create_time_ns=now_ns, signing=sealed, modulus=modulus)
         return self._wrapped(key, secret)
 
-    def sign(self, claims: Mapping[str, Any]) -> str:
+    def sign(self, claims: Mapping[str, Any], now_ns: int) -> str:
         """A token with these claims. Raises: Unavailable, when there is no key yet."""
-        key = self._newest()
+        keys = self._state.variables.root_keys
+        key = next((each for each in keys if each.signs_from_ns <= now_ns), None) or self._newest()
         signing = sealing.unwrap(self._secret_of(key.id), f"signing {key.id}", key.signing)
         if signing is None:
             raise Unavailable(

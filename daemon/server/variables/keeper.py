@@ -2,12 +2,15 @@
 
 Theory: one pass looks at the state and does what is missing, so that a crash at any point leaves nothing undone: the
 first key is made, keys are wrapped with the wrapping keys of today, an old key gets a successor, and variables move to
-the newest key. The one before it stays for as long again, because tokens that it has signed are still in use.
+the newest key. The one before it stays for as long again, because tokens that it has signed are still in use, and
+beyond that while an allocation runs that may hold a longer-lived token of it. A scheduled successor is published an
+hour before it signs; one that an operator asks for signs at once.
 """
 
 from __future__ import annotations
 
 import asyncio
+import itertools
 import logging
 from collections.abc import Iterator, Sequence
 
@@ -21,11 +24,14 @@ from daemon.server.context import ServerContext
 from daemon.server.variables.encrypter import Encrypter
 from daemon.state.changes import Changes
 from daemon.state.commands.variables import RootKeysPut, VariablesReseal
+from daemon.state.state import State
 
 log = logging.getLogger("encamp.variables")
 
 #: the age at which a root key gets a successor.
 AGE_NS = 30 * 24 * 3600 * NS_PER_S
+#: how long a scheduled key is published before it signs: programs cache the public keys.
+PUBLISH_NS = 3600 * NS_PER_S
 _PASS_S, _RETRY_S = 3600.0, 5.0
 #: bytes of variables in one log entry.
 _ENTRY_BYTES = 512 * 1024
@@ -90,7 +96,10 @@ class Keeper:
         if not keys or is_due or now_ns - keys[0].create_time_ns > AGE_NS:
             latest_ns = keys[0].create_time_ns if keys else 0
             signing, modulus = await in_thread(self._encrypter.make_signing)
-            after.insert(0, self._encrypter.new_key(max(now_ns, latest_ns + 1), signing, modulus))
+            new = self._encrypter.new_key(max(now_ns, latest_ns + 1), signing, modulus)
+            if keys and not is_due and self._context.state.feature_level >= RootKey.newer["signs_from_ns"]:
+                new = replace(new, signs_from_ns=new.create_time_ns + PUBLISH_NS)
+            after.insert(0, new)
         await self._put(keys, after)
 
     async def remove(self, key_id: str) -> None:
@@ -105,7 +114,9 @@ class Keeper:
             raise Conflict(
                 "this key is in use; `encamp operator root keyring rotate` makes another one first"
             )
-        await self._put(keys, [key for key in keys if key.id != key_id])
+        # the key that is removed may be the one that still signs
+        newest = replace(keys[0], signs_from_ns=0) if key_id == keys[1].id else keys[0]
+        await self._put(keys, [newest, *(key for key in keys[1:] if key.id != key_id)])
 
     async def _put(self, before: Sequence[RootKey], after: Sequence[RootKey]) -> None:
         if list(before) == list(after):
@@ -145,16 +156,34 @@ class Keeper:
         keys = variables.root_keys
         used = {each.key_id for each in variables.below("")} | {keys[0].id}
         now_ns = self._context.clock.now_ns()
-        # an old key is followed by the one before it in the list
-        used |= {
-            key.id
-            for key, newer in zip(keys[1:], keys, strict=False)
-            if now_ns - newer.create_time_ns < AGE_NS
-        }
+        for key, newer in itertools.pairwise(reversed(keys)):
+            retired_ns = max(newer.create_time_ns, newer.signs_from_ns)
+            if now_ns - retired_ns < AGE_NS or has_lasting_tokens(self._context.state, retired_ns):
+                used.add(key.id)
         try:
             await self._put(keys, [key for key in keys if key.id in used])
         except Conflict:
             log.debug("an old root key is still needed")
+
+
+def has_lasting_tokens(state: State, before_ns: int) -> bool:
+    """Whether an allocation from before this time still runs with a token that outlasts AGE_NS. Pure."""
+    for job in state.jobs():
+        lasting = {
+            (version.version, group.name)
+            for version in state.job_versions(*job.key)
+            for group in version.task_groups
+            for task in group.tasks
+            if any(not 0 < each.ttl_ns <= AGE_NS for each in task.identities)
+        }
+        if lasting and any(
+            (alloc.job_version, alloc.task_group) in lasting
+            and not alloc.client_terminal
+            and alloc.create_time_ns < before_ns
+            for alloc in state.allocs_by_job(*job.key)
+        ):
+            return True
+    return False
 
 
 def shown(keys: Sequence[RootKey]) -> list[RootKey]:

@@ -74,8 +74,8 @@ def claims(
         "nomad_allocation_id": alloc.id,
         "nomad_task": task,
     }
-    if identity.aud:
-        found["aud"] = identity.aud[0] if len(identity.aud) == 1 else list(identity.aud)
+    if audience := identity.audience:
+        found["aud"] = audience[0] if len(audience) == 1 else list(audience)
     if identity.ttl_ns:
         found["exp"] = now_s + max(1, identity.ttl_ns // NS_PER_S)
     return found

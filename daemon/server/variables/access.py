@@ -1,0 +1,89 @@
+"""Which variables a task may read, and warnings about those that a job names and may not read. Pure."""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Iterator
+from functools import lru_cache
+
+from daemon.model.job import Job, Task
+from daemon.model.variable import JOBS, SealedVariable, item_of_key, path_of_secret, paths_of_job
+from daemon.state.variables import Variables
+
+#: functions that read one variable -> whether a task waits for it.
+_READERS = {
+    "nomadVar": True,
+    "key": True,
+    "secret": True,
+    "nomadVarExists": False,
+    "keyExists": False,
+    "keyOrDefault": False,
+}
+_MAY_READ_ONE = re.compile("nomadVar|key|secret")
+_WARNINGS_MAX = 20
+
+
+def may_read(job_id: str, group: str, task: str, path: str, variable: SealedVariable | None) -> bool:
+    """Whether the path names the task, or the variable names its job. `job_id`: that of the parent for launched
+    jobs."""
+    return path in paths_of_job(job_id, group, task) or (variable is not None and job_id in variable.jobs)
+
+
+def access_warnings(job: Job, variables: Variables, *, reads_all: bool) -> tuple[str, ...]:
+    """One line for each variable that the job names literally and has no right to. `reads_all`: it gets them anyway."""
+    found: dict[str, str] = {}
+    for group in job.task_groups:
+        for task in group.tasks:
+            for path, waits in _paths(task):
+                variable = variables.get(job.namespace, path)
+                if path in found or may_read(job.id, group.name, task.name, path, variable):
+                    continue
+                if waits or variable is not None:
+                    result = _result(waits=waits, reads_all=reads_all)
+                    found[path] = (
+                        f'task "{task.name}" reads the variable "{path}", which is not below '
+                        f"{JOBS}/{job.id} and does not name this job: {result}. "
+                        f"To allow it: {_command(job.id, path, variable)}"
+                    )
+                if len(found) == _WARNINGS_MAX:
+                    return tuple(found.values())
+    return tuple(found.values())
+
+
+def _result(*, waits: bool, reads_all: bool) -> str:
+    if reads_all:
+        return "that works only with -dev or `jobs_read_all_variables`"
+    return "the task will wait until it may read it" if waits else "the task will not see it"
+
+
+def _command(job_id: str, path: str, variable: SealedVariable | None) -> str:
+    # -job replaces the list
+    jobs = " ".join(f"-job {shlex.quote(each)}" for each in (*(variable.jobs if variable else ()), job_id))
+    if variable is None or not variable.data:
+        return f"encamp var put {'-force ' if variable else ''}{jobs} {shlex.quote(path)} KEY=VALUE"
+    return f"encamp var get {path} | encamp var put {jobs} -"
+
+
+def _paths(task: Task) -> Iterator[tuple[str, bool]]:
+    """The literal paths that a task reads, each with whether the task waits for it."""
+    yield from ((each.path.strip("/"), True) for each in task.secrets if "${" not in each.path)
+    for each in task.templates:
+        if _MAY_READ_ONE.search(each.data):
+            yield from _paths_in(each.data, each.left_delimiter, each.right_delimiter)
+
+
+@lru_cache(maxsize=8)
+def _paths_in(text: str, left: str, right: str) -> tuple[tuple[str, bool], ...]:
+    """Of a template that has passed validation. Groups of one job often have the same."""
+    # most jobs have no template, and this is much code to load
+    from daemon.template.nodes import literal_calls
+    from daemon.template.render import Options, read
+
+    found = []
+    for function, argument in literal_calls(read(text, Options(left=left, right=right))):
+        name = argument.partition("@")[0].strip("/")
+        if function in _READERS and name:
+            path = item_of_key(name)[0] if function.startswith("key") else name
+            found.append((path_of_secret(name) if function == "secret" else path, _READERS[function]))
+    return tuple(sorted(found))
