@@ -123,10 +123,10 @@ ACTIONS: tuple[Action, ...] = (
     _change("eligible", "U", "allow new work on the node", "node", "node eligibility -enable {node}"),
     _change("promote", "P", "promote the canaries", "deployment", "deployment promote -detach {deployment}",
             "Promote the canaries of job {job}?", "promote"),
-    _change("fail", "", "fail the rollout", "deployment", "deployment fail {deployment}",
-            "Fail the rollout of job {job}?"),
-    _change("pause_rollout", "", "pause the rollout", "deployment", "deployment pause {deployment}"),
-    _change("resume_rollout", "", "resume the rollout", "deployment", "deployment resume {deployment}"),
+    _change("fail", "", "fail the deployment", "deployment", "deployment fail {deployment}",
+            "Fail the deployment of job {job}?"),
+    _change("pause_rollout", "", "pause the deployment", "deployment", "deployment pause {deployment}"),
+    _change("resume_rollout", "", "resume the deployment", "deployment", "deployment resume {deployment}"),
 )  # fmt: skip
 
 

@@ -46,7 +46,7 @@ from tui.words import ON_LIGHT
 TREND_S = 5.0
 TREND_MAX = 60
 #: table -> the status whose count is followed.
-_TRENDS = {"servers": "alive", "nodes": "ready", "jobs": "running", "allocs": "running", "evals": "pending",
+_TRENDS = {"servers": "alive", "nodes": "ready", "jobs": "healthy", "allocs": "running", "evals": "pending",
            "deployments": "running"}  # fmt: skip
 PAGES: dict[str, Callable[[], Page]] = {
     "overview": OverviewPage,

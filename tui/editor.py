@@ -165,7 +165,7 @@ class EditorPage(Page):
         if self._submitted and is_next and not current.stop:
             with suppress(NotFound):
                 kept = await self._source()
-                if kept.source == self._submitted:
+                if kept.source == self._submitted and not kept.written_counts:
                     return ""
         return (
             f"The job was {'stopped' if current.stop else 'changed'} while you were editing it, and is now at "

@@ -43,7 +43,9 @@ def row_of(event: Mapping[str, Any], time_ns: int) -> Row:
         if said := found["DesiredDescription"] or found["ClientDescription"]:
             details += f": {said}"
     elif topic == "Job":
-        status, details = "stopped" if found["Stop"] else status, f"version {found['Version']}"
+        # a job is "running" as soon as it has a deployment, even if nothing of it runs
+        status = "stopped" if found["Stop"] else "active" if status == "running" else status
+        details = f"version {found['Version']}"
     elif topic == "Evaluation":
         details = details or f"because of {found['TriggeredBy']}"
     elif topic == "Node" and status == "ready" and found["SchedulingEligibility"] == "ineligible":

@@ -9,6 +9,7 @@ from datetime import datetime, tzinfo
 from rich.text import Text
 
 from daemon.cli.text import clean, span
+from daemon.model.enums import JobHealth
 from daemon.rpc.calls.views import ViewFrame
 from tui.actions import ACTIONS, Action
 from tui.dialogs import keys_of
@@ -16,7 +17,7 @@ from tui.words import status, trend
 
 #: keys in the footer, at most.
 FOOT_MAX = 8
-_SHORT = {"allocations": "allocs", "topology": "map", "evaluations": "evals", "deployments": "rollouts"}
+_SHORT = {"allocations": "allocs", "topology": "map", "evaluations": "evals", "deployments": "deploys"}
 
 
 def head(frame: ViewFrame | None, lost: str, age_s: float, *, is_paused: bool, read_only: bool) -> Text:
@@ -110,7 +111,7 @@ def tabs(titles: Sequence[str], active: int) -> Text:
 _ROWS = (
     ("Servers", "servers", ("alive", "suspect", "failed", "left")),
     ("Nodes", "nodes", ("ready", "draining", "ineligible", "quarantined", "disconnected", "down")),
-    ("Jobs", "jobs", ("running", "pending", "dead", "stopped")),
+    ("Jobs", "jobs", tuple(JobHealth)),
     ("Allocations", "allocs", ("running", "pending", "queued", "unknown", "lost", "failed", "complete")),
     ("Evaluations", "evals", ("pending", "blocked", "complete", "failed", "canceled")),
     ("Deployments", "deployments", ("running", "paused", "successful", "failed", "cancelled")),

@@ -104,14 +104,14 @@ def page_of(target: Mapping[str, str]) -> Page | None:
         case "eval":
             return text_page("evaluation", target, "eval", "status", target["eval"], is_prose=True)
         case "deployment":
-            return text_page("rollout", target, "deployment", "status", target["deployment"])
+            return text_page("deployment", target, "deployment", "status", target["deployment"])
         case "service":
             return text_page(target["service"], target, "service", "info", "-verbose", target["service"])
     return None
 
 
 class OverviewPage(Page):
-    """The counts of everything, their course, and the jobs of which something is missing."""
+    """The counts of everything, their course, and the jobs that need attention."""
 
     DEFAULT_CSS = """
     OverviewPage #counts { height: 7; }
@@ -120,7 +120,7 @@ class OverviewPage(Page):
 
     def __init__(self) -> None:
         super().__init__(
-            "Overview", [Pane("Jobs with something missing", "jobs", {"sort": "missing", "reverse": True})]
+            "Overview", [Pane("Jobs that need attention", "jobs", {"sort": "missing", "reverse": True})]
         )
 
     def compose(self) -> ComposeResult:
@@ -136,11 +136,11 @@ class OverviewPage(Page):
         yield Static(id="foot")
 
     def feed(self, grid: Grid, frame: ViewFrame) -> None:
-        """Only the jobs of which something is missing."""
+        """Only the jobs that need attention."""
         rows = [dict(zip(frame.columns, row, strict=False)) for row in frame.rows]
         lacking = [row for row in rows if row["missing"] or row["queued"]]
         grid.feed(lacking, 0, len(lacking), note="all jobs run as they should")
-        self._note = f"{many(len(lacking), 'job')} with something missing" if lacking else ""
+        self._note = f"{many(len(lacking), 'job')} to check" if lacking else ""
 
     def draw(self) -> None:
         """The counts, too."""

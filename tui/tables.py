@@ -61,7 +61,7 @@ TABLES: dict[str, tuple[Column, ...]] = {
         _text("id", "Job", 16, grows=True),
         _text("namespace", "Namespace", 10, 4),
         _text("type", "Type", 8, 2),
-        _status(),
+        _status("Health"),
         Column("running", "Running", 9, _running, right=True),
         _count("queued", "Waiting", 7, "yellow", 1),
         _count("failed", "Failed", 6, "red", 1),

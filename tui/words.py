@@ -48,10 +48,10 @@ UNKNOWN = ("?", "dim")
 
 _SIGNS = {
     OK: "running ready alive healthy successful passing",
-    WAIT: "pending initializing restarting queued",
-    WARN: "blocked degraded disconnected draining ineligible quarantined unknown suspect paused promotable",
+    WAIT: "pending initializing restarting queued deploying active",
+    WARN: "blocked degraded reverted disconnected draining ineligible quarantined unknown suspect paused promotable",
     BAD: "failed lost down unhealthy failing",
-    DONE: "complete dead stopped left canceled cancelled removed",
+    DONE: "complete dead stopped left canceled cancelled removed idle",
 }
 SIGNS = {word: sign for sign, words in _SIGNS.items() for word in words.split()}
 

@@ -1,7 +1,7 @@
 """`make cluster`: three servers and two nodes on this machine, to kill, pause and start again while jobs run.
 
 `make cluster REGIONS=2` adds a second region of the same size. Everything lies in a temporary directory and is gone at
-the end; -directory keeps it.
+the end; -directory keeps it, and so does a failed start.
 """
 
 from __future__ import annotations
@@ -17,6 +17,9 @@ import time
 from pathlib import Path
 
 from local import LocalCluster, Member
+
+#: longest wait for all agents to be ready.
+START_S = 60
 
 _HELP = """  kill NAME     as a power failure would (SIGKILL)
   pause NAME    as a frozen machine would (SIGSTOP); resume NAME
@@ -48,16 +51,21 @@ def main() -> int:
         for name, member in cluster.members.items()
     }
     signal.signal(signal.SIGTERM, signal.default_int_handler)
+    is_kept = True
     try:
         start(clusters, members)
         take_orders(members, clusters[0].environment())
+        is_kept = options.directory is not None
     except KeyboardInterrupt:
+        is_kept = options.directory is not None
         print()
     finally:
         print("ending all agents ...")
         for cluster in clusters:
             cluster.stop()
-        if options.directory is None:
+        if is_kept:
+            print(f"the logs and data are kept in {directory}")
+        else:
             shutil.rmtree(directory, ignore_errors=True)
     return 0
 
@@ -68,12 +76,10 @@ def start(clusters: list[LocalCluster], members: dict[str, Member]) -> None:
     print(f"starting {servers} servers and {len(members) - servers} nodes ...")
     for cluster in clusters:
         cluster.start()
-    until = time.monotonic() + 60
-    while not all(is_ready(cluster, len(clusters)) for cluster in clusters):
-        if time.monotonic() > until:
-            raise SystemExit(
-                f"they did not find each other within a minute; see the logs in {clusters[0].directory}"
-            )
+    until = time.monotonic() + START_S
+    while problems := [line for cluster in clusters for line in unready(cluster, len(clusters))]:
+        if time.monotonic() > until or not all(member.is_running for member in members.values()):
+            raise SystemExit("\n  ".join(["the cluster did not start:", *problems]))
         time.sleep(0.3)
     show(members)
     print("\nIn another terminal:\n")
@@ -86,11 +92,22 @@ def start(clusters: list[LocalCluster], members: dict[str, Member]) -> None:
     print(f"\nHere:\n\n{_HELP}\n")
 
 
-def is_ready(cluster: LocalCluster, regions: int) -> bool:
-    """True when its nodes can run tasks, and it knows the other regions."""
-    return cluster.ready_nodes() == len(cluster.nodes) and (
-        regions == 1 or len(cluster.read("region", "list", "-json") or ()) == regions
-    )
+def unready(cluster: LocalCluster, regions: int) -> list[str]:
+    """A line for each agent that keeps the cluster from running tasks, or from knowing the other regions."""
+
+    def line(member: Member, problem: str) -> str:
+        return f"{member.name} of region {cluster.region} {problem}; see {member.place / 'agent.log'}"
+
+    if ended := [member for member in cluster.members.values() if not member.is_running]:
+        return [line(member, "has exited") for member in ended]
+    nodes = cluster.read("node", "status", "-json")
+    if nodes is None:
+        return [line(cluster.servers["server1"], "does not answer, or knows no leader")]
+    ready = {node["Name"] for node in nodes if node["Status"] == "ready"}
+    problems = [line(member, "is not ready") for name, member in cluster.nodes.items() if name not in ready]
+    if not problems and regions > 1 and len(cluster.read("region", "list", "-json") or ()) < regions:
+        return [line(cluster.servers["server1"], "does not know the other region")]
+    return problems
 
 
 def show(members: dict[str, Member]) -> None:

@@ -34,14 +34,14 @@ def _id(number: int) -> str:
 
 def _jobs() -> list[tuple[Any, ...]]:
     named = (
-        ("billing", "service", "running", 6, 6, 0, 0, 4),
+        ("billing", "service", "healthy", 6, 6, 0, 0, 4),
         ("checkout", "service", "restarting", 2, 4, 0, 7, 12),
-        ("images", "service", "running", 8, 12, 4, 0, 3),
-        ("log-shipper", "system", "running", 40, 40, 0, 0, 1),
+        ("images", "service", "degraded", 8, 12, 4, 0, 3),
+        ("log-shipper", "system", "healthy", 40, 40, 0, 0, 1),
         ("nightly-report", "batch", "complete", 0, 0, 0, 0, 0),
-        ("search", "service", "running", 10, 10, 0, 1, 21),
-        ("sessions", "service", "running", 3, 3, 0, 0, 8),
-        ("web", "service", "running", 24, 24, 0, 2, 117),
+        ("search", "service", "healthy", 10, 10, 0, 1, 21),
+        ("sessions", "service", "healthy", 3, 3, 0, 0, 8),
+        ("web", "service", "healthy", 24, 24, 0, 2, 117),
     )
     return [
         (name, "default", type_, status, running, wanted, 0 if type_ == "batch" else wanted - running, queued,
@@ -156,7 +156,7 @@ def _events() -> bytes:
 
 OVERVIEW = Overview(
     nodes={"ready": 38, "draining": 1, "down": 1},
-    jobs={"running": 7, "dead": 1},
+    jobs={"healthy": 5, "degraded": 1, "restarting": 1, "complete": 1},
     allocs={"running": 93, "queued": 4, "failed": 10, "complete": 214},
     evals={"blocked": 1, "complete": 59},
     deployments={"running": 1, "successful": 1, "failed": 1},
@@ -167,7 +167,7 @@ LATELY = tuple(
     for at, status, text in (
         (2, "down", "node compute-0013 is down"),
         (3, "pending", "job checkout has version 12"),
-        (88, "successful", "rollout of web successful: every group has what it wants"),
+        (88, "successful", "deployment of web successful: every group has what it wants"),
         (91, "pending", "job web has version 117"),
         (140, "draining", "node compute-0007 is draining"),
     )
@@ -188,12 +188,12 @@ SOURCE = """job "billing" {
 }
 """
 
-WHY = """Job "checkout": 1 of 1 groups are not as they should be, 2 missing.
+WHY = """Job "checkout": 2 missing in group "group".
 
 Group "group": 2 of 4 running, 2 missing
   task 'server' of checkout.group[2] keeps restarting (4): Exit Code: 1.
     | could not connect to db-2:5432: connection refused
-  Its rollout is under way: 1 of 5 healthy."""
+  Its deployment is in progress: 1 of 5 healthy."""
 
 
 class StageFeed:

@@ -103,6 +103,12 @@ def _show_help(ctx: click.Context, _: click.Parameter, value: bool) -> None:
         ctx.exit()
 
 
+def _show_version(ctx: click.Context, _: click.Parameter, value: bool) -> None:
+    if value and not ctx.resilient_parsing:
+        ctx.invoke(load(next(entry for entry in child("") if entry.name == "version")))
+        ctx.exit()
+
+
 def settings_of(ctx: click.Context) -> Settings:
     """The Settings object of this call."""
     return ctx.find_root().ensure_object(Settings)
@@ -257,6 +263,13 @@ class LazyGroup(_Common, click.Group):
         context = {"help_option_names": ["-h", "-help", "--help"], "max_content_width": 100}
         super().__init__(path.rpartition(" ")[2] or "encamp", context_settings=context, **settings)
         self.path = path
+        if not path:
+            flag: dict[str, Any] = {"is_flag": True, "is_eager": True, "expose_value": False}
+            self.params.append(
+                Option(
+                    ["-v", "-version", "--version"], help="Print the version.", callback=_show_version, **flag
+                )
+            )
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         """Names of its commands, in the registry's order."""

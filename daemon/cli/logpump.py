@@ -12,7 +12,8 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
-from daemon.cli.session import Session, StreamPort
+from daemon.cli.node_stream import NodeStream
+from daemon.cli.session import Session
 from daemon.cli.tail import WINDOW_BYTES, enough_lines, last_lines
 from daemon.rpc.method import Method
 
@@ -25,7 +26,7 @@ WINDOW_BYTES_MAX = 64 * 1024 * 1024
 class Source:
     """One stream. `show` gets its bytes; `finish` is called at its end."""
 
-    stream: StreamPort
+    stream: NodeStream
     show: Callable[[bytes], None]
     finish: Callable[[], None] = lambda: None
     #: when following a tail: lines of history to show first.
@@ -88,13 +89,13 @@ def pump(sources: list[Source], until_s: float | None = None) -> None:
                 sources.remove(source)
                 source.stream.__exit__(None, None, None)
         if sources and not came:
-            sources[0].stream.poll([], QUIET_S)
+            sources[0].stream.poll(QUIET_S)
 
 
 def read_all(session: Session, method: Method[Any, Any], **fields: Any) -> bytes:
     """All data of a stream; only for requests with a limited answer."""
     parts: list[bytes] = []
-    with session.stream(method, **fields) as stream:
+    with NodeStream(session, method, **fields) as stream:
         while (data := stream.recv()) is not None:
             parts.append(data)
     return b"".join(parts)

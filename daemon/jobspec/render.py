@@ -37,13 +37,15 @@ DURATIONS = frozenset(
 )
 
 
-def render_diff(diff: JobDiff, *, verbose: bool = False, color: bool = False) -> str:
-    """The diff as text. `verbose` includes unchanged groups, tasks and fields."""
-    return "\n".join(_Printer(verbose, color).job(diff)) + "\n"
+def render_diff(diff: JobDiff, *, verbose: bool = False, color: bool = False, brief: bool = False) -> str:
+    """The diff as text. `verbose` includes unchanged groups, tasks and fields. `brief` only names a job, group or task
+    that is added or deleted as a whole, because most of its fields are defaults."""
+    return "\n".join(_Printer(verbose, color, brief).job(diff)) + "\n"
 
 
 class _Printer:
-    def __init__(self, verbose: bool, color: bool) -> None:
+    def __init__(self, verbose: bool, color: bool, brief: bool) -> None:
+        self.named_only = ("Added", "Deleted") if brief else ()
         self.verbose = verbose
         self.color = color
         # cached: the groups of a job are similar, and thousands of tasks and blocks may differ only in their names
@@ -76,7 +78,8 @@ class _Printer:
         """The whole job."""
         head = f"Job: {self.quote(diff.id)}"
         yield f"{self.mark(diff.type)} {head}" if diff.type != "None" else head
-        yield from self.content(0, diff.fields, diff.objects)
+        if diff.type not in self.named_only:
+            yield from self.content(0, diff.fields, diff.objects)
         for group in diff.task_groups:
             if self.shown(group.type) or group.updates:
                 yield from self.group(group)
@@ -87,7 +90,8 @@ class _Printer:
         text = f"Task Group: {self.quote(diff.name)}" + (f" ({updates})" if updates else "")
         mark = self.mark(diff.type)
         yield f"{mark} {text}" if mark else text
-        yield from self.content(2, diff.fields, diff.objects)
+        if diff.type not in self.named_only:
+            yield from self.content(2, diff.fields, diff.objects)
         for task in diff.tasks:
             if self.shown(task.type):
                 yield from self.task(task)
@@ -96,7 +100,7 @@ class _Printer:
         """A task, with the consequence of its change."""
         notes = f" ({', '.join(diff.annotations)})" if diff.annotations else ""
         yield self.line(2, diff.type, f"Task: {self.quote(diff.name)}{notes}")
-        if diff.type in ("Edited", "Added", "Deleted") or self.verbose:
+        if diff.type not in self.named_only:
             yield from self.content(4, diff.fields, diff.objects)
 
     def _content(

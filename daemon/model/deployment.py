@@ -6,14 +6,15 @@ from collections.abc import Iterable
 
 from daemon.model.base import Wire
 from daemon.model.enums import DeploymentStatus
+from daemon.model.job import Job
 
 #: a deployment with one of these statuses does not change any more.
 TERMINAL = frozenset({DeploymentStatus.SUCCESSFUL, DeploymentStatus.FAILED, DeploymentStatus.CANCELLED})
 
 
-UNDER_WAY = "the rollout is under way"
-NEEDS_PROMOTION = f"{UNDER_WAY}; its canaries wait to be promoted"
-PROMOTES_ITSELF = f"{UNDER_WAY}; its canaries are promoted once all of them are healthy"
+UNDER_WAY = "the deployment is in progress"
+NEEDS_PROMOTION = "in progress; once healthy, its canaries need a manual promotion"
+PROMOTES_ITSELF = "in progress; once healthy, its canaries are promoted automatically"
 
 
 class GroupDeployment(Wire, frozen=True, kw_only=True):
@@ -65,6 +66,29 @@ class Deployment(Wire, frozen=True, kw_only=True):
     def needs_promotion(self) -> bool:
         """True while a group has canaries and is not promoted."""
         return any(group.desired_canaries > 0 and not group.promoted for group in self.task_groups.values())
+
+    @property
+    def is_promotable(self) -> bool:
+        """True when all canaries are healthy and a person must promote them."""
+        waiting = [
+            group for group in self.task_groups.values() if group.desired_canaries > 0 and not group.promoted
+        ]
+        return bool(waiting) and all(
+            not group.auto_promote and group.healthy_allocs >= group.desired_canaries for group in waiting
+        )
+
+    def has_reverted(self, job: Job) -> bool:
+        """True when this version of the job was made by the log entry that failed this deployment."""
+        return (
+            self.status == DeploymentStatus.FAILED
+            and job.reverts_to >= 0
+            and self.modify_index == job.job_modify_index
+        )
+
+
+def reverted_to(version: int) -> str:
+    """The end of the status description of a deployment whose job was reverted."""
+    return f"; the job goes back to version {version}"
 
 
 def words_of(groups: Iterable[GroupDeployment]) -> str:

@@ -22,6 +22,24 @@ class JobStatus(StrEnum):
     DEAD = "dead"
 
 
+class JobHealth(StrEnum):
+    """Whether a job does what it is meant to do. docs/manual/cli.md explains the values."""
+
+    HEALTHY = "healthy"
+    DEPLOYING = "deploying"
+    REVERTED = "reverted"
+    DEGRADED = "degraded"
+    RESTARTING = "restarting"
+    UNHEALTHY = "unhealthy"
+    PENDING = "pending"
+    BLOCKED = "blocked"
+    FAILED = "failed"
+    ACTIVE = "active"
+    IDLE = "idle"
+    COMPLETE = "complete"
+    STOPPED = "stopped"
+
+
 class NodeStatus(StrEnum):
     """State of a node as the servers see it."""
 

@@ -5,6 +5,8 @@ from __future__ import annotations
 from functools import lru_cache
 from typing import Any, ClassVar
 
+from msgspec.structs import replace
+
 from daemon.model.artifact import Artifact
 from daemon.model.base import NS_PER_S, Wire
 from daemon.model.enums import JobStatus, JobType
@@ -279,6 +281,20 @@ class Job(Wire, frozen=True, kw_only=True):
 class JobSource(Wire, frozen=True, kw_only=True):
     """The text that a job version was created from. `job inspect -hcl` prints it."""
 
+    newer: ClassVar[dict[str, int]] = {"written_counts": 3}
+
     source: str = ""
     format: str = "hcl2"
     variables: dict[str, str] = {}
+    #: group -> the count that the text says, for groups that have another one in this version.
+    written_counts: dict[str, int] = {}
+
+    def recounted(self, before: Job, after: Job) -> JobSource:
+        """The source of `before`, for a version that differs from it only in counts."""
+        written = {group.name: group.count for group in before.task_groups} | self.written_counts
+        differing = {
+            group.name: written[group.name]
+            for group in after.task_groups
+            if group.count != written[group.name]
+        }
+        return replace(self, written_counts=differing)

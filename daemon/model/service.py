@@ -108,6 +108,12 @@ class ServiceInstance(Wire, frozen=True, kw_only=True):
         return (self.namespace, self.service_name)
 
 
+def check_title(service: str, check: str) -> str:
+    """How messages refer to a check. The default name only repeats the service."""
+    is_default = check.startswith('service: "') and check.endswith('" check')
+    return f'the check of service "{service}"' if is_default else f'check "{check}" of service "{service}"'
+
+
 def rank(instance: ServiceInstance, key: str) -> str:
     """Orders the instances in the same way for each key (rendezvous hashing), as Nomad does."""
     parts = (

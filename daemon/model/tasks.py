@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from daemon.model.base import Wire
+from daemon.model.base import NS_PER_S, Wire
 from daemon.model.enums import TaskStateName
 
 
@@ -17,6 +17,11 @@ class TaskEvent(Wire, frozen=True, kw_only=True):
     exit_code: int = 0
     signal: int = 0
     fails_task: bool = False
+
+    @property
+    def lines(self) -> list[str]:
+        """Its text. The first line is complete in itself; further ones show the source of an error."""
+        return (self.display_message or self.message or self.type).splitlines()
 
 
 class TaskState(Wire, frozen=True, kw_only=True):
@@ -42,6 +47,31 @@ class TaskState(Wire, frozen=True, kw_only=True):
         return self.state == TaskStateName.PENDING and self.restarts > 0
 
     @property
+    def restarting_until_ns(self) -> int:
+        """Until when the task counts as restarting: while it waits for its next start, and for a while after it."""
+        if self.waits_for_restart:
+            return _NEVER_NS
+        return max(self.last_restart_ns, self.started_at_ns) + SETTLED_NS if self.restarts else 0
+
+    @property
+    def last_end(self) -> TaskEvent | None:
+        """The newest event with which a run of the task ended, or an attempt to start it failed."""
+        ends = (event for event in reversed(self.events) if event.type in _ENDS)
+        return next(ends, None)
+
+    @property
+    def cause(self) -> TaskEvent | None:
+        """The event that explains `last_end`. If the node stopped the task, its reason says more than the exit code."""
+        end = self.last_end
+        if end is not None and end.type == EventType.TERMINATED:
+            for event in reversed(self.events[: self.events.index(end)]):
+                if event.type == EventType.RESTART_SIGNALED:
+                    return event
+                if event.type == EventType.STARTED or event.type in _ENDS:
+                    break
+        return end
+
+    @property
     def last_stderr(self) -> tuple[str, ...]:
         """The last lines that the task wrote to standard error before its last failure."""
         return tuple(
@@ -54,6 +84,9 @@ class TaskState(Wire, frozen=True, kw_only=True):
         return self.failed and any(ENDED_AGENT in event.details for event in self.events)
 
 
+#: a restarted task that has run for this long no longer counts as restarting.
+SETTLED_NS = 30 * NS_PER_S
+_NEVER_NS = 2**63 - 1
 #: detail of a driver failure: the start crashes the agent that tries it, so no other node should try it.
 ENDED_AGENT = "ended_agent"
 #: detail of the event of a failed task: the last lines that it wrote to standard error.
@@ -89,3 +122,17 @@ class EventType:
     RECONNECTED = "Reconnected"
     MAX_RUN_DURATION = "Max Run Duration Exceeded"
     ALLOC_UNHEALTHY = "Alloc Unhealthy"
+
+
+#: events of an attempt to start a task that has failed.
+START_FAILURES = frozenset(
+    {
+        EventType.SETUP_FAILURE,
+        EventType.FAILED_DOWNLOAD,
+        EventType.DRIVER_FAILURE,
+        EventType.FAILED_VALIDATION,
+    }
+)
+#: events of a task that has not started yet; they say what it waits for.
+WAITS = frozenset({EventType.TEMPLATE, EventType.DOWNLOADING})
+_ENDS = START_FAILURES | {EventType.TERMINATED}

@@ -117,8 +117,12 @@ class Connection:
         if refused is not None:
             raise refused
         tried = " or ".join(str(target) for target in targets)
-        here = [] if address or environment.get("ENCAMP_ADDR") else living(default_socket(environment))
-        if here:
+        if address or environment.get("ENCAMP_ADDR"):
+            raise Unavailable(
+                f"no agent answers at {tried}: check that it runs and can be reached, or name another server "
+                "with -address or ENCAMP_ADDR"
+            )
+        if here := living(default_socket(environment)):
             found = " or ".join(f"`-address ipc://{path}`" for path in here)
             raise Unavailable(f"no agent answers at {tried}, but yours that are running here do: use {found}")
         raise Unavailable(

@@ -184,5 +184,8 @@ def _deployment(state: State, row: Deployment, now_ns: int, ages: Ages) -> bool:
     ):
         # as long as the job is unchanged, this deployment explains why nothing more of it is placed
         return False
+    if job is not None and row.has_reverted(job) and now_ns - row.modify_time_ns < 24 * ages.deployment_ns:
+        # `job why` explains an automatic revert with it, also on the next day
+        return False
     allocs = state.allocs_by_job(row.namespace, row.job_id)
     return all(alloc.terminal for alloc in allocs if alloc.deployment_id == row.id)

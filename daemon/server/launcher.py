@@ -12,6 +12,7 @@ import heapq
 import logging
 
 from daemon.aio.signal import Signal
+from daemon.jobspec.cron import changed_meanings
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import Trigger
 from daemon.model.errors import Conflict, EncampError, NotFound
@@ -64,6 +65,8 @@ class Launcher:
         for job in self._context.state.jobs():
             if job.periodic is not None:
                 self._plan(job)
+                for warning in changed_meanings(job.periodic) if is_launched(job) else ():
+                    log.warning("job %s/%s: %s", *job.key, warning)
                 if self._may_be_wrong(job):
                     self._doubtful.append(job.key)
 

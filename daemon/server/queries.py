@@ -75,6 +75,13 @@ def page(items: Iterable[T], key: Callable[[T], str], query: Query) -> tuple[Seq
     return taken, ""
 
 
+def check_namespace(state: State, query: Query) -> None:
+    """Raises NotFound for a list of a namespace that does not exist; an empty list would hide the typing error."""
+    name = namespace_of(query.namespace)
+    if name != "*" and state.scopes.namespace(name) is None:
+        raise NotFound(f"there is no namespace {name!r}; there are: {', '.join(state.scopes.namespaces())}")
+
+
 def namespace_of(query_namespace: str) -> str:
     """The namespace asked for; "" is the default one."""
     return query_namespace or "default"

@@ -9,7 +9,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation
-from daemon.model.enums import ClientStatus, DesiredStatus, EvalStatus, JobStatus, JobType
+from daemon.model.enums import ClientStatus, DesiredStatus, EvalStatus, JobHealth, JobStatus, JobType
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job, TaskGroup
 from daemon.model.metrics import AllocMetric
@@ -17,10 +17,11 @@ from daemon.model.tasks import TaskState
 from daemon.rpc.calls.jobs import GroupWhy, JobWhyResponse
 from daemon.scheduler.explain.explain import explain_metric
 from daemon.server.context import is_parent, is_system
+from daemon.server.job_health import counts_of, health_of, revert_notice
 from daemon.server.why_checks import with_checks
+from daemon.server.why_deployment import current_deployment, is_behind, replaced_later, with_deployment
 from daemon.server.why_held import with_held
 from daemon.server.why_nodes import driver_lines, quarantine_lines
-from daemon.server.why_rollout import is_behind, replaced_later, with_rollout
 from daemon.server.why_turn import limit_lines, of_launches, waiting_for_turn
 from daemon.state.state import State
 
@@ -31,9 +32,6 @@ _TELLING = ("Setup Failure", "Failed Artifact Download", "Driver Failure", "Fail
 
 #: before each line that a task wrote.
 _QUOTE = "  | "
-
-#: the events that can end a task which then starts again.
-_CAUSES = ("Setup Failure", "Failed Artifact Download", "Driver Failure", "Terminated")
 
 
 def explanations(state: State, evaluation: Evaluation) -> dict[str, tuple[str, ...]]:
@@ -46,48 +44,49 @@ def explanations(state: State, evaluation: Evaluation) -> dict[str, tuple[str, .
     }
 
 
-def why(state: State, job: Job) -> JobWhyResponse:
+def why(state: State, job: Job, now_ns: int) -> JobWhyResponse:
     """The whole answer for one job."""
+    health = health_of(state, job, counts_of(state, job, state.summary(*job.key), now_ns))
+    answer = JobWhyResponse(index=state.index, id=job.id, status=job.status.value, health=health.value)
     if is_parent(job) and not job.stop:
-        headline = of_launches(state, job)
-        return JobWhyResponse(
-            index=state.index, id=job.id, status=job.status.value, ok=True, headline=headline
-        )
+        return replace(answer, ok=True, headline=of_launches(state, job))
     evals = sorted(state.evals_by_job(*job.key), key=lambda e: (e.modify_index, e.create_index), reverse=True)
     blocked = next((e for e in evals if e.status == EvalStatus.BLOCKED), None)
     allocs = list(state.allocs_by_job(*job.key))
-    due = replaced_later(state, job, evals, allocs)
+    due = replaced_later(state, job, evals, allocs, now_ns)
     groups = []
     for group in job.task_groups:
-        found = with_rollout(state, job, _group(job, group, evals, allocs, due), allocs)
+        found = with_deployment(state, job, _group(job, group, evals, allocs, due), allocs, now_ns)
         found = with_held(state, job, _with_nodes(state, job, found, allocs), allocs)
         groups.append(found if job.stop else with_checks(state, found, allocs))
     turn = waiting_for_turn(state, job)
-    ok = not job.stop and not turn and all(not group.lines for group in groups)
-    return JobWhyResponse(
-        index=state.index,
-        id=job.id,
-        status=job.status.value,
-        ok=ok,
-        headline=turn
-        or _headline(
-            job, tuple(groups), evals, is_behind(job, allocs), paused=state.scheduler_config.pause_eval_broker
-        ),
+    deployment = current_deployment(state, job)
+    if deployment is not None and not deployment.active:
+        headline = f"the deployment of version {job.version} failed. Cause: {deployment.status_description}."
+        return replace(
+            answer, headline=headline, groups=tuple(groups), blocked_eval=blocked.id if blocked else ""
+        )
+    headline = revert_notice(state, job) or turn or _unevaluated(state, job, evals)
+    return replace(
+        answer,
+        ok=not job.stop and not turn and all(not group.lines for group in groups),
+        headline=headline or _headline(job, groups, health, behind=is_behind(job, allocs)),
         groups=tuple(groups),
         blocked_eval=blocked.id if blocked is not None else "",
     )
 
 
-def _headline(
-    job: Job, groups: tuple[GroupWhy, ...], evals: list[Evaluation], behind: bool, *, paused: bool
-) -> str:
+def _unevaluated(state: State, job: Job, evals: list[Evaluation]) -> str:
+    """The headline of a job that is stopped, or whose evaluation has not finished; "" for any other."""
     if job.stop:
         return f"stopped (version {job.version}); run it again to start it."
     waiting = [e for e in evals if e.status == EvalStatus.PENDING and not e.wait_until_ns]
-    if waiting:
-        if paused:
-            return "evaluations are paused by an operator (pause_eval_broker); this job's waits with them."
-        return f"its evaluation {waiting[0].id[:8]} is not finished yet."
+    if waiting and state.scheduler_config.pause_eval_broker:
+        return "evaluations are paused by an operator (pause_eval_broker); this job's waits with them."
+    return f"its evaluation {waiting[0].id[:8]} is not finished yet." if waiting else ""
+
+
+def _headline(job: Job, groups: list[GroupWhy], health: JobHealth, *, behind: bool) -> str:
     bad = [group for group in groups if group.lines]
     if not bad:
         running = sum(group.running for group in groups)
@@ -97,24 +96,26 @@ def _headline(
                 f"it is over, but {undone} ended before they were done, and are not run again by themselves."
             )
             return cut if undone else "it has run to its end."
+        if health == JobHealth.DEPLOYING:
+            return f"{running} running; the deployment of version {job.version} has not finished yet."
+        if health == JobHealth.RESTARTING:
+            return f"{running} running, but a task was restarted a moment ago."
         return f"as it should be: {running} running."
-    missing = sum(group.missing for group in bad)
-    if not missing:
-        share = f"{len(bad)} of {len(groups)} groups"
-        if behind and not any(group.metric for group in bad):
-            return f"all that should run does, but version {job.version} has not reached all of it."
-        if not any(group.metric for group in bad):
-            return f"nothing is missing, but {share} have trouble."
-        if not behind:
-            return f"all that should run does, but {share} cannot be moved yet."
-        return f"all that should run does, but {share} could not be brought to version {job.version}."
-    return f"{len(bad)} of {len(groups)} groups are not as they should be, {missing} missing."
+    where = f'group "{bad[0].group}"' if len(bad) == 1 else f"{len(bad)} groups"
+    if missing := sum(group.missing for group in bad):
+        return f"{missing} missing in {where}."
+    if any(group.metric for group in bad):
+        failure = f"could not be updated to version {job.version}" if behind else "cannot be moved yet"
+        return f"all that should run does, but {where} {failure}."
+    if behind:
+        return f"all that should run does, but version {job.version} has not reached all of it."
+    return f"nothing is missing, but there is a problem in {where}."
 
 
 def _group(
-    job: Job, group: TaskGroup, evals: list[Evaluation], allocs: list[Allocation], due: set[str]
+    job: Job, group: TaskGroup, evals: list[Evaluation], allocs: list[Allocation], due: dict[str, str]
 ) -> GroupWhy:
-    """`due`: ids of failed allocations that an evaluation will replace."""
+    """`due`: id of a failed allocation -> when it will be replaced."""
     mine = [alloc for alloc in allocs if alloc.task_group == group.name]
     live = [alloc for alloc in mine if not alloc.terminal]
     running = [alloc for alloc in live if alloc.all_run]
@@ -130,12 +131,17 @@ def _group(
         lines.extend(_failed_evaluation_lines(evals, metric))
         lines.extend(limit_lines(job, group, mine))
     desired = group.count if not is_system(job) else len(live) + len(done)
-    counted = len(running) + (len(done) if job.type in (JobType.BATCH, JobType.SYSBATCH) else 0)
+    canaries = sum(1 for alloc in running if alloc.deployment_status and alloc.deployment_status.canary)
+    if is_system(job):
+        # its canaries replace allocations, and do not run beside them
+        canaries = 0
+    counted = len(running) - canaries + (len(done) if job.type in (JobType.BATCH, JobType.SYSBATCH) else 0)
     return GroupWhy(
         group=group.name,
         desired=desired,
         running=len(running),
         missing=max(0, desired - counted),
+        canaries=canaries,
         lines=tuple(lines),
         metric=metric,
     )
@@ -165,7 +171,7 @@ def _failed_evaluation_lines(evals: list[Evaluation], metric: AllocMetric | None
     return [f"The last evaluation ({evals[0].id[:8]}) failed: {reason}. It is tried again by itself."]
 
 
-def _allocation_lines(job: Job, group: TaskGroup, mine: list[Allocation], due: set[str]) -> list[str]:
+def _allocation_lines(job: Job, group: TaskGroup, mine: list[Allocation], due: dict[str, str]) -> list[str]:
     """Lines for what was placed but does not run: what its tasks report."""
     lines: list[str] = []
     latest: dict[str, Allocation] = {}
@@ -185,15 +191,15 @@ def _allocation_lines(job: Job, group: TaskGroup, mine: list[Allocation], due: s
         if alloc.client_status == ClientStatus.PENDING and alloc.id in due:
             lines.append(
                 f"{where} was lost with its node before it began, like the one before it: the work may end its nodes. "
-                f"Evaluation {alloc.followup_eval_id[:8]} tries another node after a wait"
+                f"Another node is tried {due[alloc.id]}"
             )
         elif alloc.client_status == ClientStatus.PENDING:
-            lines.append(
-                f"{where} is placed and not started yet: {_last_word(alloc) or 'its node has not reported'}"
-            )
+            first, *source = _last_word(alloc) or ["its node has not reported"]
+            lines += [f"{where} is placed and not started yet: {first}", *source]
         elif alloc.client_status == ClientStatus.FAILED:
             then = _next(job, group, alloc, due)
-            lines.append(f"{where} failed: {_last_word(alloc) or alloc.client_description}{then}")
+            first, *source = _last_word(alloc) or [alloc.client_description]
+            lines += [f"{where} failed: {first}{then}", *source]
             lines += [line for _, state in sorted(alloc.task_states.items()) for line in _quoted(state)]
         else:
             lines.append(
@@ -211,13 +217,13 @@ def _restarting(alloc: Allocation) -> list[str]:
     words = []
     for name, state in sorted(alloc.task_states.items()):
         if state.waits_for_restart:
-            last = state.events[-1].display_message if state.events else ""
-            why = next((e.display_message for e in reversed(state.events) if e.type in _CAUSES), "")
+            last = state.events[-1].lines[0] if state.events else ""
+            why, *source = state.cause.lines if state.cause is not None else [""]
             said = ". ".join(dict.fromkeys(filter(None, (why, last))))
             words.append(
                 f"task {name!r} of {alloc.name} ({alloc.id[:8]}) keeps restarting ({state.restarts}): {said}"
             )
-            words += _quoted(state)
+            words += [*source, *_quoted(state)]
     return words
 
 
@@ -226,21 +232,23 @@ def _quoted(state: TaskState) -> list[str]:
     return [f"{_QUOTE}{line}" for line in state.last_stderr]
 
 
-def _next(job: Job, group: TaskGroup, alloc: Allocation, due: set[str]) -> str:
+def _next(job: Job, group: TaskGroup, alloc: Allocation, due: dict[str, str]) -> str:
     if alloc.id in due:
-        return f"; it will be replaced by evaluation {alloc.followup_eval_id[:8]}"
+        return f"; it will be replaced {due[alloc.id]}"
     policy = group.reschedule_policy
     if policy is None or (not policy.unlimited and policy.attempts == 0):
         return "; its reschedule policy does not replace it"
     return "" if job.type == JobType.SERVICE else "; its reschedule attempts are used up"
 
 
-def _last_word(alloc: Allocation) -> str:
-    """The most important task event; of several, the newest. If a task has failed, the others do not count."""
+def _last_word(alloc: Allocation) -> list[str]:
+    """The lines of the most important task event; of several, the newest. If a task has failed, only it counts."""
     states = sorted(alloc.task_states.items())
     for kind in _TELLING:
         for name, state in [(name, state) for name, state in states if state.failed] or states:
             for event in reversed(state.events):
                 if event.type == kind:
-                    return f"task {name!r}: {event.type}: {event.display_message or event.message}"
-    return ""
+                    # the reason for which the node stopped a task says more than its exit code
+                    event = (state.cause or event) if kind == "Terminated" else event
+                    return [f"task {name!r}: {event.type}: {event.lines[0]}", *event.lines[1:]]
+    return []

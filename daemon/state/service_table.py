@@ -10,6 +10,7 @@ do not get them.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from typing import TypeVar
 
@@ -17,7 +18,7 @@ from msgspec.structs import replace
 
 from daemon.model.enums import NodeStatus
 from daemon.model.node import Node
-from daemon.model.service import ServiceInstance
+from daemon.model.service import Health, ServiceInstance
 from daemon.state.table import ID_SHARDS, Table, id_shard
 
 K = TypeVar("K")
@@ -44,6 +45,8 @@ class ServiceTable:
         self._index: dict[ServiceKey, int] = {}
         #: for names without an index of their own.
         self._floor = 0
+        #: (namespace, job id) -> the number of its allocations with a failing check.
+        self._failing: Counter[tuple[str, str]] = Counter()
 
     def of_alloc(self, alloc_id: str) -> Row:
         """The instances of one allocation."""
@@ -63,6 +66,10 @@ class ServiceTable:
             spellings = {key[1], *(each.service_name for each in others if _folded(each.key) == key)}
         found = (each for spelling in spellings for each in self.registered(namespace, spelling))
         return sorted(filter(self._is_reachable, found), key=lambda each: each.id)
+
+    def failing(self, job: tuple[str, str]) -> int:
+        """How many allocations of a job have a failing check."""
+        return self._failing.get(job, 0)
 
     def names(self) -> Iterator[ServiceKey]:
         """Every service that has an instance on a reachable node, sorted."""
@@ -114,11 +121,20 @@ class ServiceTable:
         self._floor = max(self._floor, index)
         self._store(row[0].alloc_id, row)
 
+    def _count_failing(self, row: Row, change: int) -> None:
+        if any(each.status == Health.FAILING for each in row):
+            job = row[0].namespace, row[0].job_id
+            self._failing[job] += change
+            if not self._failing[job]:
+                del self._failing[job]
+
     def _store(self, alloc_id: str, row: Row) -> None:
         before = self.of_alloc(alloc_id)
         _move(self._names, alloc_id, _keys(before), _keys(row))
         _move(self._capitals, alloc_id, _with_capitals(before), _with_capitals(row))
         _move(self._on_node, alloc_id, {each.node_id for each in before}, {each.node_id for each in row})
+        self._count_failing(before, -1)
+        self._count_failing(row, 1)
         if row:
             self.rows.put(alloc_id, row)
         else:

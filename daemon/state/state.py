@@ -373,6 +373,10 @@ class State:
         counts = self._tables.allocs.job_counts((namespace, job_id))
         return counts is not None and counts.live == sum(counts.versions.values())
 
+    def restarting(self, key: JobKey, now_ns: int) -> list[str]:
+        """Ids of a job's running allocations with a task that waits for a restart, or has just had one."""
+        return self._tables.allocs.restarts.of_job(key, now_ns)
+
     def versions_in_use(self, namespace: str, job_id: str) -> list[int]:
         """Job versions that stored allocations refer to."""
         counts = self._tables.allocs.job_counts((namespace, job_id))

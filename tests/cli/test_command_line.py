@@ -82,11 +82,17 @@ def test_a_missing_file_is_named(encamp: Encamp) -> None:
     assert "/nonexistent.hcl: No such file or directory" in result.err
 
 
-def test_no_agent_says_what_to_do(encamp: Encamp) -> None:
-    result = encamp("status", "-address", "tcp://127.0.0.1:1")
+def test_no_agent_says_what_to_do(encamp: Encamp, tmp_path: Path) -> None:
+    result = encamp("status", "-address", f"ipc://{tmp_path}/agent.sock")
     assert result.code == 1
-    assert "tcp://127.0.0.1:1" in result.err and "encamp agent -dev" in result.err
+    assert f"{tmp_path}/agent.sock" in result.err and "check that it runs" in result.err
     assert result.out == ""
+
+
+@pytest.mark.parametrize("flag", ["--version", "-version", "-v"])
+def test_the_version_is_an_option_too(encamp: Encamp, flag: str) -> None:
+    result = encamp(flag)
+    assert result == encamp("version") and result.code == 0 and result.out.startswith("encamp v")
 
 
 @pytest.mark.parametrize("address", ["http://127.0.0.1:4646", "ipc://relative", "host:99999"])

@@ -50,10 +50,10 @@ def follow(agent: ScriptedAgent, *statuses: DeploymentStatus) -> None:
     agent.on(methods.DEPLOYMENT_GET, lambda _: m.DeploymentResponse(deployment=next(steps)))
 
 
-def test_lists_fit_and_are_json_too(rollouts: ScriptedAgent, encamp: Encamp) -> None:
+def test_lists_have_the_whole_description_and_are_json_too(rollouts: ScriptedAgent, encamp: Encamp) -> None:
     out = encamp("deployment", "list").out
     assert ALLOC_2[:8] in out and "web" in out and "running" in out
-    assert max(map(len, out.splitlines())) <= 80
+    assert ROW.status_description in out
     assert json.loads(encamp("deployment", "list", "-json").out)[0]["JobVersion"] == 3
     assert encamp("job", "deployments", "web").out == out
     assert json.loads(encamp("job", "deployments", "-latest", "-json", "web").out)["ID"] == ALLOC_2
@@ -76,9 +76,9 @@ def test_status_shows_groups_and_what_to_do(rollouts: ScriptedAgent, encamp: Enc
 @pytest.mark.parametrize(
     ("statuses", "code", "words"),
     [
-        ([DeploymentStatus.RUNNING, DeploymentStatus.SUCCESSFUL], 0, "version 3 is rolled out"),
+        ([DeploymentStatus.RUNNING, DeploymentStatus.SUCCESSFUL], 0, "version 3 is deployed"),
         ([DeploymentStatus.RUNNING, DeploymentStatus.FAILED], 1, "now failed"),
-        ([DeploymentStatus.CANCELLED], 1, "is cancelled"),
+        ([DeploymentStatus.CANCELLED], 1, "was cancelled"),
     ],
 )
 def test_following_ends_with_the_deployment(

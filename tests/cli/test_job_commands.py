@@ -140,13 +140,13 @@ def test_run_exits_1_when_its_rollout_fails(agent: ScriptedAgent, encamp: Encamp
         status=DeploymentStatus.FAILED,
         status_description="rolled back to version 3",
     )
-    running_row = msgspec.structs.replace(row, status=DeploymentStatus.RUNNING)
+    running_row = msgspec.structs.replace(row, status=DeploymentStatus.RUNNING, status_description="")
     steps = itertools.chain([running_row, running_row], itertools.repeat(row))
     newer = Deployment(id=EVAL, job_id="web", job_version=1)
     agent.on(methods.JOB_DEPLOYMENTS, lambda _: m.DeploymentListResponse(deployments=(newer, next(steps))))
     result = encamp("run", str(job_file))
     assert result.code == 1 and "rolled back to version 3" in result.out
-    assert "the rollout of version 0 is failed" in result.out
+    assert "the deployment of version 0 failed" in result.out and result.out.count("rolled back") == 1
 
 
 def test_run_exits_2_when_something_is_not_placed(

@@ -92,7 +92,7 @@ def test_a_task_that_waits_for_its_restart_is_not_healthy_however_long_it_waits(
 
 def test_a_rollout_counts_only_what_nodes_have_judged() -> None:
     judge = HealthJudge(make_job(), 0, 0.0)
-    ruled = frozenset({"front"})
+    ruled = {"front": 0}
     for now_s in (0.0, 16.0, 32.0):
         lines, _ = judge.step(now_s, [running()], ruled=ruled)
         assert all("1 of 1 healthy" not in line.text for line in lines)
@@ -127,9 +127,9 @@ def test_progress_is_said_once() -> None:
 
 def test_where_a_rollout_rules_a_failure_is_news_and_nothing_is_late() -> None:
     judge = HealthJudge(make_job(), 0, 0.0)
-    ruled = frozenset({"front"})
+    ruled = {"front": 0}
     lines, verdict = judge.step(0.0, [failed()], ruled=ruled)
-    assert verdict is None and "has failed; the rollout decides" in lines[0].text
+    assert verdict is None and lines[0].text.endswith("has failed")
     assert any("Exit code 3" in line.text for line in lines)
     lines, verdict = judge.step(9999.0, [failed()], ruled=ruled)
     assert verdict is None and not lines

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from daemon.cli.following.judge import Outcome
-from daemon.cli.following.rollout import RolloutWatch, waits_for_a_person
+from daemon.cli.following.rollout import RolloutWatch
 from daemon.model.deployment import Deployment, GroupDeployment
 from daemon.model.enums import DeploymentStatus
 from tests.cli.made import ALLOC_2, failed
@@ -56,11 +56,11 @@ def test_news_are_said_once() -> None:
 
 def test_whose_deadlines_and_failures_count() -> None:
     watch = RolloutWatch("web", 1)
-    assert watch.ruled(row(PLAIN, WAITING)) == {"g0", "g1"} and not watch.ruled(None)
-    assert watch.ruled(row(PLAIN, status=DeploymentStatus.PAUSED)) == {"g0"}
+    assert watch.ruled(row(PLAIN, WAITING)) == {"g0": 0, "g1": 0} and not watch.ruled(None)
+    assert watch.ruled(row(PLAIN, status=DeploymentStatus.PAUSED)) == {"g0": 0}
     assert not watch.ruled(row(PLAIN, status=DeploymentStatus.SUCCESSFUL))
     assert not watch.ruled(row(PLAIN, job_version=4))
-    assert waits_for_a_person(row(WAITING)) and not waits_for_a_person(row(PLAIN))
+    assert row(WAITING).is_promotable and not row(PLAIN).is_promotable
 
 
 def test_a_rollout_that_failed_says_what_its_allocation_said() -> None:

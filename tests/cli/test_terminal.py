@@ -145,7 +145,7 @@ def test_sigterm_restores_the_terminal(agent: ScriptedAgent) -> None:
 
 
 def test_a_table_on_a_terminal_is_coloured(agent: ScriptedAgent) -> None:
-    serve_alloc(agent)
+    agent.on(methods.JOB_LIST, m.JobListResponse(jobs=(make_stub(health="healthy"),)))
     terminal = Terminal("status")
     terminal.wait_for(b"\x1b[32mrunning\x1b[0m")
     assert terminal.end() == 0

@@ -29,7 +29,7 @@ from daemon.model.summary import GroupSummary
 from daemon.model.tasks import TaskEvent, TaskState
 from daemon.rpc.calls.allocs import TaskUsage
 from daemon.rpc.calls.devices import DeviceFigure, DeviceUsage
-from daemon.rpc.calls.jobs import GroupWhy, JobPlanResponse, JobWhyResponse
+from daemon.rpc.calls.jobs import GroupWhy, JobPlanResponse, JobResponse, JobWhyResponse
 from daemon.rpc.calls.nodes import HostStatsResponse, NodeResponse, NodeStub
 from tests.cli.made import (
     ALLOC_2,
@@ -68,7 +68,7 @@ def test_job_list() -> None:
 
 
 def test_one_job() -> None:
-    assert jobs.job_pairs(make_job(), zone=UTC) == [
+    assert jobs.job_pairs(JobResponse(job=make_job()), zone=UTC) == [
         "ID          = web",
         "Name        = web",
         "Submit Date = 2026-01-02T03:04:05Z",

@@ -41,7 +41,7 @@ def test_a_broken_release_is_taken_back(dev_agent: Agent) -> None:
     dev_agent.run("job", "run", file, limit_s=90)
     broken = dev_agent.run("job", "run", "-var", "release=broken", file, check=False, limit_s=90)
     assert broken.returncode == 1, broken.stdout
-    assert re.search(r"the rollout of version 1 is failed", broken.stdout), broken.stdout
+    assert re.search(r"the deployment of version 1 failed", broken.stdout), broken.stdout
 
     def back() -> bool:
         job = dev_agent.json("job", "inspect", "revert")

@@ -15,6 +15,7 @@ from daemon.model.levels import newest
 from daemon.model.resources import AllocatedPort
 from daemon.node.env.interpolate import Interpolator, NodeFacts
 from daemon.node.services.offers import port_in_task
+from daemon.rpc.calls.jobs import JobResponse
 from daemon.scheduler.reconcile.updates import is_destructive
 from tests.scheduler.fleetkit import MiniWorld, make_node
 
@@ -72,7 +73,7 @@ def test_a_plan_shows_the_policy_of_a_group_with_its_numbers_and_blocks():
 
 
 def test_the_status_of_a_job_has_its_description_and_links():
-    assert job_pairs(accepted(job=UI))[-2:] == [
+    assert job_pairs(JobResponse(job=accepted(job=UI)))[-2:] == [
         "Description = The shop",
         "Link        = Docs: https://docs.example",
     ]

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+from daemon.cli.views.why import why as lines
 from daemon.model.enums import ClientStatus, DeploymentStatus
 from daemon.model.tasks import EventType
+from daemon.server.collect import Ages, collectable
 from daemon.server.why import why
 from tests.lifecycle.clusterkit import Cluster, service
 from tests.scheduler.fleetkit import SECOND
 
 
 def said(cluster: Cluster) -> str:
-    answer = why(cluster.state, cluster.job())
+    answer = why(cluster.state, cluster.job(), cluster.state.time_ns)
     return "\n".join([answer.headline, *(line for group in answer.groups for line in group.lines)])
 
 
@@ -23,6 +25,8 @@ def test_canaries_that_wait_for_promotion_are_named() -> None:
     cluster.run(60)
     text = said(cluster)
     assert "version 1 has not reached all of it" in text and "encamp deployment promote" in text
+    shown = lines(why(cluster.state, cluster.job(), cluster.state.time_ns))
+    assert 'Group "web": 3 of 3 running, plus 1 canary' in shown
 
 
 def test_a_rollout_says_how_far_it_is_and_why_it_went_no_further() -> None:
@@ -32,11 +36,12 @@ def test_a_rollout_says_how_far_it_is_and_why_it_went_no_further() -> None:
     cluster.fails = lambda alloc: alloc.job_version == 1
     cluster.submit(service(3, cpu=600, canary=1, progress_deadline_ns=60 * SECOND))
     cluster.run(10)
-    assert "0 of" in said(cluster) or "promoted" in said(cluster)
+    assert "0 of 1 canaries healthy. Without progress it fails in " in said(cluster)
+    assert "promote" not in said(cluster)
     cluster.run(300)
     assert cluster.rollout().status == DeploymentStatus.FAILED
     text = said(cluster)
-    assert "The rollout of version 1 failed" in text and "Run the job again for another try" in text
+    assert "the deployment of version 1 failed" in text and "Run the job again to retry" in text
 
 
 def test_a_replacement_is_promised_only_while_its_evaluation_waits() -> None:
@@ -46,8 +51,7 @@ def test_a_replacement_is_promised_only_while_its_evaluation_waits() -> None:
     [alloc] = cluster.live()
     cluster.report(alloc, ClientStatus.FAILED, why=EventType.TERMINATED)
     cluster.evaluate()
-    [waiting] = cluster.waiting()
-    assert f"it will be replaced by evaluation {waiting.id[:8]}" in said(cluster)
+    assert cluster.waiting() and "it will be replaced in 30s, at 20" in said(cluster)
 
 
 def test_what_a_drain_cannot_move_is_not_called_behind() -> None:
@@ -59,3 +63,23 @@ def test_what_a_drain_cannot_move_is_not_called_behind() -> None:
     cluster.run(30)
     text = said(cluster)
     assert "cannot be moved yet" in text and "version" not in text
+
+
+def test_a_revert_is_explained_for_a_day() -> None:
+    def collected(hours: int) -> list[str]:
+        now_ns = cluster.state.time_ns + hours * 3600 * SECOND
+        return [
+            id_ for each in collectable(cluster.state, now_ns, Ages()) if each for id_ in each.deployments
+        ]
+
+    cluster = Cluster()
+    cluster.submit(service(1))
+    cluster.run(60)
+    cluster.fails = lambda alloc: alloc.job_version == 1
+    cluster.submit(service(1, cpu=600, canary=1, auto_revert=True, progress_deadline_ns=60 * SECOND))
+    cluster.run(300)
+    assert said(cluster).startswith(
+        "the deployment of version 1 failed, and the job was reverted to version 0"
+    )
+    [failed] = [each.id for each in cluster.state.deployments() if each.status == DeploymentStatus.FAILED]
+    assert failed not in collected(23) and failed in collected(25)

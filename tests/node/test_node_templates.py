@@ -111,6 +111,7 @@ async def test_a_change_restarts_the_task_and_does_not_use_up_its_restarts(tmp_p
         assert (folder / "local/file").read_text() == "two" and (folder / "local/other").read_text() == "two!"
         assert state.restarts == 1 and not state.failed
         (why,) = events(server, alloc, "Restart Signaled")
+        assert events(server, alloc, "Restarting") == [why]
         assert why == "Its templates have changed: local/file, local/other"
 
 

@@ -282,9 +282,10 @@ async def test_the_blocking_client(world: World) -> None:
     assert frames == [b"%d" % n for n in range(300)]
 
 
-async def test_nobody_there_says_what_to_do() -> None:
-    with pytest.raises(Unavailable, match="start one with `encamp agent -dev`"):
-        await asyncio.to_thread(Connection.open, "127.0.0.1:1", timeout_s=2)
+async def test_a_named_server_that_is_dead_is_not_replaced_by_a_dev_agent(tmp_path: Path) -> None:
+    with pytest.raises(Unavailable, match="check that it runs") as raised:
+        await asyncio.to_thread(Connection.open, f"ipc://{tmp_path}/agent.sock", timeout_s=2)
+    assert "-dev" not in str(raised.value)
 
 
 async def test_an_ipc_socket_is_private_and_removed(tmp_path: Path) -> None:

@@ -86,7 +86,7 @@ SITUATIONS: list[tuple[str, list[Node], Job, list[str]]] = [
         [make_node("a", attributes={"cpu.arch": "amd64"}), make_node("b")],
         make_job(constraints=(arm,)),
         [
-            "2 nodes removed: ${attr.cpu.arch} = arm64",
+            "2 nodes excluded: ${attr.cpu.arch} = arm64",
             '${attr.cpu.arch} is "amd64"',
             "drop or relax the constraint",
         ],
@@ -95,7 +95,11 @@ SITUATIONS: list[tuple[str, list[Node], Job, list[str]]] = [
         "missing driver",
         [make_node("a")],
         make_job(docker),
-        ["1 node removed: missing driver docker", "it has no driver docker", "add a node with driver docker"],
+        [
+            "1 node excluded: missing driver docker",
+            "it has no driver docker",
+            "add a node with driver docker",
+        ],
     ),
     (
         "unhealthy driver",
@@ -157,7 +161,7 @@ SITUATIONS: list[tuple[str, list[Node], Job, list[str]]] = [
         "distinct_hosts",
         [make_node("a"), make_node("b")],
         make_job(make_group("web", 3), constraints=(Constraint(operand="distinct_hosts"),)),
-        ["1 of 3 allocations found no node", "removed: distinct_hosts", "add a node, lower the count"],
+        ["1 of 3 allocations found no node", "excluded: distinct_hosts", "add a node, lower the count"],
     ),
     (
         "distinct_property",

@@ -20,6 +20,7 @@ from daemon.rpc import messages as m
 from daemon.rpc import methods
 from daemon.server.clock import Clock
 from daemon.server.config import ServerConfig, ServerPorts
+from daemon.server.launcher import Launcher
 from daemon.server.periodic import due, next_ns
 from daemon.server.server import Server
 from tests.server.serverkit import Kit, make_job
@@ -348,3 +349,11 @@ async def test_a_tag_stays_with_the_version_that_has_it(timed: Kit) -> None:
     await timed.call(methods.JOB_DISPATCH, m.JobDispatchRequest(job_id="encode", meta={"format": "x"}))
     [child] = children(timed, "encode")
     assert child.version_tag is None
+
+
+async def test_a_new_leader_warns_of_a_spec_with_two_readings(
+    timed: Kit, caplog: pytest.LogCaptureFixture
+) -> None:
+    await timed.run(cron(spec="*/30 * * * * *"))
+    Launcher(timed.server.context)
+    assert "job default/cron: the cron spec '*/30 * * * * *' has six fields" in caplog.text

@@ -10,6 +10,7 @@ from daemon.cli import alloc_choice, complete
 from daemon.cli.commands.alloc_logs import TAIL_LINES
 from daemon.cli.framework import command, json_option, option
 from daemon.cli.logpump import Source, pump, read_tail
+from daemon.cli.node_stream import NodeStream
 from daemon.cli.session import Session
 from daemon.cli.text import iso, size, table
 from daemon.cli.with_session import with_session
@@ -94,5 +95,5 @@ def _content(
         return
     window = max(64 * 1024, lines * 1024) if lines is not None else count_bytes
     place = {} if window is None else {"offset": window, "origin": "end"}
-    with session.stream(FS_STREAM, follow=follow, **at, **place) as stream:
+    with NodeStream(session, FS_STREAM, follow=follow, **at, **place) as stream:
         pump([Source(stream, show=show, tail=lines, window=window or 0)])

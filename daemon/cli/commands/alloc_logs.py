@@ -11,6 +11,7 @@ from daemon.cli import alloc_choice, complete
 from daemon.cli.console import write_raw
 from daemon.cli.framework import command, option
 from daemon.cli.logpump import Source, pump, read_all, read_tail
+from daemon.cli.node_stream import NodeStream
 from daemon.cli.session import Session
 from daemon.cli.with_session import with_session
 from daemon.model.errors import InvalidInput
@@ -87,7 +88,7 @@ def _print(session: Session, at: dict[str, str], lines: int | None, count_bytes:
     elif count_bytes is not None:
         session.console.write_bytes(read_all(session, FS_LOGS, offset=count_bytes, origin="end", **at))
     else:
-        with session.stream(FS_LOGS, **at) as stream:
+        with NodeStream(session, FS_LOGS, **at) as stream:
             while (data := stream.recv()) is not None:
                 session.console.write_bytes(data)
 
@@ -114,10 +115,10 @@ def follow_source(
     """Follow a log from its start, or from its last bytes or lines."""
     if lines is not None:
         window = max(64 * 1024, lines * 1024)
-        stream = session.stream(FS_LOGS, follow=True, offset=window, origin="end", **at)
+        stream = NodeStream(session, FS_LOGS, follow=True, offset=window, origin="end", **at)
         return Source(stream, show=lambda data: None, tail=lines, window=window)
     if count_bytes is not None:
-        stream = session.stream(FS_LOGS, follow=True, offset=count_bytes, origin="end", **at)
+        stream = NodeStream(session, FS_LOGS, follow=True, offset=count_bytes, origin="end", **at)
     else:
-        stream = session.stream(FS_LOGS, follow=True, **at)
+        stream = NodeStream(session, FS_LOGS, follow=True, **at)
     return Source(stream, show=lambda data: None)

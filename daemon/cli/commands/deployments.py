@@ -1,4 +1,4 @@
-"""`encamp deployment ...`: shows and controls rollouts."""
+"""`encamp deployment ...`: shows and controls deployments."""
 
 from __future__ import annotations
 
@@ -84,7 +84,7 @@ def status(session: Session, deployment: str | None, monitor: bool, verbose: boo
     console.lines(view.whole(row, verbose=verbose, color=console.color))
     if row.status != DeploymentStatus.SUCCESSFUL:
         allocs = session.call(DEPLOYMENT_ALLOCS, id=row.id, namespace=row.namespace).allocations
-        console.section("Trouble", why_bad(allocs, row.job_version))
+        console.section("Trouble", why_bad(allocs, row.job_version, row.status_description))
     if row.active and row.needs_promotion:
         console.line(f"\n`encamp job promote {row.job_id}` promotes its canaries once they are healthy.")
     return 0
@@ -93,7 +93,7 @@ def status(session: Session, deployment: str | None, monitor: bool, verbose: boo
 @command("promote", example="encamp deployment promote 5f3a\nencamp deployment promote -group web 5f3a")
 @click.argument("deployment", shell_complete=complete.deployments)
 @option("-group", "groups", multiple=True, help="Promote only this group. Can be repeated.")
-@option("-detach", "detach", is_flag=True, help="Do not follow the rollout.")
+@option("-detach", "detach", is_flag=True, help="Do not follow the deployment.")
 @verbose_option
 @json_option
 @with_session
@@ -102,7 +102,7 @@ def promote(
 ) -> int:
     """Roll out the new version to the rest, after its canaries. All canaries must be healthy.
 
-    Follows the rollout to its end.
+    Follows the deployment to its end.
     """
     return promoted(session, deployment, groups, detach, verbose, as_json)
 

@@ -54,8 +54,8 @@ job "example" {
       port "http" {}
     }
 
-    # Other programs find the group by this name: `encamp service info example-web`. A rollout waits until the check
-    # passes, and a task whose check fails three times in a row is restarted.
+    # Other programs find the group by this name: `encamp service info example-web`. A deployment waits until the
+    # check passes, and a task whose check fails three times in a row is restarted.
     service {
       name = "example-web"
       port = "http"

@@ -9,7 +9,7 @@ import click
 from daemon.cli import complete, resolve
 from daemon.cli.framework import command, json_option, option
 from daemon.cli.session import Session
-from daemon.cli.text import iso, pairs
+from daemon.cli.text import clean, iso, pairs
 from daemon.cli.with_session import with_session
 from daemon.jobspec.difftypes import JobDiff
 from daemon.model.base import to_json
@@ -32,6 +32,11 @@ def inspect(session: Session, job: str, version: int | None, as_source: bool, as
         answer = session.call(JOB_SOURCE, version=-1 if version is None else version, **at)
         text = answer.submission.source
         session.console.write_bytes((text if text.endswith("\n") else f"{text}\n").encode())
+        for group, count in answer.submission.written_counts.items():
+            session.console.note(
+                f'Group "{clean(group)}" was scaled, and no longer has the count {count} of this text. '
+                "`encamp job run -preserve-counts` keeps the current count."
+            )
         return
     found = session.call(JOB_GET, **at).job if version is None else _version(session, at, version)
     session.console.json(to_json({"Job": found}, indent=2))

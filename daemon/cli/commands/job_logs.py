@@ -14,12 +14,13 @@ from daemon.cli import alloc_choice, complete, resolve
 from daemon.cli.commands.alloc_logs import follow_source
 from daemon.cli.framework import command, option
 from daemon.cli.logpump import Source, pump, read_tail
+from daemon.cli.node_stream import NodeStream
 from daemon.cli.session import Session
 from daemon.cli.tail import Lines
 from daemon.cli.text import paint
 from daemon.cli.with_session import with_session
 from daemon.model.alloc import Allocation
-from daemon.model.errors import EncampError, InvalidInput, NotFound
+from daemon.model.errors import EncampError, InvalidInput, NotFound, Unavailable
 from daemon.rpc.calls.allocs import ALLOC_LIST
 from daemon.rpc.calls.jobs import JOB_GET
 from daemon.rpc.calls.streams import FS_LOGS
@@ -49,7 +50,7 @@ def logs(session: Session, /, job: str, **wishes: Any) -> None:
     """Show the output of all tasks of a job; each line begins with its allocation and task.
 
     Without -f, it shows the existing output and ends. Ended allocations are shown only with -all, or when none is
-    running.
+    running. If the output of a task cannot be read, it shows the rest and exits 1.
     """
     stub = resolve.job(session, job)
     _Logs(session, stub.id, stub.namespace, **wishes).run()
@@ -81,6 +82,9 @@ class _Logs:
         self._pattern = _compile(grep)
         self._seen: set[tuple[str, str, str]] = set()
         self._sources: list[Source] = []
+        #: outputs that could not be read.
+        self._missing = 0
+        self._has_waited = False
 
     def run(self) -> None:
         """Print all output that matches the options."""
@@ -96,6 +100,10 @@ class _Logs:
         if not self._follow:
             for alloc, task, kind in started:
                 self._print(alloc, task, kind)
+            if self._missing:
+                raise Unavailable(
+                    f"the logs are incomplete: {self._missing} of {len(started)} could not be read"
+                )
             return
         try:
             self._open(started)
@@ -149,16 +157,20 @@ class _Logs:
             self._sources.append(source)
 
     def _print(self, alloc: Allocation, task: str, kind: str) -> None:
-        at = {"id": alloc.id, "namespace": alloc.namespace, "task": task, "type": kind}
+        at: dict[str, Any] = {"id": alloc.id, "namespace": alloc.namespace, "task": task, "type": kind}
+        # one wait is enough for all nodes, however many are down
+        at["wait"] = not self._has_waited
         lines = self._cutter(alloc, task)
         try:
             if self._lines is not None:
                 self._write(lines.feed(read_tail(self._session, FS_LOGS, self._lines, **at)))
             else:
-                with self._session.stream(FS_LOGS, **at) as stream:
+                with NodeStream(self._session, FS_LOGS, **at) as stream:
                     while (data := stream.recv()) is not None:
                         self._write(lines.feed(data))
         except EncampError as error:
+            self._missing += 1
+            self._has_waited |= isinstance(error, Unavailable)
             self._session.console.warn(f"{alloc.id[:8]}/{task} {kind}: {error}")
         self._write(lines.end())
 

@@ -29,6 +29,8 @@ FAILED = 255
 def plan(ctx: click.Context, /, file: str, diff: bool, json_output: bool, verbose: bool, **given: Any) -> int:
     """Show what `job run` would change, and what could be placed, without any change.
 
+    A job, group or task that is added or removed is only named; -verbose shows its fields.
+
     Exits 0 when no allocation would change, 1 when some would be created, destroyed or moved, or could not be placed,
     and 255 on an error.
     """

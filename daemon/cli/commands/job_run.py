@@ -87,7 +87,7 @@ def run(
     """Submit a job file, and follow the job until it has reached the requested state.
 
     A service or system job has reached it when all allocations are healthy, that is, when their tasks have run for
-    min_healthy_time, or when canaries wait for promotion. A rollout that fails or is reverted counts as a failure. A
+    min_healthy_time, or when canaries wait for promotion. A deployment that fails or is reverted counts as a failure. A
     batch job has reached it when everything is placed, or, with -wait, when the job is complete. FILE may be `-` for
     stdin.
 

@@ -1,4 +1,4 @@
-"""Versions and rollouts of one job: `encamp job promote`, `deployments`, `revert`, `start` and `tag`."""
+"""Versions and deployments of one job: `encamp job promote`, `deployments`, `revert`, `start` and `tag`."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ REVERT_S = 24 * 3600.0
 @command("promote", example="encamp job promote web")
 @click.argument("job", shell_complete=complete.jobs)
 @option("-group", "groups", multiple=True, help="Promote only this group. Can be repeated.")
-@option("-detach", "detach", is_flag=True, help="Do not follow the rollout.")
+@option("-detach", "detach", is_flag=True, help="Do not follow the deployment.")
 @verbose_option
 @json_option
 @with_session
@@ -34,7 +34,7 @@ def promote(
 ) -> int:
     """Roll out the new version to the rest of a job, after its canaries. All canaries must be healthy.
 
-    Follows the rollout to its end; exits 1 when it fails.
+    Follows the deployment to its end; exits 1 when it fails.
     """
     from daemon.cli.commands.deployments import promoted
 
@@ -53,7 +53,7 @@ def promote(
 @json_option
 @with_session
 def deployments(session: Session, job: str, latest: bool, all_: bool, verbose: bool, as_json: bool) -> None:
-    """List the rollouts of a job, newest first."""
+    """List the deployments of a job, newest first."""
     stub = resolve.job(session, job)
     rows = session.call(JOB_DEPLOYMENTS, id=stub.id, namespace=stub.namespace).deployments
     if not all_:
@@ -72,7 +72,7 @@ def deployments(session: Session, job: str, latest: bool, all_: bool, verbose: b
 @click.argument("version", type=click.IntRange(min=0), required=False)
 @option("-tag", "tag", default="", help="Restore the version with this tag.")
 @option("-prior-version", "prior", type=int, default=None, help="Revert only if this is the current version.")
-@option("-detach", "detach", is_flag=True, help="Do not follow the rollout.")
+@option("-detach", "detach", is_flag=True, help="Do not follow the deployment.")
 @verbose_option
 @json_option
 @with_session

@@ -32,9 +32,16 @@ def show(
     evals = [each for page in session.pages(EVAL_LIST, job=stub.id, **at) for each in page.evaluations]
     latest = session.call(JOB_LATEST_DEPLOYMENT, id=stub.id, **at).deployment
     console = session.console
+    if answer.job.periodic is not None and not answer.job.stop:
+        from daemon.jobspec.cron import changed_meanings
+
+        for warning in changed_meanings(answer.job.periodic):
+            console.warn(warning)
     if as_json:
         whole = {
             "Job": answer.job,
+            "Health": answer.health,
+            "HealthDescription": answer.health_description,
             "Launches": answer.launches,
             "NextLaunch": answer.next_launch_ns,
             "Children": answer.children,
@@ -46,7 +53,7 @@ def show(
         console.json(to_json(whole, indent=2))
         return
     color, verbose_color = console.color, {"verbose": verbose, "color": console.color}
-    console.lines(view.job_pairs(answer.job, color=color))
+    console.lines(view.job_pairs(answer, color=color))
     console.lines(launch_view.launches(answer, time.time_ns(), color=color))
     console.section("Launches", launch_view.runs(answer, all_=verbose, color=color))
     console.section("Summary", view.summary(answer.summary, color=color))

@@ -9,8 +9,10 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from typing import Any, TypeVar
 
+from daemon.cli.following.checks import CheckWatch
 from daemon.cli.following.judge import (
     HealthJudge,
     Outcome,
@@ -25,9 +27,9 @@ from daemon.cli.session import Session
 from daemon.cli.text import iso, many, short, span
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
-from daemon.model.errors import DeadlineExceeded, NotFound, NotLeader, Unavailable
+from daemon.model.errors import DeadlineExceeded, EncampError, NotFound, NotLeader, Unavailable
 from daemon.model.job import Job
-from daemon.rpc.calls.allocs import ALLOC_LIST, EVAL_GET
+from daemon.rpc.calls.allocs import ALLOC_CHECKS, ALLOC_LIST, EVAL_GET
 from daemon.rpc.calls.deployments import DEPLOYMENT_GET, JOB_DEPLOYMENTS
 from daemon.rpc.calls.jobs import JOB_GET
 from daemon.rpc.method import Method
@@ -54,6 +56,7 @@ class Follower:
         #: creation time of the evaluation that was followed last, by the servers' clock, which may differ from ours.
         self._evaluated_ns = 0
         self.allocs: tuple[Allocation, ...] = ()
+        self._watch = AllocWatch(verbose=verbose)
 
     def say(self, lines: Iterable[Line]) -> None:
         """Print lines with the time of day."""
@@ -106,7 +109,7 @@ class Follower:
         until = time.monotonic() + limit_s
         while True:
             self.say([Line(f'Monitoring evaluation "{short(eval_id, self._verbose)}"', info=True)])
-            watch = EvalWatch(eval_id, verbose=self._verbose)
+            watch = EvalWatch(eval_id, self._watch, verbose=self._verbose)
             self._index = 0
             while watch.ended is None:
                 # The evaluation is read first: when it is over, all its allocations exist.
@@ -131,14 +134,12 @@ class Follower:
     def _until(self, job_id: str, step: Callable[[], Verdict | None], limit_s: float) -> Verdict | None:
         """Refresh and call `step` until there is a verdict. Returns None after `limit_s`."""
         until = time.monotonic() + limit_s
-        watch = AllocWatch(verbose=self._verbose)
-        watch.adopt(self.allocs)
-        # allocations that existed before are not news either
-        watch.adopt(self.fetch(ALLOC_LIST, job=job_id).allocations)
+        # allocations that existed before are not news
+        self._watch.adopt(self.fetch(ALLOC_LIST, job=job_id).allocations)
         self._index = 0
         while True:
             self.allocs = self.changed(ALLOC_LIST, job=job_id).allocations
-            self.say(watch.step(self.allocs))
+            self.say(self._watch.step(self.allocs))
             verdict = step()
             if verdict is not None:
                 return self.end(verdict)
@@ -155,6 +156,7 @@ class Follower:
         """
         judge = HealthJudge(job, version, time.monotonic(), self._evaluated_ns)
         rollout = RolloutWatch(job.id, version, until_healthy=until_healthy, verbose=self._verbose)
+        checks = CheckWatch(job, version)
 
         def step() -> Verdict | None:
             # Read after the allocations, so that they include all health reports that the deployment counts. A job that
@@ -171,7 +173,7 @@ class Follower:
             )
             news, ended = rollout.step(row, self.allocs)
             lines, verdict = judge.step(time.monotonic(), self.allocs, ruled=rollout.ruled(row))
-            self.say([*news, *lines])
+            self.say([*news, *lines, *self._poll(checks)])
             if (
                 ended is None
                 and verdict is not None
@@ -184,6 +186,17 @@ class Follower:
             return ended or verdict
 
         return self._until(job.id, step, limit_s) or self._late(job.id, "healthy", limit_s)
+
+    def _poll(self, checks: CheckWatch) -> list[Line]:
+        """Ask nodes for the results of checks. The verdict does not depend on them, so a node may fail to answer."""
+        lines = []
+        for alloc in checks.due(time.monotonic(), self.allocs):
+            with suppress(EncampError):
+                answer = self._session.call(
+                    ALLOC_CHECKS, id=alloc.id, namespace=self._namespace, timeout_s=POLL_S
+                )
+                lines += checks.step(alloc, answer.checks.values())
+        return lines
 
     def rollout(self, deployment_id: str, limit_s: float = ROLLOUT_S) -> Verdict:
         """Follow a deployment to its end. It does not stop at canaries that wait for a person."""
@@ -199,7 +212,7 @@ class Follower:
             lines, verdict = watch.step(row)
             self.say([*lines, *watch.progress(row)])
             if verdict is None and not row.active:
-                text = f'Job "{row.job_id}": version {row.job_version} is rolled out'
+                text = f'Job "{row.job_id}": version {row.job_version} is deployed'
                 verdict = Verdict(Outcome.HEALTHY, text)
             if verdict is not None:
                 return self.end(verdict)

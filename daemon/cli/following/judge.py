@@ -10,12 +10,12 @@ allocations; during a rollout, a failure is therefore only reported, and does no
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
 
 from daemon.cli.following.watch import Line
-from daemon.cli.text import clean, span
+from daemon.cli.text import clean, iso, span
 from daemon.cli.views.allocs import last_words
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
@@ -86,12 +86,14 @@ class HealthJudge:
     _told: set[str] = field(default_factory=set)
 
     def step(
-        self, now_s: float, allocs: Sequence[Allocation], *, ruled: frozenset[str] = frozenset()
+        self, now_s: float, allocs: Sequence[Allocation], *, ruled: Mapping[str, int] | None = None
     ) -> tuple[list[Line], Verdict | None]:
         """Lines for what has changed, and the verdict when there is one.
 
-        `ruled`: groups whose deadlines and failures are decided by a rollout.
+        `ruled`: groups whose deadlines and failures are decided by a deployment, each with the time by which it must
+        make progress, or 0.
         """
+        ruled = ruled or {}
         current = [
             each
             for each in allocs
@@ -103,7 +105,7 @@ class HealthJudge:
         for bad in filter(_unhealthy, current):
             if bad.task_group not in ruled:
                 return [], _unhealthy_verdict(self.job, bad)
-            lines += self._news(bad)
+            lines += self._news(bad, ruled[bad.task_group])
         complete = True
         for group in self.job.task_groups:
             mine = [each for each in current if each.task_group == group.name]
@@ -129,14 +131,21 @@ class HealthJudge:
             )
         return lines, self._success(current) if complete else None
 
-    def _news(self, bad: Allocation) -> list[Line]:
-        """The problem of an allocation that the rollout will replace; reported only once."""
+    def _news(self, bad: Allocation, deadline_ns: int) -> list[Line]:
+        """The problem of an allocation during a deployment; reported only once."""
         if bad.id in self._told:
             return []
         self._told.add(bad.id)
         where = f'Allocation "{bad.id[:8]}" of group "{clean(bad.task_group)}"'
-        head = f"{where} {_ailment(bad)}; the rollout decides what follows"
-        return [Line(head, info=True), *(Line(f"    {text}", bare=True) for text in last_words(bad))]
+        details = last_words(bad)
+        if deadline_ns:
+            details.append(
+                f"The deployment waits for a healthy allocation until {iso(deadline_ns)} (progress_deadline)."
+            )
+        return [
+            Line(f"{where} {_ailment(bad)}", info=True),
+            *(Line(f"    {text}", bare=True) for text in details),
+        ]
 
     def _success(self, current: Sequence[Allocation]) -> Verdict:
         count = len(current)
@@ -207,8 +216,11 @@ def _logs(job_id: str) -> str:
     return f"`encamp job logs -stderr -all {job_id}` shows all that was written."
 
 
-def why_bad(allocs: Iterable[Allocation], version: int) -> list[str]:
-    """The latest events and output of the newest unhealthy allocation of a version, and the commands that show more."""
+def why_bad(allocs: Iterable[Allocation], version: int, known: str) -> list[str]:
+    """The latest events and output of the newest unhealthy allocation of a version, and the commands that show more.
+
+    `known`: as for `last_words`.
+    """
     mine = [each for each in allocs if each.job_version == version]
     bad = [each for each in mine if _unhealthy(each) or (_said(each) is None and _restarts(each))]
     if not bad:
@@ -217,7 +229,7 @@ def why_bad(allocs: Iterable[Allocation], version: int) -> list[str]:
     id_ = newest.id[:8]
     head = f'allocation "{id_}" of group "{clean(newest.task_group)}" {_ailment(newest)}'
     logs = f"`encamp alloc logs -stderr {id_}` shows what it wrote, `encamp job logs -stderr -all {newest.job_id}` all."
-    return [head, *last_words(newest), logs]
+    return [head, *last_words(newest, known), logs]
 
 
 def _unhealthy_verdict(job: Job, alloc: Allocation) -> Verdict:

@@ -38,10 +38,10 @@ class RolloutWatch:
         """
         if deployment is None or deployment.job_version != self.version:
             return [], None
-        lines = self._news(deployment)
         if deployment.status in (DeploymentStatus.FAILED, DeploymentStatus.CANCELLED):
-            return lines, self._ended(deployment, allocs)
-        if not self.until_healthy and waits_for_a_person(deployment):
+            return [], self._ended(deployment, allocs)
+        lines = self._news(deployment)
+        if not self.until_healthy and deployment.is_promotable:
             return lines, self._promotable(deployment)
         return lines, None
 
@@ -62,11 +62,11 @@ class RolloutWatch:
             lines.append(Line(f'Group "{clean(name)}": {group.healthy_allocs} of {wanted} healthy{bad}'))
         return lines
 
-    def ruled(self, deployment: Deployment | None) -> frozenset[str]:
-        """Groups whose deadlines and failures are decided by the deployment."""
+    def ruled(self, deployment: Deployment | None) -> dict[str, int]:
+        """Groups whose deadlines and failures are decided by the deployment, with their progress deadlines."""
         if deployment is None or not deployment.active or deployment.job_version != self.version:
-            return frozenset()
-        return frozenset(deployment.task_groups)
+            return {}
+        return {name: group.require_progress_by_ns for name, group in deployment.task_groups.items()}
 
     def _news(self, deployment: Deployment) -> list[Line]:
         words = f"{deployment.status}: {deployment.status_description}".rstrip(": ")
@@ -77,12 +77,13 @@ class RolloutWatch:
 
     def _ended(self, deployment: Deployment, allocs: Sequence[Allocation]) -> Verdict:
         id_ = deployment.id[:8]
+        how = "failed" if deployment.status == DeploymentStatus.FAILED else "was cancelled"
         return Verdict(
             Outcome.FAILED,
-            f'Job "{self.job_id}": the rollout of version {self.version} is {deployment.status}',
+            f'Job "{self.job_id}": the deployment of version {self.version} {how}',
             (
                 clean(deployment.status_description),
-                *why_bad(allocs, self.version),
+                *why_bad(allocs, self.version, deployment.status_description),
                 f"`encamp deployment status {id_}` and `encamp job status {self.job_id}` show more.",
             ),
         )
@@ -93,17 +94,5 @@ class RolloutWatch:
         return Verdict(
             Outcome.PROMOTABLE,
             f'Job "{self.job_id}": {count} {verb} for promotion',
-            (f"`encamp job promote {self.job_id}` rolls version {self.version} out to the rest.",),
+            (f"`encamp job promote {self.job_id}` deploys version {self.version} to the rest.",),
         )
-
-
-def waits_for_a_person(deployment: Deployment) -> bool:
-    """True when all canaries are healthy and a person must promote them."""
-    waiting = [
-        group
-        for group in deployment.task_groups.values()
-        if group.desired_canaries > 0 and not group.promoted
-    ]
-    return bool(waiting) and all(
-        not group.auto_promote and group.healthy_allocs >= group.desired_canaries for group in waiting
-    )

@@ -11,16 +11,14 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from daemon.cli.text import clean, short
-from daemon.cli.views.allocs import quoted
+from daemon.cli.views.allocs import quoted, source_lines
 from daemon.cli.views.metrics import failures
 from daemon.model.alloc import Allocation
 from daemon.model.enums import Trigger
 from daemon.model.evaluation import Evaluation
-from daemon.model.tasks import EventType
+from daemon.model.tasks import START_FAILURES, WAITS, EventType
 from daemon.rpc.calls.allocs import EvalResponse
 
-#: events of tasks that have not started yet, and say what they wait for.
-_WAITS = (EventType.TEMPLATE, EventType.DOWNLOADING)
 #: lines for one step; a job with a million allocations is not listed one by one.
 LINES_MAX = 30
 
@@ -47,10 +45,13 @@ class AllocWatch:
         self._quoted: set[tuple[str, str]] = set()
 
     def adopt(self, allocs: Iterable[Allocation]) -> None:
-        """Take these allocations as known: they are reported only when they change."""
+        """Take allocations that are new to this watch as known: they are reported only when they change."""
         for alloc in allocs:
-            self._said.setdefault(alloc.id, str(alloc.client_status))
-            self._restarted(alloc, quote=False)
+            if alloc.id not in self._said:
+                self._said[alloc.id] = str(alloc.client_status)
+                self._restarts.update(
+                    {(alloc.id, name): each.restarts for name, each in alloc.task_states.items()}
+                )
 
     def step(self, allocs: Iterable[Allocation]) -> list[Line]:
         """Lines for all changes, oldest allocation first."""
@@ -70,22 +71,31 @@ class AllocWatch:
             lines.append(Line(f"... and {hidden} more allocations changed"))
         return lines
 
-    def _restarted(self, alloc: Allocation, *, quote: bool = True) -> list[str]:
-        """Tasks that have ended since the last step, how they ended, when they restart, and what they wrote last."""
+    def _restarted(self, alloc: Allocation) -> list[str]:
+        """Tasks that have ended or failed to start since the last step: why, when they restart, and what they wrote."""
         news = []
         for name, state in sorted(alloc.task_states.items()):
-            before = self._restarts.get((alloc.id, name), 0)
+            # an allocation that was updated in place has restarts from before this watch
+            before = self._restarts.get((alloc.id, name), 0 if state.waits_for_restart else state.restarts)
             self._restarts[alloc.id, name] = state.restarts
-            if state.restarts > before and state.waits_for_restart:
-                told = {event.type: event.display_message for event in state.events}
-                words = [told.get(EventType.TERMINATED, ""), told.get(EventType.RESTARTING, "")]
-                how = ". ".join(clean(each) for each in words if each)
-                news.append(
-                    f'Task "{clean(name)}" of allocation "{short(alloc.id, self._verbose)}" has ended: {how}'
-                )
-                if quote and state.last_stderr and (alloc.task_group, name) not in self._quoted:
-                    self._quoted.add((alloc.task_group, name))
-                    news += quoted(state)
+            # the verdict reports a task that has failed for good
+            if state.restarts <= before or state.failed:
+                continue
+            cause = state.cause
+            restart = next(
+                (each for each in reversed(state.events) if each.type == EventType.RESTARTING), None
+            )
+            how = ". ".join(
+                dict.fromkeys(clean(each.lines[0]) for each in (cause, restart) if each is not None)
+            )
+            verb = "could not start" if cause is not None and cause.type in START_FAILURES else "has ended"
+            news.append(
+                f'Task "{clean(name)}" of allocation "{short(alloc.id, self._verbose)}" {verb}: {how}'
+            )
+            details = [*(source_lines(cause) if cause is not None else ()), *quoted(state)]
+            if details and (alloc.task_group, name) not in self._quoted:
+                self._quoted.add((alloc.task_group, name))
+                news += details
         return news
 
     def _waiting(self, alloc: Allocation) -> list[str]:
@@ -93,7 +103,7 @@ class AllocWatch:
         news = []
         for name, state in sorted(alloc.task_states.items()):
             last = state.events[-1] if state.events else None
-            waits = last is not None and last.type in _WAITS and not state.started_at_ns
+            waits = last is not None and last.type in WAITS and not state.started_at_ns
             said = last.display_message if last is not None and waits else ""
             if said and said != self._waits.get((alloc.id, name)):
                 where = f'Task "{clean(name)}" of allocation "{short(alloc.id, self._verbose)}"'
@@ -114,11 +124,12 @@ class AllocWatch:
 class EvalWatch:
     """Reports what happens to one evaluation until it is over."""
 
-    def __init__(self, eval_id: str, *, verbose: bool = False) -> None:
+    def __init__(self, eval_id: str, allocs: AllocWatch | None = None, *, verbose: bool = False) -> None:
+        """`allocs`: the watch that continues after the evaluation, so that no change is lost in between."""
         self.eval_id = eval_id
         self._verbose = verbose
         self._status = ""
-        self._allocs = AllocWatch(verbose=verbose)
+        self._allocs = allocs or AllocWatch(verbose=verbose)
         self.ended: Evaluation | None = None
 
     def step(self, answer: EvalResponse, allocs: Iterable[Allocation]) -> list[Line]:

@@ -9,7 +9,7 @@ from daemon.cli.text import Cell, age, clean, iso, pairs, short, size, status, t
 from daemon.cli.views.devices import of_task
 from daemon.model.alloc import Allocation
 from daemon.model.job import Job
-from daemon.model.tasks import EventType, TaskEvent, TaskState
+from daemon.model.tasks import START_FAILURES, EventType, TaskEvent, TaskState
 from daemon.rpc.calls.allocs import TaskUsage
 
 
@@ -150,10 +150,11 @@ def _task_times(state: TaskState, color: bool, zone: tzinfo | None) -> list[str]
 
 def events(listed: tuple[TaskEvent, ...], *, color: bool = False, zone: tzinfo | None = None) -> list[str]:
     """Events of a task, newest first."""
-    rows: list[list[Cell]] = [
-        [iso(event.time_ns, zone), event.type, event_text(event)]
-        for event in sorted(listed, key=lambda event: -event.time_ns)
-    ]
+    rows: list[list[Cell]] = []
+    for event in sorted(listed, key=lambda event: -event.time_ns):
+        first, *rest = event_text(event).splitlines() or [""]
+        rows.append([iso(event.time_ns, zone), event.type, first])
+        rows += [[" ", " ", line] for line in rest if line]
     return table(("Time", "Type", "Description"), rows, color=color) if rows else ["(none yet)"]
 
 
@@ -165,16 +166,7 @@ def event_text(event: TaskEvent) -> str:
 
 
 #: events that state a cause; the other events are consequences.
-_TELLING = frozenset(
-    {
-        EventType.DRIVER_FAILURE,
-        EventType.SETUP_FAILURE,
-        EventType.FAILED_DOWNLOAD,
-        EventType.FAILED_VALIDATION,
-        EventType.DISK_EXCEEDED,
-        EventType.MAX_RUN_DURATION,
-    }
-)
+_TELLING = START_FAILURES | {EventType.DISK_EXCEEDED, EventType.MAX_RUN_DURATION}
 
 
 def quoted(state: TaskState) -> list[str]:
@@ -182,19 +174,38 @@ def quoted(state: TaskState) -> list[str]:
     return [f"  | {clean(line)}" for line in state.last_stderr]
 
 
-def last_words(alloc: Allocation) -> list[str]:
-    """For an allocation in trouble: the newest event of each task that states a cause, and the task's last output."""
+def source_lines(event: TaskEvent) -> list[str]:
+    """The lines after the first one of an event: the place of an error in its source."""
+    return [f"  {clean(line)}" for line in event.lines[1:]]
+
+
+def last_words(alloc: Allocation, known: str = "") -> list[str]:
+    """For an allocation in trouble: the newest event of each task that states a cause, and the task's last output.
+
+    `known`: a text that the user has just read; causes that it contains are not repeated.
+    """
+    causes = [(name, state, _cause(state)) for name, state in sorted(alloc.task_states.items())]
     lines: list[str] = []
-    for name, state in sorted(alloc.task_states.items()):
-        told = [event for event in state.events if event.type in _TELLING or event.exit_code or event.signal]
-        told = told or [event for event in state.events if event.fails_task]
-        told = told or [event for event in state.events if event_text(event)]
-        if told and (state.failed or state.state != "running" or state.restarts):
-            event = max(told, key=lambda event: event.time_ns)
-            lines.append(
-                f'Task "{clean(name)}": {event.type}: {clean(event_text(event)) or f"exit code {event.exit_code}"}'
-            )
-            lines += quoted(state)
-    if not lines and alloc.client_description:
-        lines.append(clean(alloc.client_description))
-    return lines
+    for name, state, event in causes:
+        if event is not None:
+            text = event_text(event).partition("\n")[0] or f"exit code {event.exit_code}"
+            if text not in known:
+                lines.append(f'Task "{clean(name)}": {event.type}: {clean(text)}')
+            lines += [*source_lines(event), *quoted(state)]
+    if any(event is not None for _, _, event in causes):
+        return lines
+    events = (event for state in alloc.task_states.values() for event in state.events)
+    verdict = next((event_text(event) for event in events if event.type == EventType.ALLOC_UNHEALTHY), "")
+    text = verdict or alloc.client_description
+    return [] if text in known else [clean(text)]
+
+
+def _cause(state: TaskState) -> TaskEvent | None:
+    """The event that says why a task is in trouble; None for a task that simply runs."""
+    if state.state == "running" and not state.failed and not state.restarts:
+        return None
+    told = [event for event in state.events if event.type in _TELLING or event.exit_code or event.signal]
+    told = told or [event for event in state.events if event.fails_task]
+    told = told or [event for event in state.events if event_text(event)]
+    event = max(told, key=lambda event: event.time_ns, default=None)
+    return state.cause if event is not None and event is state.last_end else event

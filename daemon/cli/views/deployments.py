@@ -20,15 +20,11 @@ def deployment_list(rows: Sequence[Deployment], *, verbose: bool = False, color:
             row.job_id,
             str(row.job_version),
             status(row.status),
-            row.status_description if verbose else _cut(row.status_description),
+            row.status_description,
         ]
         for row in rows
     ]
     return table(header, cells, color=color)
-
-
-def _cut(text: str, most: int = 34) -> str:
-    return text if len(text) <= most else f"{text[: most - 3]}..."
 
 
 def deployment_pairs(row: Deployment, *, verbose: bool = False, color: bool = False) -> list[str]:

@@ -7,19 +7,29 @@ from datetime import tzinfo
 from typing import TYPE_CHECKING
 
 from daemon.cli.text import Cell, age, iso, pairs, short, status, table
-from daemon.model.enums import ClientStatus
+from daemon.model.enums import ClientStatus, JobHealth
 from daemon.model.summary import GroupSummary
 
 if TYPE_CHECKING:
     from daemon.model.alloc import Allocation
     from daemon.model.evaluation import Evaluation
-    from daemon.model.job import Job
     from daemon.rpc.calls.job_list import JobStub
+    from daemon.rpc.calls.jobs import JobResponse
 
 
-def status_word(word: str, stop: bool) -> Cell:
-    """The status; for a job that a user has stopped, with that reason."""
-    return f"{word} (stopped)" if stop and word == "dead" else status(word)
+def status_word(word: str, stop: bool, health: str, groups: Mapping[str, GroupSummary]) -> Cell:
+    """The status for people. A job is not called running before anything of it runs, and is green only if it is well.
+
+    `health` is "" from an older server; then only the counts are known.
+    """
+    if stop and word == "dead":
+        return f"{word} (stopped)"
+    if word != "running":
+        return status(word)
+    if health in (JobHealth.PENDING, JobHealth.BLOCKED, JobHealth.FAILED):
+        return status("pending")
+    is_well = health == JobHealth.HEALTHY if health else any(group.running for group in groups.values())
+    return status(word) if is_well else str(word)
 
 
 def job_list(
@@ -35,11 +45,16 @@ def job_list(
             stub.id,
             stub.type,
             str(stub.priority),
-            status_word(stub.status, stub.stop),
+            status_word(stub.status, stub.stop, stub.health, stub.job_summary),
             iso(stub.submit_time_ns, zone),
         ]
         for stub in shown
     ]
+    if any(stub.health for stub in shown):
+        # last, because scripts count columns
+        header.append("Health")
+        for row, stub in zip(rows, shown, strict=True):
+            row.append(status(stub.health))
     if all_namespaces:
         header.insert(1, "Namespace")
         for row, stub in zip(rows, shown, strict=True):
@@ -47,8 +62,9 @@ def job_list(
     return table(header, rows, color=color)
 
 
-def job_pairs(job: Job, *, color: bool = False, zone: tzinfo | None = None) -> list[str]:
+def job_pairs(answer: JobResponse, *, color: bool = False, zone: tzinfo | None = None) -> list[str]:
     """The facts of one job."""
+    job = answer.job
     items: list[tuple[str, Cell]] = [
         ("ID", job.id),
         ("Name", job.name or job.id),
@@ -59,8 +75,12 @@ def job_pairs(job: Job, *, color: bool = False, zone: tzinfo | None = None) -> l
         ("Namespace", job.namespace),
         ("Node Pool", job.node_pool),
         ("Version", str(job.version)),
-        ("Status", status_word(job.status, job.stop)),
+        ("Status", status_word(job.status, job.stop, answer.health, answer.summary)),
     ]
+    if answer.health:
+        items.append(("Health", status(answer.health)))
+    if answer.health_description:
+        items.append(("Health Description", answer.health_description))
     if job.status_description:
         items.append(("Status Description", job.status_description))
     if job.periodic is not None:

@@ -42,7 +42,7 @@ def plan(
     """The whole output of `job plan`."""
     lines: list[str] = []
     if with_diff and answer.diff is not None:
-        lines += [*diff_lines(answer.diff, color=color, verbose=verbose), ""]
+        lines += [*diff_lines(answer.diff, color=color, verbose=verbose, brief=not verbose), ""]
     lines += [title("Scheduler dry-run:", color=color)]
     for name in sorted(answer.annotations):
         words = group_words(answer.annotations[name])
@@ -68,11 +68,13 @@ _MARK = re.compile(r"^( *)(\+/-|\+|-)(?= )")
 _MARK_STYLE = {"+": "green", "-": "red", "+/-": "yellow"}
 
 
-def diff_lines(diff: JobDiff, *, color: bool = False, verbose: bool = False) -> list[str]:
+def diff_lines(
+    diff: JobDiff, *, color: bool = False, verbose: bool = False, brief: bool = False
+) -> list[str]:
     """The tree of changes."""
     from daemon.jobspec.render import render_diff
 
-    lines = render_diff(diff, verbose=verbose).splitlines()
+    lines = render_diff(diff, verbose=verbose, brief=brief).splitlines()
     if not color:
         return lines
     return [

@@ -9,7 +9,7 @@ from daemon.rpc.calls.jobs import GroupWhy, JobWhyResponse
 
 def why(answer: JobWhyResponse, *, color: bool = False) -> list[str]:
     """The headline, then the groups with their missing allocations and the reasons."""
-    style = "green" if answer.ok else "yellow"
+    style = "green" if answer.ok and answer.health in ("", "healthy", "complete") else "yellow"
     headline = answer.headline or (
         "everything that was asked for runs" if answer.ok else f"status {answer.status}"
     )
@@ -22,8 +22,11 @@ def why(answer: JobWhyResponse, *, color: bool = False) -> list[str]:
 
 
 def _group(group: GroupWhy, color: bool) -> list[str]:
-    heading = f'Group "{clean(group.group)}": {group.running} of {group.desired} running'
-    if (done := group.desired - group.running - group.missing) > 0:
+    running = group.running - group.canaries
+    heading = f'Group "{clean(group.group)}": {running} of {group.desired} running'
+    if group.canaries:
+        heading += f", plus {group.canaries} {'canary' if group.canaries == 1 else 'canaries'}"
+    if (done := group.desired - running - group.missing) > 0:
         heading += f", {done} done"
     if group.missing:
         heading += f", {group.missing} missing"

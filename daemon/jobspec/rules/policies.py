@@ -159,7 +159,7 @@ def _check_rollout(update: UpdateStrategy, job_type: JobType, report: Report) ->
             f"healthy_deadline ({format_duration(update.healthy_deadline_ns)}) must be less than"
             f" progress_deadline ({format_duration(deadline_ns)})"
         )
-        advice = "progress_deadline = 0 means: the first unhealthy allocation ends the rollout"
+        advice = "progress_deadline = 0 means: the first unhealthy allocation fails the deployment"
         report.error("progress_deadline", message, advice)
     report.need(update.canary >= 0, "canary", "canary cannot be negative")
     if job_type is JobType.SYSTEM:

@@ -33,8 +33,8 @@ def check_group_services(group: TaskGroup, report: Report) -> None:
         _check_services(task.services, known, ("auto", "host", "driver"), inner)
     waits = group.shutdown_delay_ns or any(task.shutdown_delay_ns for task in group.tasks)
     if group.all_services and not waits:
-        message = "the services go at the same moment as their tasks: clients may still send requests"
-        report.warn("", message, 'shutdown_delay = "5s" lets them finish first')
+        message = "tasks are stopped as soon as their services are deregistered, while clients may still send requests"
+        report.warn("", message, 'shutdown_delay = "5s" gives clients time to notice')
 
 
 def _check_services(

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from daemon.model.tasks import WAITS
 from daemon.node.runner.records import Phase
 from daemon.node.runner.specs import SIDECARS, HealthSpec, Role
 from daemon.node.runner.task_core import TaskCore
@@ -45,8 +46,16 @@ def healthy_since_ns(tasks: Iterable[TaskCore], rules: HealthSpec, checks_good_n
 def why_not(tasks: Iterable[TaskCore], checks: str = "") -> str:
     """The tasks that are not in the required state, as a message; else what is wrong with the checks."""
     bad = [
-        f"{task.spec.name!r} is {task.record.phase}"
+        _state_of(task)
         for task in tasks
         if task.spec.role != Role.POSTSTOP and task.record.phase not in (Phase.RUNNING, Phase.DEAD)
     ]
     return ", ".join(bad) or checks or "its tasks have not been running long enough without a break"
+
+
+def _state_of(task: TaskCore) -> str:
+    """The phase of a task that does not run, with what it waits for or why it last ended."""
+    state = task.record.state
+    reason = state.events[-1] if state.events and state.events[-1].type in WAITS else state.cause
+    phase = f"{task.spec.name!r} is {task.record.phase}"
+    return f"{phase}: {reason.lines[0]}" if reason is not None else phase

@@ -244,7 +244,7 @@ class TaskCore:
         if self.record.phase == Phase.DELAYING:
             effects.append(CancelTimer(task=self.spec.name, timer=Timer.SHUTDOWN_DELAY))
         if self._comes_again:
-            return [*effects, *self._restarted(now_ns, "Restarted as asked", After.AGAIN)]
+            return [*effects, *self._restarted(now_ns, words.restart_reason(self.record.state), After.AGAIN)]
         effects.append(self._destroy())
         if self.record.killed:
             if started:

@@ -143,6 +143,12 @@ def restarting(now_ns: int, delay_ns: int, reason: str) -> TaskEvent:
     )
 
 
+def restart_reason(state: TaskState) -> str:
+    """Why a task is restarted that has not failed: a user, or a change of its templates or identities."""
+    signaled = (event.message for event in reversed(state.events) if event.type == EventType.RESTART_SIGNALED)
+    return next(signaled, "") or "A restart was requested"
+
+
 def not_restarting(now_ns: int, reason: str, *, fails: bool) -> TaskEvent:
     """The task will not start again."""
     return TaskEvent(

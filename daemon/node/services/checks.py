@@ -12,7 +12,7 @@ from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from daemon.model.service import Health
+from daemon.model.service import Health, check_title
 from daemon.node.services.offers import Watched
 from daemon.node.services.probes import Result
 
@@ -121,7 +121,7 @@ class Checks:
 
 
 def _named(seen: _Seen) -> str:
-    return f'check "{seen.watched.check.name}" of service "{seen.watched.service}"'
+    return check_title(seen.watched.service, seen.watched.check.name)
 
 
 def _said(seen: _Seen) -> str:

@@ -77,6 +77,10 @@ class JobResponse(Answer, frozen=True, kw_only=True):
     launches: Launches | None = None
     next_launch_ns: int = 0
     children: JobChildren | None = None
+    #: as in JobStub.
+    health: str = ""
+    #: why the job was reverted automatically, if it was.
+    health_description: str = ""
 
 
 class JobVersionsResponse(Answer, frozen=True, kw_only=True):
@@ -190,6 +194,8 @@ class GroupWhy(Wire, frozen=True, kw_only=True):
     desired: int = 0
     running: int = 0
     missing: int = 0
+    #: of `running`: those that run in addition to the desired ones until they are promoted.
+    canaries: int = 0
     lines: tuple[str, ...] = ()
     metric: AllocMetric | None = None
 
@@ -203,6 +209,8 @@ class JobWhyResponse(Answer, frozen=True, kw_only=True):
     headline: str = ""
     groups: tuple[GroupWhy, ...] = ()
     blocked_eval: str = ""
+    #: as in JobStub.
+    health: str = ""
 
 
 JOB_REGISTER = method("Job.Register", JobRegisterRequest, JobRegisterResponse, write=True)

@@ -74,10 +74,10 @@ def explain_group(job: Job, name: str, metric: AllocMetric, missing: int = 0) ->
 
 
 def explain_metric(job: Job, metric: AllocMetric) -> list[str]:
-    """What removed the nodes, the nearest miss, and what would help."""
+    """What excluded the nodes, the nearest miss, and what would help."""
     lines = _location(job, metric)
     for reason, count in sorted(metric.constraint_filtered.items(), key=lambda item: (-item[1], item[0])):
-        lines.append(f"{_plural(count, 'node')} removed: {reason}")
+        lines.append(f"{_plural(count, 'node')} excluded: {reason}")
     for dimension, count in sorted(metric.dimension_exhausted.items(), key=lambda item: (-item[1], item[0])):
         words = _SHORTAGES.get(dimension, f"{dimension} in use")
         lines.append(f"{_plural(count, 'node')} without room: {words}")

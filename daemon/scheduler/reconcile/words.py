@@ -10,7 +10,7 @@ MIGRATING = "it is being moved to another node"
 RESCHEDULED = "it failed and is replaced by its reschedule policy"
 UPDATED = "it is replaced because of an update of the job"
 TAKEN_OVER = "a promoted canary has taken its place"
-NOT_PROMOTED = "it is a canary of a rollout that has ended without promotion"
+NOT_PROMOTED = "it is a canary of a deployment that has ended without promotion"
 CANARY_MOVED = "it is a canary on a node that is being drained; another takes its place"
 #: only for system jobs.
 NOT_TARGETED = "the job does not ask for this node any more"

@@ -11,14 +11,10 @@ from collections.abc import Iterable, Mapping
 
 from daemon.model.alloc import Allocation
 from daemon.model.job import TaskGroup
-from daemon.model.tasks import EventType, TaskEvent, TaskState
+from daemon.model.tasks import EventType
 
 #: how many allocations in a row must fail in the same way: with a version to revert to, and without one.
 SAME_BEFORE_REVERT, SAME = 2, 3
-_ENDS = (
-    *(EventType.TERMINATED, EventType.DRIVER_FAILURE),
-    *(EventType.SETUP_FAILURE, EventType.FAILED_DOWNLOAD),
-)
 
 
 def why_hopeless(
@@ -53,30 +49,29 @@ def _patience(name: str, group: TaskGroup | None) -> float:
 
 def _ends(alloc: Allocation) -> dict[str, tuple[str, int, int]]:
     """How its failed tasks ended."""
-    ends = {name: _end(state) for name, state in alloc.task_states.items() if state.failed}
+    ends = {name: state.last_end for name, state in alloc.task_states.items() if state.failed}
     return {name: (end.type, end.exit_code, end.signal) for name, end in ends.items() if end is not None}
 
 
-def _end(state: TaskState) -> TaskEvent | None:
-    return next((event for event in reversed(state.events) if event.type in _ENDS), None)
-
-
 def _words(alloc: Allocation, name: str) -> str:
-    """How a task ended last. If the node stopped it, for a failing check, that says more than its exit code."""
-    state = alloc.task_states[name]
-    end = _end(state)
-    if end is None:
-        return "it never ran"
-    for event in reversed(state.events[: state.events.index(end)]):
-        if event.type == EventType.RESTART_SIGNALED and end.type == EventType.TERMINATED:
-            return event.display_message
-        if event.type == EventType.STARTED or event.type in _ENDS:
-            break
-    return end.display_message or end.type
+    """Why a task ended last."""
+    cause = alloc.task_states[name].cause
+    return cause.lines[0] if cause is not None else "it never ran"
+
+
+def cause_of(alloc: Allocation) -> str:
+    """Why an allocation has failed or is unhealthy; "": its node has given no reason."""
+    states = sorted(alloc.task_states.items())
+    for name, state in states:
+        if state.failed and state.cause is not None:
+            return f"task {name!r}: {_words(alloc, name)}"
+    verdicts = (
+        event for _, state in states for event in state.events if event.type == EventType.ALLOC_UNHEALTHY
+    )
+    return next((event.lines[0] for event in verdicts), "")
 
 
 def why_unhealthy(allocs: Iterable[Allocation]) -> str:
-    """The newest reason that a node gave for one of these, in brackets; "": there is none."""
-    events = (event for alloc in allocs for state in alloc.task_states.values() for event in state.events)
-    said = [(each.time_ns, each.display_message) for each in events if each.type == EventType.ALLOC_UNHEALTHY]
-    return f" ({max(said)[1]})" if said else ""
+    """The first cause among these allocations, in brackets; "": there is none."""
+    oldest_first = sorted(allocs, key=lambda alloc: (alloc.create_index, alloc.name))
+    return next((f" ({cause})" for cause in map(cause_of, oldest_first) if cause), "")

@@ -14,7 +14,7 @@ from daemon.rpc import messages as m
 from daemon.rpc import methods
 from daemon.rpc.dispatch import Caller, Dispatcher
 from daemon.server.context import ServerContext
-from daemon.server.queries import blocking, namespace_of, page, resolve
+from daemon.server.queries import blocking, check_namespace, namespace_of, page, resolve
 from daemon.state.allocs.newest import Found, Wanted, index_of_key
 from daemon.state.commands import AllocTransition
 
@@ -42,6 +42,7 @@ class AllocEndpoints:
     async def list(self, request: m.AllocListRequest, caller: Caller) -> m.AllocListResponse:
         """Allocations of a job, a node, an evaluation, or all; newest first."""
         state = self._context.state
+        check_namespace(state, request)
 
         def read() -> m.AllocListResponse:
             found: Iterable[Found]

@@ -12,7 +12,7 @@ from daemon.rpc import messages as m
 from daemon.rpc import methods
 from daemon.rpc.dispatch import Caller, Dispatcher, require
 from daemon.server.context import ServerContext
-from daemon.server.queries import blocking, namespace_of, page, resolve
+from daemon.server.queries import blocking, check_namespace, namespace_of, page, resolve
 from daemon.state.changes import DeploymentChanged
 from daemon.state.commands import (
     AnyCommand,
@@ -21,8 +21,8 @@ from daemon.state.commands import (
     DeploymentStatusUpdate,
 )
 
-PAUSED = "the rollout was paused by hand"
-FAILED = "the rollout was failed by hand"
+PAUSED = "the deployment was paused by hand"
+FAILED = "the deployment was failed by hand"
 
 
 class DeploymentEndpoints:
@@ -48,6 +48,7 @@ class DeploymentEndpoints:
     async def list(self, request: m.DeploymentListRequest, caller: Caller) -> m.DeploymentListResponse:
         """Deployments, newest first."""
         state = self._context.state
+        check_namespace(state, request)
 
         def read() -> m.DeploymentListResponse:
             namespace = namespace_of(request.namespace)

@@ -7,7 +7,7 @@ from daemon.rpc import messages as m
 from daemon.rpc import methods
 from daemon.rpc.dispatch import Caller, Dispatcher
 from daemon.server.context import ServerContext
-from daemon.server.queries import blocking, namespace_of, page, resolve
+from daemon.server.queries import blocking, check_namespace, namespace_of, page, resolve
 from daemon.server.why import explanations
 
 
@@ -25,6 +25,7 @@ class EvalEndpoints:
     async def list(self, request: m.EvalListRequest, caller: Caller) -> m.EvalListResponse:
         """Evaluations, newest first."""
         state = self._context.state
+        check_namespace(state, request)
 
         def read() -> m.EvalListResponse:
             namespace = namespace_of(request.namespace)

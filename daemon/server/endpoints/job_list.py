@@ -14,7 +14,7 @@ import msgspec
 from msgspec.structs import replace
 
 from daemon.model.base import encode
-from daemon.model.enums import JobStatus
+from daemon.model.enums import JobHealth, JobStatus
 from daemon.model.errors import NotFound
 from daemon.model.job import Job
 from daemon.model.launch import Launches, Run
@@ -23,8 +23,9 @@ from daemon.rpc import messages as m
 from daemon.rpc import methods
 from daemon.rpc.dispatch import Caller, Dispatcher, require
 from daemon.server.context import ServerContext, is_parent
+from daemon.server.job_health import counts_of, health_of, revert_notice
 from daemon.server.periodic import next_ns
-from daemon.server.queries import PAGE_MAX, blocking, namespace_of
+from daemon.server.queries import PAGE_MAX, blocking, check_namespace, namespace_of
 from daemon.state.job_index import JobKey
 
 #: separates namespace and id in a page's token; neither can contain it.
@@ -39,7 +40,7 @@ class JobListEndpoints:
     def __init__(self, context: ServerContext) -> None:
         self._context = context
         #: (namespace, id) -> the rows from which a stub was made, and the encoded stub.
-        self._shown: dict[JobKey, tuple[Job, JobSummary, msgspec.Raw]] = {}
+        self._shown: dict[JobKey, tuple[Job, JobSummary, JobHealth, msgspec.Raw]] = {}
         #: the calendar with which the times in these stubs were converted.
         self._calendar = context.state.calendar
 
@@ -51,16 +52,17 @@ class JobListEndpoints:
     async def list(self, request: m.JobListRequest, caller: Caller) -> m.JobListResponse:
         """Jobs whose id begins with the prefix, with the counts of their groups."""
         state = self._context.state
+        check_namespace(state, request)
 
         def read() -> m.JobListResponse:
             size = request.per_page if 0 < request.per_page <= PAGE_MAX else PAGE_MAX
             taken: list[msgspec.Raw] = []
-            token = ""
+            token, now_ns = "", self._context.clock.now_ns()
             for key, job, summary in self._found(request):
                 if len(taken) == size:
                     token = _JOINT.join(key)
                     break
-                taken.append(self._stub(key, job, summary))
+                taken.append(self._stub(key, job, summary, now_ns))
             jobs = cast(tuple[m.JobStub, ...], tuple(taken))
             return m.JobListResponse(index=state.table_index("jobs"), jobs=jobs, next_token=token)
 
@@ -82,23 +84,28 @@ class JobListEndpoints:
             if (not prefix or key[1].startswith(prefix)) and (not parent or parent == job.parent_id):
                 yield found
 
-    def _stub(self, key: JobKey, job: Job, summary: JobSummary) -> msgspec.Raw:
-        """The kept stub, if neither the job nor its counts have changed since."""
+    def _stub(self, key: JobKey, job: Job, summary: JobSummary, now_ns: int) -> msgspec.Raw:
+        """The kept stub, if neither the job, its counts nor its health have changed since."""
         if self._calendar is not self._context.state.calendar:
             self._calendar = self._context.state.calendar
             self._shown.clear()
         known = self._shown.get(key)
-        if known is not None and known[0] is job and known[1] is summary:
-            return known[2]
-        stub = msgspec.Raw(encode(self._new_stub(job, summary)))
+        health = self._health(job, summary, now_ns)
+        if known is not None and known[0] is job and known[1] is summary and known[2] is health:
+            return known[3]
+        stub = msgspec.Raw(encode(self._new_stub(job, summary, health)))
         if not is_parent(job):
             # the counts of a parent's children change while the parent stays the same
             if len(self._shown) >= SHOWN_MAX:
                 self._shown.clear()
-            self._shown[key] = job, summary, stub
+            self._shown[key] = job, summary, health, stub
         return stub
 
-    def _new_stub(self, job: Job, summary: JobSummary) -> m.JobStub:
+    def _health(self, job: Job, summary: JobSummary, now_ns: int) -> JobHealth:
+        state = self._context.state
+        return health_of(state, job, counts_of(state, job, summary, now_ns))
+
+    def _new_stub(self, job: Job, summary: JobSummary, health: JobHealth) -> m.JobStub:
         return m.JobStub(
             id=job.id,
             name=job.name,
@@ -120,6 +127,7 @@ class JobListEndpoints:
             periodic=job.periodic is not None,
             parameterized_job=job.parameterized_job is not None,
             children=self._children(job),
+            health=health.value,
         )
 
     def _children(self, job: Job) -> m.JobChildren | None:
@@ -160,6 +168,8 @@ class JobListEndpoints:
                 launches=self._as_they_stand(launches),
                 next_launch_ns=next_ns(job, launches, self._context.clock.wall_ns()),
                 children=self._children(job),
+                health=self._health(job, state.summary(*key), self._context.clock.now_ns()).value,
+                health_description=revert_notice(state, job),
             )
 
         job = state.job(*key)

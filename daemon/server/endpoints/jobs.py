@@ -60,15 +60,17 @@ class JobEndpoints:
         self._context.admit("the job", False)
         self._context.check_open("the job")
         job = self._admit(request.job, request.namespace)
+        source = request.submission
         if request.preserve_counts:
-            job = _with_counts(job, self._context.state.job(*job.key))
+            written, job = job, _with_counts(job, self._context.state.job(*job.key))
+            if source is not None and self._context.state.feature_level >= source.newer["written_counts"]:
+                source = source.recounted(written, job)
         # a periodic or parameterized job is launched, never run itself
         evaluation = (
             None
             if is_parent(job)
             else self._context.evaluation(job, Trigger.JOB_REGISTER, priority=request.eval_priority)
         )
-        source = request.submission
         warnings = self._warnings(job)
         if source is not None and len(source.source) > SOURCE_BYTES_MAX:
             source, warnings = (
@@ -254,7 +256,9 @@ class JobEndpoints:
 
     async def why(self, request: m.IdQuery, caller: Caller) -> m.JobWhyResponse:
         """Say in plain words why the job does not run as it should."""
-        return why(self._context.state, self._job(request.namespace, request.id))
+        return why(
+            self._context.state, self._job(request.namespace, request.id), self._context.clock.now_ns()
+        )
 
 
 def _with_counts(job: Job, stored: Job | None) -> Job:

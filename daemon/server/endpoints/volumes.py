@@ -17,7 +17,7 @@ from daemon.rpc.dispatch import Caller, Dispatcher
 from daemon.server import node_evals
 from daemon.server.context import ServerContext
 from daemon.server.node_secret import authenticate
-from daemon.server.queries import blocking, namespace_of, page, resolve
+from daemon.server.queries import blocking, check_namespace, namespace_of, page, resolve
 from daemon.server.volumes import changed, out_of_reach, placed
 from daemon.state.commands import VolumesForget, VolumesPut
 
@@ -110,6 +110,7 @@ class VolumeEndpoints:
     async def list(self, request: Query, caller: Caller) -> m.VolumeListResponse:
         """The volumes of a namespace, or of all of them (`*`)."""
         state, namespace = self._context.state, namespace_of(request.namespace)
+        check_namespace(state, request)
 
         def read() -> m.VolumeListResponse:
             rows = (

@@ -1,4 +1,4 @@
-"""What has happened lately: nodes that come and go, new versions of jobs, ends of rollouts. Pure."""
+"""What has happened lately: nodes that come and go, new versions of jobs, ends of deployments. Pure."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class News:
             ):
                 status = rollout.status.value
                 self._note(
-                    changes, status, f"rollout of {rollout.job_id} {status}: {rollout.status_description}"
+                    changes, status, f"deployment of {rollout.job_id} {status}: {rollout.status_description}"
                 )
 
     def _note(self, changes: Changes, status: str, text: str) -> None:

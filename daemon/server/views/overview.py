@@ -10,8 +10,11 @@ from collections import Counter
 from collections.abc import Callable, Generator, Iterable
 from typing import TypeVar
 
+from daemon.model.base import NS_PER_S
+from daemon.model.job import Job
 from daemon.model.summary import JobSummary
 from daemon.rpc.calls.views import Overview
+from daemon.server.job_health import counts_of, health_of
 from daemon.server.views.tables import node_status
 from daemon.state.state import State
 
@@ -19,6 +22,8 @@ T = TypeVar("T")
 
 #: objects that are counted between two chances for other work.
 AT_ONCE = 256
+#: what depends on the time is read again this often, even if the state has not changed.
+FRESH_NS = 10 * NS_PER_S
 
 
 class Counts:
@@ -26,18 +31,19 @@ class Counts:
 
     def __init__(self, state: State) -> None:
         self._state = state
-        self._known: dict[str, tuple[int, dict[str, int]]] = {}
+        self._known: dict[str, tuple[object, dict[str, int]]] = {}
 
-    def read(self) -> Generator[None, None, Overview]:
+    def read(self, now_ns: int) -> Generator[None, None, Overview]:
         """The counts now."""
         state = self._state
+
+        def health(job: Job) -> dict[str, int]:
+            return {health_of(state, job, counts_of(state, job, state.summary(*job.key), now_ns)).value: 1}
+
         return Overview(
             nodes=(yield from self._counted("nodes", state.nodes, lambda node: {node_status(node): 1})),
-            jobs=(
-                yield from self._counted(
-                    "jobs", state.jobs, lambda job: {"stopped" if job.stop else job.status.value: 1}
-                )
-            ),
+            # the health of a job follows from several tables, and from the time
+            jobs=(yield from self._counted("jobs", state.jobs, health, (state.index, now_ns // FRESH_NS))),
             allocs=(yield from self._counted("allocs", self._summaries, _of_summary)),
             evals=(yield from self._counted("evals", state.evals, lambda each: {each.status.value: 1})),
             deployments=(
@@ -48,9 +54,13 @@ class Counts:
         )
 
     def _counted(
-        self, table: str, objects: Callable[[], Iterable[T]], count: Callable[[T], dict[str, int]]
+        self,
+        table: str,
+        objects: Callable[[], Iterable[T]],
+        count: Callable[[T], dict[str, int]],
+        version: object = None,
     ) -> Generator[None, None, dict[str, int]]:
-        index = self._state.table_index(table)
+        index = version or self._state.table_index(table)
         known = self._known.get(table)
         if known is None or known[0] != index:
             found: Counter[str] = Counter()

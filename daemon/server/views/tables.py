@@ -19,19 +19,19 @@ import numpy as np
 from daemon.fleet.fleet import Fleet
 from daemon.model.alloc import Allocation
 from daemon.model.deployment import Deployment
-from daemon.model.enums import ClientStatus, JobStatus, JobType
+from daemon.model.enums import ClientStatus, JobHealth, JobType
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
 from daemon.model.node import Node
 from daemon.model.service import Health
 from daemon.model.summary import JobSummary
 from daemon.rpc.calls.views import ViewSpec
+from daemon.server.job_health import counts_of, health_of
 from daemon.state.state import State
 
 #: the most allocations or evaluations that one view searches.
 LOOKED_AT = 2000
-#: a task that was restarted within this time is not called running yet.
-STRUGGLE_NS = 30_000_000_000
+_FINE = (JobHealth.HEALTHY, JobHealth.ACTIVE, JobHealth.IDLE, JobHealth.COMPLETE, JobHealth.STOPPED)
 
 Row = tuple[Any, ...]
 
@@ -44,7 +44,7 @@ class Table(NamedTuple):
     """One table."""
 
     columns: tuple[str, ...]
-    read: Callable[[State, ViewSpec, Callable[[], Fleet]], Rows]
+    read: Callable[[State, ViewSpec, Callable[[], Fleet], int], Rows]
 
 
 def _has_namespace(spec: ViewSpec, namespace: str) -> bool:
@@ -54,59 +54,32 @@ def _has_namespace(spec: ViewSpec, namespace: str) -> bool:
 # ---- jobs ----
 
 
-def _jobs(state: State, spec: ViewSpec, fleet: Callable[[], Fleet]) -> Rows:
+def _jobs(state: State, spec: ViewSpec, fleet: Callable[[], Fleet], now_ns: int) -> Rows:
     found = [each for each in state.jobs_from(("", ""), children=True) if _has_namespace(spec, each[0][0])]
-    newest = list(islice(state.allocs_newest(state.index, lambda namespace, job: True), LOOKED_AT))
-    #: job -> how many of its allocations run with a task that goes on failing.
-    struggling: Counter[tuple[str, str]] = Counter()
-    for each in newest:
-        alloc = each.make()
-        if alloc is not None and _restarts(alloc, state.time_ns):
-            struggling[alloc.namespace, alloc.job_id] += 1
-        yield None
-    for key, job, summary in found:
-        yield _job(job, summary, state, struggling[key])
+    for _, job, summary in found:
+        yield _job(job, summary, state, now_ns)
     return len(found)
 
 
-def _restarts(alloc: Allocation, now_ns: int) -> bool:
-    """Whether a task waits for its next start, or had one a short while ago."""
-    return alloc.client_status == ClientStatus.RUNNING and any(
-        task.waits_for_restart or (task.restarts and now_ns - task.last_restart_ns < STRUGGLE_NS)
-        for task in alloc.task_states.values()
+def _job(job: Job, summary: JobSummary, state: State, now_ns: int) -> Row:
+    counts = counts_of(state, job, summary, now_ns)
+    health = health_of(state, job, counts)
+    working = counts.running - counts.restarting
+    # the overview lists jobs by this number, so it is positive exactly for those that need attention
+    is_fine = health in _FINE or (
+        health == JobHealth.PENDING and job.type in (JobType.BATCH, JobType.SYSBATCH)
     )
-
-
-def _job(job: Job, summary: JobSummary, state: State, struggling: int) -> Row:
-    counts = summary.summary.values()
-    queued = sum(each.queued for each in counts)
-    failed = sum(each.failed + each.lost for each in counts)
-    running = sum(each.running for each in counts)
-    wanted = sum(group.count for group in job.task_groups)
-    if job.stop or job.periodic is not None or job.parameterized_job is not None:
-        wanted = 0
-    elif job.type in (JobType.SYSTEM, JobType.SYSBATCH):
-        # its count is that of each node
-        wanted = max(wanted, running + queued + sum(each.starting for each in counts))
-    status, missing = job.status.value, max(0, wanted - running + struggling)
-    if job.type in (JobType.BATCH, JobType.SYSBATCH):
-        # work that is done is not wanted any more, and work is missing only when nobody will try it again
-        wanted = max(0, wanted - sum(each.complete for each in counts), running)
-        missing = wanted if job.status == JobStatus.DEAD and failed else 0
-    if job.status == JobStatus.DEAD and (missing or job.type in (JobType.BATCH, JobType.SYSBATCH)):
-        status = "failed" if missing else "complete"
-    elif missing and failed:
-        status = "degraded"
+    missing = 0 if is_fine else max(counts.wanted - working, int(health != JobHealth.DEPLOYING))
     return (
         job.id,
         job.namespace,
         job.type.value,
-        "stopped" if job.stop else "restarting" if struggling else status,
-        running - struggling,
-        wanted,
+        health.value,
+        working,
+        counts.wanted,
         missing,
-        queued,
-        failed,
+        counts.queued,
+        counts.failed,
         job.version,
         state.calendar.day_ns(job.submit_time_ns),
     )
@@ -115,11 +88,11 @@ def _job(job: Job, summary: JobSummary, state: State, struggling: int) -> Row:
 # ---- allocations ----
 
 
-def _allocs(state: State, spec: ViewSpec, fleet: Callable[[], Fleet]) -> Rows:
+def _allocs(state: State, spec: ViewSpec, fleet: Callable[[], Fleet], now_ns: int) -> Rows:
     if spec.node:
         on_node = sorted(state.allocs_by_node(spec.node), key=lambda alloc: -alloc.create_index)
         for alloc in on_node[:LOOKED_AT]:
-            yield _alloc(alloc, state)
+            yield _alloc(alloc, state, now_ns)
         return len(on_node)
 
     def wanted(namespace: str, job: str) -> bool:
@@ -128,7 +101,7 @@ def _allocs(state: State, spec: ViewSpec, fleet: Callable[[], Fleet]) -> Rows:
     found = list(islice(state.allocs_newest(state.index, wanted), LOOKED_AT))
     for each in found:
         made = each.make()
-        yield _alloc(made, state) if made is not None else None
+        yield _alloc(made, state, now_ns) if made is not None else None
     if len(found) < LOOKED_AT:
         return len(found)
     return state.alloc_count if not spec.job else max(LOOKED_AT, _count(state, spec))
@@ -141,8 +114,13 @@ def _count(state: State, spec: ViewSpec) -> int:
     return sum(c.running + c.starting + c.complete + c.failed + c.lost + c.unknown for c in counts)
 
 
-def _alloc(alloc: Allocation, state: State) -> Row:
-    status = "restarting" if _restarts(alloc, state.time_ns) else alloc.client_status.value
+def _alloc(alloc: Allocation, state: State, now_ns: int) -> Row:
+    restarts = any(now_ns < task.restarting_until_ns for task in alloc.task_states.values())
+    status = (
+        "restarting"
+        if restarts and alloc.client_status == ClientStatus.RUNNING
+        else alloc.client_status.value
+    )
     health = alloc.deployment_status.healthy if alloc.deployment_status is not None else None
     return (
         alloc.id,
@@ -163,7 +141,7 @@ def _alloc(alloc: Allocation, state: State) -> Row:
 # ---- nodes ----
 
 
-def _nodes(state: State, spec: ViewSpec, fleet: Callable[[], Fleet]) -> Rows:
+def _nodes(state: State, spec: ViewSpec, fleet: Callable[[], Fleet], now_ns: int) -> Rows:
     found = sorted(state.nodes(), key=lambda node: (node.name, node.id))
     columns = fleet()
     used = columns.wanted + columns.stopping
@@ -202,7 +180,7 @@ def node_status(node: Node) -> str:
 # ---- evaluations and deployments ----
 
 
-def _evals(state: State, spec: ViewSpec, fleet: Callable[[], Fleet]) -> Rows:
+def _evals(state: State, spec: ViewSpec, fleet: Callable[[], Fleet], now_ns: int) -> Rows:
     if spec.job:
         namespace = "default" if spec.namespace == "*" else spec.namespace
         found = state.evals_by_job(namespace, spec.job)
@@ -227,7 +205,7 @@ def _eval(found: Evaluation, state: State) -> Row:
     )
 
 
-def _deployments(state: State, spec: ViewSpec, fleet: Callable[[], Fleet]) -> Rows:
+def _deployments(state: State, spec: ViewSpec, fleet: Callable[[], Fleet], now_ns: int) -> Rows:
     found = [
         each
         for each in state.deployments()
@@ -246,7 +224,7 @@ def _deployment(found: Deployment, state: State) -> Row:
         found.namespace,
         found.job_id,
         found.job_version,
-        "promotable" if found.active and found.needs_promotion else found.status.value,
+        "promotable" if found.active and found.is_promotable else found.status.value,
         sum(group.healthy_allocs for group in groups),
         sum(group.desired_total for group in groups),
         sum(group.unhealthy_allocs for group in groups),
@@ -258,7 +236,7 @@ def _deployment(found: Deployment, state: State) -> Row:
 # ---- services ----
 
 
-def _services(state: State, spec: ViewSpec, fleet: Callable[[], Fleet]) -> Rows:
+def _services(state: State, spec: ViewSpec, fleet: Callable[[], Fleet], now_ns: int) -> Rows:
     found = [key for key in state.services.names() if _has_namespace(spec, key[0])]
     for namespace, name in found:
         instances = state.services.named(namespace, name)

@@ -33,7 +33,7 @@ from daemon.server.cluster.presence import Presence
 from daemon.server.context import ServerContext
 from daemon.server.leader import Leader
 from daemon.server.views.lately import News
-from daemon.server.views.overview import Counts
+from daemon.server.views.overview import FRESH_NS, Counts
 from daemon.server.views.tables import TABLES, Row
 from daemon.state.changes import Changes
 
@@ -59,6 +59,7 @@ class Found(NamedTuple):
     searched: int
     total: int
     problem: str = ""
+    time_ns: int = 0
 
 
 class Views:
@@ -132,7 +133,7 @@ class Views:
             # one at a time: others who look at the same thing get what the first one has found
             async with self._reading:
                 found = await self._read(replace(spec, serial=0, start=0, count=0, key=""), oldest)
-                overview = await self._drive(self._counts.read())
+                overview = await self._drive(self._counts.read(self._context.clock.now_ns()))
             seen = found.at_index
             with self._charged():
                 frame = replace(self._frame(spec, found, overview), read_only=watcher.is_reader)
@@ -209,7 +210,11 @@ class Views:
         """The table, at this index of the state or a later one."""
         index = self._context.state.index
         known = self._found.get(spec)
-        if known is None or known.at_index < oldest:
+        if (
+            known is None
+            or known.at_index < oldest
+            or self._context.clock.now_ns() - known.time_ns > FRESH_NS
+        ):
             if len(self._found) > 4 * self._watchers:
                 self._found.clear()
             known = self._found[spec] = await self._search(spec, index)
@@ -230,14 +235,15 @@ class Views:
                 if matches is None or matches(row) != spec.invert:
                     rows.append(row)
 
-        total = await self._drive(table.read(self._context.state, spec, self._fleet), take)
+        now_ns = self._context.clock.now_ns()
+        total = await self._drive(table.read(self._context.state, spec, self._fleet, now_ns), take)
         if spec.sort in table.columns:
             at = table.columns.index(spec.sort)
             with self._charged():
                 rows.sort(key=lambda row: row[at], reverse=spec.reverse)
         elif spec.reverse:
             rows.reverse()
-        return Found(index, rows, searched, total)
+        return Found(index, rows, searched, total, time_ns=now_ns)
 
     def _known_servers(self) -> tuple[KnownServer, ...]:
         said = {each.record.id: each.status.value for each in self._pool()} | {self._log.server_id: "alive"}

@@ -18,6 +18,7 @@ from daemon.model.alloc import Allocation, AllocBlock
 from daemon.model.enums import CLIENT_TERMINAL, ClientStatus
 from daemon.state.allocs.job_allocs import JobAllocs
 from daemon.state.allocs.node_codes import NodeCodes
+from daemon.state.allocs.restarts import RestartIndex
 from daemon.state.allocs.row_order import RowOrder
 from daemon.state.allocs.rows import (
     CHANGED,
@@ -59,6 +60,7 @@ class AllocTable:
         self._node_rows: dict[str, dict[str, None]] = {}
         self._dead_slots = 0
         self.row_order = RowOrder()
+        self.restarts = RestartIndex()
         #: slots that were found in advance for a command with many allocations, or read last; each use checks them.
         self._known: dict[str, int] = {}
 
@@ -193,6 +195,7 @@ class AllocTable:
         base = None if isinstance(row, Packed) else before
         states = states or (row.task_states if row is not None else b"")
         self.rows.put(after.id, pack(slot, base, after, states))
+        self.restarts.note((after.namespace, after.job_id), after.id, after.client_status, states)
         counts = self._job(after.namespace, after.job_id)
         live = int(not after.terminal) - int(not before.terminal)
         if before.job_version == after.job_version:
@@ -207,6 +210,7 @@ class AllocTable:
         row = self.rows.pop(alloc.id)
         slot = row.slot if row is not None else self._locate(alloc.id)
         key = (alloc.namespace, alloc.job_id)
+        self.restarts.forget(key, alloc.id)
         counts = self._jobs[key]
         counts.count(alloc.job_version, -1, -int(not alloc.terminal))
         self.count -= 1
@@ -256,6 +260,7 @@ class AllocTable:
             return
         alloc = row.alloc
         self.rows.put(alloc.id, row)
+        self.restarts.note((alloc.namespace, alloc.job_id), alloc.id, alloc.client_status, row.task_states)
         self._job(alloc.namespace, alloc.job_id).count(alloc.job_version, 1, int(not alloc.terminal))
         self.count += 1
         if row.slot == NO_SLOT:
@@ -269,7 +274,9 @@ class AllocTable:
         entry = self.blocks.get(patch.slot >> ROW_BITS)
         assert entry is not None, f"no block {patch.slot >> ROW_BITS}"
         facts, live = entry.facts, int(patch.client_status not in CLIENT_TERMINAL)
-        self.rows.put(facts.alloc_id(patch.slot & ROW_MASK), patch)
+        alloc_id = facts.alloc_id(patch.slot & ROW_MASK)
+        self.rows.put(alloc_id, patch)
+        self.restarts.note((facts.namespace, facts.job_id), alloc_id, patch.client_status, patch.task_states)
         self._job(facts.namespace, facts.job_id).count(facts.job_version, 1, live)
         self.count += 1
 

@@ -15,7 +15,7 @@ import msgspec
 from msgspec.structs import astuple
 
 from daemon.model.base import decode, encode
-from daemon.model.tasks import TaskEvent, TaskState
+from daemon.model.tasks import EventType, TaskEvent, TaskState
 
 #: first byte of data that was compressed with _USUAL; without it, the data is only encoded (a map, 0x80 and up).
 _DEFLATED = b"\x01"
@@ -30,6 +30,9 @@ _USUAL = (
     b"y\x80\x00\x00\xc2\x98\xa7Started\xcf\x18\xa0\xacTask started\x80\x00\x00\xc2"
 )
 _WINDOW_BITS = 12
+#: packed states with a restart are longer than this, and those of one task that simply runs are mostly shorter.
+_RESTART_BYTES_MIN = 56
+_RESTARTING = EventType.RESTARTING.encode()
 #: copied for each use, because loading the dictionary costs more.
 _DEFLATER = zlib.compressobj(9, zlib.DEFLATED, -_WINDOW_BITS, 1, zlib.Z_DEFAULT_STRATEGY, _USUAL)
 
@@ -75,6 +78,15 @@ def unpack_states(data: bytes) -> dict[str, TaskState]:
     """The task states of a row."""
     if not data:
         return {}
-    if data.startswith(_DEFLATED):
-        data = zlib.decompressobj(-_WINDOW_BITS, _USUAL).decompress(data[1:])
-    return msgspec.convert(decode(data, _STATES), dict[str, TaskState], from_attributes=True)
+    return msgspec.convert(decode(_inflated(data), _STATES), dict[str, TaskState], from_attributes=True)
+
+
+def mentions_restart(data: bytes) -> bool:
+    """False when no task has a restart among its events. Far cheaper than unpacking."""
+    return len(data) > _RESTART_BYTES_MIN and _RESTARTING in _inflated(data)
+
+
+def _inflated(data: bytes) -> bytes:
+    return (
+        zlib.decompressobj(-_WINDOW_BITS, _USUAL).decompress(data[1:]) if data.startswith(_DEFLATED) else data
+    )

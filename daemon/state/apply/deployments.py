@@ -12,7 +12,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation, AllocHealth
-from daemon.model.deployment import Deployment, DeploymentChange, GroupDeployment, words_of
+from daemon.model.deployment import Deployment, DeploymentChange, GroupDeployment, reverted_to, words_of
 from daemon.model.enums import DeploymentStatus
 from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound
 from daemon.model.evaluation import Evaluation
@@ -235,7 +235,7 @@ def _revert(draft: Draft, row: Deployment, words: str) -> tuple[str, int]:
         return f"{words}; the newest stable version ({stable.version}) asks for the same as this one", -1
     source = (draft.tables.sources.get(key) or {}).get(stable.version)
     add_version(draft, job, repeated(stable, draft.time_ns), source)
-    return f"{words}; the job goes back to version {stable.version}", stable.version
+    return words + reverted_to(stable.version), stable.version
 
 
 def _answer(draft: Draft, row: Deployment, evaluation: Evaluation | None, reverted: int) -> None:

@@ -56,9 +56,21 @@ def add_version(
     plan_launches(draft, stored, job, next_launch_ns)
     draft.summary_groups(job.key, [group.name for group in job.task_groups])
     if source is not None:
-        sources = draft.tables.sources.get(job.key) or {}
-        draft.tables.sources.put(job.key, {**sources, job.version: source})
+        _keep_source(draft, job, source)
     return job
+
+
+def carry_source(draft: Draft, before: Job, after: Job) -> None:
+    """Give a version that `job scale` or `job stop` has made the source of the one before it."""
+    source = (draft.tables.sources.get(before.key) or {}).get(before.version)
+    # older servers would apply the same entry without this
+    if source is not None and draft.tables.feature_level >= JobSource.newer["written_counts"]:
+        _keep_source(draft, after, source.recounted(before, after))
+
+
+def _keep_source(draft: Draft, job: Job, source: JobSource) -> None:
+    sources = draft.tables.sources.get(job.key) or {}
+    draft.tables.sources.put(job.key, {**sources, job.version: source})
 
 
 def apply_deregister(draft: Draft, command: JobDeregister) -> None:
@@ -89,6 +101,7 @@ def apply_deregister(draft: Draft, command: JobDeregister) -> None:
             job_modify_index=draft.index,
         )
         _new_version(draft, stored, job)
+        carry_source(draft, stored, job)
         plan_launches(draft, stored, job, 0)
         for evaluation in draft.tables.evals_of_job(key):
             if evaluation.status == EvalStatus.PENDING and evaluation.wait_until_ns > draft.time_ns:

@@ -14,7 +14,7 @@ from daemon.model.errors import EncampError, InvalidInput, NotFound
 from daemon.model.job import Job, TaskGroup
 from daemon.model.scaling import EVENTS_KEPT, JobScaling, ScalingEvent
 from daemon.state.apply.draft import Draft
-from daemon.state.apply.jobs import add_version
+from daemon.state.apply.jobs import add_version, carry_source
 from daemon.state.changes import JobRegistered
 from daemon.state.commands import JobScale
 
@@ -38,13 +38,9 @@ def apply_scale(draft: Draft, command: JobScale) -> None:
             replace(each, count=command.count) if each.name == group.name else each
             for each in job.task_groups
         )
-        job = add_version(
-            draft,
-            job,
-            replace(job, task_groups=groups, submit_time_ns=draft.time_ns),
-            None,
-            command.next_launch_ns,
-        )
+        before, scaled = job, replace(job, task_groups=groups, submit_time_ns=draft.time_ns)
+        job = add_version(draft, before, scaled, None, command.next_launch_ns)
+        carry_source(draft, before, job)
     if evaluation is not None:
         draft.put_eval(replace(evaluation, job_modify_index=job.job_modify_index))
     _note(draft, job, group, command, evaluation.id if evaluation is not None else "")
