@@ -1,4 +1,4 @@
-"""A running cluster of the first release is upgraded one agent after the other, with work running and jobs coming in.
+"""A running cluster of a release is upgraded one agent after the other, with work running and jobs coming in.
 
 A key of the job file that the first release does not know, `quote` of the `logs` block, and whole blocks, `service` and
 `template` with a variable and `artifact`, show what becomes of jobs that use them.
@@ -18,6 +18,7 @@ from tests.e2e.harness import wait_for
 from tests.e2e.jobs import service
 from tests.e2e.loopback import logs
 from tests.fetch.webkit import Web, serving
+from tests.released.make import READER
 from tests.released.sources import unpack
 
 TEMPLATE = """
@@ -41,9 +42,9 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 class Upgrade:
     """The cluster, and the two versions."""
 
-    def __init__(self, directory: Path, released: Path) -> None:
+    def __init__(self, directory: Path, released: Path, level: int) -> None:
         self.old, self.new = {"PYTHONPATH": str(released)}, dict[str, str]()
-        self.cluster = LocalCluster(directory / "cluster", nodes=2, subnet="127.0.240")
+        self.cluster = LocalCluster(directory / "cluster", nodes=2, subnet=f"127.{level}.240")
         self.directory = directory
         #: where artifacts come from.
         self.web = ""
@@ -92,11 +93,11 @@ class Upgrade:
 
 
 @pytest.fixture
-def upgrade(tmp_path: Path) -> Iterator[Upgrade]:
-    released = unpack(tmp_path / "released")
+def upgrade(tmp_path: Path, level: int) -> Iterator[Upgrade]:
+    released = unpack(tmp_path / "released", level)
     if released is None:
-        pytest.skip("this clone has no history: `git fetch --unshallow` brings the first release")
-    made = Upgrade(tmp_path, released)
+        pytest.skip("this clone has no history: `git fetch --unshallow` brings the releases")
+    made = Upgrade(tmp_path, released, level)
     try:
         made.cluster.start()
         wait_for("the nodes", lambda: made.cluster.ready_nodes() == 2, 60, lambda: logs(made.cluster))
@@ -116,6 +117,7 @@ def processes(marker: str) -> set[int]:
     return found
 
 
+@pytest.mark.parametrize("level", [1])
 def test_one_by_one(upgrade: Upgrade) -> None:
     cluster, old, new = upgrade.cluster, upgrade.old, upgrade.new
     steady = {"count": 4, "command": "/bin/sleep", "args": '["98765"]'}
@@ -146,8 +148,7 @@ def test_one_by_one(upgrade: Upgrade) -> None:
                     refused = upgrade.submit(name, at, new, **job)
                     assert refused.returncode == 1 and words in refused.stderr, (at, refused)
                 refused = greet(at, new)
-                words = ("upgrade", "newer than this agent")
-                assert refused.returncode == 1 and any(each in refused.stderr for each in words), refused
+                assert refused.returncode == 1 and "finish the upgrade of server" in refused.stderr, refused
             assert "finish the upgrade" in cluster.run("volume", "create", str(volume)).stderr
 
     # all servers know the blocks, no node does yet; then one
@@ -181,3 +182,38 @@ def test_one_by_one(upgrade: Upgrade) -> None:
     assert processes("98765") == before
     assert cluster.run("job", "stop", "steady").returncode == 0
     wait_for("its end", lambda: not processes("98765"))
+
+
+@pytest.mark.parametrize("level", [2])
+def test_services_and_templates_go_on_in_every_mixture(upgrade: Upgrade) -> None:
+    cluster, old, new = upgrade.cluster, upgrade.old, upgrade.new
+
+    def write(word: str, server: str, version: dict[str, str]) -> None:
+        words = ("var", "put", "-force", "-job", "reader", "app/word", f"word={word}")
+        wait_for(word, lambda: cluster.run(*words, server=server, environment=version).returncode == 0, 40)
+
+    def rendered() -> list[str]:
+        return [path.read_text() for path in upgrade.directory.rglob("t/secrets/word")]
+
+    write("first", "server1", old)
+    path = upgrade.directory / "reader.hcl"
+    text = READER.replace("sleep 300", "sleep 98766").replace('type = "service"', 'type = "system"')
+    path.write_text(text)
+    assert cluster.run("job", "run", str(path), environment=old).returncode == 0
+    before = wait_for("its tasks", lambda: len(found := processes("98766")) == 2 and found)
+
+    # one node before the servers, and one after them
+    for number, name in enumerate(("node1", *cluster.servers, "node2")):
+        upgrade.upgrade(cluster.members[name])
+        server = f"server{number % 3 + 1}"
+        write(name, server, (old, new)[number % 2])
+        wait_for(
+            f"the files to say {name}", lambda name=name: rendered() == [name] * 2, 60, lambda: logs(cluster)
+        )
+        wait_for(
+            "both instances",
+            lambda server=server: (
+                len(cluster.read("service", "info", "-json", "reader", server=server) or ()) == 2
+            ),
+        )
+    assert processes("98766") == before

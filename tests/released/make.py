@@ -1,7 +1,8 @@
-"""Writes what the first release leaves on disk: `python -m tests.released.make` makes data.tar.xz anew.
+"""Writes what a release leaves on disk: `python -m tests.released.make 2` makes level2.tar.xz anew.
 
 One server, one node, and the keys of both. There are jobs of several kinds, versions, a rollout, enough entries for a
-snapshot beside the log, a backup, task logs, and a task that was running when its agent was stopped.
+snapshot beside the log, a backup, task logs, and a task that was running when its agent was stopped. From level 2
+on there are also a variable, a dynamic volume, and a job with a service, a template and an identity.
 """
 
 from __future__ import annotations
@@ -16,8 +17,6 @@ from contrib.cluster.local import LocalCluster
 from tests.e2e.harness import wait_for
 from tests.e2e.jobs import service
 from tests.released.sources import unpack
-
-DATA = Path(__file__).with_name("data.tar.xz")
 
 #: a snapshot is taken after 8,192 entries.
 MANY_ENTRIES = """
@@ -43,13 +42,34 @@ job "clock" {
   }
 }
 """
+#: its task prints its variable.
+READER = service(
+    "reader",
+    args='["-c", "cat secrets/word; exec sleep 300"]',
+    group='service {\n name = "reader"\n port = "8080"\n}',
+    task="""
+      identity {
+        file = true
+      }
+      template {
+        destination = "secrets/word"
+        data        = "{{ with nomadVar \\"app/word\\" }}{{ .word }}{{ end }}"
+        change_mode = "noop"
+      }
+    """,
+)
 
 
-def main() -> None:
+def archive_of(level: int) -> Path:
+    """The data of the release with this feature level."""
+    return Path(__file__).with_name(f"level{level}.tar.xz")
+
+
+def main(level: int) -> None:
     """Run the release, let it work, and pack what is left."""
     with tempfile.TemporaryDirectory() as directory:
         place = Path(directory)
-        released = unpack(place / "released")
+        released = unpack(place / "released", level)
         assert released is not None, "the history of this clone does not reach back to the release"
         version = {"PYTHONPATH": str(released)}
         cluster = LocalCluster(place / "cluster", servers=1, nodes=1, subnet="127.0.241")
@@ -58,18 +78,18 @@ def main() -> None:
         try:
             cluster.start()
             wait_for("the node", lambda: cluster.ready_nodes() == 1, 60)
-            _work(cluster, place, version)
+            _work(cluster, place, version, level)
         finally:
             for member in reversed(cluster.members.values()):
                 member.stop()
                 assert member.process is not None
                 member.process.wait(40)
-        with tarfile.open(DATA, "w:xz", preset=9) as archive:
+        with tarfile.open(archive_of(level), "w:xz", preset=9) as archive:
             archive.add(cluster.directory, "cluster", filter=_kept)
         cluster.stop()
 
 
-def _work(cluster: LocalCluster, place: Path, version: dict[str, str]) -> None:
+def _work(cluster: LocalCluster, place: Path, version: dict[str, str], level: int) -> None:
     def run(*arguments: str) -> str:
         done = cluster.run(*arguments, environment=version)
         assert done.returncode == 0, done
@@ -84,6 +104,11 @@ def _work(cluster: LocalCluster, place: Path, version: dict[str, str]) -> None:
     submit(service("web", args='["-c", "echo second version; exec sleep 300"]'))
     submit(service("done", type_="batch", args='["-c", "echo done"]'))
     submit(CLOCK)
+    if level >= 2:
+        run("var", "put", "-job", "reader", "app/word", "word=kept")
+        submit(READER)
+        (place / "volume.hcl").write_text('name = "data"')
+        run("volume", "create", str(place / "volume.hcl"))
     run("job", "tag", "apply", "-name", "good", "-version", "0", "web")
     subprocess.run(
         [sys.executable, "-c", MANY_ENTRIES],
@@ -95,9 +120,10 @@ def _work(cluster: LocalCluster, place: Path, version: dict[str, str]) -> None:
 
 
 def _kept(info: tarfile.TarInfo) -> tarfile.TarInfo | None:
-    """Without what is alive: sockets and FIFOs."""
-    return info if info.isfile() or info.isdir() or info.issym() else None
+    """Without what is alive: sockets and FIFOs. And without the agents' logs."""
+    is_data = info.isfile() or info.isdir() or info.issym()
+    return info if is_data and not info.name.endswith(".log") else None
 
 
 if __name__ == "__main__":
-    main()
+    main(int(sys.argv[1]))

@@ -1,4 +1,4 @@
-"""The sources of the first release, from the history of this repository."""
+"""The sources of the releases, from the history of this repository."""
 
 from __future__ import annotations
 
@@ -8,14 +8,15 @@ from io import BytesIO
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-COMMIT = "61c253f"
+#: feature level -> the commit of its release.
+COMMITS = {1: "61c253f", 2: "82ec855"}
 
 
-def unpack(directory: Path) -> Path | None:
+def unpack(directory: Path, level: int = 1) -> Path | None:
     """The release's packages, for a PYTHONPATH; None where the history is cut off before it (a shallow clone)."""
-    parts = ("daemon", "plugins", "encamp.py", "setup.cfg")
+    parts = ("daemon", "plugins", "gossip", "encamp.py", "setup.cfg")
     packed = subprocess.run(
-        ["git", "archive", "--format=tar", COMMIT, *parts], cwd=ROOT, capture_output=True, check=False
+        ["git", "archive", "--format=tar", COMMITS[level], *parts], cwd=ROOT, capture_output=True, check=False
     )
     if packed.returncode != 0:
         return None

@@ -1,4 +1,4 @@
-"""What the first release left on disk is opened by this version, whole: data.tar.xz, which make.py has made."""
+"""What each release left on disk is opened by this version, whole: the archives that make.py has made."""
 
 from __future__ import annotations
 
@@ -11,15 +11,22 @@ import pytest
 from contrib.cluster.local import LocalCluster
 from tests.e2e.harness import wait_for
 from tests.e2e.loopback import logs
+from tests.released.make import archive_of
+from tests.released.sources import COMMITS
 
 pytestmark = [pytest.mark.slow]
 
 
+@pytest.fixture(params=COMMITS)
+def level(request: pytest.FixtureRequest) -> int:
+    return request.param
+
+
 @pytest.fixture
-def cluster(tmp_path: Path) -> Iterator[LocalCluster]:
-    with tarfile.open(Path(__file__).with_name("data.tar.xz")) as archive:
+def cluster(tmp_path: Path, level: int) -> Iterator[LocalCluster]:
+    with tarfile.open(archive_of(level)) as archive:
         archive.extractall(tmp_path, filter="tar")
-    cluster = LocalCluster(tmp_path / "cluster", servers=1, nodes=1, subnet="127.0.242")
+    cluster = LocalCluster(tmp_path / "cluster", servers=1, nodes=1, subnet=f"127.{level}.242")
     try:
         cluster.start()
         wait_for("the node", lambda: cluster.ready_nodes() == 1, 60, lambda: logs(cluster))
@@ -34,10 +41,16 @@ def said(cluster: LocalCluster, *arguments: str) -> str:
     return done.stdout
 
 
-def test_everything_is_there_and_goes_on(cluster: LocalCluster) -> None:
+def test_everything_is_there_and_goes_on(cluster: LocalCluster, level: int) -> None:
     # the log and the snapshot under it
     jobs = {job["ID"]: job for job in cluster.read("job", "status", "-json")}
-    assert set(jobs) == {"web", "done", "clock"}
+    assert set(jobs) == {"web", "done", "clock", *(["reader"] if level >= 2 else [])}
+    if level >= 2:
+        assert said(cluster, "var", "get", "-item", "word", "app/word") == "kept"
+        assert [each["Name"] for each in cluster.read("volume", "status", "-json")] == ["data"]
+        # its template and its token need the keys of that release
+        wait_for("the reader", lambda: cluster.run("job", "logs", "reader").stdout.count("kept") == 2, 60)
+        wait_for("its service", lambda: cluster.read("service", "info", "-json", "reader"))
     versions = cluster.read("job", "history", "-json", "web")
     assert [version["Version"] for version in versions] == [1, 0]
     assert versions[1]["VersionTag"]["Name"] == "good"
