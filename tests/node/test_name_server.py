@@ -15,8 +15,10 @@ import dns.rrset
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from msgspec.structs import replace
 
 from daemon.model.service import Health, ServiceInstance
+from daemon.model.template import Template
 from daemon.node.identity import Identity
 from daemon.node.names import lookup, responder, upstream
 from daemon.node.names.zone import INSTANCES_MAX, BadQuery, Question
@@ -277,3 +279,25 @@ async def test_tasks_on_the_bridge_find_services_and_other_names_behind_a_firewa
             heard = await asyncio.to_thread(ask, "172.26.64.1", 4653, "tcp", 10, at=machine)
             assert heard in ("", "ConnectionResetError")
     assert "encamp" not in run("iptables", "-S")
+
+
+@pytest.mark.root
+@pytest.mark.runc
+@needs_networks
+async def test_a_node_on_its_loopback_interface_gives_the_bridge_an_address_that_it_can_reach(
+    machine, data_dir
+):
+    """As a development agent: its services are at 127.0.0.1, which in an allocation is the allocation itself."""
+    server = Knowing()
+    server.web = (instance("127.0.0.1"),)
+    find = "getent ahostsv4 web.service.encamp | head -n 1 | cut -d ' ' -f 1; cat local/web; echo end; exec sleep 60"
+    data = '{{ range nomadService "web" }}{{ .Address }}{{ end }} '
+    task = replace(
+        script("t", find, "exec"), templates=(Template(data=data, destination="local/web", once=True),)
+    )
+    settings = {"dns": ("127.0.0.1", 4653), "overrides": {"network_interface": "lo"}}
+    async with running(data_dir, server, raw_exec=True, extra=isolated()[1:], **settings):
+        alloc = server.place(bridged(task))
+        assert (await wait_for_output(data_dir, alloc, "t")).split() == ["172.26.64.1", "172.26.64.1", "end"]
+        query = dns.message.make_query("web.service.encamp", "A")
+        assert told(await dns.asyncquery.udp(query, "127.0.0.1", 30, 4653)) == ["127.0.0.1"]

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from functools import lru_cache
 
 from daemon.model.job import Job, Task
-from daemon.model.variable import JOBS, SealedVariable, item_of_key, path_of_secret, paths_of_job
+from daemon.model.variable import SealedVariable, item_of_key, path_of_secret, paths_of_job
 from daemon.state.variables import Variables
 
 #: functions that read one variable -> whether a task waits for it.
@@ -42,8 +42,7 @@ def access_warnings(job: Job, variables: Variables, *, reads_all: bool) -> tuple
                 if waits or variable is not None:
                     result = _result(waits=waits, reads_all=reads_all)
                     found[path] = (
-                        f'task "{task.name}" reads the variable "{path}", which is not below '
-                        f"{JOBS}/{job.id} and does not name this job: {result}. "
+                        f'task "{task.name}" reads the variable "{path}", which is not shared with it: {result}. '
                         f"To allow it: {_command(job.id, path, variable)}"
                     )
                 if len(found) == _WARNINGS_MAX:
