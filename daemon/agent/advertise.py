@@ -23,7 +23,7 @@ def advertised(config: AgentConfig, service: str, port: int) -> str:
     if service in ("serf", "serf_wan"):
         # a server that others reach at another address than its own is there for gossip, too
         host = host or split(config.advertise.rpc)[0]
-    host = host or _own_address(config.bind_addr, service)
+    host = host or _own_address(config.listens_on(service), service)
     return host_port(host, said or port)
 
 
@@ -38,6 +38,6 @@ def _own_address(bind_addr: str, service: str) -> str:
             return str(probe.getsockname()[0])
         except OSError as error:
             raise InvalidInput(
-                f"bind_addr is {bind_addr}, and this machine has no default route by which to tell its address: say "
+                f"the agent listens on {bind_addr}, and this machine has no default route to tell its address by: say "
                 f'what others shall use, e.g. advertise {{ {service} = "10.0.0.5" }}'
             ) from error

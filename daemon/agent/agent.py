@@ -232,7 +232,7 @@ class Agent:
         self.address, self.address_of_ipc = f"ipc://{own}", str(own)
         if self._server is not None and self.config.serves_tcp:
             self.address = await self._bind(
-                parse_address(host_port(self.config.bind_addr, self.config.ports.rpc))
+                parse_address(host_port(self.config.listens_on("rpc"), self.config.ports.rpc))
             )
             port = int(self.address.rpartition(":")[2])
             self._server.directory.address = f"tcp://{advertised(self.config, 'rpc', port)}"

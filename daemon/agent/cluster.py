@@ -40,7 +40,7 @@ async def open_ports(
         return None, ServerPorts(), None
     sockets = RaftSockets(keys.credentials)
     try:
-        bound = await sockets.start(parse_address(host_port(config.bind_addr, config.ports.raft)))
+        bound = await sockets.start(parse_address(host_port(config.listens_on("raft"), config.ports.raft)))
         cluster = ClusterConfig(
             name=config.name,
             datacenter=config.datacenter,
@@ -80,7 +80,7 @@ def _gossip_maker(
             Config(
                 name=name,
                 member_id=name,
-                host=config.bind_addr,
+                host=config.listens_on(service),
                 port=own_port,
                 advertise_host=host,
                 advertise_port=int(port),

@@ -13,6 +13,7 @@ from typing import Any
 from daemon.config.merge import Layers, Path
 from daemon.config.ranges import parse_ranges
 from daemon.config.settings import (
+    Addresses,
     Advertise,
     AgentConfig,
     ArtifactSettings,
@@ -27,7 +28,18 @@ from daemon.config.settings import (
     SnapshotSettings,
     TelemetrySettings,
 )
-from daemon.config.tables import ADVERTISE, AGENT, ARTIFACT, CLIENT, HTTP, PORTS, SERVER, SNAPSHOT, TELEMETRY
+from daemon.config.tables import (
+    ADDRESSES,
+    ADVERTISE,
+    AGENT,
+    ARTIFACT,
+    CLIENT,
+    HTTP,
+    PORTS,
+    SERVER,
+    SNAPSHOT,
+    TELEMETRY,
+)
 from daemon.jobspec.body import wrap
 from daemon.jobspec.diagnostics import Diagnostic, error, nearest
 from daemon.jobspec.schema.tables import BlockDef
@@ -67,6 +79,7 @@ def build_config(layers: Layers, *, dev: bool) -> tuple[AgentConfig, list[Diagno
         dev=dev,
         name=top.get("name") or socket.gethostname(),
         ports=Ports(**_group(layers, ("ports",), PORTS)),
+        addresses=Addresses(**_group(layers, ("addresses",), ADDRESSES)),
         advertise=Advertise(**_group(layers, ("advertise",), ADVERTISE)),
         log=LogSettings(**log),
         server=ServerSettings(

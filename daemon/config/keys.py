@@ -30,15 +30,22 @@ def check_keys(config: AgentConfig, layers: Layers) -> list[Diagnostic]:
         if getattr(config.server, key):
             message = "servers speak with each other only with keys, and key_file is missing"
             found.append(error(message, layers.place("server", key), suggestion=advice))
-    if not _is_loopback(config.bind_addr):
-        message = f"bind_addr {config.bind_addr} can be reached from other machines, and key_file is missing"
-        found.append(error(message, layers.place("bind_addr"), suggestion=advice))
+    for key, address in bound(config).items():
+        if not _is_loopback(address):
+            message = f"{key} {address} can be reached from other machines, and key_file is missing"
+            found.append(error(message, layers.place(*key.split(".")), suggestion=advice))
     for address in config.client.servers:
         if not config.server.enabled and not _is_loopback(split(address)[0]):
             message = f"the server {address} is another machine, and key_file is missing"
             found.append(error(message, layers.place("client", "servers"), suggestion=advice))
             break
     return found
+
+
+def bound(config: AgentConfig) -> dict[str, str]:
+    """The addresses at which other agents may connect, by the name of their setting."""
+    own = {"addresses.rpc": config.addresses.rpc, "addresses.serf": config.addresses.serf}
+    return {"bind_addr": config.bind_addr, **{key: address for key, address in own.items() if address}}
 
 
 def split(address: str) -> tuple[str, str]:

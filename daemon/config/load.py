@@ -13,6 +13,7 @@ from typing import Any
 
 import msgspec
 
+from daemon.config.address_templates import render_addresses
 from daemon.config.build import build_config
 from daemon.config.files import collect
 from daemon.config.merge import Layers, add_fields
@@ -79,6 +80,7 @@ def load_config(
     for key, value in (overrides or {}).items():
         text = "" if isinstance(value, dict | list | tuple) else str(value)
         layers.put(tuple(key.split(".")), value, Source(f"flag {key}", text).range(0, len(text)))
+    found += render_addresses(layers)
     config, problems = build_config(layers, dev=dev)
     found += problems
     failed = any(each.is_error for each in found)

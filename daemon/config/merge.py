@@ -69,6 +69,11 @@ def add_fields(layers: Layers, fields: Fields, reader: Reader) -> None:
             _put_values(layers, ("server",), join, reader)
         if name == "client":
             _put_client(layers, inner, reader)
+    addresses = fields.one("addresses")
+    for key, value in addresses.values.items() if addresses else ():
+        # addresses.http is Nomad's name for http.address
+        setting = ("http", "address") if key == "http" else ("addresses", key)
+        layers.put(setting, value, reader.places.get(("addresses", key)))
     for plugin in fields.blocks.get("plugin", []):
         path = ("plugin", plugin.label)
         layers.put((*path, "is_set"), True, plugin.range)

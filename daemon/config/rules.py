@@ -7,7 +7,7 @@ import re
 from collections.abc import Callable
 from typing import Any
 
-from daemon.config.keys import check_keys, reachable
+from daemon.config.keys import bound, check_keys, reachable
 from daemon.config.merge import Layers
 from daemon.config.settings import (
     AgentConfig,
@@ -104,12 +104,12 @@ def _check_paths(config: AgentConfig, need: Need) -> None:
 
 
 def _check_bind(config: AgentConfig, need: Need) -> None:
-    address = config.bind_addr
-    try:
-        ipaddress.ip_address(address)
-    except ValueError:
-        message = f'bind_addr "{address}" is not an IP address'
-        need(False, "bind_addr", message, 'templates and names are not read; write e.g. "127.0.0.1"')
+    for key, address in bound(config).items():
+        try:
+            ipaddress.ip_address(address)
+        except ValueError:
+            advice = 'host names are not resolved; write e.g. "127.0.0.1" or "{{ GetPrivateIP }}"'
+            need(False, key, f'{key} "{address}" is not an IP address', advice)
     try:
         ipaddress.ip_address(config.telemetry.address)
     except ValueError:

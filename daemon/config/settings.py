@@ -31,10 +31,17 @@ class Ports(Settings, frozen=True, kw_only=True):
     dns: int = 4653
 
 
+class Addresses(Settings, frozen=True, kw_only=True):
+    """IP addresses to listen on instead of bind_addr: `rpc` for RPC and Raft, `serf` for both gossip pools."""
+
+    rpc: str = ""
+    serf: str = ""
+
+
 class Advertise(Settings, frozen=True, kw_only=True):
     """Addresses at which other agents reach this one, as `host` or `host:port`, if it listens on different ones.
 
-    Empty: bind_addr; if that is 0.0.0.0, the address of the default route. Without a port: the port from `ports`.
+    Empty: the address to listen on; for 0.0.0.0, that of the default route. Without a port: the port from `ports`.
     """
 
     http: str = ""
@@ -265,6 +272,7 @@ class AgentConfig(Settings, frozen=True, kw_only=True):
     data_dir: str = ""
     #: address to listen on; other than loopback only with a key_file.
     bind_addr: str = "127.0.0.1"
+    addresses: Addresses = Addresses()
     advertise: Advertise = Advertise()
     #: path of a key file from `encamp operator keygen`: cluster.key on servers, node.key on nodes. Never a key itself.
     key_file: str = ""
@@ -294,6 +302,11 @@ class AgentConfig(Settings, frozen=True, kw_only=True):
     def loopback_address(self) -> str:
         """The agent's address on the loopback interface."""
         return self.bind_addr if self.bind_addr.startswith("127.") else "127.0.0.1"
+
+    def listens_on(self, service: str) -> str:
+        """The IP address of a service: `rpc`, `raft`, `serf` or `serf_wan`."""
+        own = {"rpc": self.addresses.rpc, "raft": self.addresses.rpc, "serf": self.addresses.serf}
+        return own.get(service.removesuffix("_wan")) or self.bind_addr
 
     @property
     def serves_tcp(self) -> bool:

@@ -18,6 +18,7 @@ PORTS = BlockDef("ports", _keys(http="int", rpc="int", serf="int", serf_wan="int
 ADVERTISE = BlockDef(
     "advertise", _keys(http="string", rpc="string", serf="string", serf_wan="string", raft="string")
 )
+ADDRESSES = BlockDef("addresses", _keys(http="string", rpc="string", serf="string"))
 SERVER_JOIN = BlockDef("server_join", _keys(retry_join="strings", retry_join_wan="strings"))
 SNAPSHOT = BlockDef("snapshot", _keys(directory="string", interval="duration", retain="int"))
 SERVER = BlockDef(
@@ -124,6 +125,7 @@ AGENT = BlockDef(
     ),
     (
         Child("ports", PORTS),
+        Child("addresses", ADDRESSES),
         Child("advertise", ADVERTISE),
         Child("server", SERVER),
         Child("client", CLIENT),
@@ -139,7 +141,7 @@ _SECURITY = (
 
 _KEYS = "all traffic between machines is encrypted with the keys of `encamp operator keygen`: name them with key_file"
 
-_TOP = """addresses autopilot audit consul eventlog http_api_response_headers keyring keyrings
+_TOP = """autopilot audit consul eventlog http_api_response_headers keyring keyrings
 limits log_include_location plugin_dir reporting retry_interval retry_join retry_max rpc sentinel start_join
 syslog_facility ui vault enable_debug"""
 _SERVER = """acl_token_gc_threshold authoritative_region client_introduction csi_plugin_gc_threshold

@@ -14,6 +14,7 @@ from daemon.jobspec.apiblock import ApiBlock
 from daemon.jobspec.apinames import BLOCKS, DROPPED, NEUTRAL
 from daemon.jobspec.body import Attribute, Block, Body, Value
 from daemon.jobspec.diagnostics import DiagnosticError, error, nearest
+from daemon.jobspec.implied import is_implied
 from daemon.jobspec.source import Range
 
 
@@ -102,6 +103,8 @@ class _Translator:
         for item in items:
             if not isinstance(item.data, dict):
                 self.found.append(error(f'"{key}" holds objects, not {item.kind}', item.range))
+                continue
+            if kind == "constraint" and is_implied(item.plain()):
                 continue
             labels: list[tuple[str, Range]] = []
             if label:

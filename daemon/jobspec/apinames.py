@@ -191,15 +191,13 @@ BLOCKS: dict[str, ApiBlock] = {
             "HealthCheck": "health_check",
             "MinHealthyTime": "min_healthy_time",
             "HealthyDeadline": "healthy_deadline",
-        },
-        {},
-        {
-            "Stagger": "stagger",
             "ProgressDeadline": "progress_deadline",
             "AutoRevert": "auto_revert",
             "AutoPromote": "auto_promote",
             "Canary": "canary",
         },
+        {},
+        {"Stagger": "stagger"},
     ),
     "migrate": ApiBlock(
         {

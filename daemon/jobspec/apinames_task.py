@@ -1,4 +1,7 @@
-"""The API names of services, templates and artifacts, which have many fields. The others are in apinames.py. Pure."""
+"""The API names of services, templates and artifacts, which have many fields. The others are in apinames.py. Pure.
+
+Some fields of artifacts, templates and identities have two names: Nomad's, and the one that `job inspect` prints.
+"""
 
 from __future__ import annotations
 
@@ -80,8 +83,15 @@ TASK_BLOCKS: dict[str, ApiBlock] = {
             "GetterMode": "mode",
             "GetterInsecure": "insecure",
             "Chown": "chown",
+            "Source": "source",
+            "Destination": "destination",
+            "Mode": "mode",
+            "Insecure": "insecure",
         },
-        {"GetterOptions": ("options", "free", ""), "GetterHeaders": ("headers", "free", "")},
+        {
+            **dict.fromkeys(("GetterOptions", "Options"), ("options", "free", "")),
+            **dict.fromkeys(("GetterHeaders", "Headers"), ("headers", "free", "")),
+        },
     ),
     "template": ApiBlock(
         {
@@ -100,6 +110,13 @@ TASK_BLOCKS: dict[str, ApiBlock] = {
             "Once": "once",
             "Rolling": "rolling",
             "ErrMissingKey": "error_on_missing_key",
+            "Data": "data",
+            "Source": "source",
+            "Destination": "destination",
+            "Env": "env",
+            "LeftDelimiter": "left_delimiter",
+            "RightDelimiter": "right_delimiter",
+            "ErrorOnMissingKey": "error_on_missing_key",
         },
         {"ChangeScript": ("change_script", "change_script", ""), "Wait": ("wait", "wait", "")},
         {"VaultGrace": "vault_grace"},
@@ -111,6 +128,7 @@ TASK_BLOCKS: dict[str, ApiBlock] = {
         {
             "Name": "name",
             "Audience": "aud",
+            "Aud": "aud",
             "Env": "env",
             "File": "file",
             "Filepath": "filepath",

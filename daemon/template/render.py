@@ -22,7 +22,7 @@ from daemon.template.functions import (
     yaml_text,
 )  # fmt: skip
 from daemon.template.functions import text as texts
-from daemon.template.functions.addresses import Addresses
+from daemon.template.functions.addresses import render_address
 from daemon.template.functions.lookups import LOOKUPS, Lookups
 from daemon.template.nodes import Tree
 from daemon.template.parser import parse
@@ -62,9 +62,8 @@ def render(template: Tree, sources: Sources, options: Options) -> str:
     lookups = Lookups(sources)
 
     def sockaddr(expression: str) -> str:
-        functions = Addresses(sources.interfaces()).functions
         try:
-            return Run(parse("{{" + expression + "}}", functions), functions).text()
+            return render_address("{{" + expression + "}}", sources.interfaces())
         except TemplateFault as fault:
             # its place is one in the expression
             raise ValueError(fault.message) from fault

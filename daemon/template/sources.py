@@ -33,6 +33,10 @@ class Interface:
 
     name: str
     address: str
+    #: length of the network prefix; None: the whole address.
+    prefix: int | None = None
+    #: of the interface, as the kernel names them, in small letters.
+    flags: frozenset[str] = frozenset({"up"})
     is_default: bool = False
 
 

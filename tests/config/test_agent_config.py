@@ -33,6 +33,10 @@ log_file   = "/var/log/encamp/"
 log_rotate_bytes     = 1000000
 log_rotate_duration  = "12h"
 log_rotate_max_files = 5
+addresses {
+  rpc  = "10.0.0.7"
+  serf = "10.0.0.8"
+}
 advertise {
   http = "a"
   rpc  = "10.0.0.5:14647"
@@ -291,7 +295,7 @@ def test_flags_are_converted_and_checked(tmp_path: Path) -> None:
             'bind_addr = "0.0.0.0"',
             "c.hcl:1:13: error: bind_addr 0.0.0.0 can be reached from other machines, and key_file is missing",
         ),
-        ('bind_addr = "{{ GetPrivateIP }}"', "is not an IP address"),
+        ('bind_addr = "localhost"', "is not an IP address"),
         ('bind_addr = "::"', "`encamp operator keygen`"),
         (
             'server {\n  enabled = false\n}\nclient {\n  servers = ["10.0.0.1:4647"]\n}',

@@ -177,7 +177,7 @@ def banner(config: AgentConfig, files: Sequence[str], *, color: bool = False) ->
         ("Region", f"{config.region} (DC: {config.datacenter})"),
         ("Server", str(config.server.enabled).lower()),
         ("Node", str(config.client.enabled).lower()),
-        ("RPC", f"{config.bind_addr}:{config.ports.rpc}" if config.serves_tcp else "ipc socket only"),
+        ("RPC", f"{config.listens_on('rpc')}:{config.ports.rpc}" if config.serves_tcp else "ipc socket only"),
         ("Data", config.data_dir or "temporary"),
         ("Log Level", config.log.level),
         ("Files", ", ".join(files)),

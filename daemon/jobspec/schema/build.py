@@ -73,7 +73,7 @@ def _job_type(fields: Fields, reader: Reader) -> JobType:
 
 def _lone_task(task: Fields, job: Fields, job_type: JobType, reader: Reader) -> TaskGroup:
     """Build a group for a task that is directly in the job. The group has the task's name, and count 1."""
-    group = Fields((f'group "{task.label}"',), task.range, list(task.labels), blocks={"task": [task]})
+    group = Fields(task.path[:-1], task.range, list(task.labels), blocks={"task": [task]})
     reader.places.setdefault(group.path, task.range)
     return build_group(group, job, job_type, reader)
 

@@ -213,7 +213,12 @@ class Reader:
                 label = block.labels[0][0] if block.labels else ""
                 named[label] = named.get(label, 0) + 1
                 at = f"{child.name}[{len(read)}]" if child.many else child.name
-                path = (*result.path, step(child.name, label, named[label]) if block.labels else at)
+                if child.within:
+                    # rules name the place of a problem by its path in the job, where the implied block exists
+                    outer = step(child.within, label, named[label] + _count(result, child.within, label))
+                    path = (*result.path, outer, step(child.name, label))
+                else:
+                    path = (*result.path, step(child.name, label, named[label]) if block.labels else at)
                 read.append(self.block(child.block, block, path))
 
     def loose_leftovers(self, child: Child, body: Body, blocks: list[Block], result: Fields) -> None:
@@ -287,6 +292,10 @@ class Reader:
                 place = each.range if each.range.source else value.range
                 self.report(f'"{key}" in {name}: {failure}', place)
         return result
+
+
+def _count(fields: Fields, kind: str, label: str) -> int:
+    return sum(each.label == label for each in fields.blocks.get(kind, ()))
 
 
 def _says_nothing(body: Body) -> bool:

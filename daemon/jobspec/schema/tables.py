@@ -24,6 +24,8 @@ class Child:
     block: BlockDef | None
     many: bool = False
     labels: int = 0
+    #: the kind of block that is implied around it, with the same label.
+    within: str = ""
 
 
 @dataclass(frozen=True)
@@ -368,7 +370,7 @@ JOB = BlockDef(
         Child("affinity", AFFINITY, many=True),
         Child("spread", SPREAD, many=True),
         Child("group", GROUP, many=True, labels=1),
-        Child("task", TASK, many=True, labels=1),
+        Child("task", TASK, many=True, labels=1, within="group"),
         Child("update", UPDATE),
         Child("migrate", MIGRATE),
         Child("reschedule", RESCHEDULE),
