@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import json
+import re
 import sys
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from pathlib import Path
-from typing import Any
 
 import msgspec
 
 from daemon.cli.job_file import read_file
-from daemon.jobspec.diagnostics import Diagnostic, render
+from daemon.jobspec.body import Body, Value
+from daemon.jobspec.diagnostics import render
 from daemon.jobspec.read import decode_text, read_plain
 from daemon.model.errors import InvalidInput
 from daemon.model.text import NotText, read_text
@@ -20,6 +21,13 @@ from daemon.model.variable import Variable
 _KEYS = ("path", "namespace", "items", "jobs")
 #: what `var get` prints and nobody can set.
 _SHOWN = ("lock", "createindex", "modifyindex", "createtime", "modifytime")
+_NUMBER = re.compile(r"[-+]?(?:0[xX][0-9a-fA-F]+|[0-9.]+(?:[eE][-+]?[0-9]+)?)")
+#: what HCL would not read as a plain key.
+_RESERVED = ("for", "if", "in", "null", "true", "false")
+#: a simple `${name}` gets its usual escape. Other openings of templates are written as code points, which is safe
+#: whatever surrounds them.
+_SPECIAL = re.compile(r'(?<![$%])(?P<simple>[$%]\{[\w.]*\})|[^ -~]|["\\]|[$%](?=\{)', re.ASCII)
+_ESCAPES = {"\n": "\\n", "\r": "\\r", "\t": "\\t", '"': '\\"', "\\": "\\\\"}
 
 
 class VariableFile(msgspec.Struct, frozen=True, kw_only=True):
@@ -40,40 +48,55 @@ def read_variable(file: str) -> VariableFile:
     if document is not None:
         found = [each for each in document.found if each.is_error]
     if found or document is None or document.body is None:
-        raise InvalidInput(f"{name} is no variable:\n\n{_told(found)}")
-    values: dict[str, Any] = {each.name: each.value.plain() for each in document.body.attributes}
-    for block in document.body.blocks:
-        values[block.type] = {each.name: each.value.plain() for each in block.body.attributes}
-    return _checked(name, {key.lower().replace("_", ""): value for key, value in values.items()})
+        raise InvalidInput(f"{name} is no variable:\n\n{render(found)}")
+    return _checked(document.body)
 
 
-def _told(found: list[Diagnostic]) -> str:
-    return render(found)
-
-
-def _checked(name: str, values: dict[str, Any]) -> VariableFile:
-    unknown = sorted(values.keys() - {*_KEYS, *_SHOWN})
-    if unknown:
-        raise InvalidInput(f"{name}: a variable has no {unknown[0]!r}; it has {', '.join(_KEYS)}")
-    items, jobs = values.get("items") or {}, values.get("jobs") or []
-    if not isinstance(items, dict) or not isinstance(jobs, list):
-        raise InvalidInput(f'{name}: write `items {{ KEY = "VALUE" }}` and `jobs = ["JOB"]`')
-    index = values.get("modifyindex")
+def _checked(body: Body) -> VariableFile:
+    values = _entries(body, lambda name: name.lower().replace("_", ""))
+    for key, value in values.items():
+        if key not in (*_KEYS, *_SHOWN):
+            raise InvalidInput(f"{value.range}: a variable has no {key!r}; it has {', '.join(_KEYS)}")
+    given = {key: value for key, value in values.items() if value.data is not None}
+    for key, kind in (("items", dict), ("jobs", list)):
+        if key in given and not isinstance(given[key].data, kind):
+            raise InvalidInput(f'{given[key].range}: write `items {{ KEY = "VALUE" }}` and `jobs = ["JOB"]`')
+    index = given.get("modifyindex")
+    if index is not None and type(index.data) is not int:
+        raise InvalidInput(f"{index.range}: the modify index is a whole number, not {index.kind}")
+    path, namespace = (_text(key, given[key]) if key in given else "" for key in ("path", "namespace"))
+    items = given["items"].data if "items" in given else {}
     return VariableFile(
-        path=str(values.get("path") or ""),
-        namespace=str(values.get("namespace") or ""),
-        items={key: _text(name, key, value) for key, value in items.items()},
-        jobs=tuple(map(str, jobs)),
-        modify_index=index if isinstance(index, int) else None,
+        path=path,
+        namespace=namespace,
+        items={key: _text(f"the item {key!r}", value) for key, value in items.items()},
+        jobs=tuple(_text("a job", each) for each in given["jobs"].data) if "jobs" in given else (),
+        modify_index=index.data if index is not None else None,
     )
 
 
-def _text(name: str, key: str, value: Any) -> str:
-    if isinstance(value, str):
-        return value
-    if isinstance(value, int | float):
-        return json.dumps(value)
-    raise InvalidInput(f"{name}: the item {key!r} is text, not a list or an object; put it in quotes")
+def _entries(body: Body, normalised: Callable[[str], str] = str) -> dict[str, Value]:
+    """Attributes and blocks by name; a block becomes an object. Raises: InvalidInput if one would be lost."""
+    named = [(each.name, each.name_range, each.value) for each in body.attributes]
+    for block in body.blocks:
+        if block.labels:
+            raise InvalidInput(f"{block.range}: a block of a variable has no label")
+        named.append((block.type, block.range, Value(_entries(block.body), block.range)))
+    found: dict[str, Value] = {}
+    for name, place, value in sorted(named, key=lambda each: each[1].start):
+        if normalised(name) in found:
+            raise InvalidInput(f'{place}: "{name}" is given twice; keep one, or merge them')
+        found[normalised(name)] = value
+    return found
+
+
+def _text(what: str, value: Value) -> str:
+    """A string, or a number or boolean as it is written: 1.10 is a version, and 0123 a PIN."""
+    if isinstance(value.data, str):
+        return value.data
+    if not isinstance(value.data, int | float):
+        raise InvalidInput(f"{value.range}: {what} is text, not {value.kind}; put it in quotes")
+    return value.range.text if _NUMBER.fullmatch(value.range.text) else json.dumps(value.data)
 
 
 def read_items(words: Iterable[str]) -> dict[str, str]:
@@ -119,9 +142,16 @@ def hcl(variable: Variable) -> list[str]:
 
 
 def _key(key: str) -> str:
-    return key if key.isidentifier() and key.isascii() else _quoted(key)
+    return key if key.isidentifier() and key.isascii() and key not in _RESERVED else _quoted(key)
 
 
 def _quoted(text: str) -> str:
-    """An HCL string: as in JSON, and without templates."""
-    return json.dumps(text).replace("${", "$${").replace("%{", "%%{")
+    """An HCL string in ASCII. Unlike JSON, HCL has no surrogate pairs, `\\b` or `\\f`."""
+    return f'"{_SPECIAL.sub(_escape, text)}"'
+
+
+def _escape(found: re.Match[str]) -> str:
+    if found["simple"]:
+        return found[0][0] + found[0]
+    code = ord(found[0])
+    return _ESCAPES.get(found[0]) or (f"\\u{code:04x}" if code <= 0xFFFF else f"\\U{code:08x}")
