@@ -6,6 +6,8 @@ again and again. So what goes into a function and what comes out of it is weighe
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from functools import cache
 from typing import Any
 
 from daemon.template.faults import TemplateFault
@@ -19,7 +21,14 @@ _TOTAL_MAX = 8 * TEXT_MAX
 #: how much slower than others a function is for each character. Those with 0 only hand on what exists already.
 _FACTORS = {
     **dict.fromkeys(("index", "len", "not", "sprig_get", "sprig_hasKey", "sprig_set"), 0),
-    **dict.fromkeys(("parseYAML", "toYAML"), 64),
+    "toYAML": 64,
+}
+#: the same for its arguments alone.
+_INPUT_FACTORS = {"parseYAML": 256}
+#: what a call costs whatever its size, by the start of the function's name: these are slow by design.
+_CALL_COSTS = {
+    ("sprig_bcrypt", "sprig_htpasswd"): 1 << 20,
+    ("sprig_gen", "sprig_buildCustomCert", "sprig_derivePassword"): 8 << 20,
 }
 
 
@@ -61,7 +70,20 @@ class Budget:
         if self._left < 0:
             raise TemplateFault("too-large", "the template handles too much data in its loops and functions")
 
-    def weigh(self, function: str, *values: Any) -> None:
-        """Spend what a function takes or gives. Raises: TemplateFault."""
+    def weigh_call(self, function: str, arguments: Sequence[Any]) -> None:
+        """Spend what a function takes, before it runs. Raises: TemplateFault."""
+        cost, factor = _price(function)
+        if factor:
+            self.spend(cost + factor * sum(map(weight, arguments)))
+
+    def weigh_result(self, function: str, result: Any) -> None:
+        """Spend what a function gives. Raises: TemplateFault."""
         if factor := _FACTORS.get(function, 1):
-            self.spend(factor * sum(map(weight, values)))
+            self.spend(factor * weight(result))
+
+
+@cache
+def _price(function: str) -> tuple[int, int]:
+    """What a call costs by itself, and for each character of its arguments."""
+    cost = next((cost for names, cost in _CALL_COSTS.items() if function.startswith(names)), 0)
+    return cost, _INPUT_FACTORS.get(function, _FACTORS.get(function, 1))

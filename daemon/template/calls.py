@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Callable, Mapping
-from functools import cache
+from functools import lru_cache
 from typing import Any, NamedTuple
 
 from daemon.template.faults import TemplateFault
-from daemon.template.values import NOTHING, Strings, type_name
+from daemon.template.values import NOTHING, Strings, as_text, type_name
 
 Functions = Mapping[str, Callable[..., Any]]
 
@@ -48,7 +48,8 @@ def signature(call: Callable[..., Any]) -> Signature:
     return _signature(plain, plain is not call)
 
 
-@cache
+# bounded, because methods of values are new closures in each render
+@lru_cache(1024)
 def _signature(call: Callable[..., Any], is_method: bool) -> Signature:
     parameters = list(inspect.signature(call).parameters.values())[is_method:]
     return Signature(
@@ -65,6 +66,8 @@ def fit(want: str, value: Any) -> Any:
     name, exact = _TYPES[want]
     if type(value) is exact:
         return value
+    if exact is str and type(text := as_text(value)) is str:
+        return text
     if value is None and exact in (list, dict, Strings):
         return exact()
     raise TemplateFault("arg-type", f"{name} is needed here, not {type_name(value)}")

@@ -10,7 +10,7 @@ from daemon.template.calls import Functions
 from daemon.template.constants import bytes_of, text_of
 from daemon.template.faults import TemplateFault
 from daemon.template.show import formatted, several
-from daemon.template.values import AnyMap, Groups, is_integer, missing, truth, type_name
+from daemon.template.values import AnyMap, Groups, as_text, is_integer, missing, truth, type_name
 
 
 def _sort(value: Any) -> str:
@@ -35,7 +35,8 @@ def eq(first: Any, *others: Any) -> bool:
     """Whether the first equals any of the others."""
     if not others:
         raise TemplateFault("compare", "eq needs two values at least")
-    for other in others:
+    first = as_text(first)
+    for other in map(as_text, others):
         if first is not None and other is not None:
             if type(first) is not type(other) or not _sort(first):
                 _both(first, other, ("bool", "int", "float", "string", "complex"))
@@ -51,6 +52,7 @@ def ne(first: Any, second: Any) -> bool:
 
 
 def lt(first: Any, second: Any) -> bool:
+    first, second = as_text(first), as_text(second)
     _both(first, second, ("int", "float", "string"))
     return bool(first < second)
 
@@ -73,7 +75,7 @@ def not_(value: Any) -> bool:
 
 def index(value: Any, *keys: Any) -> Any:
     """The item of a list or map; with several keys, of the item that the ones before have led to."""
-    for key in keys:
+    for key in map(as_text, keys):
         if isinstance(value, dict):
             if not isinstance(value, AnyMap | Groups) and type(key) is not str:
                 raise TemplateFault("operand-type", f"the keys of this map are strings, not {type_name(key)}")

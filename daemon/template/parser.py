@@ -7,6 +7,7 @@ from typing import NoReturn
 
 from daemon.template import constants
 from daemon.template import nodes as n
+from daemon.template.advice import unknown_function
 from daemon.template.faults import Kind, TemplateFault
 from daemon.template.lexer import Lexer, Sort, Token
 
@@ -287,7 +288,7 @@ class _Parser:
         if token.text in _WORDS:
             self._fail(f"`{token.text}` does not belong here", token)
         if token.text not in self._functions:
-            self._fail(f"there is no function {token.text}", token, "unknown-function")
+            self._fail(unknown_function(token.text, self._functions), token, "unknown-function")
         return n.Function(token.at, token.text)
 
 

@@ -6,6 +6,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from functools import cache
+from types import MethodType
 from typing import Any
 
 from daemon.template import operations
@@ -15,9 +16,13 @@ from daemon.template.functions import (
     json_text,
     maps,
     numbers,
+    spew,
+    sprig_certificates,
     sprig_lists,
     sprig_more,
+    sprig_random,
     sprig_text,
+    sprig_times,
     toml_text,
     yaml_text,
 )  # fmt: skip
@@ -32,13 +37,28 @@ from daemon.template.values import NOTHING
 
 #: functions that reach beyond the template's own data.
 DENIED = ("executeTemplate", "plugin", "writeToFile")
-_SPRIG = {**sprig_text.FUNCTIONS, **sprig_lists.FUNCTIONS, **sprig_more.FUNCTIONS}
+_SPRIG = {
+    **sprig_text.FUNCTIONS, **sprig_lists.FUNCTIONS, **sprig_more.FUNCTIONS, **sprig_times.FUNCTIONS,
+    **sprig_random.FUNCTIONS, **sprig_certificates.FUNCTIONS,
+}  # fmt: skip
+#: sprig has a second form of these that returns an error instead of panicking; in a template both fail alike.
+_MUST = (
+    "append", "chunk", "compact", "deepCopy", "first", "has", "initial", "last", "merge", "mergeOverwrite", "prepend",
+    "push", "regexFind", "regexFindAll", "regexMatch", "regexReplaceAll", "regexReplaceAllLiteral", "regexSplit",
+    "rest", "reverse", "slice", "toJson", "toPrettyJson", "toRawJson", "uniq", "without",
+)  # fmt: skip
+_SPRIG |= {f"must{name[0].upper()}{name[1:]}": _SPRIG[name] for name in _MUST}
 _PURE: Functions = {
     **operations.FUNCTIONS, **texts.FUNCTIONS, **numbers.FUNCTIONS, **json_text.FUNCTIONS, **yaml_text.FUNCTIONS,
-    **toml_text.FUNCTIONS, **maps.FUNCTIONS, **{f"sprig_{name}": call for name, call in _SPRIG.items()},
+    **toml_text.FUNCTIONS, **maps.FUNCTIONS, **spew.FUNCTIONS,
+    **{f"sprig_{name}": call for name, call in _SPRIG.items()},
 }  # fmt: skip
+#: functions whose result may depend on the time of the render.
+TIMED = ("timestamp", *(f"sprig_{name}" for name in (*sprig_times.CLOCK, *sprig_certificates.CERTIFICATES)))
 #: these depend on the render.
-_OTHERS = frozenset({"and", "or", "sockaddr", "executeTemplate", "plugin", "writeToFile", *LOOKUPS})
+_OTHERS = frozenset(
+    {"and", "or", "sockaddr", *DENIED, *LOOKUPS, *TIMED, *(f"sprig_{name}" for name in sprig_random.DRAWS)}
+)
 NAMES = frozenset(_PURE) | _OTHERS
 
 
@@ -74,6 +94,7 @@ def render(template: Tree, sources: Sources, options: Options) -> str:
     functions: dict[str, Callable[..., Any]] = {
         **_PURE,
         **lookups.functions,
+        **_sprig_of(sources),
         "sockaddr": sockaddr,
         "executeTemplate": execute_template,
         **dict.fromkeys(("plugin", "writeToFile"), _denied),
@@ -90,6 +111,19 @@ def render(template: Tree, sources: Sources, options: Options) -> str:
     if lookups.missing:
         raise Waits(lookups.missing)
     return found
+
+
+def _sprig_of(sources: Sources) -> Functions:
+    """The functions of sprig that need the time or randomness."""
+    draws = sprig_random.Draws(sources.seed)
+    owners = (
+        (sprig_times.CLOCK, sprig_times.Clock(sources.now)),
+        (sprig_random.DRAWS, draws),
+        (sprig_certificates.CERTIFICATES, sprig_certificates.Certificates(sources, draws)),
+    )
+    return {
+        f"sprig_{name}": MethodType(call, owner) for table, owner in owners for name, call in table.items()
+    }
 
 
 @cache

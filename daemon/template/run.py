@@ -305,9 +305,9 @@ class Run:
             values = [self._argument(wants.of(place), each, dot) for place, each in enumerate(arguments)]
             if final is not _ABSENT:
                 values.append(fit(wants.of(len(arguments)), final))
-            self._budget.weigh(name, *values)
+            self._budget.weigh_call(name, values)
             result = call(*values)
-            self._budget.weigh(name, result)
+            self._budget.weigh_result(name, result)
             return result
         except TemplateFault as fault:
             fault.at = at if fault.at < 0 else fault.at

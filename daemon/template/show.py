@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from decimal import Decimal
 from typing import Any, NamedTuple
 
@@ -29,6 +29,7 @@ class _How(NamedTuple):
     flags: str = ""
     width: int = 0
     precision: int | None = None
+    names_fields: bool = False
 
 
 _PLAIN = _How()
@@ -56,8 +57,8 @@ def several(values: tuple[Any, ...]) -> str:
     return text
 
 
-def formatted(form: str, values: tuple[Any, ...]) -> str:
-    """As `printf`."""
+def formatted(form: str, values: tuple[Any, ...], with_types: Callable[[Any], str] | None = None) -> str:
+    """As `printf`. `with_types`: another way to write `%#v`."""
     pieces: list[str] = []
     end = taken = length = 0
     jumps = False
@@ -85,7 +86,11 @@ def formatted(form: str, values: tuple[Any, ...]) -> str:
             items = 1 if isinstance(value, str) else 1 + size // ITEM
             length += size + items * (how.width + (how.precision or 0))
             bounded(length)
-            pieces.append(_one(value, verb, how))
+            if verb == "v":
+                # here + asks for the names of fields, and not for a sign
+                how = how._replace(flags=how.flags.replace("+", ""), names_fields="+" in how.flags)
+            is_typed = verb == "v" and "#" in how.flags
+            pieces.append(with_types(value) if with_types and is_typed else _one(value, verb, how))
             taken += 1
     pieces.append(form[end:])
     if not jumps and taken < len(values):
@@ -254,7 +259,7 @@ def _whole(value: Any, verb: str, how: _How) -> str:
 def _pairs(value: Any, verb: str, how: _How, is_source: bool) -> Iterator[str]:
     if isinstance(value, Thing):
         for name, each in value.fields.items():
-            yield (f"{name}:" if is_source else "") + _one(each, verb, how)
+            yield (f"{name}:" if is_source or how.names_fields else "") + _one(each, verb, how)
         return
     for key in in_order(value):
         yield f"{_one(key, verb, how)}:{_one(value[key], verb, how)}"

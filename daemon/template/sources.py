@@ -7,6 +7,9 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, Protocol
 
+#: "rsa" has 4096 bits.
+KEY_KINDS = ("rsa", "rsa2048", "dsa", "ecdsa", "ed25519")
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Service:
@@ -46,6 +49,8 @@ class Sources(Protocol):
     #: the environment of the task, with what is known of its node.
     env: Mapping[str, str]
     now: datetime
+    #: secret, and the same for each render of one template: all its random values are derived from it.
+    seed: bytes
     namespace: str
     region: str
 
@@ -60,6 +65,9 @@ class Sources(Protocol):
 
     def variable(self, path: str, namespace: str, region: str) -> Mapping[str, str] | None:
         """The items of a variable."""
+
+    def metadata(self, path: str, namespace: str, region: str) -> Mapping[str, Any]:
+        """Path, Namespace, indexes and times of a variable."""
 
     def variables(self, prefix: str, namespace: str, region: str) -> Sequence[Mapping[str, Any]]:
         """Path, Namespace and times of the variables whose paths begin so, sorted."""
@@ -78,6 +86,9 @@ class Sources(Protocol):
 
     def file(self, path: str) -> str:
         """The text of a file. Raises: TemplateFault, OSError."""
+
+    def private_key(self, kind: str, name: str) -> str:
+        """A key of one of the `KEY_KINDS` in PEM; the same one whenever this template asks for this name."""
 
     def interfaces(self) -> Sequence[Interface]:
         """The machine's addresses."""

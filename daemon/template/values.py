@@ -7,7 +7,7 @@ anything. Python's own types stand for the most frequent ones: int, float (float
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Hashable, Mapping
 from typing import Any
 
 
@@ -93,8 +93,13 @@ def always(value: Any) -> Callable[[], Any]:
 
 
 def item(key: str, value: str) -> Thing:
-    """One item of a variable. It prints as its value, and is no string."""
+    """One item of a variable. It prints as its value, and counts as that where only a string fits."""
     return Thing("NomadVarItem", {"Key": key, "Value": value}, {"String": always(value)}, value)
+
+
+def as_text(value: Any) -> Any:
+    """The value of an item of a variable; anything else as it is."""
+    return value.text if isinstance(value, Thing) and value.type == "NomadVarItem" else value
 
 
 class Items(dict[str, Thing]):
@@ -166,6 +171,16 @@ def kind_name(value: Any) -> str:
 def is_integer(value: Any) -> bool:
     """Any of the types of whole numbers."""
     return isinstance(value, int) and not isinstance(value, bool)
+
+
+def identity(value: Any) -> Hashable:
+    """A key for sets. Two values have the same one if they are equal and of the same type."""
+    content = value.fields if isinstance(value, Thing) else value
+    if isinstance(content, dict):
+        content = frozenset((key, identity(each)) for key, each in content.items())
+    elif isinstance(content, list):
+        content = tuple(map(identity, content))
+    return type_name(value), content, value.text if isinstance(value, Thing) else None
 
 
 def missing(table: dict[Any, Any]) -> Any:

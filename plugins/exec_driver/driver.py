@@ -43,7 +43,8 @@ from plugins.exec_driver.config import ExecConfig, ExecPluginConfig
 from plugins.exec_driver.devices import device_files
 from plugins.exec_driver.etc import PublicEtc
 from plugins.exec_driver.names import name_account
-from plugins.exec_driver.root import Piece, find_inside, view
+from plugins.exec_driver.own_etc import with_own_files
+from plugins.exec_driver.root import ETC, Piece, find_inside, view
 from plugins.exec_driver.runtime import Runtime
 from plugins.supervisor.commands import DEFAULT_PATH
 from plugins.supervisor.driver import SupervisedDriver
@@ -139,7 +140,7 @@ class ExecDriver(SupervisedDriver):
         self._check_modes(config)
         account = await asyncio.to_thread(self._account, task)
         try:
-            etc = await asyncio.to_thread(self._etc.pieces)
+            etc = await asyncio.to_thread(self._etc_of, task)
         except OSError as error:
             raise DriverError(f"cannot copy /etc for the task: {error}", recoverable=True) from error
         wanted = self._wanted(task, config, account, machine, key, etc)
@@ -151,6 +152,10 @@ class ExecDriver(SupervisedDriver):
             await self._remove(bundle, key)
             raise DriverError(f"{self._runtime.name} cannot run {wanted.argv[0]!r}: {words}") from error
         return self.remember(info, state)
+
+    def _etc_of(self, task: TaskConfig) -> list[Piece]:
+        shown = map(os.path.normpath, self._config.chroot_env or [ETC])
+        return with_own_files(self._etc.pieces(), task.task_dir) if ETC in shown else []
 
     def _check_modes(self, config: ExecConfig) -> None:
         """Raise DriverError if the task requests a namespace of the host that the operator has not allowed."""

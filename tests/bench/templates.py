@@ -92,8 +92,10 @@ def _one_render() -> Figure:
     sources: Any = SimpleNamespace(
         env={"A": "b"},
         now=datetime(2026, 1, 1, tzinfo=UTC),
+        seed=b"",
         namespace="default",
         region="global",
+        metadata=lambda *_: {},
         variable=lambda *_: {"user": "app", "port": "5432"},
     )
     line = '{{ with nomadVar "app/db" }}{{ .user }}@{{ env "A" | toUpper }}:{{ .port }}{{ end }}\n'

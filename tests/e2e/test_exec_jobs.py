@@ -103,3 +103,42 @@ def test_too_much_memory_is_said(agent: Agent) -> None:
         "the failure", lambda: any(a["ClientStatus"] == "failed" for a in agent.allocs("hog")), 60, agent.tail
     )
     assert "OOM" in agent.run("job", "why", "hog", check=False).stdout
+
+
+OWN_FILES = """
+job "own" {
+  group "g" {
+    task "t" {
+      driver = "exec"
+      config {
+        command = "/bin/sh"
+        args = ["-c", "while sleep 0.1; do echo $(cat /etc/shop/word /alloc/data/x; echo; id -un; ls /etc/os-*); done"]
+      }
+      template {
+        destination = "etc/shop/word"
+        data        = "{{ (nomadVar \\"nomad/jobs/own\\").word }}"
+        change_mode = "noop"
+        wait { min = "10ms" }
+      }
+      template {
+        destination = "alloc/data/x"
+        data        = " shared"
+      }
+    }
+  }
+}
+"""
+
+
+def test_an_exec_task_sees_its_templates_in_etc_and_alloc_and_their_changes(agent: Agent) -> None:
+    agent.run("var", "put", "nomad/jobs/own", "word=one")
+    agent.run("job", "run", "-detach", agent.job(OWN_FILES))
+    for word in ("one", "two"):
+        line = f"{word} shared nobody /etc/os-release"
+        wait_for(
+            line,
+            lambda line=line: line in agent.run("job", "logs", "own", check=False).stdout,
+            30,
+            agent.tail,
+        )
+        agent.run("var", "put", "-force", "nomad/jobs/own", "word=two")

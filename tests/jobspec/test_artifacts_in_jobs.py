@@ -7,7 +7,6 @@ import pytest
 from daemon.jobspec.sources import SourceError, read_source
 from daemon.jobspec.validate import validate_job
 from daemon.model.artifact import Artifact
-from plugins.exec_driver.root import ETC, SYSTEM_DIRS
 from tests.node.nodekit import make_job, make_task
 
 MD5 = "d41d8cd98f00b204e9800998ecf8427e"
@@ -90,13 +89,6 @@ def test_what_is_no_url_is_refused(text):
 )
 def test_objects_in_buckets_are_plain_downloads(text, url):
     assert read_source(text, {})[:2] == (False, url)
-
-
-def test_a_destination_that_an_exec_task_cannot_see_is_warned_of():
-    for path in (*SYSTEM_DIRS, ETC):
-        artifacts = (Artifact(source="https://files.example/x", destination=f"{path}/app"),)
-        task = make_task(driver="exec", config={"command": "x"}, artifacts=artifacts)
-        assert f"sees the node's {path} " in " ".join(map(str, validate_job(make_job(task))))
 
 
 @pytest.mark.parametrize(

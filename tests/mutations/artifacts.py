@@ -10,6 +10,7 @@ _CASES = "tests/node/test_artifact_cases.py"
 _CACHED = "tests/node/test_artifact_cache.py"
 _WHOLE = "tests/fetch/test_fetch_archives.py"
 _GIT = "tests/fetch/test_fetch_git.py"
+_PREPARED = "tests/node/test_task_preparation.py"
 _STAGING = "daemon/node/artifacts/staging.py"
 _ARCHIVES = "daemon/fetch/archives.py"
 
@@ -24,6 +25,9 @@ _TEXTS = [
     ("daemon/fetch/members.py", "if needs_end_marker:", "if False:", _WHOLE, "truncated"),
     ("daemon/fetch/git.py", "credentials.without_credentials(order.url)", "order.url", _GIT, "written_nowhere"),
     ("daemon/fetch/credentials.py", ".{parts.scheme}://{host}.helper", ".helper", _GIT, "not_given"),
+    ("daemon/node/runner/preparation.py", "self._write_payload, self._fetch_artifacts",
+     "self._fetch_artifacts, self._write_payload", _PREPARED, "comes_first"),
+    ("daemon/node/templates/hand.py", "seed=self._given.seed, ", "", _PREPARED, "outlast"),
     ("daemon/fetch/confine.py", "    os.setgroups([])\n", "", _GUARDS, "no_rights"),
     (_ARCHIVES, '".." in parts or ', "", _GUARDS, "leads_out"),
     (_ARCHIVES, "if self._bytes > self._limits.unpacked_bytes:", "if False:", _GUARDS, "unfold"),

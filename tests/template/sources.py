@@ -5,8 +5,10 @@ from __future__ import annotations
 import hashlib
 from collections import defaultdict
 from datetime import UTC, datetime
+from functools import cache
 from pathlib import Path
 
+from daemon.node.templates.keys import generate
 from daemon.template.faults import TemplateFault
 from daemon.template.sources import Interface, Service
 
@@ -23,6 +25,7 @@ class Data:
             name: value.replace("@TASKDIR@", str(self._root)) for name, value in inputs.get("env", {}).items()
         }
         self.now, self.namespace, self.region = NOW, "default", "global"
+        self.seed = inputs.get("seed", b"seed")
         self._vars = inputs.get("vars", {})
         self._keys = inputs.get("keys", {})
         self._secrets = inputs.get("secrets", {})
@@ -50,6 +53,12 @@ class Data:
 
     def variable(self, path, namespace, region):
         return self._vars.get(path)
+
+    def metadata(self, path, namespace, region):
+        return {"Path": path, "Namespace": namespace}
+
+    def private_key(self, kind, name):
+        return _private_key(kind, name)
 
     def variables(self, prefix, namespace, region):
         return [
@@ -83,6 +92,11 @@ class Data:
             Interface(name="eth0", address="10.0.0.5", is_default=True),
             Interface(name="eth0", address="fd00::5", is_default=True),
         ]
+
+
+@cache
+def _private_key(kind, name):
+    return generate("rsa2048" if kind == "rsa" else kind)
 
 
 def _service(row):

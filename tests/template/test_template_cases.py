@@ -17,6 +17,12 @@ CASES = json.loads(Path(__file__).with_name("cases.json").read_text())
 #: cases that are better done otherwise: name -> (what comes of them, why).
 OTHERWISE = {
     "svc-is-not-nomad": ({"output": "xxx"}, "files written for Consul find the services that there are"),
+    "nv-item-to-string-function": (
+        {"output": "\nCARLA"},
+        "an item counts as its text where a string is needed",
+    ),
+    "nv-item-eq-string": ({"output": "yes"}, "an item is compared as its text"),
+    "sprig-now-absent": ({"output": "a\n2026-03-04 17:06:07 +0000 UTC"}, "the time of the render is known"),
     "secret-absent": (
         {"error": {"kind": "blocked", "line": None, "waits_for": ["vault.read(kv/none)"]}},
         "a task waits for a secret as it does for a variable, and is not ended",

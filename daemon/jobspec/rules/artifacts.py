@@ -5,16 +5,14 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
+from daemon.jobspec.rules.destinations import place_in_allocation, warn_if_hidden
 from daemon.jobspec.rules.policies import one_of
 from daemon.jobspec.rules.problem import Report
 from daemon.jobspec.sources import PACKED_FILES, Source, SourceError, read_source
 from daemon.model.artifact import Artifact
 from daemon.model.job import Task
-from daemon.model.task_paths import place_of
 
 _MODES = ("any", "file", "dir")
-#: directories that the exec driver mounts over those of a task.
-_OF_THE_NODE = ("bin", "sbin", "lib", "lib32", "lib64", "libx32", "usr", "opt", "etc")
 _VARIABLE = re.compile(r"\$\{[^{}]*\}")
 _HEADER = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+")
 
@@ -28,6 +26,7 @@ def check_artifacts(task: Task, report: Report) -> None:
 def _check(task: Task, artifact: Artifact, report: Report) -> None:
     one_of(report, "mode", artifact.mode, _MODES)
     _check_destination(task, artifact, report)
+    warn_if_hidden(task, artifact.destination or "local", "destination", report)
     for name, value in artifact.headers.items():
         report.need(_HEADER.fullmatch(name) is not None, "headers", f'"{name}" cannot name a header')
         report.need(not set(value) & set("\r\n\0"), "headers", f'the header "{name}" has more than one line')
@@ -50,7 +49,7 @@ def _check(task: Task, artifact: Artifact, report: Report) -> None:
         return
     _check_mode(artifact, source, report)
     if artifact.destination and "${" not in artifact.destination:
-        parts = place_of(task.name, artifact.destination).split("/")
+        parts = place_in_allocation(task, artifact.destination).split("/")
         if trouble := links_trouble(source, parts):
             report.error("destination", *trouble)
     for doubt in source.doubts:
@@ -100,12 +99,9 @@ def _check_destination(task: Task, artifact: Artifact, report: Report) -> None:
     if "\0" in path or "${" in path or not path:
         report.need("\0" not in path, "destination", "destination holds a NUL character")
         return
-    shown = place_of(task.name, path)
+    shown = place_in_allocation(task, path)
     if shown == "." or shown.startswith(".."):
         report.error("destination", f'"{path}" leads outside the directory of the allocation')
     elif shown == task.name and artifact.mode == "file":
         message = f'"{path}" is the directory of the task, and mode = "file" needs the name of a file'
         report.error("destination", message, 'destination = "local/NAME"')
-    elif task.driver in ("exec", "java") and (top := f"{shown}/".split("/")[1]) in _OF_THE_NODE:
-        message = f"the task sees the node's /{top} in this place, and not the artifact"
-        report.warn("destination", message, 'destination = "local/"')

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections import Counter
 
+from daemon.jobspec.rules.destinations import warn_if_hidden
 from daemon.jobspec.rules.policies import one_of
 from daemon.jobspec.rules.problem import Report
 from daemon.jobspec.rules.signals import check_signal
@@ -34,6 +35,7 @@ def _check_identity(task: Task, identity: Identity, report: Report) -> None:
     if identity.filepath:
         report.need(identity.file, "filepath", "filepath needs a file", "file = true")
         check_path(task, identity.filepath, "filepath", report)
+        warn_if_hidden(task, identity.filepath, "filepath", report)
     if not identity.env and not identity.file:
         report.warn("", f'the task does not get the identity "{identity.name}"', "file = true or env = true")
     elif not identity.audience:

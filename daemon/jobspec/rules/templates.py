@@ -6,6 +6,7 @@ import posixpath
 import re
 from collections import Counter
 
+from daemon.jobspec.rules.destinations import place_in_allocation, warn_if_hidden
 from daemon.jobspec.rules.policies import one_of
 from daemon.jobspec.rules.problem import Report, step
 from daemon.jobspec.rules.signals import check_signal
@@ -58,6 +59,8 @@ def _check_template(task: Task, template: Template, report: Report) -> None:
     report.need(not both, "source", "a template has either data or a source", advice)
     report.need(bool(template.data or template.source), "", "a template needs data or a source", advice)
     check_path(task, template.destination, "destination", report)
+    if not template.env:
+        warn_if_hidden(task, template.destination, "destination", report)
     if template.source:
         check_path(task, template.source, "source", report)
     one_of(report, "change_mode", template.change_mode, _MODES)
@@ -91,7 +94,7 @@ def check_path(task: Task, path: str, key: str, report: Report) -> None:
     if not path:
         report.error(key, f"a template needs a {key}", f'{key} = "local/app.conf"')
         return
-    shown = posixpath.normpath(f"{task.name}/{path.lstrip('/')}")
+    shown = place_in_allocation(task, path)
     if "\0" in path or ("${" not in path and (shown == "." or shown.startswith(".."))):
         report.error(key, f'"{path}" leads outside the directory of the allocation')
 

@@ -21,9 +21,10 @@ def kept_folders(tasks: tuple[str, ...]) -> list[tuple[str, str]]:
 
 
 class AllocLayout:
-    """Paths of one allocation."""
+    """Paths of one allocation. `chrooted`: the tasks whose directory is their root file system."""
 
-    def __init__(self, alloc_dir: Path, alloc_id: str) -> None:
+    def __init__(self, alloc_dir: Path, alloc_id: str, chrooted: frozenset[str] = frozenset()) -> None:
+        self.chrooted = chrooted
         self.root = alloc_dir / alloc_id
         self.shared = self.root / "alloc"
         self.logs = self.shared / "logs"

@@ -16,6 +16,7 @@ from daemon.aio.scope import Scope
 from daemon.model.alloc import Allocation
 from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound
 from daemon.model.service import ServiceInstance
+from daemon.model.task_paths import CHROOT_DRIVERS
 from daemon.node.disk.layout import AllocLayout
 from daemon.node.disk.prepare import explain
 from daemon.node.network.programs import NetworkProblem
@@ -59,7 +60,8 @@ class AllocRunner:
     def __init__(self, placed: Placed, deps: RunnerDeps, record: AllocRecord | None = None) -> None:
         self.placed = placed
         self._deps = deps
-        self.layout = AllocLayout(deps.alloc_dir, placed.alloc.id)
+        chrooted = frozenset(task.name for task in placed.group.tasks if task.driver in CHROOT_DRIVERS)
+        self.layout = AllocLayout(deps.alloc_dir, placed.alloc.id, chrooted)
         self.core = AllocCore(self._spec(placed), record)
         self._restored = record is not None
         self._inputs: deque[i.AllocInput | Placed] = deque()

@@ -27,6 +27,7 @@ from daemon.node.runner import inputs as i
 from daemon.node.runner import last_lines, words
 from daemon.node.runner.deps import RunnerDeps
 from daemon.node.runner.effects import Abort, Destroy, Launch, Recover, StopTask, TaskEffect
+from daemon.node.runner.preparation import Preparation
 from daemon.node.runner.taskconfig import Placed, build, environment_of, task_id
 from daemon.node.serve.logs import Place
 from daemon.node.templates.hand import TemplateHand
@@ -73,7 +74,10 @@ class TaskHand:
         self._templates = TemplateHand(
             name, placed=placed, layout=layout, deps=deps, feed=feed_alloc, scope=scope
         )
-        self._artifacts = ArtifactHand(name, placed=placed, layout=layout, deps=deps, note=self._event)
+        artifacts = ArtifactHand(name, placed=placed, layout=layout, deps=deps, note=self._event)
+        self._preparation = Preparation(
+            name, placed=placed, layout=layout, node=deps.view, artifacts=artifacts, templates=self._templates
+        )
         scope.spawn(self._work(), f"{name}/hand")
 
     def do(self, effect: TaskEffect) -> None:
@@ -178,7 +182,7 @@ class TaskHand:
             given = placed.alloc.allocated_resources.tasks.get(self._name, AllocatedTask())
             devices = await self._deps.devices.reserve(given.devices)
             volumes = await self._deps.volumes.of(placed.alloc, placed.group)
-            rendered = await self._templates.prepare(driver.capabilities, before=self._artifacts.fetch)
+            rendered = await self._preparation.run(driver.capabilities)
             config = await asyncio.to_thread(
                 build,
                 placed,

@@ -1,7 +1,7 @@
 """Creates a driver's TaskConfig from an allocation: paths, environment, ports, limits, logs, mounts.
 
 Theory: this is pure, except for two things that must be on disk before a start: host volumes in the task's directory
-(for drivers that cannot mount), and the dispatch payload.
+(for drivers that cannot mount), and the execute bits of a command that the job has put there.
 """
 
 from __future__ import annotations
@@ -16,11 +16,9 @@ from daemon.model.alloc import Allocation
 from daemon.model.errors import InvalidInput
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.node import HostVolume, Node
-from daemon.model.payload import unpack_payload
 from daemon.model.resources import AllocatedTask
 from daemon.node.disk.command import make_executable
 from daemon.node.disk.layout import AllocLayout
-from daemon.node.disk.payload import write_payload
 from daemon.node.disk.volumes import show, volume_mounts
 from daemon.node.env.interpolate import Interpolator, NodeFacts
 from daemon.node.env.taskenv import INSIDE, EnvInput, TaskPaths, task_environment
@@ -138,9 +136,6 @@ def build(
     interpolator = interpolator.with_env(added)
     wanted = volume_mounts(task, placed.group, {**volumes, **node.host_volumes}, interpolator, alloc.index)
     mounts = show(wanted, layout.task(name), capabilities, task.driver)
-    if task.dispatch_payload is not None:
-        payload = unpack_payload(placed.job.payload)
-        write_payload(layout, name, interpolator.text(task.dispatch_payload.file), payload)
     config = interpolator.value(task.config)
     if task.artifacts or task.templates or task.dispatch_payload is not None:
         make_executable(layout, name, config.get("command"), capabilities)

@@ -29,6 +29,8 @@ class Data:
         *,
         env: Mapping[str, str],
         now: datetime,
+        seed: bytes,
+        keys: dict[str, str],
         namespace: str,
         region: str,
         reader: tuple[str, ...],
@@ -37,6 +39,8 @@ class Data:
     ) -> None:
         self.env = env
         self.now = now
+        self.seed = seed
+        self._keys = keys
         self.namespace = namespace
         self.region = region
         self._known = known
@@ -89,23 +93,18 @@ class Data:
         found = self._find(SourceKind.VARIABLE, path, namespace, region)
         return found.variables[0].items if found is not None and found.variables else None
 
+    def metadata(self, path: str, namespace: str, region: str) -> Mapping[str, Any]:
+        """Path, namespace, indexes and times of a variable."""
+        found = self._find(SourceKind.VARIABLE, path, namespace, region)
+        return _metadata(found.variables[0]) if found is not None and found.variables else {}
+
     def _below(self, prefix: str, namespace: str, region: str) -> Sequence[Variable]:
         found = self._find(SourceKind.VARIABLES, prefix, namespace, region)
         return found.variables if found is not None else ()
 
     def variables(self, prefix: str, namespace: str, region: str) -> Sequence[Mapping[str, Any]]:
         """Path, namespace and times of variables."""
-        return [
-            {
-                "Path": each.path,
-                "Namespace": each.namespace,
-                "CreateIndex": each.create_index,
-                "ModifyIndex": each.modify_index,
-                "CreateTime": each.create_time_ns,
-                "ModifyTime": each.modify_time_ns,
-            }
-            for each in self._below(prefix, namespace, region)
-        ]
+        return list(map(_metadata, self._below(prefix, namespace, region)))
 
     # for files that were written for Consul and Vault
 
@@ -141,9 +140,26 @@ class Data:
         """The text of a file in the allocation's directory."""
         return self._read_file(path)
 
+    def private_key(self, kind: str, name: str) -> str:
+        """A key that stays the same for this template and name."""
+        from daemon.node.templates.keys import remembered  # few templates need it
+
+        return remembered(self._keys, hashlib.sha256(self.seed + ascii(name).encode()).hexdigest(), kind)
+
     def interfaces(self) -> Sequence[Interface]:
         """The machine's addresses."""
         return self._interfaces()
+
+
+def _metadata(variable: Variable) -> dict[str, Any]:
+    return {
+        "Path": variable.path,
+        "Namespace": variable.namespace,
+        "CreateIndex": variable.create_index,
+        "ModifyIndex": variable.modify_index,
+        "CreateTime": variable.create_time_ns,
+        "ModifyTime": variable.modify_time_ns,
+    }
 
 
 def _id(path: str) -> str:

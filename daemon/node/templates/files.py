@@ -34,7 +34,10 @@ _MARKS = "templates"
 def parts_of(layout: AllocLayout, task: str, path: str) -> tuple[str, ...]:
     """Names from the allocation's directory to a file. Raises: InvalidInput, when the path leads out of it."""
     root = f"{layout.root}/"
-    shown = posixpath.normpath(path.removeprefix(root)) if path.startswith(root) else place_of(task, path)
+    if path.startswith(root):
+        shown = posixpath.normpath(path.removeprefix(root))
+    else:
+        shown = place_of(task, path, is_chroot=task in layout.chrooted)
     parts = tuple(shown.split("/"))
     if len(parts) < 2 or parts[0] == ".." or "\0" in path or (parts[0] != "alloc" and parts[1] == "private"):
         raise InvalidInput(f"{path!r} is not inside the directory of the allocation")

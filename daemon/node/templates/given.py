@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 import logging
+import os
 from collections.abc import Iterable
 
 import msgspec
@@ -41,6 +42,9 @@ class Given(msgspec.Struct, kw_only=True):
     rendered_ns: dict[str, int] = {}
     #: identity -> when its token is renewed.
     renew_ns: dict[str, int] = {}
+    #: what the random values of its templates are derived from, and their private keys. Later starts inherit both.
+    seed: bytes = msgspec.field(default_factory=lambda: os.urandom(32))
+    keys: dict[str, str] = {}
 
     def __repr__(self) -> str:
         """Without the values."""

@@ -9,7 +9,7 @@ that runs: that file stays as it is, an event tells, and the task is not restart
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 
 from msgspec.structs import replace
@@ -18,6 +18,7 @@ from daemon.aio.scope import Scope
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import InvalidInput
 from daemon.model.job import Task
+from daemon.model.task_paths import CHROOT_DRIVERS
 from daemon.model.template import Template
 from daemon.node.disk.layout import AllocLayout
 from daemon.node.drivers.remote import RemoteDriver
@@ -34,16 +35,12 @@ from daemon.node.templates.machine import interfaces
 from daemon.node.templates.render import Renderer, Surroundings, TemplateTrouble
 from daemon.node.templates.telling import Teller
 from daemon.template.envfile import parse
+from daemon.template.render import TIMED
 from plugins.driver import Capabilities, DriverError
-
-#: (the driver's capabilities, `NAME.KEY` -> value of the task's secrets).
-Before = Callable[[Capabilities, Mapping[str, str]], Awaitable[None]]
 
 _QUIET_NS, _QUIET_MAX_NS = NS_PER_S, 10 * NS_PER_S
 #: until a file that could not be written is tried again.
 _AGAIN_S = 10.0
-#: drivers with a file system of their own whose tasks run as users of the machine.
-_OF_ALLOC_USER = ("exec", "java")
 
 
 class TemplateHand:
@@ -111,38 +108,41 @@ class TemplateHand:
 
     # before a start
 
-    async def prepare(self, capabilities: Capabilities, before: Before) -> Rendered:
-        """Write all files, and wait for what they need. Returns what the task's configuration gets from them.
+    async def credentials(self, capabilities: Capabilities) -> Given:
+        """Get the tokens and secrets for a start, and write the tokens' files. Raises: TemplateTrouble."""
+        task, fresh = self._task, Given(seed=self._given.seed, keys=self._given.keys)
+        if self._gets_any:
+            owner = await self._owner(capabilities)
+            tokens = await self._identities.renew(task.identities, owner, fresh.renew_ns, is_start=True)
+            fresh.first = list(tokens.values())
+            fresh.tokens = {each.variable: tokens[each.name] for each in task.identities if each.env}
+            fresh.secrets = await self._renderer.secrets(task.secrets, self._resolved(capabilities, fresh)[1])
+        return fresh
 
-        `before`: what must be done before the templates, which may read its files, with the task's secrets.
+    async def prepare(self, capabilities: Capabilities, fresh: Given) -> None:
+        """Write all templates, and wait for what they need. `fresh` comes from `credentials`.
+
         Raises: TemplateTrouble, OSError, DriverError.
         """
         if not self._gets_any:
-            await before(capabilities, {})
-            return Rendered()
-        task, fresh = self._task, Given()
+            return
         owner = await self._owner(capabilities)
-        tokens = await self._identities.renew(task.identities, owner, fresh.renew_ns, is_start=True)
-        fresh.tokens = {each.variable: tokens[each.name] for each in task.identities if each.env}
-        fresh.secrets = await self._renderer.secrets(task.secrets, self._resolved(capabilities, fresh)[1])
-        await before(capabilities, fresh.secrets)
         templates, around = self._resolved(capabilities, fresh)
         texts = await self._renderer.texts(templates, around)
         for template in templates:
             if template.env:
                 fresh.env.update(parse(texts[template.destination]))
-        fresh.first = [*tokens.values(), *self._renderer.values()]
+        fresh.first += self._renderer.values()
         fresh.rendered_ns = dict.fromkeys(texts, around.now_ns)
         fresh.told = await asyncio.to_thread(self._write, templates, texts, owner, is_start=True)
         self._given, self.knows_secrets = fresh, True
         self._save()
-        return self.rendered
 
     async def _owner(self, capabilities: Capabilities) -> files.Owner | None:
         """Who reads the task's files; None: an image chooses its user itself. Raises: TemplateTrouble."""
         task, disk = self._task, self._deps.disk
         is_on_host = capabilities.fs_isolation == "none"
-        if not is_on_host and task.driver not in _OF_ALLOC_USER:
+        if not is_on_host and task.driver not in CHROOT_DRIVERS:
             return None
         user = task_user(
             self._placed(), task, layout=self._layout, node=self._deps.view(), capabilities=capabilities
@@ -170,6 +170,8 @@ class TemplateHand:
             region=node.facts.region,
             env={**names.names(), **got.tokens},
             now_ns=self._deps.now_ns(),
+            seed=got.seed,
+            keys=got.keys,
             interfaces=lambda: interfaces(node.host_ip),
             restarting=frozenset(each.destination for each in templates if each.change_mode == "restart"),
             own_services=frozenset(names.text(each.name) for each in placed.group.all_services),
@@ -358,4 +360,4 @@ def _needs_turn(due: Sequence[Template]) -> bool:
 
 
 def _may_show_time(template: Template) -> bool:
-    return bool(template.source) or "timestamp" in template.data
+    return bool(template.source) or any(name in template.data for name in TIMED)

@@ -5,6 +5,7 @@ threads; the language itself has limits for time and memory.
 from __future__ import annotations
 
 import asyncio
+import hmac
 import re
 from collections.abc import Callable, Collection, Mapping, Sequence
 from datetime import UTC, datetime
@@ -62,6 +63,9 @@ class Surroundings(NamedTuple):
     region: str
     env: Mapping[str, str]
     now_ns: int
+    #: as in `Given`; new keys are added to `keys`.
+    seed: bytes
+    keys: dict[str, str]
     interfaces: Callable[[], Sequence[Interface]]
     #: destinations of the templates that restart the task.
     restarting: frozenset[str]
@@ -194,6 +198,8 @@ def _pass(
             steady if name in around.restarting else known,
             env=around.env,
             now=datetime.fromtimestamp(around.rendered_ns.get(name, around.now_ns) / 1e9, UTC),
+            seed=hmac.digest(around.seed, name.encode(), "sha256"),
+            keys=around.keys,
             namespace=around.reader[0],
             region=around.region,
             reader=around.reader,

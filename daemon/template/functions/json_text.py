@@ -8,6 +8,7 @@ from typing import Any
 
 from daemon.template.calls import Functions
 from daemon.template.constants import bytes_of
+from daemon.template.functions import times
 from daemon.template.show import general
 from daemon.template.values import AnyMap, Number, Thing, in_order, type_name
 
@@ -42,6 +43,8 @@ def written(value: Any, *, html: bool = True, indent: str = "", inside: str = ""
     """The JSON of a value. `html`: signs of HTML are escaped. `indent`: of each level, on lines of their own."""
     if value is None or isinstance(value, bool):
         return "null" if value is None else str(value).lower()
+    if isinstance(value, times.Time):
+        value = times.written("2006-01-02T15:04:05.999999999Z07:00", value.moment)
     if isinstance(value, Thing) and value.text is not None:
         value = value.text
     if isinstance(value, str) and not isinstance(value, Number):

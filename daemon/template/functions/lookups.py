@@ -1,7 +1,8 @@
 """Functions that look something up: the environment, services, variables, keys, secrets and files.
 
 Theory: what is missing is noted, and the render goes on with an empty value, so that all missing names are known after
-one render. Its text, or an error that may come from the gap, does not count then.
+one render. Its text, or an error that may come from the gap, does not count then. An empty name gives an empty result
+at once, so that `file (env "X")` works without the variable.
 """
 
 from __future__ import annotations
@@ -11,15 +12,17 @@ from collections.abc import Mapping, Sequence
 from types import MethodType
 from typing import Any
 
+from daemon.template.budget import bounded
 from daemon.template.calls import Functions
 from daemon.template.functions.maps import Scratch
 from daemon.template.functions.times import RFC_3339, written
 from daemon.template.sources import Service, Sources
-from daemon.template.values import Int64, Items, Number, Strings, Texts, Thing, type_name
+from daemon.template.values import Int64, Items, Number, Strings, Texts, Thing, as_text, type_name
 
 _SERVICE = re.compile(r"(?:(?P<tag>[\w=:.-]+)\.)?(?P<name>[\w-]+)(?:@(?P<place>[\w.-]+))?")
 _STATUSES = ("passing", "warning", "critical", "maintenance")
 _KEY = re.compile(r"/?(?P<path>[^@]+)(?:@[\w.-]+)?")
+_REFERENCE = re.compile(r"\$(\{[^{}]*\}|[-*#$@!?0-9]|\w+)", re.ASCII)
 
 
 class Lookups:
@@ -53,8 +56,15 @@ class Lookups:
             raise ValueError(f"{name} is not set, or empty")
         return value
 
+    def _expand_env(self, text: str) -> str:
+        pieces, length = _REFERENCE.split(text), len(text)
+        for at in range(1, len(pieces), 2):
+            pieces[at] = self._env(pieces[at].strip("{}"))
+            bounded(length := length + len(pieces[at]))
+        return "".join(pieces)
+
     def _file(self, path: str) -> str:
-        return self._sources.file(path)
+        return self._sources.file(path.strip()) if path else ""
 
     def _timestamp(self, *layout: str) -> str:
         if len(layout) > 1:
@@ -69,9 +79,11 @@ class Lookups:
     # services
 
     def _nomad_service(self, *words: Any) -> list[Any]:
+        if words and as_text(words[-1]) == "":
+            return []
         if len(words) not in (1, 3):
             raise ValueError("nomadService takes a name, or a number, a key and a name")
-        count, key, name = words if len(words) == 3 else (0, "", words[0])
+        count, key, name = map(as_text, words if len(words) == 3 else (0, "", words[0]))
         if type(count) is not int or not isinstance(key, str) or not isinstance(name, str):
             found = ", ".join(map(type_name, words))
             raise ValueError(f"nomadService takes texts, and before them an int, not: {found}")
@@ -90,7 +102,9 @@ class Lookups:
         ]
 
     def _service(self, *words: str) -> list[Any]:
-        if len(words) not in (1, 2):
+        if not words:
+            return []
+        if len(words) > 2:
             raise ValueError("service takes a name, and perhaps which statuses count")
         text, _, wanted = words[0].partition("|")
         wanted = wanted or (words[1] if len(words) == 2 else "passing")
@@ -127,10 +141,11 @@ class Lookups:
         found = self._sources.variable(path, namespace, region)
         if found is None:
             self._lack(f"nomad.var.block({path}@{namespace}.{region})")
-        return Items(found or {}, path, {"Namespace": namespace})
+        return Items(found or {}, path, self._sources.metadata(path, namespace, region))
 
     def _variable_exists(self, text: str) -> bool:
-        return self._sources.variable(*self._place(text)) is not None
+        path, namespace, region = self._place(text)
+        return bool(path) and self._sources.variable(path, namespace, region) is not None
 
     def _variables(self, *prefix: str) -> list[Any]:
         if len(prefix) > 1:
@@ -148,6 +163,8 @@ class Lookups:
     # keys and secrets
 
     def _key(self, text: str) -> str:
+        if not text:
+            return ""
         path = _match(_KEY, text, "a key")["path"]
         found = self._sources.key(path)
         if found is None:
@@ -155,12 +172,14 @@ class Lookups:
         return found or ""
 
     def _key_or_default(self, text: str, default: str) -> str:
-        return self._sources.key(_match(_KEY, text, "a key")["path"]) or default
+        return (text and self._sources.key(_match(_KEY, text, "a key")["path"])) or default
 
     def _key_exists(self, text: str) -> bool:
-        return self._sources.key(_match(_KEY, text, "a key")["path"]) is not None
+        return bool(text) and self._sources.key(_match(_KEY, text, "a key")["path"]) is not None
 
     def _pairs(self, text: str, *, direct: bool, waits: bool) -> list[Any]:
+        if not text:
+            return []
         prefix = text.strip("/")
         start = prefix + "/" if prefix else ""
         found = self._sources.keys(start)
@@ -185,7 +204,10 @@ class Lookups:
     def _safe_tree(self, path: str) -> list[Any]:
         return self._pairs(path, direct=False, waits=True)
 
-    def _secret(self, path: str, *written: str) -> Any:
+    def _secret(self, *words: str) -> Any:
+        path, *written = words or ("",)
+        if not path:
+            return None
         if written:
             raise ValueError("secrets are only read: nothing here issues certificates or passwords")
         found = self._sources.secret(path.strip("/"))
@@ -195,7 +217,7 @@ class Lookups:
         return Thing("Secret", {name: _numbers(value) for name, value in found.items()})
 
     def _secrets(self, path: str) -> Strings:
-        return Strings(sorted(self._sources.secrets(path.strip("/"))))
+        return Strings(sorted(self._sources.secrets(path.strip("/"))) if path else ())
 
 
 LOOKUPS: Functions = {
@@ -206,6 +228,7 @@ LOOKUPS: Functions = {
     "keyOrDefault": Lookups._key_or_default, "keyExists": Lookups._key_exists, "ls": Lookups._ls,
     "safeLs": Lookups._safe_ls, "tree": Lookups._tree, "safeTree": Lookups._safe_tree, "secret": Lookups._secret,
     "secrets": Lookups._secrets, "file": Lookups._file, "timestamp": Lookups._timestamp, "scratch": Lookups._scratch,
+    "sprig_env": Lookups._env, "sprig_expandenv": Lookups._expand_env,
 }  # fmt: skip
 
 

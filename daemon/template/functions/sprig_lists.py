@@ -7,9 +7,9 @@ from typing import Any
 
 from daemon.template.calls import Functions
 from daemon.template.functions.maps import merged
-from daemon.template.functions.text import join
+from daemon.template.functions.text import in_, join
 from daemon.template.show import plain
-from daemon.template.values import Ints, Strings, in_order, truth, type_name
+from daemon.template.values import Ints, Strings, identity, in_order, truth, type_name
 
 _ITEMS_MAX = 1_000_000
 
@@ -62,23 +62,16 @@ def concat(*values: Any) -> list[Any]:
 
 
 def uniq(value: Any) -> list[Any]:
-    found: list[Any] = []
-    for each in _list(value):
-        if not _is_in(each, found):
-            found.append(each)
-    return found
-
-
-def _is_in(wanted: Any, value: list[Any]) -> bool:
-    return any(type(each) is type(wanted) and each == wanted for each in value)
+    return list({identity(each): each for each in _list(value)}.values())
 
 
 def has(wanted: Any, value: Any) -> bool:
-    return value is not None and _is_in(wanted, _list(value))
+    return value is not None and in_(_list(value), wanted)
 
 
 def without(value: Any, *unwanted: Any) -> list[Any]:
-    return [each for each in _list(value) if not _is_in(each, list(unwanted))]
+    left_out = set(map(identity, unwanted))
+    return [each for each in _list(value) if identity(each) not in left_out]
 
 
 def compact(value: Any) -> list[Any]:

@@ -4,20 +4,27 @@ from __future__ import annotations
 
 import math
 import re
+from collections.abc import Callable
+from decimal import ROUND_HALF_UP, Context, Decimal
 from functools import reduce
 from typing import Any
 from urllib.parse import urlsplit, urlunsplit
 
 from daemon.template.calls import Functions
-from daemon.template.functions import json_text, times
+from daemon.template.functions import json_text
 from daemon.template.functions.numbers import quotient, wrapped
 from daemon.template.functions.versions import compare, version
 from daemon.template.show import plain
-from daemon.template.values import Int64, Thing, always, kind_name, truth, type_name
+from daemon.template.values import Int64, Thing, always, as_text, kind_name, truth, type_name
+
+#: sprig calculates with decimal numbers, so that 0.1 + 0.2 is 0.3, and rounds a quotient to 16 places.
+_DECIMAL = Context(prec=700, rounding=ROUND_HALF_UP)
+_QUOTIENT_STEP = Decimal("1e-16")
 
 
 def _whole(value: Any) -> int:
     """Anything as a whole number; what is none is 0. A text may begin with 0x or 0."""
+    value = as_text(value)
     if isinstance(value, str):
         digits = value.strip()
         octal = re.fullmatch(r"([+-]?)0([0-7]+)", digits)
@@ -31,6 +38,7 @@ def _whole(value: Any) -> int:
 
 
 def _float(value: Any) -> float:
+    value = as_text(value)
     try:
         return float(value) if isinstance(value, str | int | float) else 0.0
     except (ValueError, OverflowError):
@@ -91,6 +99,51 @@ def max_(first: Any, *others: Any) -> Int64:
 
 def min_(first: Any, *others: Any) -> Int64:
     return wrapped(min(map(_whole, (first, *others))))
+
+
+def _calculate(operation: Callable[[Decimal, Decimal], Decimal], *values: Any) -> float:
+    numbers = [_float(each) for each in values]
+    if not all(map(math.isfinite, numbers)):
+        raise ValueError("the numbers must be finite")
+    return float(reduce(operation, (Decimal(repr(each)) for each in numbers))) + 0.0  # never -0
+
+
+def addf(*values: Any) -> float:
+    return _calculate(_DECIMAL.add, 0, *values)
+
+
+def add1f(value: Any) -> float:
+    return addf(value, 1)
+
+
+def subf(first: Any, *others: Any) -> float:
+    return _calculate(_DECIMAL.subtract, first, *others)
+
+
+def mulf(first: Any, *others: Any) -> float:
+    return _calculate(_DECIMAL.multiply, first, *others)
+
+
+def divf(first: Any, *others: Any) -> float:
+    def divide(number: Decimal, by: Decimal) -> Decimal:
+        if not by:
+            raise ValueError("nothing can be divided by 0")
+        return _DECIMAL.quantize(_DECIMAL.divide(number, by), _QUOTIENT_STEP)
+
+    return _calculate(divide, first, *others)
+
+
+def maxf(first: Any, *others: Any) -> float:
+    return _calculate(max, first, *others)
+
+
+def minf(first: Any, *others: Any) -> float:
+    return _calculate(min, first, *others)
+
+
+def from_octal(value: Any) -> Int64:
+    digits = plain(value)
+    return Int64(int(digits, 8) if re.fullmatch(r"[+-]?[0-7]{1,21}", digits) else 0)
 
 
 def ceil(value: Any) -> float:
@@ -174,11 +227,7 @@ def must_from_json(text: str) -> Any:
     return json_text.parse_json(text)
 
 
-# times, versions and URLs
-
-
-def to_date(layout: str, text: str) -> Thing:
-    return times.thing(times.parsed(layout, text))
+# versions and URLs
 
 
 def semver(text: str) -> Thing:
@@ -225,7 +274,8 @@ FUNCTIONS: Functions = {
     "any": any_, "ternary": ternary, "fail": fail, "toString": to_string, "typeOf": type_of, "typeIs": type_is,
     "typeIsLike": type_is, "kindOf": kind_of, "kindIs": kind_is, "deepEqual": deep_equal,
     "fromJson": from_json, "mustFromJson": must_from_json, "toJson": json_text.to_json,
-    "toPrettyJson": json_text.to_json_pretty, "toRawJson": json_text.to_unescaped_json, "toDate": to_date,
-    "mustToDate": to_date, "semver": semver, "semverCompare": semver_compare, "urlParse": url_parse,
-    "urlJoin": url_join,
+    "toPrettyJson": json_text.to_json_pretty, "toRawJson": json_text.to_unescaped_json,
+    "semver": semver, "semverCompare": semver_compare, "urlParse": url_parse,
+    "urlJoin": url_join, "addf": addf, "add1f": add1f, "subf": subf, "mulf": mulf, "divf": divf, "maxf": maxf,
+    "minf": minf, "toDecimal": from_octal,
 }  # fmt: skip

@@ -31,6 +31,9 @@ from daemon.template.functions.text import (
 from daemon.template.show import plain, quoted
 from daemon.template.values import Strings, Texts
 
+#: matches classes of characters. Digits end the word before them, unless lower case follows: then they begin one.
+_WORD = re.compile(r"(?:U+(?!L)|U?L+|O+)(?:D+(?![DL]))?|D[DL]*|.")
+
 
 def quote(*values: Any) -> str:
     return " ".join(quoted(plain(value)) for value in values if value is not None)
@@ -64,6 +67,20 @@ def abbrev(width: int, text: str) -> str:
     return text if width < 4 or len(text) <= width else text[: width - 3] + "..."
 
 
+def abbrevboth(start: int, width: int, text: str) -> str:
+    """About `width` characters from `start` on, with dots where text is left out."""
+    if width < (7 if start > 0 else 4) or len(text) <= width:
+        return text
+    start = min(start, len(text) - (width - 3))
+    if start <= 4:
+        return abbrev(width, text)
+    return "..." + abbrev(width - 3, text[start:])
+
+
+def hello() -> str:
+    return "Hello!"
+
+
 def repeat(count: int, text: str) -> str:
     bounded(count * len(text))
     return text * count
@@ -77,20 +94,34 @@ def initials(text: str) -> str:
     return "".join(word[0] for word in text.split())
 
 
-def _words(text: str) -> list[str]:
-    return re.findall(r"[A-Z]+(?![a-z])|[A-Z]?[a-z]+|\d+", text)
+def _class_of(char: str) -> str:
+    """Upper case, lower case, another letter, digit, separator or punctuation."""
+    if char.isalpha():
+        return "U" if char.isupper() else "L" if char.islower() else "O"
+    return "D" if char.isdigit() else "S" if char in "-_" or char.isspace() else "P"
+
+
+def _joined(text: str, separator: str) -> str:
+    pieces, follows_word = [], False
+    for found in _WORD.finditer("".join(map(_class_of, text))):
+        is_word = found[0] not in "SP"
+        piece = separator if found[0] == "S" else text[found.start() : found.end()].lower()
+        pieces.append(separator + piece if is_word and follows_word else piece)
+        follows_word = is_word
+    return "".join(pieces)
 
 
 def snakecase(text: str) -> str:
-    return "_".join(map(str.lower, _words(text)))
+    return _joined(text, "_")
 
 
 def kebabcase(text: str) -> str:
-    return "-".join(map(str.lower, _words(text)))
+    return _joined(text, "-")
 
 
 def camelcase(text: str) -> str:
-    return "".join(word[0].upper() + word[1:] for word in re.split(r"[_\s-]+", text) if word)
+    words = re.split(r"[_\s-]+", text)
+    return "".join(re.sub(r"^(?:[A-Z]+|.)", lambda start: start[0].capitalize(), word) for word in words)
 
 
 def wrap(width: int, text: str) -> str:
@@ -243,5 +274,5 @@ FUNCTIONS: Functions = {
     "ext": ext, "clean": clean, "isAbs": is_abs, "osBase": base, "osDir": dir_, "osExt": ext, "osClean": clean,
     "osIsAbs": is_abs, "regexMatch": regex_match, "regexFind": regex_find, "regexFindAll": regex_find_all,
     "regexReplaceAll": regex_replace_all, "regexReplaceAllLiteral": regex_replace_all_literal,
-    "regexSplit": regex_split, "regexQuoteMeta": regex_quote_meta,
+    "regexSplit": regex_split, "regexQuoteMeta": regex_quote_meta, "abbrevboth": abbrevboth, "hello": hello,
 }  # fmt: skip

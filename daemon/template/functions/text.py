@@ -6,13 +6,14 @@ import base64
 import hashlib
 import hmac
 import re
+from collections.abc import Iterator
 from typing import Any
 
-from daemon.template.budget import bounded
+from daemon.template.budget import Budget, bounded
 from daemon.template.calls import Functions
 from daemon.template.constants import bytes_of, text_of
 from daemon.template.functions import regex
-from daemon.template.values import Strings, Texts
+from daemon.template.values import Strings, Texts, identity
 
 
 def _each(text: str, change: Any) -> str:
@@ -37,7 +38,7 @@ def trim_space(text: str) -> str:
 
 
 def trim(characters: str, text: str) -> str:
-    return text.strip(characters) if characters else text
+    return text.strip("".join(set(characters))) if characters else text
 
 
 def trim_prefix(prefix: str, text: str) -> str:
@@ -95,12 +96,21 @@ def contains(wanted: Any, whole: Any) -> bool:
     return in_(whole, wanted)
 
 
+def _each_in(whole: Any, wanted: list[Any]) -> Iterator[bool]:
+    if isinstance(whole, list):
+        present = set(map(identity, whole))
+        return (identity(each) in present for each in wanted)
+    if isinstance(whole, str):
+        Budget().spend(len(whole) * len(wanted))  # the text is searched once for each item
+    return (in_(whole, each) for each in wanted)
+
+
 def contains_all(wanted: list[Any], whole: Any) -> bool:
-    return all(in_(whole, each) for each in wanted)
+    return all(_each_in(whole, wanted))
 
 
 def contains_any(wanted: list[Any], whole: Any) -> bool:
-    return any(in_(whole, each) for each in wanted)
+    return any(_each_in(whole, wanted))
 
 
 def contains_none(wanted: list[Any], whole: Any) -> bool:

@@ -9,6 +9,7 @@ from typing import Any
 from daemon.template.values import Int64, Thing, always
 
 RFC_3339 = "2006-01-02T15:04:05Z07:00"
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _DAYS = ("Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday")
 _MONTHS = (
     "January", "February", "March", "April", "May", "June", "July", "August", "September", "October", "November",
@@ -114,17 +115,26 @@ def _pattern(piece: str) -> str:
     return _DIGITS.get(piece) or (r"\d{2}" if len(piece) == 2 else r"\d{1,2}")
 
 
-def thing(moment: datetime) -> Thing:
+class Time(Thing):
     """A time as templates have it."""
 
-    def form(layout: str) -> str:
-        return written(layout, moment)
+    __slots__ = ("moment",)
 
-    numbers: dict[str, Any] = {
-        "Year": moment.year, "Month": moment.month, "Day": moment.day, "Hour": moment.hour, "Minute": moment.minute,
-        "Second": moment.second, "Unix": Int64(moment.timestamp()),
-    }  # fmt: skip
-    methods = {name: always(value) for name, value in numbers.items()}
-    return Thing(
-        "time.Time", {}, {"Format": form, **methods}, written("2006-01-02 15:04:05 -0700 MST", moment)
-    )
+    def __init__(self, moment: datetime) -> None:
+        def form(layout: str) -> str:
+            return written(layout, moment)
+
+        def in_utc() -> Thing:
+            return Time(moment.astimezone(UTC))
+
+        micros = (moment - _EPOCH) // timedelta(microseconds=1)
+        facts: dict[str, Any] = {
+            "Year": moment.year, "Month": moment.month, "Day": moment.day, "Hour": moment.hour,
+            "Minute": moment.minute, "Second": moment.second, "YearDay": moment.timetuple().tm_yday,
+            "Weekday": _DAYS[moment.weekday()], "Unix": Int64(micros // 10**6), "UnixMilli": Int64(micros // 1000),
+            "UnixMicro": Int64(micros), "UnixNano": Int64(micros * 1000),
+        }  # fmt: skip
+        methods = {name: always(value) for name, value in facts.items()}
+        text = written("2006-01-02 15:04:05.999999999 -0700 MST", moment)
+        super().__init__("time.Time", {}, {"Format": form, "UTC": in_utc, "Local": in_utc, **methods}, text)
+        self.moment = moment

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from itertools import chain
 from typing import Any
 
 import yaml
@@ -13,23 +14,32 @@ from daemon.template.faults import TemplateFault
 from daemon.template.show import general
 from daemon.template.values import AnyMap, Thing, in_order, type_name
 
-_BOOL, _FLOAT, _TIME = (f"tag:yaml.org,2002:{name}" for name in ("bool", "float", "timestamp"))
+_TAG = "tag:yaml.org,2002:"
+_BOOL, _INT, _FLOAT = (_TAG + name for name in ("bool", "int", "float"))
 #: values in a document, counted each time they are referred to: a few lines can stand for billions.
 _VALUES_MAX = 200_000
+_INTEGER = re.compile(r"[-+]?(?:0[xX][0-9a-fA-F_]+|0[oO][0-7_]+|0[bB][01_]+|0[0-7_]*|[1-9][0-9_]*)\Z")
+_REAL = re.compile(
+    r"(?:[-+]?(?:\.[0-9][0-9_]*|[0-9][0-9_]*(?:\.[0-9_]*)?)(?:[eE][-+]?[0-9]+)?"
+    r"|[-+]?\.(?:inf|Inf|INF)|\.(?:nan|NaN|NAN))\Z"
+)
+_Resolvers = dict[str, list[tuple[str, Any]]]
 
 
-def _resolvers(known: dict[str, list[tuple[str, Any]]]) -> dict[str, list[tuple[str, Any]]]:
-    """As PyYAML, but with `y` and `n`, with floats like 1e3, and without times."""
-    found = {char: [each for each in rules if each[0] != _TIME] for char, rules in known.items()}
+def _resolvers(known: _Resolvers, *dropped: str) -> _Resolvers:
+    """As PyYAML without the dropped kinds, but with `y` and `n`, and with the numbers of Go's library."""
+    tags = {_TAG + name for name in ("timestamp", "value", *dropped)}
+    found = {char: [each for each in rules if each[0] not in tags] for char, rules in known.items()}
     for char in "yYnN":
         found[char] = [*found.get(char, ()), (_BOOL, re.compile(r"[yYnN]\Z"))]
-    for char in "-+0123456789":
-        found[char] = [*found.get(char, ()), (_FLOAT, re.compile(r"[-+]?[0-9]+[eE][-+]?[0-9]+\Z"))]
+    for char in "-+.0123456789":
+        found[char] = [*found.get(char, ()), (_INT, _INTEGER), (_FLOAT, _REAL)]
     return found
 
 
 class _Loader(yaml.SafeLoader):
-    yaml_implicit_resolvers = _resolvers(yaml.SafeLoader.yaml_implicit_resolvers)
+    # PyYAML reads a pair of ports such as 22:22 as a number in base 60
+    yaml_implicit_resolvers = _resolvers(yaml.SafeLoader.yaml_implicit_resolvers, "int", "float")
     bool_values = {**yaml.SafeLoader.bool_values, "y": True, "n": False}
 
 
@@ -44,20 +54,39 @@ class _Dumper(yaml.SafeDumper):
 def parse_yaml(text: str) -> Any:
     """The first document. An empty text is an empty map."""
     try:
-        found = next(iter(yaml.load_all(bytes_of(text).decode(errors="replace"), Loader=_Loader)), None)
+        loader = _Loader(bytes_of(text).decode(errors="replace"))
+        node = loader.get_node() if loader.check_node() else None
+        if node is None:
+            return None if text.strip() else {}
+        _count(node)
+        return _typed(loader.construct_document(node))
     except yaml.YAMLError as error:
         raise ValueError(" ".join(str(error).split())) from None
-    return {} if found is None and not text.strip() else _typed(found, [0])
 
 
-def _typed(value: Any, seen: list[int]) -> Any:
-    seen[0] += 1
-    if seen[0] > _VALUES_MAX:
-        raise TemplateFault("too-large", f"YAML with more than {_VALUES_MAX:,} values")
+def _count(top: yaml.Node) -> None:
+    """Before anything is constructed, because merge keys copy what they refer to. Raises: TemplateFault."""
+    count, left = 0, [top]
+    while left:
+        node = left.pop()
+        if isinstance(node, yaml.CollectionNode):
+            count += len(node.value)
+            left += chain.from_iterable(node.value) if isinstance(node, yaml.MappingNode) else node.value
+        if count > _VALUES_MAX:
+            raise TemplateFault("too-large", f"YAML with more than {_VALUES_MAX:,} values")
+
+
+def _integer(_: yaml.SafeLoader, node: yaml.ScalarNode) -> int | float:
+    digits = node.value.replace("_", "")
+    value = int(digits, 8 if re.fullmatch(r"[-+]?0[0-7]+", digits) else 0)
+    return value if -(2**63) <= value < 2**64 else float(value)
+
+
+def _typed(value: Any) -> Any:
     if isinstance(value, dict):
-        return AnyMap({key: _typed(each, seen) for key, each in value.items()})
+        return AnyMap({key: _typed(each) for key, each in value.items()})
     if isinstance(value, list | set):
-        return [_typed(each, seen) for each in value]
+        return [_typed(each) for each in value]
     return value if isinstance(value, str | int | float | None) else str(value)
 
 
@@ -101,6 +130,7 @@ def _other(_: yaml.SafeDumper, value: Any) -> yaml.Node:
     raise ValueError(f"YAML has no {type_name(value)}")
 
 
+_Loader.add_constructor(_INT, _integer)
 _Dumper.add_multi_representer(str, _text)
 _Dumper.add_representer(str, _text)
 _Dumper.add_representer(float, _number)
