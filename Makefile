@@ -6,12 +6,14 @@ BIN := $(VENV)/bin
 JOBS ?= $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 1)))
 # without the cache of compiled files every process that a test starts would compile all of encamp
 unexport PYTHONDONTWRITEBYTECODE
+# for what is slow to build and independent of the checkout
+CACHE ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/encamp
 SOURCES := encamp.py daemon plugins gossip tui
 
-.PHONY: help demo cluster quick test long check sim soak bench pictures format clean
+.PHONY: help demo cluster quick test test-guest test-pythons long check sim soak bench pictures format clean
 
 help:  ## what can be made
-	@grep -hE '^[a-z]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z]+):.*## /  make \1\t/'
+	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /  make \1\t/'
 
 $(VENV)/.base: setup.cfg pyproject.toml
 	@$(PYTHON) -c 'import sys; sys.exit(0 if sys.version_info >= (3, 11) else "encamp needs Python 3.11 or newer; this is " + sys.version.split()[0] + ": make PYTHON=/path/to/python3.11 ...")'
@@ -37,6 +39,14 @@ quick: $(VENV)/.dev  ## the tests that start no cluster, in a few minutes
 test: $(VENV)/.dev  ## everything but the long forms, about 20 minutes on 2 cores
 	@contrib/dev/prepare-machine
 	@$(BIN)/python -m pytest -q -n $(JOBS) --dist loadgroup -m "not long" -rsfE tests
+
+test-guest: $(VENV)/.dev  ## the service on Debian 13 with cgroup v2, under QEMU; needs root on Debian
+	@contrib/dev/guest-tree "$(CACHE)/guest/tree"
+	@ENCAMP_TEST_CACHE="$(CACHE)" $(BIN)/python -m pytest -v -x -p no:randomly --timeout 3600 tests/guest/stories.py
+
+test-pythons: $(VENV)/.dev  ## the wheel on conda-forge's oldest and newest Python; needs root and micromamba
+	@contrib/dev/prepare-machine
+	@ENCAMP_TEST_CACHE="$(CACHE)" $(BIN)/python -m pytest -v --timeout 1800 tests/pythons/conda_forge.py
 
 long: $(VENV)/.dev  ## the full forms, an hour or more
 	@contrib/dev/prepare-machine

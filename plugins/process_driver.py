@@ -31,7 +31,7 @@ from plugins.driver import (
 from plugins.supervisor.commands import DEFAULT_PATH, find_program
 from plugins.supervisor.driver import SupervisedDriver
 from plugins.supervisor.streams import run_command
-from plugins.supervisor.types import CommandSpec, LogTarget, ProcessSpec, StartFailed, key_of
+from plugins.supervisor.types import CommandSpec, LogTarget, ProcessSpec, StartFailed
 from plugins.supervisor.users import Account, find_account
 
 #: temporary errors of a start.
@@ -100,6 +100,13 @@ class ProcessDriver(SupervisedDriver):
         join: Sequence[str] = (),
     ) -> TaskHandle:
         """Start a command for a task. `join`: cgroups in place of the task's own. Raises: DriverError."""
+        is_root = os.geteuid() == 0
+        if not is_root and (account.uid, account.gid) != (os.geteuid(), os.getegid()) and task.user:
+            raise DriverError(
+                f"user = {task.user!r} needs an agent that runs as root, and this one runs as uid {os.geteuid()}; "
+                "leave `user` out, or run the job on another node"
+            )
+        changes_user = is_root and bool(task.user)
         env = dict(task.env if command.env is None else command.env)
         path = env.get("PATH") or DEFAULT_PATH
         program = find_program(command.argv[0], task.task_dir, path)
@@ -107,7 +114,7 @@ class ProcessDriver(SupervisedDriver):
         cgroup: dict[str, Any] | None = None
         if not join and machine is not None:
             limits = Limits(cpu_shares=task.limits.cpu_mhz, cores=",".join(map(str, task.limits.cores)))
-            layout = plan(machine, self.supervisor.cgroup_parent, key_of(task.id), limits)
+            layout = plan(machine, self.supervisor.cgroup_parent, self.supervisor.cgroup_of(task.id), limits)
             cgroup, join = cast(dict[str, Any], layout), layout["dirs"]
         spec = ProcessSpec(
             id=task.id,
@@ -115,9 +122,9 @@ class ProcessDriver(SupervisedDriver):
             env=env,
             cwd=command.work_dir or task.task_dir,
             # without a user, the task runs as the agent's user; only root can change that
-            uid=account.uid if task.user else -1,
-            gid=account.gid if task.user else -1,
-            groups=account.groups if task.user else [],
+            uid=account.uid if changes_user else -1,
+            gid=account.gid if changes_user else -1,
+            groups=account.groups if changes_user else [],
             oom_score_adj=oom_score_adj,
             cgroup=cgroup,
             network=task.network_namespace,

@@ -9,12 +9,13 @@ from typing import Any
 import pytest
 
 from tests.engine import api
+from tests.images import BUSYBOX
 
 
 @contextlib.contextmanager
 def _container(client: Any, script: str, **limits: Any) -> Iterator[str]:
     config = client.create_host_config(network_mode="none", **limits)
-    made = client.create_container("busybox:1", ["sh", "-c", script], host_config=config)["Id"]
+    made = client.create_container(BUSYBOX, ["sh", "-c", script], host_config=config)["Id"]
     try:
         client.start(made)
         yield made

@@ -1,7 +1,8 @@
-"""Local images for tests and demos, made of this machine's own programs: no registry is needed.
+"""Local images for tests, made of this machine's own programs: no registry is needed.
 
-`busybox:1` is Debian's static busybox with all its applets; `redis:3.2` is Debian's redis-server with its shared
-libraries and an entrypoint that behaves as the official image's does. Both are made by `docker import`.
+BUSYBOX is Debian's static busybox with all its applets; REDIS is Debian's redis-server with its shared
+libraries and an entrypoint that behaves as the official image's does. Both are made by `docker import`. Their names are
+the tests' own, because an engine that was already running may have other images under the public names.
 Also a program: `python -m tests.images [ENDPOINT]` makes both.
 """
 
@@ -16,9 +17,9 @@ import tarfile
 from pathlib import Path
 from typing import Any
 
-BUSYBOX = "busybox:1"
-BUSYBOX_LATEST = "busybox:latest"
-REDIS = "redis:3.2"
+BUSYBOX = "encamp-test-busybox:1"
+BUSYBOX_LATEST = "encamp-test-busybox:latest"
+REDIS = "encamp-test-redis:3.2"
 PATH = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 _PASSWD = (
@@ -133,15 +134,15 @@ def import_image(client: Any, name: str, tar: bytes, changes: list[str]) -> None
 
 
 def ensure_busybox(client: Any) -> None:
-    """`busybox:1` and `busybox:latest`, unless they are there. `client`: a docker.APIClient."""
+    """BUSYBOX and BUSYBOX_LATEST, unless they are there. `client`: a docker.APIClient."""
     if not _has(client, BUSYBOX):
         import_image(client, BUSYBOX, busybox_tar(), ['CMD ["sh"]'])
     if not _has(client, BUSYBOX_LATEST):
-        client.tag(BUSYBOX, "busybox", "latest")
+        client.tag(BUSYBOX, *BUSYBOX_LATEST.split(":"))
 
 
 def ensure_redis(client: Any) -> None:
-    """`redis:3.2`, unless it is there."""
+    """REDIS, unless it is there."""
     if not _has(client, REDIS):
         changes = [
             'ENTRYPOINT ["docker-entrypoint.sh"]',

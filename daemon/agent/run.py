@@ -73,6 +73,15 @@ def run_agent(config: AgentConfig, read_again: Callable[[], AgentConfig] | None 
             data_dir = Path(config.data_dir)
         try:
             close_to_others(config, data_dir)
+        except OSError as error:
+            # there is no log yet
+            print(
+                f"Error: cannot use {error.filename or data_dir} for the agent's data: {error.strerror}. "
+                f"Choose a data_dir that uid {os.geteuid()} can write",
+                file=sys.stderr,
+            )
+            return 1
+        try:
             monitor = set_up(config.log)
             notifier = Notifier(os.environ)
             # a crash, or systemd's watchdog, leaves the stacks of all threads in the journal

@@ -51,7 +51,9 @@ class WellKnownName:
                 if not agents.answers(entry):
                     entry.unlink(missing_ok=True)
             self._point(self._entry)
-            if self._link.is_symlink() and agents.answers(self._link):
+            # after a crash the old link answers again, because we listen at its target
+            is_foreign = self._link.is_symlink() and self._link.readlink() != self._target
+            if is_foreign and agents.answers(self._link):
                 return False
             self._point(self._link)
         except OSError:

@@ -1,16 +1,18 @@
 """Finds the control groups of this machine, and whether we may create our own.
 
 Theory: in version 1 each controller has its own hierarchy; version 2 has one hierarchy for all. A machine with v1
-controllers and an additional, empty v2 tree (hybrid) counts as v1. Our groups are below the root of each mount, in a
-parent group that is named after the data directory, so that two agents on one machine never conflict.
+controllers and an additional, empty v2 tree (hybrid) counts as v1. All tasks of a node are children of one parent
+group, because CPU weights and memory protection count only among siblings. Under the systemd service, that is
+`encamp.slice`. Otherwise it is named after the data directory, so that two agents on one machine never conflict.
 
-Not here: systemd's D-Bus API. Container engines without systemd also create their groups directly below the root.
 Source: cgroups(7), the kernel's admin-guide/cgroup-v2.
 """
 
 from __future__ import annotations
 
 import os
+
+from plugins.cgroups.delegation import own_subtree
 
 #: v1 controllers in which a task gets a group, if they are mounted. freezer is first: a task joins it first, so that
 #: every process that it forks can be found there.
@@ -21,8 +23,9 @@ _MOUNT_OPTIONS = {
 }
 V2_CONTROLLERS = ("cpu", "memory", "pids", "cpuset")
 
-
-#: a unit of encamp, to which systemd delegates a control group for the tasks.
+#: the slice that `operator install-service` installs. Container engines that use systemd accept only a slice as parent.
+SLICE = "encamp.slice"
+#: the group that systemd delegates to encamp where older units, without the slice, are installed.
 DELEGATED = "system.slice/encamp-tasks.service"
 
 
@@ -77,16 +80,18 @@ def find_machine(mounts: str = "/proc/self/mounts") -> Machine | None:
     return None
 
 
-def delegated(machine: Machine | None) -> str:
-    """Return the path of the delegated group below the roots, with a slash at its end; "" without one.
-
-    Without it, the groups of the tasks are directly below the roots, where systemd has no say either.
-    """
-    if machine is not None and any(
-        os.path.isdir(os.path.join(root, DELEGATED)) for root in machine.roots.values()
-    ):
-        return DELEGATED + "/"
-    return ""
+def find_parent(machine: Machine | None, name: str) -> str:
+    """Return the parent group of a node's tasks, relative to the roots. `name`: the node's own name for it."""
+    if machine is None:
+        return name
+    if subtree := own_subtree(machine):
+        return f"{subtree}/{name}"
+    # only systemd's own hierarchy tells which units are active: in the others, groups of earlier tasks may be left
+    units = machine.roots.get("name=systemd" if machine.version == 1 else "")
+    for unit, parent in ((SLICE, SLICE), (DELEGATED, f"{DELEGATED}/{name}")):
+        if units and os.path.isdir(os.path.join(units, unit)):
+            return parent
+    return name
 
 
 def why_unusable(machine: Machine | None) -> str:
@@ -95,6 +100,7 @@ def why_unusable(machine: Machine | None) -> str:
         return "no cgroup hierarchy is mounted (looked in /proc/self/mounts)"
     needed = [machine.roots["freezer"]] if machine.version == 1 else list(machine.roots.values())
     for root in needed:
-        if not os.access(root, os.W_OK):
-            return f"no permission to make groups in {root} (uid {os.geteuid()})"
+        if not os.access(root, os.W_OK) and not own_subtree(machine):
+            advice = ", and systemd has delegated none to the agent" if machine.version == 2 else ""
+            return f"no permission to make groups in {root} (uid {os.geteuid()}){advice}"
     return ""

@@ -13,7 +13,7 @@ import os
 import signal
 
 from plugins import syscalls
-from plugins.cgroups.detect import V2_CONTROLLERS
+from plugins.cgroups.detect import SLICE, V2_CONTROLLERS
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -202,6 +202,7 @@ def remove_parents(layout: Layout) -> None:
     """
     for parent in layout["parents"]:
         try:
-            os.rmdir(parent)
+            if os.path.basename(parent) != SLICE:  # it belongs to systemd
+                os.rmdir(parent)
         except OSError:
             continue  # it contains other tasks of this node, or is gone already

@@ -125,6 +125,7 @@ class DockerConfig(_Block, frozen=True, kw_only=True):
     unsupported_keys: ClassVar[dict[str, str]] = {
         "advertise_ipv6_address": "services are advertised with the node's address",
         "isolation": "it exists on Windows only",
+        "tmpfs": 'use a block instead: mount { type = "tmpfs" }, with the path as its target',
     }
 
     image: str

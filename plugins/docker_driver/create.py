@@ -30,6 +30,8 @@ from plugins.driver import DriverError, Limits, TaskConfig
 LABEL_TASK: Final = "encamp.task_id"
 LABEL_ALLOC: Final = "encamp.alloc_id"
 LABEL_NODE: Final = "encamp.node_id"
+#: names the NVIDIA GPUs that a task was given.
+GPU_VARIABLE: Final = "NVIDIA_VISIBLE_DEVICES"
 MIB: Final = 2**20
 USUAL_LOG: Final = "json-file"
 #: stores bytes as they are, while the usual one needs UTF-8.
@@ -296,7 +298,7 @@ def _host_config(
 
 def _runtime(task: TaskConfig, settings: DockerSettings) -> str:
     """The runtime that the task's devices need; "": the engine's usual one."""
-    return settings.nvidia_runtime if "NVIDIA_VISIBLE_DEVICES" in task.devices.env else ""
+    return settings.nvidia_runtime if GPU_VARIABLE in task.devices.env else ""
 
 
 def _devices(task: TaskConfig, config: DockerConfig) -> list[dict[str, str]]:

@@ -20,6 +20,7 @@ from typing import Any, ClassVar, Final
 import msgspec
 
 from plugins.configblock import decode
+from plugins.docker_driver.cgroups import SharedParent
 from plugins.docker_driver.config import DockerConfig
 from plugins.docker_driver.create import LABEL_TASK, container_name, joins_allocation
 from plugins.docker_driver.dangling import Dangling, own_tasks
@@ -86,6 +87,9 @@ class DockerDriver(Driver):
             self.images,
             self.settings,
             self.make_pins(context.data_dir / "binds"),
+            SharedParent(
+                context.supervisor if self.engine.address.socket_path else None, self.name, self.logger
+            ),
             node_id=context.node_id,
             node_name=context.node_name,
             report=self._report,
@@ -333,6 +337,8 @@ class DockerDriver(Driver):
         """Remove the container with its anonymous volumes, and what this driver keeps about it."""
         tracked = self._tasks.get(task_id)
         name = container_name(task_id)
+        if tracked is not None:
+            await tracked.finish_logs()
         if tracked is not None and not self.settings.gc.container:
             await self.stop(task_id, "SIGKILL", 0)
         elif tracked is not None:
@@ -346,6 +352,7 @@ class DockerDriver(Driver):
             await tracked.close()
             self.images.release(tracked.state.image_id, task_id)
         await self.engine.call(lambda _: self._position(name).unlink(missing_ok=True))
+        await self.launcher.parent.removed()
         alloc_id = task_id.partition("/")[0]
         if tracked is None or tracked.state.joined:
             await self.launcher.entrances.close(alloc_id, self._knows)
@@ -382,3 +389,4 @@ class DockerDriver(Driver):
         await self.images.close()
         await self.engine.close()
         self._writers.shutdown(wait=False, cancel_futures=True)
+        await self.launcher.parent.close()

@@ -26,6 +26,7 @@ from plugins.docker_driver.stream import (
     request_path,
     unreachable,
 )
+from plugins.tls import client_context
 
 if TYPE_CHECKING:
     import docker
@@ -55,7 +56,7 @@ class Engine:
         self.call_timeout_s = call_timeout_s
         self._client: docker.APIClient | None = None
         self._follows: bool | None = None
-        self._log_drivers: frozenset[str] | None = None
+        self._info: dict[str, Any] | None = None
         self._pool = ThreadPoolExecutor(THREADS, thread_name_prefix="docker")
         self._lock = threading.Lock()
         self._is_closed = False
@@ -126,10 +127,19 @@ class Engine:
     def _new_client(self) -> docker.APIClient:
         import docker
 
+        address = self.address
+
+        class Tls(docker.TLSConfig):
+            def configure_client(self, client: Any) -> None:
+                super().configure_client(client)
+                # the context that urllib3 would create rejects a usual private CA on Python 3.13 and newer
+                pools = client.get_adapter("https://").poolmanager
+                pools.connection_pool_kw["ssl_context"] = client_context(ca_file=address.ca)
+
         tls: docker.TLSConfig | None = None
-        if self.address.has_tls:
-            pair = (self.address.cert, self.address.key) if self.address.cert else None
-            tls = docker.TLSConfig(client_cert=pair, ca_cert=self.address.ca or None, verify=True)
+        if address.has_tls:
+            pair = (address.cert, address.key) if address.cert else None
+            tls = Tls(client_cert=pair, ca_cert=address.ca or None, verify=True)
         return docker.APIClient(
             base_url=self.address.url, version="auto", timeout=self.call_timeout_s, tls=tls or False
         )
@@ -137,7 +147,7 @@ class Engine:
     def _forget(self) -> None:
         with self._lock:
             client, self._client = self._client, None
-        self._follows = self._log_drivers = None
+        self._follows = self._info = None
         if client is not None:
             client.close()
 
@@ -179,17 +189,17 @@ class Engine:
     async def follows_rotation(self) -> bool:
         """True when a log stream that follows is exact while the engine's log files rotate (since 23.0)."""
         if self._follows is None:
-            version = await self.call(lambda client: str(client.version(api_version=False)["ApiVersion"]))
+            # the client knows it from connecting; podman may take seconds to answer a request for its version
+            version = await self.call(lambda client: str(client.api_version))
             major, _, minor = version.partition(".")
             self._follows = (int(major), int(minor or 0)) >= FOLLOWS_API
         return self._follows
 
-    async def log_drivers(self) -> frozenset[str]:
-        """The log drivers that the engine has."""
-        if self._log_drivers is None:
-            info: dict[str, Any] = await self.call(lambda client: client.info())
-            self._log_drivers = frozenset((info.get("Plugins") or {}).get("Log") or ())
-        return self._log_drivers
+    async def info(self) -> dict[str, Any]:
+        """The engine's description of itself; requested once for each connection."""
+        if self._info is None:
+            self._info = await self.call(lambda client: dict(client.info()))
+        return self._info
 
     async def inspect(self, container: str) -> dict[str, Any]:
         """Everything the engine knows of a container. Raises EngineError 404."""

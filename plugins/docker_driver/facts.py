@@ -64,6 +64,11 @@ def start_error(error: DriverError, image: str) -> DriverError:
         return DriverError(f"image {image} has no command of its own; give `command` in config")
     if error.status == 404 and "network" in low:
         return DriverError(f"the engine has no such network; create it or change network_mode: {text}")
+    if "unresolvable cdi devices" in low:
+        return DriverError(
+            "this node has no CDI specification for the task's GPUs; create it with `nvidia-ctk cdi generate "
+            f"--output=/etc/cdi/nvidia.yaml`: {text}"
+        )
     if "unknown or invalid runtime name" in low or "unknown runtime specified" in low:
         return DriverError(
             f"the Docker engine does not have the runtime that the task needs; for NVIDIA GPUs, install the NVIDIA "

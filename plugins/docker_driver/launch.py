@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Any, ClassVar, Final, TypeVar
 
 from plugins.docker_driver import auth
+from plugins.docker_driver.cgroups import SharedParent
 from plugins.docker_driver.config import DockerConfig
 from plugins.docker_driver.create import BEST_LOG, LABEL_TASK, USUAL_LOG, create_body, joins_allocation
 from plugins.docker_driver.engine import Engine, pauses
@@ -62,6 +63,7 @@ class Launcher:
         images: Images,
         settings: DockerSettings,
         pins: Pins,
+        parent: SharedParent,
         *,
         node_id: str,
         node_name: str,
@@ -72,6 +74,7 @@ class Launcher:
         self.images = images
         self.settings = settings
         self.pins = pins
+        self.parent = parent
         self.entrances = Entrances(engine, node_id, logger)
         #: names of containers that are being created.
         self._making: set[str] = set()
@@ -174,25 +177,28 @@ class Launcher:
             )
         self._making.add(name)
         try:
-            best_log = BEST_LOG if BEST_LOG in await self.engine.log_drivers() else USUAL_LOG
+            info = await self.engine.info()
             if self.needs_entrance and joins_allocation(task, config):
                 await self.entrances.ensure(task)
-            body = await asyncio.to_thread(self._body, name, task, config, image_id, best_log)
-            return await self._make(name, task, config, body)
+            body = await asyncio.to_thread(self._body, name, task, config, image_id, info)
+            container_id = await self._make(name, task, config, body)
         except BaseException:
             await self._let_go(name)
             raise
         finally:
             self._making.discard(name)
+        await self.parent.started(container_id, body["HostConfig"])
+        return container_id
 
     def _body(
-        self, name: str, task: TaskConfig, config: DockerConfig, image_id: str, best_log: str
+        self, name: str, task: TaskConfig, config: DockerConfig, image_id: str, info: dict[str, Any]
     ) -> dict[str, Any]:
-        """The create request. Blocking."""
+        """The create request. `info`: the engine's description of itself. Blocking."""
+        log_drivers = (info.get("Plugins") or {}).get("Log") or ()
         try:
             check_places(Path(task.task_dir))
             self.pins.release(name)
-            return create_body(
+            body = create_body(
                 task,
                 config,
                 self.settings,
@@ -200,13 +206,16 @@ class Launcher:
                 node_id=self.node_id,
                 node_name=self.node_name,
                 cpu_count=os.cpu_count() or 1,
-                best_log=best_log,
+                best_log=BEST_LOG if BEST_LOG in log_drivers else USUAL_LOG,
                 hold=partial(self.pins.hold, name),
             )
         except OSError as error:
             raise DriverError(
                 f"the task's directories cannot be mounted: {error}", recoverable=True
             ) from error
+        if parent := self.parent.enter(info):
+            body["HostConfig"]["CgroupParent"] = parent
+        return body
 
     async def _make(self, name: str, task: TaskConfig, config: DockerConfig, body: dict[str, Any]) -> str:
         attempts = config.container_exists_attempts or self.settings.container_exists_attempts

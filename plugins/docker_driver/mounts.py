@@ -26,7 +26,6 @@ LOCAL_PATH: Final = "/local"
 SECRETS_PATH: Final = "/secrets"
 #: mount propagation: the word in the job file -> the kernel's word.
 PROPAGATION: Final = {
-    "": "rprivate",
     "private": "rprivate",
     "host-to-task": "rslave",
     "bidirectional": "rshared",
@@ -71,7 +70,10 @@ def task_mounts(
     for mount in (*task.mounts, *task.devices.mounts):
         # a source with flags is read-only already where it should be. Asked for that, the engine would clear the others
         read_only = mount.read_only and not mount.flags
-        mounts.append(_bind(mount.host_path, mount.task_path, read_only, mount.propagation))
+        propagation = (
+            "" if mount.propagation == "private" else mount.propagation
+        )  # the default of a volume_mount
+        mounts.append(_bind(mount.host_path, mount.task_path, read_only, propagation))
     for block in (*config.mount, *config.mounts):
         mounts.append(_mount(task, block, settings, (resolve, hold)))
     binds += [_volume(task, text, config, settings, (resolve, hold)) for text in config.volumes]
@@ -89,8 +91,14 @@ def _bind(source: str, target: str, read_only: bool = False, propagation: str = 
         "Source": source,
         "Target": target,
         "ReadOnly": read_only,
-        "BindOptions": {"Propagation": PROPAGATION.get(propagation, propagation)},
+        **_propagation(propagation),
     }
+
+
+def _propagation(wanted: str) -> dict[str, Any]:
+    """The options for a propagation mode. Without one the engine chooses: `rprivate`, except for sources that contain
+    its own directory, such as `/`, where it refuses that and uses `rslave`."""
+    return {"BindOptions": {"Propagation": PROPAGATION.get(wanted, wanted)}} if wanted else {}
 
 
 def _host_path(
@@ -132,7 +140,7 @@ def _mount(
         what = f"mount of {block.target}"
         mount["Source"] = _host_path(task, block.source, what, settings, ways, read_only=block.readonly)
         wanted = block.bind_options.propagation if block.bind_options else ""
-        mount["BindOptions"] = {"Propagation": PROPAGATION.get(wanted, wanted)}
+        mount |= _propagation(wanted)
     elif block.type == "volume":
         mount["Source"] = block.source
         options = block.volume_options

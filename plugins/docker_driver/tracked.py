@@ -22,6 +22,8 @@ from plugins.driver import ExitResult, LogConfig
 
 #: how long the exit of a task is delayed for the rest of its output.
 DRAIN_TIMEOUT_S: Final = 5.0
+#: how much longer the removal of the container, which deletes the engine's copy of the output, waits for it.
+REMOVAL_DRAIN_S: Final = 25.0
 
 
 class HandleState(msgspec.Struct, frozen=True, kw_only=True):
@@ -121,6 +123,17 @@ class Tracked:
             return None
         ended = ended_mono_ns(inspected, time.time_ns(), time.monotonic_ns())
         return msgspec.structs.replace(found, ended_mono_ns=ended)
+
+    async def finish_logs(self) -> None:
+        """Wait for the remaining output of an exited container. Call it before the container is removed."""
+        if self.ended is None or self._pumping is None or self._pump is None:
+            return
+        done, _ = await asyncio.wait([self._pumping], timeout=REMOVAL_DRAIN_S)
+        if not done:
+            waited_s = DRAIN_TIMEOUT_S + REMOVAL_DRAIN_S
+            self._pump.report(
+                f"Output may be missing: it could not be copied within {waited_s:g} s of the exit"
+            )
 
     async def close(self) -> None:
         """Cancel both tasks and wait for them. Idempotent."""

@@ -113,6 +113,9 @@ def _namespaces(wanted: Wanted) -> list[dict[str, str]]:
         kinds.append("ipc")
     if wanted.network == "none":
         kinds.append("network")
+    if wanted.has_weight:
+        # without it, version 2 would show the groups of the whole machine; for version 1 the runtime mounts only ours
+        kinds.append("cgroup")
     joined = []
     if wanted.shared_network:
         joined.append({"type": "network", "path": wanted.shared_network.namespace})
@@ -128,6 +131,8 @@ def _kernel_mounts(wanted: Wanted) -> list[dict[str, Any]]:
         ("/dev", "tmpfs", "tmpfs", devices),
         ("/dev/pts", "devpts", "devpts", terminals),
         ("/sys", "sysfs", "sysfs", [*strict, "ro"]),
+        # the JVM, Go, .NET and others read their memory and CPU limits here
+        ("/sys/fs/cgroup", "cgroup", "cgroup", [*strict, "ro"]),
         ("/dev/mqueue", "mqueue", "mqueue", strict),
     ]
     mounts: list[dict[str, Any]] = [

@@ -62,6 +62,21 @@ def _remove_bundle(bundle: Path) -> None:
     shutil.rmtree(bundle, ignore_errors=True)
 
 
+async def _remove(used: Runtime, bundle: Path, key: str) -> None:
+    """Remove a container whose processes have exited, and its bundle. Raises: DriverError."""
+    state = used.state_dir / key
+    if not os.path.exists(used.program):
+        shutil.rmtree(
+            state, ignore_errors=True
+        )  # the runtime was uninstalled; these files are all that is left
+    elif state.exists():
+        status, output = await runtime.call(used.command(bundle, "delete", "--force", key))
+        if status != 0 and state.exists():
+            words = runtime.complaint(bundle) or output.strip()
+            raise DriverError(f"{used.name} cannot remove container {key}: {words}", recoverable=True)
+    _remove_bundle(bundle)
+
+
 class ExecDriver(SupervisedDriver):
     """Runs `command` with `args` in a container that consists of the host's own files."""
 
@@ -128,7 +143,9 @@ class ExecDriver(SupervisedDriver):
         key = key_of(task.id)
         bundle = self._bundles / key
         state = {
-            "cgroup": plan_for_runtime(machine, self.supervisor.cgroup_parent, key),
+            "cgroup": plan_for_runtime(
+                machine, self.supervisor.cgroup_parent, self.supervisor.cgroup_of(task.id)
+            ),
             "bundle": str(bundle),
             "runtime": self._runtime.program,
         }
@@ -143,14 +160,16 @@ class ExecDriver(SupervisedDriver):
             etc = await asyncio.to_thread(self._etc_of, task)
         except OSError as error:
             raise DriverError(f"cannot copy /etc for the task: {error}", recoverable=True) from error
-        wanted = self._wanted(task, config, account, machine, key, etc)
+        wanted = self._wanted(task, config, account, machine, etc)
         self._write(bundle, wanted)
         try:
             info = await self.supervisor.start(self._spec(task, account, bundle, key, state))
         except StartFailed as error:
             words = runtime.complaint(bundle) or str(error)
-            await self._remove(bundle, key)
+            await _remove(self._runtime, bundle, key)
             raise DriverError(f"{self._runtime.name} cannot run {wanted.argv[0]!r}: {words}") from error
+        if task.limits.memory_max_mb:
+            await self.supervisor.protect_reservations(grown=True)
         return self.remember(info, state)
 
     def _etc_of(self, task: TaskConfig) -> list[Piece]:
@@ -191,7 +210,6 @@ class ExecDriver(SupervisedDriver):
         config: ExecConfig,
         account: Account,
         machine: Machine,
-        key: str,
         etc: list[Piece],
     ) -> Wanted:
         if task.network_mode not in self.capabilities.network_modes:
@@ -221,7 +239,7 @@ class ExecDriver(SupervisedDriver):
             shared_network=task.network if task.network_namespace else None,
             limits=task.limits,
             pids_limit=self._config.pids_limit,
-            cgroup_path=f"/{self.supervisor.cgroup_parent}/{key}",
+            cgroup_path=f"/{self.supervisor.cgroup_parent}/{self.supervisor.cgroup_of(task.id)}",
             has_weight=machine.version == 2,
             has_swap=_has_swap(machine),
             has_recursive_read_only=_kernel() >= (5, 12),
@@ -264,19 +282,16 @@ class ExecDriver(SupervisedDriver):
 
     async def destroy(self, task_id: str) -> None:
         """Kill the task, and remove the container and its bundle."""
+        used = self._runtime_of(task_id)
         await super().destroy(task_id)
         key = key_of(task_id)
-        await self._remove(self._bundles / key, key)
+        await _remove(used, self._bundles / key, key)
+        await self.supervisor.protect_reservations(grown=False)
 
-    async def _remove(self, bundle: Path, key: str) -> None:
-        if (self._runtime.state_dir / key).exists() and self._runtime.program:
-            status, output = await runtime.call(self._runtime.command(bundle, "delete", "--force", key))
-            if status != 0 and (self._runtime.state_dir / key).exists():
-                words = runtime.complaint(bundle) or output.strip()
-                raise DriverError(
-                    f"{self._runtime.name} cannot remove container {key}: {words}", recoverable=True
-                )
-        _remove_bundle(bundle)
+    def _runtime_of(self, task_id: str) -> Runtime:
+        """Return the runtime that started a task; runc and crun cannot read each other's state."""
+        known = self.tasks.get(task_id)
+        return self._runtime._replace(program=known.state["runtime"]) if known else self._runtime
 
     async def exec(
         self, task_id: str, argv: list[str], *, tty: bool, io: ExecIO, env: dict[str, str] | None = None
@@ -284,13 +299,14 @@ class ExecDriver(SupervisedDriver):
         """Run a command in the task's namespaces, as the task's user."""
         state = self.known(task_id).state
         key = key_of(task_id)
+        used = self._runtime_of(task_id)
         bundle = Path(state["bundle"])
         pid_file = bundle / f"exec-{os.urandom(6).hex()}"
         words = ["exec", "--pid-file", str(pid_file), *(["--tty"] if tty else [])]
         for name, value in (env or {}).items():
             words += ["--env", f"{name}={value}"]
         spec = CommandSpec(
-            argv=self._runtime.command(bundle, *words, key, *argv),
+            argv=used.command(bundle, *words, key, *argv),
             env={"PATH": os.environ.get("PATH", DEFAULT_PATH)},
             inherit=False,
             cwd="/",
@@ -301,7 +317,7 @@ class ExecDriver(SupervisedDriver):
         try:
             return await run_command(self.supervisor, task_id, spec, io)
         except StartFailed as error:
-            raise DriverError(f"cannot run {self._runtime.program!r}: {error}") from error
+            raise DriverError(f"cannot run {used.program!r}: {error}") from error
         finally:
             pid_file.unlink(missing_ok=True)
 

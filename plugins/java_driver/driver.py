@@ -2,8 +2,7 @@
 
 Theory: a Java program is a command, `java` with arguments. So this driver only makes that command; the exec driver runs
 it, with the same isolation, settings and requirements.
-
-Not here: limits of the JVM. It does not see the task's memory limit, so `jvm_options` must set its heap.
+The JVM reads the task's memory limit from its cgroup, and sizes its heap by it, as in a container.
 """
 
 from __future__ import annotations

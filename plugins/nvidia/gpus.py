@@ -10,6 +10,7 @@ and the device files, for drivers that hide the machine's devices.
 from __future__ import annotations
 
 import os
+import subprocess
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import Any, ClassVar, Final
@@ -34,6 +35,7 @@ from plugins.nvidia.nvml import Gpu, NoGpus
 
 #: device files that every program with a GPU uses. The first one exists if and only if the driver is loaded.
 _COMMON: Final = ("/dev/nvidiactl", "/dev/nvidia-uvm", "/dev/nvidia-uvm-tools")
+_MODPROBE_S: Final = 5.0
 
 
 class NvidiaPlugin(DevicePlugin):
@@ -118,6 +120,8 @@ class NvidiaPlugin(DevicePlugin):
 
     async def reserve(self, ids: Sequence[str]) -> Reservation:
         """The variable that names the GPUs, and their device files."""
+        if not os.path.exists(_COMMON[1]):
+            self._load_unified_memory()
         numbers = [self._known[id_].minor for id_ in ids if id_ in self._known]
         files = [
             *_COMMON,
@@ -129,6 +133,19 @@ class NvidiaPlugin(DevicePlugin):
                 DeviceNode(host_path=path, permissions="rw") for path in files if os.path.exists(path)
             ),
         )
+
+    def _load_unified_memory(self) -> None:
+        """Create /dev/nvidia-uvm. After a boot the first CUDA program does that, but an isolated task cannot."""
+        try:
+            subprocess.run(
+                ["nvidia-modprobe", "-u", "-c=0"], capture_output=True, timeout=_MODPROBE_S, check=True
+            )
+        except (OSError, subprocess.SubprocessError) as error:
+            self.context.logger.warning(
+                "%s is missing and cannot be created, so CUDA will fail in isolated tasks; install nvidia-modprobe: %s",
+                _COMMON[1],
+                error,
+            )
 
     async def statistics(self) -> Sequence[DeviceStats]:
         """Measure all GPUs that answer."""

@@ -9,7 +9,7 @@ Source: https://docs.nvidia.com/deploy/nvml-api
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from typing import Any, Final, NamedTuple
 
 from plugins.device import DriverError, Figure
@@ -58,12 +58,12 @@ def open_library() -> Any:
 def handles(nvml: Any, index: int) -> Iterator[tuple[Any, Any]]:
     """(handle, handle of the whole GPU) for the GPU with this number, or for each of its parts."""
     whole = nvml.nvmlDeviceGetHandleByIndex(index)
-    mode = _fact(nvml, nvml.nvmlDeviceGetMigMode, whole)
+    mode = _fact(nvml, "nvmlDeviceGetMigMode", whole)
     if mode is None or mode[0] != nvml.NVML_FEATURE_ENABLED:
         yield whole, whole
         return
     for number in range(nvml.nvmlDeviceGetMaxMigDeviceCount(whole)):
-        part = _fact(nvml, nvml.nvmlDeviceGetMigDeviceHandleByIndex, whole, number)
+        part = _fact(nvml, "nvmlDeviceGetMigDeviceHandleByIndex", whole, number)
         if part is not None:
             yield part, whole
 
@@ -72,10 +72,8 @@ def describe(nvml: Any, handle: Any, whole: Any) -> Gpu:
     """The facts about a GPU. Raises: NVMLError when it does not work."""
 
     def fact(name: str, *more: Any) -> Any:
-        found = _fact(nvml, getattr(nvml, name), handle, *more)
-        return (
-            found if found is not None or handle is whole else _fact(nvml, getattr(nvml, name), whole, *more)
-        )
+        found = _fact(nvml, name, handle, *more)
+        return found if found is not None or handle is whole else _fact(nvml, name, whole, *more)
 
     memory, bar1 = fact("nvmlDeviceGetMemoryInfo"), fact("nvmlDeviceGetBAR1MemoryInfo")
     power, pci = fact("nvmlDeviceGetPowerManagementLimit"), fact("nvmlDeviceGetPciInfo")
@@ -111,7 +109,7 @@ def measure(nvml: Any, handle: Any) -> dict[str, Figure]:
     """What the GPU is doing now. Raises: NVMLError when it does not work."""
 
     def fact(name: str, *more: Any) -> Any:
-        return _fact(nvml, getattr(nvml, name), handle, *more)
+        return _fact(nvml, name, handle, *more)
 
     found: dict[str, Figure] = {}
 
@@ -135,7 +133,10 @@ def measure(nvml: Any, handle: Any) -> dict[str, Figure]:
     ):
         coder = fact(question)
         add(f"{name} utilization", coder and coder[0], "%")
-    add("Temperature", fact("nvmlDeviceGetTemperature", nvml.NVML_TEMPERATURE_GPU), "C")
+    # old drivers have only the second function, and CUDA 14 only the first
+    for question in ("nvmlDeviceGetTemperatureV", "nvmlDeviceGetTemperature"):
+        if "Temperature" not in found:
+            add("Temperature", fact(question, nvml.NVML_TEMPERATURE_GPU), "C")
     add("Power usage", power and power // 1000, "W", power_limit and power_limit // 1000)
     kind = (nvml.NVML_MEMORY_ERROR_TYPE_UNCORRECTED, nvml.NVML_VOLATILE_ECC)
     for name, place in (
@@ -147,10 +148,11 @@ def measure(nvml: Any, handle: Any) -> dict[str, Figure]:
     return found
 
 
-def _fact(nvml: Any, question: Callable[..., Any], *arguments: Any) -> Any:
-    """The answer; None when the GPU cannot say it. Raises: NVMLError when the GPU does not work."""
+def _fact(nvml: Any, name: str, *arguments: Any) -> Any:
+    """The answer; None when the GPU or these bindings cannot say it. Raises: NVMLError when the GPU does not work."""
+    function = getattr(nvml, name, None)
     try:
-        return question(*arguments)
+        return function(*arguments) if function else None
     except nvml.NVMLError as error:
         if error.value in (nvml.NVML_ERROR_GPU_IS_LOST, nvml.NVML_ERROR_RESET_REQUIRED):
             raise

@@ -173,6 +173,7 @@ class PodmanConfig(_Block, frozen=True, kw_only=True):
             "image": self.image.removeprefix("docker://"),
             "work_dir": self.working_dir,
             "dns_servers": self.dns,
+            "volumes": [_volume(text) for text in self.volumes],
             "entrypoint": [self.entrypoint] if isinstance(self.entrypoint, str) else self.entrypoint,
             "devices": [_device(text) for text in self.devices],
             "logging": self.logging.as_docker() if self.logging else None,
@@ -203,6 +204,14 @@ class PodmanConfig(_Block, frozen=True, kw_only=True):
         if self.memory_swappiness is not None:
             options["MemorySwappiness"] = self.memory_swappiness
         return {key: value for key, value in options.items() if value or key == "MemorySwappiness"}
+
+
+def _volume(text: str) -> str:
+    """A volume with commas between its options; podman jobs may also separate them by colons."""
+    if is_interpolated(text):
+        return text
+    parts = text.split(":")
+    return ":".join([*parts[:2], ",".join(parts[2:])]) if len(parts) > 3 else text
 
 
 def _device(text: str) -> Device:

@@ -8,6 +8,7 @@ Not here: pods. Tasks of an allocation share a network by `network_mode = "task:
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 from typing import Any, ClassVar
 
@@ -15,7 +16,7 @@ import msgspec
 
 from plugins.configblock import decode
 from plugins.docker_driver.config import DockerConfig
-from plugins.docker_driver.create import LABEL_ALLOC, LABEL_TASK, joins_allocation
+from plugins.docker_driver.create import GPU_VARIABLE, LABEL_ALLOC, LABEL_TASK, joins_allocation
 from plugins.docker_driver.driver import DockerDriver
 from plugins.docker_driver.launch import Launcher
 from plugins.docker_driver.pins import Pins
@@ -25,6 +26,18 @@ from plugins.podman_driver.config import PodmanConfig, Translated
 from plugins.podman_driver.settings import PodmanSettings
 from plugins.podman_driver.words import for_podman, speaks_of_podman
 
+#: the first podman whose Docker API takes CDI devices; older ones ignore the request.
+_CDI_VERSION = [5, 4]
+
+
+def gpu_request(ids: str, version: str) -> dict[str, Any]:
+    """The request for NVIDIA GPUs by their comma-separated ids. Raises: DriverError when podman is too old."""
+    if [int(number) for number in re.findall(r"\d+", version)[:2]] < _CDI_VERSION:
+        raise DriverError(
+            f"GPUs need podman 5.4 or newer, and this node has {version}; upgrade it, or use the docker or exec driver"
+        )
+    return {"Driver": "cdi", "DeviceIDs": [f"nvidia.com/gpu={each}" for each in ids.split(",")]}
+
 
 class PodmanLauncher(Launcher):
     """Adds what the docker driver's request does not have."""
@@ -33,9 +46,17 @@ class PodmanLauncher(Launcher):
     needs_entrance = False
 
     def _body(
-        self, name: str, task: TaskConfig, config: DockerConfig, image_id: str, best_log: str
+        self, name: str, task: TaskConfig, config: DockerConfig, image_id: str, info: dict[str, Any]
     ) -> dict[str, Any]:
-        body = super()._body(name, task, config, image_id, best_log)
+        gpus = task.devices.env.get(GPU_VARIABLE)
+        if gpus:
+            # podman ignores NVIDIA's runtime. The CDI specification provides the device files and the libraries
+            nodes = tuple(node for node in task.devices.nodes if not node.host_path.startswith("/dev/nvidia"))
+            task = msgspec.structs.replace(task, devices=msgspec.structs.replace(task.devices, nodes=nodes))
+        body = super()._body(name, task, config, image_id, info)
+        if gpus:
+            body["HostConfig"].pop("Runtime", None)
+            body["HostConfig"]["DeviceRequests"] = [gpu_request(gpus, str(info.get("ServerVersion", "")))]
         if joins_allocation(task, config) and task.network is not None:
             body["HostConfig"]["NetworkMode"] = f"ns:{task.network.namespace}"
             body["Hostname"] = task.network.hostname

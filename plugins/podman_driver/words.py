@@ -15,6 +15,10 @@ from plugins.driver import Driver, DriverError
 DriverT = TypeVar("DriverT", bound=Driver)
 
 _WORDS: Final = {
+    # before the general case: the socket of a user belongs to that user's systemd
+    "no Docker engine: there is no socket /run/user/": (
+        "no podman: `systemctl --user enable --now podman.socket` starts its API; there is no socket /run/user/"
+    ),
     "no Docker engine: there is": "no podman: `systemctl enable --now podman.socket` starts its API; there is",
     "is dockerd running": "is podman.socket enabled",
     "the Docker engine": "podman",

@@ -18,10 +18,12 @@ from pathlib import Path
 
 import msgspec
 
-from plugins.cgroups.detect import Machine, delegated, find_machine, why_unusable
+from plugins.cgroups import shared as shared_cgroup
+from plugins.cgroups.delegation import claim_scope
+from plugins.cgroups.detect import SLICE, Machine, find_machine, find_parent, why_unusable
 from plugins.common import DriverError, ExitResult, TaskNotFound
 from plugins.private import private_directory
-from plugins.supervisor import protocol
+from plugins.supervisor import launch, protocol
 from plugins.supervisor.keeper import REQUEST_S, Keeper, error_of, list_tasks
 from plugins.supervisor.link import Failure, LinkLost
 from plugins.supervisor.types import (
@@ -44,8 +46,8 @@ class SupervisorClient:
 
     def __init__(self, directory: Path, logger: logging.Logger, *, may_start: bool = True) -> None:
         self.directory = directory
-        #: name of the parent cgroup of all tasks of this supervisor.
-        self.cgroup_parent = delegated(find_machine()) + cgroup_parent_of(directory)
+        #: the parent cgroup of all tasks of this node, relative to the roots of the hierarchies.
+        self.cgroup_parent = find_parent(find_machine(), cgroup_parent_of(directory))
         self._keeper = Keeper(directory, logger, may_start=may_start)
         self._waits: dict[str, asyncio.Task[TaskInfo]] = {}
 
@@ -59,6 +61,8 @@ class SupervisorClient:
         Raises: SupervisorUnavailable when it cannot be started or does not answer in time.
         """
         private_directory(directory)
+        if may_start and (machine := find_machine()) is not None:
+            claim_scope(machine, launch.pid_of(directory))
         client = cls(directory, logger or logging.getLogger("encamp.supervisor"), may_start=may_start)
         await client._keeper.open()
         return client
@@ -76,6 +80,24 @@ class SupervisorClient:
     def marker_of(self, task_id: str) -> str:
         """Return the value of the environment variable that marks a task's processes when there is no cgroup."""
         return str(self.directory.absolute() / "tasks" / key_of(task_id))
+
+    def cgroup_of(self, task_id: str) -> str:
+        """Return the name of a task's cgroup in `cgroup_parent`."""
+        key = key_of(task_id)
+        # the slice is shared by all agents of the machine, and each must recognize its own processes
+        return f"{cgroup_parent_of(self.directory)}-{key}" if self.cgroup_parent == SLICE else key
+
+    async def protect_reservations(self, *, grown: bool) -> None:
+        """Update the memory protection of `cgroup_parent`: after a task with a reservation has started (`grown`), or
+        after any task was removed. A failure is logged; the tasks run all the same."""
+        machine, _ = self.cgroups()
+        if machine is None or machine.version != 2:
+            return
+        parent = Path(machine.roots[""], self.cgroup_parent)
+        try:
+            await asyncio.to_thread(shared_cgroup.protect_reservations, parent, grown=grown)
+        except OSError as error:
+            self._keeper.logger.warning("cannot set the memory protection of %s: %s", parent, error)
 
     @staticmethod
     def cgroups() -> tuple[Machine | None, str]:

@@ -12,7 +12,7 @@ import signal
 import time
 
 from plugins.cgroups import group
-from plugins.cgroups.detect import DELEGATED, find_machine
+from plugins.cgroups.detect import DELEGATED, SLICE, find_machine
 from plugins.cgroups.layout import parent_name
 from plugins.supervisor.kernel import Stat, all_stats, open_process, send_signal
 from plugins.supervisor.loop import log
@@ -38,9 +38,14 @@ def end_former(base: str) -> None:
     _signal(former, signal.SIGKILL)
     machine = find_machine()
     if machine is not None:
-        parents = (parent_name(base), os.path.join(DELEGATED, parent_name(base)))
+        import glob  # imported here: it would cost every supervisor memory
+
+        name = parent_name(base)
         dirs = [
-            os.path.join(root, parent) for root in dict.fromkeys(machine.roots.values()) for parent in parents
+            path
+            for root in dict.fromkeys(machine.roots.values())
+            for pattern in (name, f"{DELEGATED}/{name}", f"{SLICE}/{name}-*")
+            for path in glob.glob(os.path.join(glob.escape(root), pattern))
         ]
         # only empty cgroups are removed
         group.remove({"version": machine.version, "dirs": dirs, "parents": [], "settings": []})

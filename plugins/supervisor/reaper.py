@@ -128,7 +128,7 @@ class Reaper:
 
     def _is_in_cgroup(self, pid: int) -> bool:
         try:
-            return f"/{self._cgroup_parent}/" in Path(f"/proc/{pid}/cgroup").read_text()
+            return f"/{self._cgroup_parent}" in Path(f"/proc/{pid}/cgroup").read_text()
         except OSError:
             return False
 

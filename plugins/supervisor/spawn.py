@@ -143,10 +143,15 @@ def _enter(namespace: str) -> None:
 
 
 def _set_oom_score(score: int | None) -> None:
-    if score is not None:
-        fd = os.open("/proc/self/oom_score_adj", os.O_WRONLY | os.O_CLOEXEC)
-        os.write(fd, str(score).encode())
-        os.close(fd)
+    """Set the score. Without one, drop the protection that the agent's service has and the supervisor has inherited."""
+    path = "/proc/self/oom_score_adj"
+    if score is None:
+        with open(path, "rb") as file:
+            if int(file.read()) >= 0:
+                return  # lowering a score may need privileges
+    fd = os.open(path, os.O_WRONLY | os.O_CLOEXEC)
+    os.write(fd, str(score or 0).encode())
+    os.close(fd)
 
 
 def _become(spec: dict[str, Any]) -> None:

@@ -29,11 +29,10 @@ from tests.e2e.conftest import BOTH_ROLES, WITH_RAW_EXEC
 from tests.e2e.harness import Agent, wait_for
 from tests.e2e.jobs import service
 from tests.engine import api, running_endpoint, shared_engine, why_no_engine
-from tests.images import busybox_tar
+from tests.images import BUSYBOX, busybox_tar
 from tests.own_network import neighbour, own_network
 
 TASKS = 100
-IMAGE = "busybox:1"
 
 
 def run(scale: float) -> list[Figure]:
@@ -109,7 +108,7 @@ def _starts(agent: Agent, driver: str, count: int, network: str = "") -> float:
     job = service("bench", type_="batch", driver=driver, count=count, memory=10, group=f"{disk}\n{network}",
                   command="/bin/sleep", args='["600"]')  # fmt: skip
     if driver == "docker":
-        job = job.replace('command = "/bin/sleep"', f'image = "{IMAGE}"\n        command = "/bin/sleep"')
+        job = job.replace('command = "/bin/sleep"', f'image = "{BUSYBOX}"\n        command = "/bin/sleep"')
     job = job.replace("cpu    = 20", "cpu    = 1").replace("max_file_size = 5", "max_file_size = 1")
     start = time.monotonic()
     agent.run("job", "run", "-detach", agent.job(job))
@@ -132,8 +131,6 @@ def _runc_loop(count: int) -> float:
         spec["process"] |= {"terminal": False, "args": ["/bin/sleep", "600"]}
         with tarfile.open(fileobj=io.BytesIO(busybox_tar())) as tree:
             tree.extractall(Path(directory) / "rootfs", filter="tar")
-        # the exec driver mounts none either
-        spec["mounts"] = [mount for mount in spec["mounts"] if mount["type"] != "cgroup"]
         config.write_text(json.dumps(spec))
         names = [f"encamp-bench-{os.getpid()}-{number}" for number in range(count)]
         quiet = {"stdin": subprocess.DEVNULL, "stdout": subprocess.DEVNULL, "cwd": directory}
@@ -155,7 +152,7 @@ def _docker_loop(endpoint: str, count: int) -> float:
     try:
         start = time.monotonic()
         for _ in range(count):
-            made.append(client.create_container(IMAGE, command=["/bin/sleep", "600"])["Id"])
+            made.append(client.create_container(BUSYBOX, command=["/bin/sleep", "600"])["Id"])
             client.start(made[-1])
         return time.monotonic() - start
     finally:

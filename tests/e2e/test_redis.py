@@ -11,12 +11,17 @@ import pytest
 from tests.e2e.conftest import BOTH_ROLES, AgentFactory
 from tests.e2e.harness import Agent, wait_for
 from tests.engine import api, docker_engine
+from tests.images import REDIS
 
 __all__ = ["docker_engine"]
 
 pytestmark = [pytest.mark.slow, pytest.mark.docker]
 
-JOB = (Path(__file__).resolve().parents[2] / "contrib/demo/redis.nomad.hcl").read_text()
+JOB = (
+    (Path(__file__).resolve().parents[2] / "contrib/demo/redis.nomad.hcl")
+    .read_text()
+    .replace("redis:3.2", REDIS)
+)
 
 
 @pytest.fixture
@@ -85,7 +90,7 @@ def test_the_redis_job(agent: Agent, docker_engine: str) -> None:
 
 
 def test_a_missing_image_is_said_in_words(agent: Agent) -> None:
-    text = JOB.replace("redis:3.2", "no-such-image-here:1").replace('job "cache"', 'job "absent"')
+    text = JOB.replace(REDIS, "no-such-image-here:1").replace('job "cache"', 'job "absent"')
     agent.run("job", "run", "-detach", agent.job(text))
 
     def said() -> bool:

@@ -29,6 +29,7 @@ from daemon.node.network import networks, programs
 from daemon.node.network.plan import Bridge
 from plugins.java_driver.driver import JavaDriver
 from tests.engine import api
+from tests.images import BUSYBOX
 from tests.node.nodekit import Server, make_agent, make_job, make_task, running, until
 from tests.own_network import HERE, THERE, ask, needs_networks, neighbour, own_network, run
 from tests.podman import podman_engine
@@ -111,7 +112,7 @@ async def answers(word, host, number, protocol="tcp", at=""):
 def script(name, text, driver="raw_exec", **config):
     """A task that runs a shell script."""
     if driver == "docker":
-        config = {"image": "busybox:1", **config}
+        config = {"image": BUSYBOX, **config}
     return make_task(
         name,
         driver=driver,
@@ -289,7 +290,7 @@ async def test_tasks_of_raw_exec_exec_and_docker_share_one_network_and_talk_over
 
     def relay(name, own, other, driver):
         listen = ["nc", "-ll", "-p", str(own), "-e", "sh", "-c", f"echo {name}; nc 127.0.0.1 {other}"]
-        image = {"image": "busybox:1"} if driver == "docker" else {}
+        image = {"image": BUSYBOX} if driver == "docker" else {}
         return make_task(
             name,
             driver=driver,
@@ -360,7 +361,7 @@ async def test_a_podman_task_joins_the_network_too(data_dir, machine, podman_eng
     settings = {"plugin_config": {"podman": {"socket_path": podman_engine.endpoint}}}
     async with node(data_dir, extra=(PodmanDriver,), **settings) as (server, _):
         text = "hostname; tail -n 1 /etc/hosts; exec nc -ll -p 8080 -e echo podman"
-        config = {"image": "busybox:1", "command": "sh", "args": ["-c", text], "extra_hosts": ["a:10.0.0.1"]}
+        config = {"image": BUSYBOX, "command": "sh", "args": ["-c", text], "extra_hosts": ["a:10.0.0.1"]}
         task = make_task("t", driver="podman", config=config, kill_timeout_ns=SECOND // 20)
         job = make_job(task, networks=(Network(mode="bridge", hostname="h"),))
         alloc = server.place(job, allocated_resources=ports(job, port("http", 20001, 8080)))

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from daemon.model.job import MountOptions, VolumeMount, VolumeRequest
 from daemon.model.node import HostVolume
 from plugins.podman_driver.driver import PodmanDriver
+from tests.images import BUSYBOX
 from tests.node.nodekit import make_job
 from tests.node.test_bridge_networks import isolated, node, script, wait_for_output
 from tests.podman import podman_engine
@@ -48,7 +49,7 @@ async def test_a_task_has_a_volume_with_the_flags_that_its_job_asks_for(data_dir
         settings = {"endpoint": request.getfixturevalue("docker_engine")}
     if driver == "podman":
         settings = {"socket_path": request.getfixturevalue("podman_engine").endpoint}
-    task = script("t", TRY, driver, **{"image": "busybox:1", "network_mode": "none"} if settings else {})
+    task = script("t", TRY, driver, **{"image": BUSYBOX, "network_mode": "none"} if settings else {})
     job = make_job(
         replace(
             task, volume_mounts=tuple(VolumeMount(volume=name, destination=f"/{name}") for name in FLAGS)

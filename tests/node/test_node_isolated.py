@@ -13,6 +13,7 @@ from daemon.model.job import VolumeMount, VolumeRequest
 from daemon.model.node import HostVolume
 from daemon.model.resources import AllocatedPort, AllocatedResources, AllocatedShared, AllocatedTask
 from plugins.mounts import unmount_below
+from tests.images import BUSYBOX, REDIS
 from tests.node.nodekit import Server, make_agent, make_job, make_task, running, until
 from tests.node.test_node_processes import read_logs
 
@@ -79,7 +80,7 @@ async def test_a_failed_exec_task_tells_what_it_wrote(data_dir):
 async def test_a_failed_container_tells_what_it_wrote(data_dir, docker_engine):
     from plugins.docker_driver.driver import DockerDriver
 
-    config = {"image": "busybox:1", "command": "sh", "args": ["-c", FAILS]}
+    config = {"image": BUSYBOX, "command": "sh", "args": ["-c", FAILS]}
     settings = {"docker": {"endpoint": docker_engine}}
     told = await told_by_a_failure(data_dir, "docker", config, extra=[DockerDriver], plugin_config=settings)
     assert told == ("no such table",)
@@ -122,7 +123,7 @@ async def test_redis_answers_restarts_outlives_the_agent_and_goes(data_dir, dock
     task = make_task(
         "redis",
         driver="docker",
-        config={"image": "redis:3.2", "port_map": {"db": 6379}},
+        config={"image": REDIS, "port_map": {"db": 6379}},
         port_labels={"db": "db"},
     )
     job = make_job(task, job_id="cache")
@@ -176,7 +177,7 @@ async def test_a_container_of_a_node_whose_data_was_moved_away_is_removed(data_d
     from plugins.docker_driver.driver import DockerDriver
 
     place = data_dir / "place"
-    config = {"image": "busybox:1", "command": "sleep", "args": ["3000"]}
+    config = {"image": BUSYBOX, "command": "sleep", "args": ["3000"]}
     server = Server()
     facts = {"extra": [DockerDriver], "plugin_config": {"docker": {"endpoint": docker_engine}}}
     client = docker.APIClient(base_url=docker_engine, version="auto")

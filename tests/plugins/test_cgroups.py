@@ -8,9 +8,18 @@ import subprocess
 
 import pytest
 
-from plugins.cgroups import group
-from plugins.cgroups.detect import DELEGATED, Machine, delegated, find_machine, parse_mounts, why_unusable
+from plugins.cgroups import delegation, group
+from plugins.cgroups.detect import (
+    DELEGATED,
+    SLICE,
+    Machine,
+    find_machine,
+    find_parent,
+    parse_mounts,
+    why_unusable,
+)
 from plugins.cgroups.layout import Limits, plan, plan_for_runtime, weight_of
+from plugins.cgroups.shared import protect_reservations
 from plugins.cgroups.usage import read_usage
 
 V1 = """\
@@ -123,12 +132,12 @@ def open_text(path):
         return file.read()
 
 
-def test_tasks_live_in_the_group_that_systemd_delegates(tmp_path):
+def test_with_older_units_tasks_live_in_the_delegated_group(tmp_path):
     root = tree(tmp_path / "cg")
     machine = Machine(2, {"": str(root)}, ("cpu", "memory", "pids"))
-    assert delegated(machine) == "" == delegated(None)
+    assert find_parent(machine, "encamp-x") == "encamp-x" == find_parent(None, "encamp-x")
     unit = tree(root / DELEGATED, "cpu memory pids")
-    parent = delegated(machine) + "encamp-x"
+    parent = find_parent(machine, "encamp-x")
     layout = plan(machine, parent, "t", Limits(memory_bytes=1))
     assert layout["dirs"] == [f"{unit}/encamp-x/t"]
     tree(unit / "encamp-x", "cpu memory pids")
@@ -137,6 +146,51 @@ def test_tasks_live_in_the_group_that_systemd_delegates(tmp_path):
     assert (unit / "cgroup.subtree_control").read_text().startswith("+")
     assert (unit / "encamp-x" / "cgroup.subtree_control").read_text().startswith("+")
     assert (root / "cgroup.subtree_control").read_text() == "\n"
+
+
+def test_the_slice_is_preferred_and_never_removed(tmp_path):
+    root = tree(tmp_path / "cg")
+    machine = Machine(2, {"": str(root)}, ("cpu",))
+    (root / DELEGATED).mkdir(parents=True)
+    (root / SLICE).mkdir()
+    layout = plan(machine, find_parent(machine, "encamp-x"), "t", Limits())
+    assert layout["dirs"] == [f"{root}/encamp.slice/t"]
+    group.remove_parents(layout)
+    assert (root / SLICE).exists()
+
+
+def test_on_version_one_only_systemd_s_hierarchy_shows_the_slice(tmp_path):
+    machine = Machine(1, {name: str(tmp_path / name) for name in ("freezer", "name=systemd")}, ())
+    (tmp_path / "freezer" / SLICE).mkdir(parents=True)
+    assert find_parent(machine, "encamp-x") == "encamp-x"
+    (tmp_path / "name=systemd" / SLICE).mkdir(parents=True)
+    assert find_parent(machine, "encamp-x") == SLICE
+
+
+def test_the_parent_is_protected_by_the_sum_of_its_children(tmp_path):
+    for name, low in ((".", 0), ("a", 4096), ("b", 8192), ("c", 0)):
+        (tmp_path / name).mkdir(exist_ok=True)
+        (tmp_path / name / "memory.low").write_text(f"{low}\n")
+    protect_reservations(tmp_path, grown=True)
+    assert (tmp_path / "memory.low").read_text() == "12288"
+    (tmp_path / "b/memory.low").unlink()
+    protect_reservations(tmp_path, grown=False)
+    assert (tmp_path / "memory.low").read_text() == "4096"
+
+
+@pytest.mark.parametrize(
+    ("unit", "others", "claimed"),
+    [("mine.scope", "", True), ("terminal.scope", "1", False), ("mine.service", "", False)],
+)
+def test_without_root_the_agent_claims_only_a_scope_of_its_own(tmp_path, monkeypatch, unit, others, claimed):
+    machine = Machine(2, {"": str(tmp_path)}, ("cpu",))  # no cgroup.procs at the root: it is not writable
+    own = tree(tmp_path / unit)
+    (own / "cgroup.procs").write_text(f"{os.getpid()}\n{others}")
+    moved = own / "agent/cgroup.procs"
+    monkeypatch.setattr(delegation, "group_of", lambda pid: f"{unit}/agent" if moved.exists() else unit)
+    delegation.claim_scope(machine, 0)
+    assert moved.exists() == claimed
+    assert find_parent(machine, "encamp-x") == (f"{unit}/encamp-x" if claimed else "encamp-x")
 
 
 def test_v2_says_what_it_could_not_set(tmp_path):

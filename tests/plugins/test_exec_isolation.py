@@ -615,3 +615,27 @@ def test_a_task_has_the_devices_that_it_was_given_and_no_others(tmp_path):
                 await output(bench, "true", devices=Reservation(nodes=(DeviceNode(host_path=path),)))
 
     play(tmp_path, story)
+
+
+def test_a_task_reads_its_memory_limit_and_cannot_change_it(tmp_path):
+    script = "cd /sys/fs/cgroup; cat memory.max memory/memory.limit_in_bytes 2>&-; "
+    script += "grep -c ' cgroup2* rw' /proc/mounts; :"
+
+    async def story(bench):
+        assert (await output(bench, script)).split() == [str(64 * 2**20), "0"]
+
+    play(tmp_path, story)
+
+
+def test_a_task_stays_with_the_runtime_that_started_it(tmp_path, monkeypatch):
+    async def story(bench):
+        task = bench.task(shell("sleep 1000"))
+        await bench.driver.start(task)
+        monkeypatch.setattr("plugins.exec_driver.runtime.find_program", lambda: "/bin/false")
+        await bench.driver.fingerprint()
+        try:
+            assert (await bench.driver.exec(task.id, ["true"], tty=False, io=ScriptedIO())).successful
+        finally:
+            await bench.driver.destroy(task.id)
+
+    play(tmp_path, story)

@@ -131,6 +131,18 @@ class TestJavaContract(Java):
 
         self.play(tmp_path, story)
 
+    def test_the_heap_is_sized_by_the_task_s_memory(self, tmp_path: Path) -> None:
+        async def story(bench: Bench) -> None:
+            task = bench.task(self.program("exit", "0", jvm_options=["-XX:+PrintCommandLineFlags"]))
+            await bench.driver.start(task)
+            await bench.driver.wait(task.id)
+            await eventually(lambda: b"MaxHeapSize" in bench.log(task, "stdout"), "the flags are printed")
+            await bench.driver.destroy(task.id)
+            heap = int(bench.log(task, "stdout").split(b"MaxHeapSize=")[1].split()[0])
+            assert heap < task.limits.memory_mb * 2**20
+
+        self.play(tmp_path, story)
+
     def test_refusals_name_this_driver(self, tmp_path: Path) -> None:
         """What the operator must allow is named with the block of this driver."""
 

@@ -7,6 +7,7 @@ that the bindings do not have cannot be replaced.
 from __future__ import annotations
 
 import logging
+import os
 import sys
 from types import SimpleNamespace
 from typing import Any
@@ -70,7 +71,7 @@ class Machine:
         self.gpus: list[dict[str, Any]] = []
         self.start_error = 0
         self.opened = 0
-        for name in (*t4(0), "GetMaxMigDeviceCount"):
+        for name in (*t4(0), "GetMaxMigDeviceCount", "GetTemperatureV"):
             monkeypatch.setattr(pynvml, f"nvmlDevice{name}", self.answer(name))
         monkeypatch.setattr(pynvml, "nvmlInit", self.start)
         monkeypatch.setattr(pynvml, "nvmlShutdown", self.stop)
@@ -105,6 +106,7 @@ class Machine:
 @pytest.fixture
 def machine(monkeypatch: pytest.MonkeyPatch) -> Machine:
     files = ("/dev/nvidiactl", "/dev/nvidia1")
+    monkeypatch.setenv("PATH", "/nonexistent")  # no real nvidia-modprobe
     monkeypatch.setattr(gpus, "os", SimpleNamespace(path=SimpleNamespace(exists=files.__contains__)))
     return Machine(monkeypatch)
 
@@ -242,3 +244,23 @@ def test_settings() -> None:
     bad = {"ignored_gpu_ids": [""], "fingerprint_period": "soon"}
     assert [path for path, _ in check(NvidiaSettings, bad)] == ["fingerprint_period", "ignored_gpu_ids"]
     assert check(NvidiaSettings, {"fingerprint_period": "10ms"})[0][0] == "fingerprint_period"
+
+
+async def test_the_temperature_survives_the_removal_of_its_old_function(machine, monkeypatch):
+    machine.gpus = [t4(0) | {"GetTemperatureV": 41}]
+    monkeypatch.delattr(pynvml, "nvmlDeviceGetTemperature")
+    monkeypatch.delattr(pynvml, "nvmlDeviceGetDisplayMode")
+    ours = plugin()
+    await ours.fingerprint()
+    [measured] = await ours.statistics()
+    assert measured.figures["Temperature"].value == 41
+
+
+async def test_the_device_for_unified_memory_is_created_after_a_boot(machine, monkeypatch, tmp_path):
+    uvm = tmp_path / "nvidia-uvm"
+    (tmp_path / "nvidia-modprobe").write_text(f'#!/bin/sh\n[ "$*" = "-u -c=0" ] && : > {uvm}\n')
+    (tmp_path / "nvidia-modprobe").chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.setattr(gpus, "os", os)
+    monkeypatch.setattr(gpus, "_COMMON", (str(tmp_path / "nvidiactl"), str(uvm)))
+    assert [node.host_path for node in (await plugin().reserve(["GPU-0000"])).nodes] == [str(uvm)]

@@ -207,3 +207,15 @@ def test_config_errors_name_the_key(config, path):
 def test_plugin_config_errors(text):
     with pytest.raises(ConfigError, match="denied_host_uids"):
         configblock.decode(RawExecDriver.plugin_config, {"denied_host_uids": text})
+
+
+def test_without_root_only_the_agent_s_own_user_is_possible(tmp_path, monkeypatch):
+    async def story(bench):
+        monkeypatch.setattr(os, "geteuid", lambda: 54321)
+        monkeypatch.setattr(os, "getegid", lambda: 54321)
+        with pytest.raises(DriverError, match="user = 'nobody' needs an agent that runs as root"):
+            await bench.driver.start(bench.task(shell("true"), user="nobody"))
+        assert await output(bench, shell("echo same"), user="54321") == "same\n"
+        monkeypatch.undo()
+
+    play(tmp_path, story)

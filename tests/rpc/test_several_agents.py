@@ -71,3 +71,12 @@ def test_the_next_agent_removes_the_entry_of_one_that_was_killed(claimed: tuple[
     for target in (one, one.with_name("killed.sock"), two):
         WellKnownName(target, link).claim()
     assert {entry.resolve() for entry in (link.parent / "agents").iterdir()} == {one, two}
+
+
+def test_after_a_crash_the_agent_s_own_link_is_not_another_agent_s(claimed):
+    link, (one, _) = claimed
+    assert WellKnownName(one, link).claim()
+    restarted = WellKnownName(one, link)
+    assert restarted.claim()
+    restarted.release()
+    assert not link.is_symlink()

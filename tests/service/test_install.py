@@ -9,9 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from daemon.cli.commands.install_service import plan
+from daemon.cli.commands.install_service import check_reachable, plan
 from daemon.cli.main import main
 from daemon.config.load import load_config
+from daemon.model.errors import Conflict
 
 ROLES = ("server", "node", "both")
 PROGRAM = str(Path(sys.executable).with_name("encamp"))
@@ -25,7 +26,7 @@ def install(root: Path, *words: str) -> int:
 def test_systemd_has_nothing_to_say_against_the_units(role: str, tmp_path: Path) -> None:
     if (verify := shutil.which("systemd-analyze")) is None:
         pytest.skip("systemd is not installed")
-    units = [each for each in plan(role, PROGRAM) if each.path.endswith(".service")]
+    units = [each for each in plan(role, PROGRAM) if each.path.endswith((".service", ".slice"))]
     for unit in units:
         (tmp_path / Path(unit.path).name).write_text(unit.text)
     done = subprocess.run(
@@ -77,3 +78,18 @@ def test_a_dry_run_shows_the_files_and_writes_none(
     assert install(tmp_path, "-role", "both", "-dry-run") == 0
     assert "==> /etc/systemd/system/encamp-leave.service" in capsys.readouterr().out
     assert not list(tmp_path.iterdir())
+
+
+def test_without_root_the_error_says_so(monkeypatch, capsys):
+    monkeypatch.setattr("os.geteuid", lambda: 1000)
+    # should the check be missing, the test must not change this machine
+    monkeypatch.setattr("daemon.cli.commands.install_service.plan", None)
+    assert main(["operator", "install-service", "-role", "both"]) == 1
+    assert "needs root" in capsys.readouterr().err
+
+
+def test_a_server_cannot_run_a_program_in_a_private_directory(tmp_path):
+    check_reachable(Path("/bin/sh"))
+    for program in (Path("/root/.local/bin/encamp"), tmp_path / "encamp"):
+        with pytest.raises(Conflict, match="cannot access .* /opt/encamp"):
+            check_reachable(program)

@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator
 
 import pytest
 
 from tests.e2e.harness import wait_for
 from tests.service.booted import ROOT, Booted, booted, why_not
+from tests.service.page import block, single_server
 
-PAGE = (ROOT / "docs" / "manual" / "service.md").read_text()
 SOURCE = "/srv/encamp"
 
 pytestmark = [
@@ -20,14 +19,6 @@ pytestmark = [
     pytest.mark.timeout(400),
     pytest.mark.xdist_group("systemd"),
 ]
-
-
-def block(heading: str, kind: str = "shell") -> list[str]:
-    """The blocks of a section."""
-    (section,) = (part for part in PAGE.split("\n## ") if part.startswith(heading + "\n"))
-    found = re.findall(rf"^```{kind}\n(.*?)^```$", section, re.MULTILINE | re.DOTALL)
-    assert found, (heading, kind)
-    return found
 
 
 def follow(machine: Booted, *blocks: str, online: bool = False) -> str:
@@ -83,11 +74,7 @@ def test_one_machine(machine: Booted) -> None:
 
 def test_a_server_without_rights_and_a_node(machine: Booted) -> None:
     follow(machine, *block("Three servers and their nodes", "shell keys"))
-    (server,) = block("Three servers and their nodes", "shell server")
-    # one server is enough here, at an address that this machine has
-    alone = server.replace("= 3", "= 1").replace("10.0.0.1", "127.0.0.1")
-    alone = re.sub(r"  server_join \{.*?^  \}\n", "", alone, flags=re.MULTILINE | re.DOTALL)
-    follow(machine, alone)
+    follow(machine, single_server())
     assert text_of(machine, "User") == "encamp"
     wait_for("the server to lead", lambda: "(leader)" in text_of(machine, "StatusText"), 30, machine.journal)
     assert "alive" in machine.run("encamp", "server", "members")

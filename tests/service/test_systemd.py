@@ -92,10 +92,11 @@ def test_a_restart_of_the_service_leaves_its_tasks_running(machine: Booted) -> N
     assert allocations(machine).keys() == known.keys() and machine.tasks() == tasks
 
 
-def test_tasks_live_in_the_group_that_systemd_delegates(machine: Booted) -> None:
+def test_tasks_live_in_the_slice_without_the_protection_of_the_agent(machine: Booted) -> None:
     for pid in machine.tasks():
         groups = Path(f"/proc/{pid}/cgroup").read_text()
-        assert "/system.slice/encamp-tasks.service/encamp-" in groups, groups
+        assert "/encamp.slice/encamp-" in groups, groups
+        assert int(Path(f"/proc/{pid}/oom_score_adj").read_text()) >= 0
     assert machine.run("systemctl", "is-active", "encamp-tasks").strip() == "active"
 
 

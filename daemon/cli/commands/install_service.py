@@ -6,7 +6,9 @@ drop-ins (`systemctl edit encamp`); a unit that encamp has not written is left a
 
 from __future__ import annotations
 
+import os
 import shutil
+import stat
 import subprocess
 import sys
 from importlib.resources import files
@@ -22,9 +24,11 @@ from daemon.model.errors import Conflict, EncampError, Unavailable
 #: the first line of each file that may be overwritten.
 HEADER = "# Written by `encamp operator install-service`. To change it: systemctl edit {unit}\n"
 _MARK = HEADER.partition("`")[2].partition("`")[0]
-UNITS = ("encamp.service", "encamp-leave.service", "encamp-tasks.service")
-#: those that people start and stop; the third belongs to the first.
+UNITS = ("encamp.service", "encamp-leave.service", "encamp-tasks.service", "encamp.slice")
+#: those that people start and stop; the others belong to the first.
 STARTED = UNITS[:2]
+#: what ProtectHome and PrivateTmp hide from a server.
+_HIDDEN = tuple(map(Path, ("/home", "/root", "/run/user", "/tmp", "/var/tmp")))
 CONFIGURATION = ("etc/encamp/encamp.hcl", "etc/default/encamp")
 
 
@@ -88,16 +92,23 @@ def install(ctx: click.Context, /, role: str | None, dry_run: bool, remove: bool
     service is neither started nor enabled: the command prints how to do that.
     """
     console = Console(settings_of(ctx).color)
+    if root == Path("/") and not dry_run and (remove or role) and os.geteuid() != 0:
+        raise _Failed(
+            "changing the services of this machine needs root: run the command with sudo. -dry-run shows the files"
+        )
     if remove:
         return _remove(console, root)
     if role is None:
         raise click.UsageError("give -role server, -role node or -role both", ctx=ctx)
-    found = plan(role, _program())
+    program = _program()
+    found = plan(role, program)
     if dry_run:
         for each in found:
             console.lines([f"==> /{each.path}", *each.text.splitlines(), ""])
         return 0
     _check(found, root)
+    if role == "server" and root == Path("/"):
+        check_reachable(Path(program), Path(sys.executable), Path(__file__))
     for each in found:
         path = root / each.path
         if each.keep and path.exists():
@@ -139,6 +150,17 @@ def _program() -> str:
     return found
 
 
+def check_reachable(*paths: Path) -> None:
+    """Raises Conflict unless a server, which runs as its own user and sees no home directory, can reach the paths."""
+    for path in dict.fromkeys(each for given in paths for each in (given, given.resolve())):
+        for folder in reversed(path.parents):
+            if folder in _HIDDEN or not folder.stat().st_mode & stat.S_IXOTH:
+                raise Conflict(
+                    f"a server runs as the user encamp, which cannot access {folder}, and so cannot run {path}. "
+                    "Install encamp and its Python elsewhere, such as in /opt/encamp (`encamp help service`)"
+                )
+
+
 def _check(found: list[File], root: Path) -> None:
     """Raises Conflict for a file that somebody else has written."""
     foreign = [
@@ -162,7 +184,10 @@ def _remove(console: Console, root: Path) -> int:
                     "machines, `systemctl disable --now encamp` stops the agent"
                 )
         if (root / "etc/systemd/system" / UNITS[2]).exists():
-            _run("systemctl", "stop", UNITS[2])
+            # it refuses `stop`. Its only process exits cleanly on SIGTERM; the command fails if there is none
+            subprocess.run(
+                ["systemctl", "kill", "--kill-who=main", UNITS[2]], check=False, capture_output=True
+            )
     for path in (
         *(root / "etc/systemd/system" / unit for unit in UNITS),
         root / "etc/sysusers.d/encamp.conf",
@@ -189,4 +214,4 @@ def _run(*words: str) -> None:
 
 
 class _Failed(EncampError):
-    """A command of systemd has failed."""
+    """The service cannot be changed."""

@@ -14,6 +14,7 @@ from plugins.docker_driver.driver import DockerDriver
 from plugins.driver import TaskConfig
 from tests.engine import api, docker_engine, private_engine
 from tests.engine_abilities import gives_statistics, tells_oom
+from tests.images import BUSYBOX
 from tests.plugins.docker.dockerkit import Drivers, MakeTask, build_task
 
 __all__ = ["docker_engine", "gives_statistics", "private_engine", "tells_oom"]
@@ -26,7 +27,7 @@ def make_task(tmp_path: Path) -> MakeTask:
 
     def make(sh: str = "", **changes: Any) -> TaskConfig:
         config = changes.pop("config", {})
-        base: dict[str, Any] = {"image": "busybox:1", "network_mode": "none"}
+        base: dict[str, Any] = {"image": BUSYBOX, "network_mode": "none"}
         base |= {"command": "sh", "args": ["-c", sh or "sleep 1000"]}
         return build_task(tmp_path, next(numbers), config=base | config, **changes)
 

@@ -12,6 +12,7 @@ from plugins.docker_driver.driver import DockerDriver
 from plugins.driver import DriverContext, DriverError, DriverEvent, Limits, LogConfig, TaskConfig
 from plugins.mounts import unmount_below
 from tests.engine import api, sweep
+from tests.images import BUSYBOX
 
 MakeTask = Callable[..., TaskConfig]
 
@@ -30,7 +31,7 @@ def build_task(root: Path, number: int = 1, task: str = "web", **changes: Any) -
         "namespace": "default",
         "group": "group",
         "task": task,
-        "config": {"image": "busybox:1", "command": "sleep", "args": ["1000"], "network_mode": "none"},
+        "config": {"image": BUSYBOX, "command": "sleep", "args": ["1000"], "network_mode": "none"},
         "env": {"NOMAD_ALLOC_DIR": str(base / "alloc")},
         "limits": Limits(cpu_mhz=100, cpu_total_mhz=4000, memory_mb=64),
         "alloc_dir": str(base / "alloc"),

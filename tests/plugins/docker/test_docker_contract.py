@@ -9,13 +9,14 @@ import pytest
 from plugins.docker_driver.driver import DockerDriver
 from plugins.driver import Driver
 from plugins.kit import DriverContract, Scenario
+from tests.images import BUSYBOX
 
 pytestmark = [pytest.mark.docker, pytest.mark.slow]
 
 
 def shell(script: str) -> Scenario:
     """A script in busybox's shell."""
-    return {"image": "busybox:1", "network_mode": "none", "command": "sh", "args": ["-c", script]}
+    return {"image": BUSYBOX, "network_mode": "none", "command": "sh", "args": ["-c", script]}
 
 
 class TestDockerContract(DriverContract):
@@ -38,7 +39,7 @@ class TestDockerContract(DriverContract):
         return shell(f"exit {code}")
 
     def broken(self) -> Scenario:
-        return {"image": "busybox:1", "network_mode": "none", "command": "/no/such/program"}
+        return {"image": BUSYBOX, "network_mode": "none", "command": "/no/such/program"}
 
     def stubborn(self) -> Scenario | None:
         return shell("trap '' TERM; echo ready; while :; do sleep 0.05; done")

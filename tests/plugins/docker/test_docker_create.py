@@ -318,7 +318,6 @@ def test_volumes(config: dict[str, Any], settings: dict[str, Any], expected: lis
                 "Source": "/data/alloc/A/web/local/a",
                 "Target": "/a",
                 "ReadOnly": True,
-                "BindOptions": {"Propagation": "rprivate"},
             },
         ),
         (
@@ -519,3 +518,8 @@ def test_names_are_one_to_one_and_fit_the_engine() -> None:
         assert 2 <= len(name) <= 128
         assert name[0].isalnum()
         assert set(name) <= set("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_.-")
+
+
+def test_the_error_for_tmpfs_names_the_mount_block() -> None:
+    with pytest.raises(ConfigError, match='mount { type = "tmpfs"'):
+        decode(DockerConfig, {"image": "a", "tmpfs": ["/run"]})

@@ -25,6 +25,7 @@ from plugins.driver import (
     PortMapping,
     Reservation,
 )
+from tests.images import BUSYBOX, REDIS
 from tests.plugins.docker.dockerkit import Drivers, MakeTask, log_text
 
 pytestmark = [pytest.mark.docker, pytest.mark.slow]
@@ -64,7 +65,7 @@ async def test_redis_answers_on_its_published_port(
 ) -> None:
     number = free_port()
     port = PortMapping(label="db", value=number, to=0 if shape == "port_map" else 6379, host_ip="127.0.0.1")
-    config = {"image": "redis:3.2", "network_mode": "bridge", "command": "", "args": []}
+    config = {"image": REDIS, "network_mode": "bridge", "command": "", "args": []}
     config |= {"port_map": [{"db": 6379}]} if shape == "port_map" else {"ports": ["db"]}
     task = make_task(config=config, ports=(port,), limits=Limits(memory_mb=256))
     await driver.start(task)
@@ -422,7 +423,7 @@ async def test_exec_in_what_has_stopped_meanwhile(
 
 async def test_a_missing_command_is_named(driver: DockerDriver, make_task: MakeTask) -> None:
     task = make_task(config={"command": "no-such-program"})
-    with pytest.raises(DriverError, match="not in image busybox:1") as caught:
+    with pytest.raises(DriverError, match=f"not in image {BUSYBOX}") as caught:
         await driver.start(task)
     assert not caught.value.recoverable
 
@@ -473,7 +474,7 @@ async def test_a_container_that_is_being_made_has_an_owner(
 async def test_an_image_out_of_a_file(drivers: Drivers, make_task: MakeTask, client: Any) -> None:
     driver = drivers.make(gc={"image_delay": "0"})
     task = make_task("echo loaded", config={"image": "encamp-loaded", "load": "image.tar"})
-    client.tag("busybox:1", "encamp-loaded", "latest")
+    client.tag(BUSYBOX, "encamp-loaded", "latest")
     archive = Path(task.task_dir, "local/image.tar")
     with archive.open("wb") as file:
         for chunk in client.get_image("encamp-loaded:latest"):
@@ -486,7 +487,7 @@ async def test_an_image_out_of_a_file(drivers: Drivers, make_task: MakeTask, cli
         async with asyncio.timeout(END_S):
             while await driver.images.local_id("encamp-loaded"):
                 await asyncio.sleep(0.05)
-        assert await driver.images.local_id("busybox:1"), "the same image under a name that was there before"
+        assert await driver.images.local_id(BUSYBOX), "the same image under a name that was there before"
     finally:
         with contextlib.suppress(Exception):
             client.remove_image("encamp-loaded:latest", force=True)
@@ -508,3 +509,31 @@ async def test_a_gpu_on_an_engine_without_its_runtime(driver: DockerDriver, make
     given = Reservation(env={"NVIDIA_VISIBLE_DEVICES": "GPU-1"})
     with pytest.raises(DriverError, match="install the NVIDIA Container Toolkit"):
         await driver.start(make_task("true", devices=given))
+
+
+async def test_the_root_of_the_host_can_be_mounted(
+    drivers: Drivers, make_task: MakeTask, tmp_path: Path
+) -> None:
+    """It contains the engine's own directory, for which the engine refuses private propagation."""
+    (tmp_path / "seen").write_text("x")
+    task = make_task(
+        f"cat /block{tmp_path}/seen /volume{tmp_path}/seen",
+        config={"mount": [{"type": "bind", "source": "/", "target": "/block", "readonly": True}]},
+        mounts=(Mount(host_path="/", task_path="/volume", read_only=True),),
+    )
+    assert await output(drivers.make(volumes={"enabled": True}), task) == "xx"
+
+
+async def test_a_slow_engine_loses_no_output_of_a_short_task(driver, make_task, monkeypatch) -> None:
+    """The node destroys a task as soon as it has exited, and the container takes its output with it."""
+    monkeypatch.setattr("plugins.docker_driver.tracked.DRAIN_TIMEOUT_S", 0)
+    answers = asyncio.Event()
+    monkeypatch.setattr(driver.engine, "follows_rotation", answers.wait)
+    monkeypatch.setattr("plugins.docker_driver.logpump.LogPump.container_ended", lambda pump: None)
+    task = make_task("echo last words")
+    assert await output(driver, task) == ""
+    destroying = asyncio.create_task(driver.destroy(task.id))
+    await asyncio.wait([destroying], timeout=0.5)
+    answers.set()
+    await destroying
+    assert log_text(task) == "last words\n"

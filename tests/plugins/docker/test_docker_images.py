@@ -21,6 +21,7 @@ import pytest
 
 from plugins.docker_driver.driver import DockerDriver
 from plugins.driver import DriverError
+from tests.images import BUSYBOX
 from tests.plugins.docker.dockerkit import Drivers, MakeTask
 
 pytestmark = [pytest.mark.docker, pytest.mark.slow]
@@ -40,7 +41,7 @@ class Registry:
         """A new image in the registry that is not on the engine; its name."""
         unique = uuid.uuid4().hex[:8]
         name = f"{self.address}/app-{unique}"
-        made = self.client.create_container_from_config({"Image": "busybox:1", "Cmd": ["true"]})["Id"]
+        made = self.client.create_container_from_config({"Image": BUSYBOX, "Cmd": ["true"]})["Id"]
         self.client.commit(made, name, tag, changes=[f"LABEL unique={unique}"])
         self.client.remove_container(made)
         for line in self.client.push(name, tag, stream=True, decode=True, auth_config=AUTH):
@@ -172,7 +173,7 @@ async def test_a_local_image_that_cannot_be_pulled_is_mentioned(
     driver: DockerDriver, make_task: MakeTask, client: Any, tag: str, config: dict[str, Any], words: str
 ) -> None:
     name = f"127.0.0.1:9/{uuid.uuid4().hex}"
-    client.tag("busybox:1", name, tag)
+    client.tag(BUSYBOX, name, tag)
     try:
         with pytest.raises(DriverError, match=f"failed.*The image is on this node: {words}"):
             await driver.start(make_task(config={"image": f"{name}:{tag}", **config}))
@@ -204,7 +205,7 @@ async def test_when_a_local_image_is_pulled(
 ) -> None:
     driver = drivers.make()
     name = registry.push(tag)
-    registry.client.tag("busybox:1", name.rpartition(":")[0], tag)
+    registry.client.tag(BUSYBOX, name.rpartition(":")[0], tag)
     await driver.start(make_task("true", config={"image": name, "auth": AUTH, **config}))
     assert ("Downloading image" in drivers.events.text()) is pulls
 
@@ -243,7 +244,7 @@ async def test_unused_images_go_after_the_delay_and_others_stay(
     await driver.start(local)
     await driver.destroy(local.id)
     await asyncio.sleep(1.5)
-    assert registry.has_locally("busybox:1"), "not pulled by this driver, so not ours to remove"
+    assert registry.has_locally(BUSYBOX), "not pulled by this driver, so not ours to remove"
 
 
 async def test_an_image_whose_name_has_moved_on_goes_too(
@@ -254,7 +255,7 @@ async def test_an_image_whose_name_has_moved_on_goes_too(
     task = make_task("true", config={"image": name, "auth": AUTH})
     handle = await driver.start(task)
     old = handle.state["image_id"]
-    client.tag("busybox:1", name.rpartition(":")[0], "latest")
+    client.tag(BUSYBOX, name.rpartition(":")[0], "latest")
     assert client.inspect_image(old)["RepoTags"] == []
     await driver.destroy(task.id)
     async with asyncio.timeout(END_S):

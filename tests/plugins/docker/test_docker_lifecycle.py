@@ -14,6 +14,7 @@ import pytest
 from plugins.docker_driver.create import container_name
 from plugins.docker_driver.driver import DockerDriver
 from plugins.driver import DriverError, Limits, TaskNotFound
+from tests.images import BUSYBOX
 from tests.plugins.docker.dockerkit import Drivers, MakeTask, log_text
 
 pytestmark = [pytest.mark.docker, pytest.mark.slow]
@@ -99,7 +100,7 @@ async def test_a_container_that_was_only_made_is_made_again(
 ) -> None:
     task = make_task()
     left = client.create_container_from_config(
-        {"Image": "busybox:1", "Cmd": ["true"], "Labels": {"encamp.task_id": task.id}},
+        {"Image": BUSYBOX, "Cmd": ["true"], "Labels": {"encamp.task_id": task.id}},
         container_name(task.id),
     )
     handle = await driver.start(task)
@@ -111,7 +112,7 @@ async def test_a_foreign_container_with_the_name_is_an_error(
 ) -> None:
     task = make_task()
     name = container_name(task.id)
-    left = client.create_container_from_config({"Image": "busybox:1", "Cmd": ["true"]}, name)
+    left = client.create_container_from_config({"Image": BUSYBOX, "Cmd": ["true"]}, name)
     try:
         with pytest.raises(DriverError, match="is taken by a container that is not this task's"):
             await driver.start(task)

@@ -10,10 +10,11 @@ import pytest
 
 from plugins.configblock import check, decode
 from plugins.docker_driver.config import AuthBlock, Device, LoggingBlock
-from plugins.driver import ConfigError, DriverContext
+from plugins.driver import ConfigError, DriverContext, DriverError
 from plugins.podman_driver.config import PodmanConfig
-from plugins.podman_driver.driver import PodmanDriver
+from plugins.podman_driver.driver import PodmanDriver, gpu_request
 from plugins.podman_driver.settings import PodmanSettings
+from plugins.podman_driver.words import for_podman
 
 
 @pytest.mark.parametrize(
@@ -159,3 +160,23 @@ async def test_without_podman_the_driver_is_not_there(tmp_path: Path) -> None:
         "no podman: `systemctl enable --now podman.socket` starts its API; "
         f"there is no socket {tmp_path}/podman.sock"
     )
+
+
+def test_options_of_a_volume_may_be_separated_by_colons():
+    config = PodmanConfig(image="x", volumes=["/a:/b:rw:rprivate", "/c:/d:ro,z", "/e:/f"])
+    assert config.problems() == []
+    assert config.as_docker().volumes == ["/a:/b:rw,rprivate", "/c:/d:ro,z", "/e:/f"]
+
+
+def test_gpus_are_cdi_devices_where_podman_does_not_ignore_them():
+    wanted = {"Driver": "cdi", "DeviceIDs": ["nvidia.com/gpu=GPU-1", "nvidia.com/gpu=GPU-2"]}
+    assert gpu_request("GPU-1,GPU-2", "5.4.0") == gpu_request("GPU-1,GPU-2", "5.10.0-dev") == wanted
+    with pytest.raises(DriverError, match=r"GPUs need podman 5\.4 or newer, and this node has 4\.3\.1"):
+        gpu_request("GPU-1", "4.3.1")
+
+
+@pytest.mark.parametrize(
+    ("path", "advice"), [("/run", "systemctl enable"), ("/run/user/7", "systemctl --user enable")]
+)
+def test_the_advice_fits_the_owner_of_the_socket(path, advice):
+    assert advice in for_podman(f"no Docker engine: there is no socket {path}/podman/podman.sock")

@@ -15,6 +15,7 @@ from plugins.docker_driver.pins import sees_our_mounts
 from plugins.driver import DriverError, LogConfig, PortMapping, TaskConfig
 from plugins.kit import Bench, DriverContract, ScriptedIO, eventually
 from plugins.podman_driver.driver import PodmanDriver
+from tests.images import BUSYBOX, BUSYBOX_LATEST
 from tests.plugins.docker.test_docker_images import AUTH, Registry
 from tests.podman import Podman
 
@@ -46,7 +47,7 @@ def play(podman_engine: Podman, tmp_path: Path) -> Play:
 
 
 def shell(script: str, **more: Any) -> dict[str, Any]:
-    return {"image": "busybox:1", "network_mode": "none", "command": "sh", "args": ["-c", script], **more}
+    return {"image": BUSYBOX, "network_mode": "none", "command": "sh", "args": ["-c", script], **more}
 
 
 async def output(bench: Bench, script: str, changes: dict[str, Any] | None = None, **config: Any) -> str:
@@ -63,7 +64,7 @@ async def output(bench: Bench, script: str, changes: dict[str, Any] | None = Non
     ("config", "script", "expected"),
     [
         ({"working_dir": "/tmp"}, "pwd", "/tmp"),
-        ({"image": "docker://busybox:1"}, "echo x", "x"),
+        ({"image": f"docker://{BUSYBOX}"}, "echo x", "x"),
         ({"entrypoint": "env", "command": "A=1", "args": ["sh", "-c", "echo $A"]}, "", "1"),
         (
             {"tmpfs": ["/x:size=1m"]},
@@ -224,9 +225,11 @@ def test_latest_is_not_pulled_if_it_is_there(play: Play) -> None:
     """Unlike docker, and as in Nomad; `force_pull` pulls, here from a registry that does not exist."""
 
     async def story(bench: Bench) -> None:
-        assert await output(bench, "echo x", image="busybox") == "x\n"
-        with pytest.raises(DriverError, match="pull of image busybox:latest"):
-            await bench.driver.start(bench.task(shell("true", image="busybox", force_pull=True)))
+        assert await output(bench, "echo x", image=BUSYBOX_LATEST.removesuffix(":latest")) == "x\n"
+        with pytest.raises(DriverError, match=f"pull of image {BUSYBOX_LATEST}"):
+            await bench.driver.start(
+                bench.task(shell("true", image=BUSYBOX_LATEST.removesuffix(":latest"), force_pull=True))
+            )
 
     play(story)
 
