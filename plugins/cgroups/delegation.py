@@ -10,10 +10,6 @@ from __future__ import annotations
 
 import os
 
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from plugins.cgroups.detect import Machine
-
 AGENT_GROUP = "agent"
 
 
@@ -26,20 +22,23 @@ def group_of(pid: int | str) -> str:
         return ""
 
 
-def _is_ours(machine: Machine, group: str) -> bool:
-    path = os.path.join(machine.roots[""], group)
+def _is_ours(root: str, group: str) -> bool:
+    path = os.path.join(root, group)
     return all(os.access(f"{path}/{name}", os.W_OK) for name in (".", "cgroup.procs"))
 
 
-def own_subtree(machine: Machine) -> str:
-    """Return the delegated group, relative to the mount; "" when there is none, or when root needs none."""
-    if machine.version != 2 or _is_ours(machine, ""):
+def own_subtree(root: str) -> str:
+    """Return the delegated group, relative to the mount; "" when there is none, or when root needs none.
+
+    `root`: where cgroup v2 is mounted; "" on a machine with v1.
+    """
+    if not root or _is_ours(root, ""):
         return ""
     subtree, name = os.path.split(group_of("self"))
-    return subtree if name == AGENT_GROUP and _is_ours(machine, subtree) else ""
+    return subtree if name == AGENT_GROUP and _is_ours(root, subtree) else ""
 
 
-def claim_scope(machine: Machine, supervisor: int) -> None:
+def claim_scope(root: str, supervisor: int) -> None:
     """Move this process and its children into the child `agent` of their scope, if the scope contains nothing else.
 
     `supervisor`: pid of a supervisor that may be running already; 0: none.
@@ -47,12 +46,12 @@ def claim_scope(machine: Machine, supervisor: int) -> None:
     import psutil  # not at the top: the supervisor imports this module, and has no site-packages
 
     scope = group_of("self")
-    if machine.version != 2 or _is_ours(machine, "") or not scope.endswith(".scope"):
+    if not root or _is_ours(root, "") or not scope.endswith(".scope"):
         return
     # the supervisor moves new tasks out of its own group, which needs write access to the common ancestor
-    if not _is_ours(machine, os.path.commonpath([scope, group_of(supervisor) or scope])):
+    if not _is_ours(root, os.path.commonpath([scope, group_of(supervisor) or scope])):
         return
-    path = os.path.join(machine.roots[""], scope)
+    path = os.path.join(root, scope)
     try:
         with open(f"{path}/cgroup.procs", encoding="ascii") as file:
             members = set(map(int, file.read().split()))

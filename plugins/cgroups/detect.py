@@ -39,6 +39,11 @@ class Machine:
         self.roots = roots
         self.controllers = controllers
 
+    @property
+    def v2_root(self) -> str:
+        """Where cgroup v2 is mounted; "" on a machine with v1."""
+        return self.roots.get("", "")
+
 
 def parse_mounts(text: str) -> tuple[dict[str, str], list[str]]:
     """Return (v1 controller -> mount point, v2 mount points) from the text of /proc/self/mounts."""
@@ -84,7 +89,7 @@ def find_parent(machine: Machine | None, name: str) -> str:
     """Return the parent group of a node's tasks, relative to the roots. `name`: the node's own name for it."""
     if machine is None:
         return name
-    if subtree := own_subtree(machine):
+    if subtree := own_subtree(machine.v2_root):
         return f"{subtree}/{name}"
     # only systemd's own hierarchy tells which units are active: in the others, groups of earlier tasks may be left
     units = machine.roots.get("name=systemd" if machine.version == 1 else "")
@@ -100,7 +105,7 @@ def why_unusable(machine: Machine | None) -> str:
         return "no cgroup hierarchy is mounted (looked in /proc/self/mounts)"
     needed = [machine.roots["freezer"]] if machine.version == 1 else list(machine.roots.values())
     for root in needed:
-        if not os.access(root, os.W_OK) and not own_subtree(machine):
+        if not os.access(root, os.W_OK) and not own_subtree(machine.v2_root):
             advice = ", and systemd has delegated none to the agent" if machine.version == 2 else ""
             return f"no permission to make groups in {root} (uid {os.geteuid()}){advice}"
     return ""

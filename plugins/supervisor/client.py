@@ -62,7 +62,7 @@ class SupervisorClient:
         """
         private_directory(directory)
         if may_start and (machine := find_machine()) is not None:
-            claim_scope(machine, launch.pid_of(directory))
+            claim_scope(machine.v2_root, launch.pid_of(directory))
         client = cls(directory, logger or logging.getLogger("encamp.supervisor"), may_start=may_start)
         await client._keeper.open()
         return client

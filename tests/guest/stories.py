@@ -206,6 +206,9 @@ def test_equal_cpu_gives_equal_shares_also_after_a_reload_of_systemd(guest):
 
 def test_reserved_memory_is_reclaimed_last(guest):
     """Each task gets as much file cache as its reservation. raw_exec has no reservation, and is the control."""
+    # the multi-generational LRU only postpones a protected group in a reclaim of the whole machine, so it has no exact
+    # result
+    guest.run("echo n > /sys/kernel/mm/lru_gen/enabled")
     groups = {driver: cgroup(guest, pid) for driver, pid in pids(guest, "four").items()}
     for driver, group in groups.items():
         fill = f"dd if=/dev/zero of=/var/tmp/{driver} bs=1M count=30 conv=fsync"
@@ -345,8 +348,8 @@ def test_an_agent_without_root_uses_its_delegated_cgroup(guest):
 
 
 def test_a_server_runs_without_root(guest):
-    guest.run("python3 -m venv --without-pip /root/venv; touch /root/venv/bin/encamp")
-    private = "PYTHONPATH=$(echo /opt/encamp/lib/*/site-packages) /root/venv/bin/python -P -m daemon.cli.main"
+    guest.run("python3 -m venv --without-pip ~/venv; touch ~/venv/bin/encamp")
+    private = "PYTHONPATH=$(echo /opt/encamp/lib/*/site-packages) ~/venv/bin/python -P -m daemon.cli.main"
     assert "cannot access /root" in guest.run(f"{private} operator install-service -role server", check=False)
     follow(guest, *block("Three servers and their nodes", "shell keys"), single_server())
     assert shown(guest, "User") == "encamp"

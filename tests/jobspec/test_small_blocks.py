@@ -153,7 +153,7 @@ def test_a_token_outside_of_the_allocation_is_refused():
 
 def test_an_identity_without_audience_or_ttl_or_in_the_environment_without_a_restart_is_warned_of():
     for keys, words in (
-        ("", "audience"),
+        ('name = "api"', "audience"),
         ('aud = ["a"]', "never expires"),
         ('ttl = "1h"', "keeps the old token"),
     ):

@@ -188,7 +188,7 @@ def test_without_root_the_agent_claims_only_a_scope_of_its_own(tmp_path, monkeyp
     (own / "cgroup.procs").write_text(f"{os.getpid()}\n{others}")
     moved = own / "agent/cgroup.procs"
     monkeypatch.setattr(delegation, "group_of", lambda pid: f"{unit}/agent" if moved.exists() else unit)
-    delegation.claim_scope(machine, 0)
+    delegation.claim_scope(machine.v2_root, 0)
     assert moved.exists() == claimed
     assert find_parent(machine, "encamp-x") == (f"{unit}/encamp-x" if claimed else "encamp-x")
 

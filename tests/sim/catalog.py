@@ -96,9 +96,11 @@ def _fill_a_follower(cluster, for_s):
     nodes = [node for node in cluster.nodes if node.server == full.target]
     world.note("FAULT full disk", full.name)
     full.machine.disk_is_full = True
-    # the follower applies entries from memory as long as all that it has not acknowledged fit into one append
-    for number in range(RaftOptions().append_bytes_max // 60_000 + 1):
-        request = m.VariablePutRequest(path="large", items={"text": 60_000 * "x"})
+    # the follower applies entries from memory until they exceed the leader's window, or the size of one append
+    limits = RaftOptions()
+    for number in range(limits.window_messages + 10):
+        text = limits.append_bytes_max // limits.window_messages * "x"
+        request = m.VariablePutRequest(path="large", items={"text": text})
         world.later(0.02 * number, cluster.users.submit, request, m.VARIABLE_PUT)
 
     def end():
