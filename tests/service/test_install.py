@@ -90,6 +90,6 @@ def test_without_root_the_error_says_so(monkeypatch, capsys):
 
 def test_a_server_cannot_run_a_program_in_a_private_directory(tmp_path):
     check_reachable(Path("/bin/sh"))
-    for program in (Path("/root/.local/bin/encamp"), tmp_path / "encamp"):
+    for program in (Path("~root/.local/bin/encamp").expanduser(), tmp_path / "encamp"):
         with pytest.raises(Conflict, match="cannot access .* /opt/encamp"):
             check_reachable(program)
