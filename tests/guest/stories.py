@@ -125,7 +125,8 @@ def follow(guest, *blocks):
 def assert_recovered(guest, name, before):
     """The agent controls the same processes as before."""
     assert pids(guest, name) == before
-    rows = allocations(guest, name)
+    # those that the reboot has drained are still listed
+    rows = [row for row in allocations(guest, name) if row["ClientStatus"] != "complete"]
     assert [row["ClientStatus"] for row in rows] == ["running"] * len(DRIVERS)
     for row in rows:
         assert guest.run(f"encamp alloc exec -i=false {row['ID']} /bin/echo alive") == "alive"
