@@ -286,7 +286,7 @@ def test_a_task_stays_with_the_runtime_that_started_it(guest):
         (pid,) = start(guest, "crun", ["exec"]).values()
     finally:
         guest.run("mv /usr/sbin/runc.away /usr/sbin/runc")
-    guest.run("ls /var/lib/encamp/*/drivers/exec/runtime/*/status")
+    guest.run("ls /var/lib/encamp/drivers/exec/runtime/*/status")
     assert guest.run(f"cat /proc/{pid}/oom_score_adj") == "0"
     start(guest, "runc", ["exec"])
     said = guest.run(
@@ -295,7 +295,7 @@ def test_a_task_stays_with_the_runtime_that_started_it(guest):
     assert said == str(128 * MIB)
     stop(guest, "crun")
     stop(guest, "runc")
-    guest.wait("! ls /var/lib/encamp/*/drivers/exec/runtime/*/status")
+    guest.wait("! ls /var/lib/encamp/drivers/exec/runtime/*/status")
 
 
 def test_a_container_mounts_the_root_of_the_host(guest):
