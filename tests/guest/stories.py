@@ -318,7 +318,9 @@ def test_podman_gets_gpus_as_cdi_devices(guest):
 
 def test_the_protection_ends_with_the_tasks(guest):
     stop(guest, "four")
-    guest.wait(f"[ $(cat {SLICE}/memory.low) = 0 ] && [ $(ls -d {SLICE}/*/ | wc -l) = 1 ]")
+    # podman keeps the monitor of an `alloc exec` for five minutes
+    others = f"ls -d {SLICE}/*/ | grep -v -e encamp-tasks.service -e libpod-conmon"
+    guest.wait(f"[ $(cat {SLICE}/memory.low) = 0 ] && ! {others}")
 
 
 # ---- other roles ----
