@@ -139,7 +139,8 @@ def test_a_rollout_whose_check_fails_is_taken_back(agent: Agent) -> None:
 
 
 def test_a_service_whose_check_begins_to_fail_is_restarted(agent: Agent) -> None:
-    assert run(agent, "3") == 0
+    # without restarts at first: a restart ends the checks, and with them their results
+    assert run(agent, "3", but=[("limit = 2", "limit = 0")]) == 0
     (found,) = shops(agent)
     alloc = str(found["AllocID"])
     sick = next(agent.data_dir.rglob(f"{alloc}/server/local")) / "sick"
@@ -147,6 +148,9 @@ def test_a_service_whose_check_begins_to_fail_is_restarted(agent: Agent) -> None
     wait_for("the check to fail", lambda: shops(agent)[:1] and shops(agent)[0]["Status"] == "failing")
     listed = agent.run("alloc", "checks", alloc).stdout
     assert "503" in listed and "no database" in listed
+    sick.unlink()
+    assert run(agent, "3") == 0
+    sick.touch()
 
     def restarts() -> int:
         return int(

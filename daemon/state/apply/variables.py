@@ -82,7 +82,7 @@ def apply_reseal(draft: Draft, command: vc.VariablesReseal) -> None:
 def _unknown_namespace(draft: Draft, namespace: str) -> EncampError | None:
     if namespace == DEFAULT or draft.tables.namespaces.get(namespace) is not None:
         return None
-    return NotFound(f"there is no namespace {namespace!r}; `encamp namespace list` lists them")
+    return NotFound(f"there is no namespace {namespace!r}")
 
 
 def _fault(before: SealedVariable | None, path: str, check_index: int, lock_id: str) -> Conflict | None:
