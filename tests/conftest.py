@@ -10,6 +10,9 @@ from hypothesis import settings
 # a shell lets what it starts in the background ignore Ctrl-C, and so would every program that a test starts
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
+# the same holds for SIGHUP under nohup; a handler, unlike ignoring, is not inherited
+if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:
+    signal.signal(signal.SIGHUP, lambda *_: None)
 
 # a busy machine is no failure: each test has its own time limit
 settings.register_profile("same", derandomize=True, deadline=None)

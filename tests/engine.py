@@ -42,7 +42,8 @@ def answers(endpoint: str) -> bool:
     if endpoint.startswith("unix://") and not _accepts(Path(endpoint.removeprefix("unix://"))):
         return False
     try:
-        client = docker.APIClient(base_url=endpoint, version="auto", timeout=5)
+        # on a busy machine podman needs many seconds to tell its version, and a second request only adds to the load
+        client = docker.APIClient(base_url=endpoint, version="auto", timeout=START_TIMEOUT_S)
     except docker.errors.DockerException:
         return False
     client.close()

@@ -301,7 +301,7 @@ def test_a_task_stays_with_the_runtime_that_started_it(guest):
 def test_a_container_mounts_the_root_of_the_host(guest):
     mount = 'mount {\ntype = "bind"\nsource = "/"\ntarget = "/host"\nreadonly = true\n}'
     (pid,) = start(guest, "exporter", ["docker"], more=mount).values()
-    assert guest.run(f"cat /proc/{pid}/root/host/etc/hostname") == "guest"
+    assert guest.run(f"cd /proc/{pid}/root; cat host/etc/hostname") == "guest"
     stop(guest, "exporter")
 
 

@@ -292,6 +292,8 @@ async def test_an_end_is_known_though_first_the_supervisor_and_then_the_agent_wa
     gate = tmp_path / "gate"
     script = f"while [ ! -e {gate} ]; do sleep 0.01; done; exit 4"
     async with agent_below_init(tmp_path, script) as (agent, supervisor):
+        # or it would start a supervisor, too, which could come up after the end of this test
+        os.kill(agent, signal.SIGSTOP)
         os.kill(supervisor, signal.SIGKILL)
         await is_dead(supervisor)
         other = await SupervisorClient.ensure(tmp_path / "sup")

@@ -181,7 +181,10 @@ async def requests(kit: Kit) -> dict[str, m.Write]:
     return {
         "Node.Register": m.NodeRegisterRequest(node=replace(node, meta={"a": "b"})),
         "Node.UpdateAlloc": m.NodeUpdateAllocRequest(
-            node_id=node.id, secret_id=node.secret_id, updates=(replace(alloc, client_status="running"),)
+            node_id=node.id,
+            secret_id=node.secret_id,
+            updates=(replace(alloc, client_status="running"),),
+            services={alloc.id: (offered,)},
         ),
         "Service.Delete": m.ServiceDeleteRequest(name="shop", id="one"),
         "Variables.Apply": m.VariablePutRequest(path="a", items={"k": "v"}),
