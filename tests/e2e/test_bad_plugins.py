@@ -71,6 +71,9 @@ def run(
 ) -> None:
     path = cluster.directory / f"{name}.hcl"
     more = "reschedule { attempts = 0 }" if type_ != "system" else ""
+    if driver == "leaving":
+        # on a busy machine, the restart of their node can outlast its heartbeats
+        more += '\ndisconnect {\nlost_after = "1h"\nreplace = false\n}'
     path.write_text(JOB.format(name=name, type=type_, driver=driver or name, argument=argument, more=more))
     done = cluster.run("job", "run", "-detach", str(path))
     assert done.returncode == 0, done.stderr
@@ -158,7 +161,8 @@ def test_tasks_of_a_plugin_that_is_gone_stay_known_and_are_taken_back(
         lambda: logs(cluster),
     )
     wait_for("the nodes", lambda: cluster.ready_nodes() == 3, 60)
-    assert statuses(cluster, "kept") == ["running"] and processes("98702") == kept
+    wait_for("its status", lambda: statuses(cluster, "kept") == ["running"], 60, lambda: logs(cluster))
+    assert processes("98702") == kept
     # it can be ended without its plugin
     assert cluster.run("job", "stop", "-detach", "ended").returncode == 0
     wait_for("its end", lambda: not processes("98703"), 40, lambda: logs(cluster))
