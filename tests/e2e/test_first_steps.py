@@ -158,3 +158,21 @@ def test_a_signal_before_the_loop_runs_ends_clean(tmp_path, owner, function, num
         assert (done.returncode, os.listdir(temporary)) == (0, []), done.stderr
     assert "Traceback" not in done.stderr
     assert "Warning" not in done.stderr
+
+
+@pytest.mark.parametrize("data_dir", ["file", "file/below"])
+def test_an_unusable_data_dir_is_named_without_a_traceback(tmp_path, data_dir) -> None:
+    (tmp_path / "file").touch()
+    command = [
+        sys.executable,
+        "-m",
+        "daemon.cli.main",
+        "agent",
+        "-dev",
+        "-data-dir",
+        str(tmp_path / data_dir),
+    ]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+    assert done.returncode == 1
+    assert f"cannot use {tmp_path / data_dir} for the agent's data" in done.stderr
+    assert "Traceback" not in done.stderr

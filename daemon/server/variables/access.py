@@ -74,7 +74,7 @@ def _paths(task: Task) -> Iterator[tuple[str, bool]]:
 
 @lru_cache(maxsize=8)
 def _paths_in(text: str, left: str, right: str) -> tuple[tuple[str, bool], ...]:
-    """Of a template that has passed validation. Groups of one job often have the same."""
+    """The variable paths that a validated template names. Cached, as the groups of a job often share a template."""
     # most jobs have no template, and this is much code to load
     from daemon.template.nodes import literal_calls
     from daemon.template.render import Options, read
