@@ -6,11 +6,13 @@ from collections.abc import AsyncIterator
 
 import pytest
 
+from daemon.server.config import ServerConfig
 from tests.server.serverkit import Kit
 
 
 @pytest.fixture
 async def kit() -> AsyncIterator[Kit]:
-    kit = await Kit().start()
+    # the nodes of these tests send no heartbeats, and must not expire on a busy machine
+    kit = await Kit(ServerConfig(data_dir=None, heartbeat_expiry_s=600.0)).start()
     yield kit
     await kit.close()
