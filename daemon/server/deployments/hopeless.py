@@ -72,6 +72,6 @@ def cause_of(alloc: Allocation) -> str:
 
 
 def why_unhealthy(allocs: Iterable[Allocation]) -> str:
-    """The first cause among these allocations, in brackets; "": there is none."""
+    """The first cause among these allocations, in brackets, or "" if none is known."""
     oldest_first = sorted(allocs, key=lambda alloc: (alloc.create_index, alloc.name))
     return next((f" ({cause})" for cause in map(cause_of, oldest_first) if cause), "")

@@ -71,7 +71,7 @@ class Clock:
 
 
 def _nanoseconds(text: str) -> int | None:
-    """The length of a duration such as `-1h30m`; None if it is none."""
+    """The length of a duration such as `-1h30m`, or None if the text is not a duration."""
     terms = text[1:] if text[:1] in ("+", "-") else text
     if terms != "0" and (not terms or _TERM.sub("", terms)):
         return None
