@@ -42,11 +42,11 @@ test: $(VENV)/.dev  ## everything but the long forms, about 20 minutes on 2 core
 
 test-guest: $(VENV)/.dev  ## the service on Debian 13 with cgroup v2, under QEMU; needs root on Debian
 	@contrib/dev/guest-tree "$(CACHE)/guest/tree"
-	@ENCAMP_TEST_CACHE="$(CACHE)" $(BIN)/python -m pytest -v -x -p no:randomly --timeout 3600 tests/guest/stories.py
+	@ENCAMP_TEST_CACHE="$(CACHE)" $(BIN)/python -m pytest -v -x -p no:randomly --timeout 3600 tests/system/guest/stories.py
 
 test-pythons: $(VENV)/.dev  ## the wheel on conda-forge's oldest and newest Python; needs root and micromamba
 	@contrib/dev/prepare-machine
-	@ENCAMP_TEST_CACHE="$(CACHE)" $(BIN)/python -m pytest -v --timeout 1800 tests/pythons/conda_forge.py
+	@ENCAMP_TEST_CACHE="$(CACHE)" $(BIN)/python -m pytest -v --timeout 1800 tests/system/pythons/conda_forge.py
 
 long: $(VENV)/.dev  ## the full forms, an hour or more
 	@contrib/dev/prepare-machine
@@ -67,7 +67,7 @@ soak: $(VENV)/.dev  ## simulate clusters from new seeds: MINUTES=10, PLAN=name
 	@$(BIN)/python -m tests.sim $(if $(MINUTES),--minutes $(MINUTES)) $(if $(PLAN),--plan $(PLAN))
 
 bench: $(VENV)/.dev  ## measure: NAME=c1m for one workload, SCALE=0.1 for a quick look, OUT=FILE for JSON
-	@$(BIN)/python -m tests.bench $(if $(NAME),--name $(NAME)) $(if $(SCALE),--scale $(SCALE)) $(if $(OUT),--out $(OUT))
+	@$(BIN)/python -m tests.meta.bench $(if $(NAME),--name $(NAME)) $(if $(SCALE),--scale $(SCALE)) $(if $(OUT),--out $(OUT))
 
 pictures: $(VENV)/.dev  ## draw the pictures of the terminal UI in the manual again
 	@$(BIN)/python contrib/pictures/take.py

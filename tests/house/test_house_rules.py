@@ -92,15 +92,6 @@ def test_tests_do_not_sleep() -> None:
     assert not found, f"wait for a level, with a bound: {found}"
 
 
-def test_test_files_have_unique_names() -> None:
-    names: dict[str, list[str]] = {}
-    for path in TESTS:
-        if path.name.startswith("test_"):
-            names.setdefault(path.name, []).append(relative(path))
-    double = {name: paths for name, paths in names.items() if len(paths) > 1}
-    assert not double, double
-
-
 def test_the_architecture_page_names_folders_and_files_that_exist() -> None:
     text = (ROOT / "ARCHITECTURE.md").read_text()
     named = set(re.findall(r"`((?:daemon|plugins|gossip|tests|docs)/[\w/.]+)`", text))

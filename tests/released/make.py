@@ -14,9 +14,9 @@ import tempfile
 from pathlib import Path
 
 from contrib.cluster.local import LocalCluster
-from tests.e2e.harness import wait_for
-from tests.e2e.jobs import service
 from tests.released.sources import unpack
+from tests.support.harness import wait_for
+from tests.support.jobs import service
 
 #: a snapshot is taken after 8,192 entries.
 MANY_ENTRIES = """

@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 
 from contrib.cluster.local import LocalCluster
-from tests.e2e.harness import wait_for
-from tests.e2e.loopback import logs
 from tests.released.make import archive_of
 from tests.released.sources import COMMITS
+from tests.support.harness import wait_for
+from tests.support.loopback import logs
 
 pytestmark = [pytest.mark.slow]
 

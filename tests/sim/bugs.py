@@ -1,7 +1,7 @@
 """Deliberate bugs, which the simulation must catch: each puts a small lie in the place of a production function.
 
 Those of the consensus core (a forgotten vote and its like) are caught by the core's own simulation, in
-tests/consensus/raft.
+tests/unit/consensus/raft.
 
 `seeds`: so many of its plan, from 0 on, are enough for at least one to fail.
 """

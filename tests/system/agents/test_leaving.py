@@ -1,0 +1,65 @@
+"""A node that leaves before its machine shuts down, by the word of its own agent, which has a node's key only."""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from contrib.cluster.local import LocalCluster
+from tests.support.harness import wait_for
+from tests.support.jobs import service
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture
+def cluster(tmp_path: Path) -> Iterator[LocalCluster]:
+    made = LocalCluster(tmp_path, servers=1, nodes=2, subnet=f"127.0.{os.getpid() % 200 + 20}")
+    try:
+        made.start()
+        yield made
+    finally:
+        made.stop()
+
+
+def at_node(cluster: LocalCluster, *words: str) -> subprocess.CompletedProcess[str]:
+    """A command that is typed on the machine of node1."""
+    socket = cluster.nodes["node1"].place / "data" / "agent.sock"
+    return cluster.run(*words, environment={"ENCAMP_ADDR": f"ipc://{socket}", "ENCAMP_KEY_FILE": ""})
+
+
+def nodes(cluster: LocalCluster) -> dict[str, str]:
+    """Eligibility by name."""
+    done = cluster.run("node", "status", "-json")
+    return {node["Name"]: node["SchedulingEligibility"] for node in json.loads(done.stdout or "[]")}
+
+
+def test_a_node_moves_its_work_and_comes_back(cluster: LocalCluster, tmp_path: Path) -> None:
+    wait_for("both nodes", lambda: len(nodes(cluster)) == 2)
+    (tmp_path / "job.hcl").write_text(
+        service("calm", count=2, group="constraint {\n  distinct_hosts = true\n}")
+    )
+    assert cluster.run("job", "run", "-detach", str(tmp_path / "job.hcl")).returncode == 0
+
+    def places() -> dict[str, str]:
+        done = cluster.run("job", "allocs", "-json", "calm")
+        return {
+            row["NodeName"]: row["ClientStatus"]
+            for row in json.loads(done.stdout)
+            if row["DesiredStatus"] == "run"
+        }
+
+    wait_for("both to run", lambda: places() == {"node1": "running", "node2": "running"})
+    done = at_node(cluster, "node", "leave", "-deadline", "2s")
+    assert done.returncode == 0, done.stderr
+    assert places().keys() == {"node2"} and nodes(cluster) == {"node1": "ineligible", "node2": "eligible"}
+    refused = at_node(cluster, "node", "drain", "-enable", "-yes", "node2")
+    assert refused.returncode == 1 and "a node's key speaks for its node only" in refused.stderr
+    assert at_node(cluster, "node", "leave", "-undo").returncode == 0
+    wait_for("it to run there again", lambda: places() == {"node1": "running", "node2": "running"})
+    assert nodes(cluster) == {"node1": "eligible", "node2": "eligible"}

@@ -1,0 +1,139 @@
+"""The terminal UI in a real terminal, with keys alone: a failing job is found and mended, and a node is drained."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from contrib.cluster.local import LocalCluster
+from tests.support.harness import wait_for
+from tests.support.loopback import logs
+
+pytestmark = [pytest.mark.slow]
+
+SHOP = """
+job "shop" {
+  group "g" {
+    count = 2
+    task "server" {
+      driver = "raw_exec"
+      config {
+        command = "/bin/sh"
+        args    = ["-c", "test -n \\"$DATABASE\\" || { echo no DATABASE is set >&2; exit 3; }; exec sleep 1000"]
+      }
+      resources {
+        cpu    = 20
+        memory = 16
+      }
+    }
+  }
+}
+"""
+
+
+class Terminal:
+    """tmux, with one program in it."""
+
+    def __init__(self, directory: Path, command: list[str], environment: dict[str, str]) -> None:
+        self._tmux = ["tmux", "-u", "-S", str(directory / "tmux.sock"), "-f", "/dev/null"]
+        exports = [word for name, value in environment.items() for word in ("-e", f"{name}={value}")]
+        self._run("new-session", "-d", "-x", "100", "-y", "30", *exports, " ".join(command))
+
+    def _run(self, *words: str) -> str:
+        return subprocess.run([*self._tmux, *words], capture_output=True, text=True, check=True).stdout
+
+    def press(self, *keys: str) -> None:
+        self._run("send-keys", *keys)
+
+    def paste(self, text: str) -> None:
+        self._run("set-buffer", text)
+        self._run("paste-buffer", "-p")
+
+    @property
+    def screen(self) -> str:
+        try:
+            return self._run("capture-pane", "-p")
+        except subprocess.CalledProcessError:
+            return ""
+
+    def shows(self, *words: str, limit_s: float = 40) -> str:
+        """The screen, once it has all these words."""
+        return str(
+            wait_for(
+                f"the screen to show {words}",
+                lambda: (seen := self.screen) and all(word in seen for word in words) and seen,
+                limit_s,
+                lambda: self.screen,
+            )
+        )
+
+    def end(self) -> None:
+        subprocess.run([*self._tmux, "kill-server"], capture_output=True, check=False)
+
+
+@pytest.fixture
+def cluster(tmp_path: Path) -> Iterator[LocalCluster]:
+    if shutil.which("tmux") is None:
+        pytest.skip("needs tmux")
+    made = LocalCluster(tmp_path, servers=1, nodes=2, subnet=f"127.0.{os.getpid() % 200 + 30}")
+    try:
+        made.start()
+        wait_for("two nodes", lambda: made.ready_nodes() == 2, 60, lambda: logs(made))
+        yield made
+    finally:
+        made.stop()
+
+
+def test_a_failing_job_is_found_understood_and_mended(cluster: LocalCluster, tmp_path: Path) -> None:
+    file = tmp_path / "shop.hcl"
+    file.write_text(SHOP.lstrip())
+    assert cluster.run("job", "run", "-detach", str(file)).returncode == 0
+    encamp = str(Path(sys.executable).with_name("encamp"))
+    terminal = Terminal(tmp_path, [encamp, "tui"], {**cluster.environment(), "LANG": "C.UTF-8"})
+    try:
+        terminal.shows("Overview", "shop", "0/2")
+        terminal.press("x")
+        terminal.shows("why", "no DATABASE is set")
+        terminal.press("Escape")
+        terminal.shows("Running  Waiting", "shop")
+        terminal.press("l")
+        terminal.shows("logs of shop", "no DATABASE is set")
+        terminal.press("Escape")
+        # the task gets what it misses
+        terminal.shows("Running  Waiting", "shop")
+        terminal.press("e")
+        terminal.shows("edit shop", 'job "shop"')
+        terminal.press("F7")
+        terminal.paste(SHOP.replace("      config {", '      env { DATABASE = "db-2" }\n      config {'))
+        terminal.shows("db-2")
+        terminal.press("F3")
+        terminal.shows("+/- Job", "DATABASE")
+        terminal.press("F4")
+        terminal.shows("is up: 2 running")
+        terminal.press("Escape")
+        # a terminal takes a key right after Escape for a part of it
+        terminal.shows("Running  Waiting")
+        terminal.press("2")
+        terminal.shows("Jobs", "2/2")
+        # the node with work is drained, and the other one takes it
+        terminal.press("4")
+        terminal.shows("node1", "node2")
+        terminal.press("D")
+        terminal.shows("Move all work off node node1?")
+        terminal.press("y")
+        terminal.shows("ineligible")
+        terminal.press("j", "Enter")
+        terminal.shows("Nodes › node2")
+        terminal.press("Tab")
+        terminal.shows("Nodes › node2", "shop.g[0]", "shop.g[1]")
+        terminal.press("q")
+        terminal.press("C-c")
+        wait_for("its end", lambda: not terminal.screen.strip())
+    finally:
+        terminal.end()

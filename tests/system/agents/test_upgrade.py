@@ -1,0 +1,219 @@
+"""A running cluster of a release is upgraded one agent after the other, with work running and jobs coming in.
+
+A key of the job file that the first release does not know, `quote` of the `logs` block, and whole blocks, `service` and
+`template` with a variable and `artifact`, show what becomes of jobs that use them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import psutil
+import pytest
+
+from contrib.cluster.local import LocalCluster, Member
+from tests.released.make import READER
+from tests.released.sources import unpack
+from tests.support.harness import wait_for
+from tests.support.jobs import service
+from tests.support.loopback import logs
+from tests.support.webkit import Web, serving
+
+TEMPLATE = """
+template {
+  destination = "local/greeting"
+  data        = "{{ with nomadVar \\"nomad/jobs\\" }}{{ .greeting }}{{ end }}"
+}
+"""
+#: name of a job -> what it asks for, and how a refusal names that.
+NEWER: dict[str, tuple[dict[str, str], str]] = {
+    "asking": ({"logs": "quote = false"}, "log_config.quote"),
+    "templating": ({"task": TEMPLATE}, "templates"),
+    "fetching": ({"task": 'artifact { source = "WEB/fetched" }'}, "artifacts"),
+    "moving": ({"group": "ephemeral_disk { migrate = true }"}, "ephemeral_disk.migrate"),
+    "serving": ({"group": 'service {\n name = "found"\n port = "8080"\n}'}, "services"),
+}
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
+
+
+class Upgrade:
+    """The cluster, and the two versions."""
+
+    def __init__(self, directory: Path, released: Path, level: int) -> None:
+        self.old, self.new = {"PYTHONPATH": str(released)}, dict[str, str]()
+        self.cluster = LocalCluster(directory / "cluster", nodes=2, subnet=f"127.{level}.240")
+        self.directory = directory
+        #: where artifacts come from.
+        self.web = ""
+        for member in self.cluster.members.values():
+            member.environment = self.old
+
+    def upgrade(self, member: Member) -> None:
+        """As its operator does it: stop, install, start."""
+        member.stop()
+        assert member.process is not None
+        member.process.wait(40)
+        member.environment = self.new
+        config = member.place / "agent.hcl"
+        config.write_text(
+            config.read_text().replace("client {", "client {\nartifact { allow_loopback = true }")
+        )
+        member.start()
+
+    def submit(self, name: str, server: str, version: dict[str, str], **job: Any) -> Any:
+        """`job run` by a command of that version, at that server."""
+        path = self.directory / f"{name}.hcl"
+        path.write_text(service(name, **job).replace("WEB", self.web))
+        return self.cluster.run("job", "run", "-detach", str(path), server=server, environment=version)
+
+    def runs(self, name: str, server: str = "server1") -> bool:
+        found = self.cluster.read("job", "status", "-json", name, server=server)
+        return found is not None and any(
+            alloc["ClientStatus"] == "running" and alloc["DesiredStatus"] == "run"
+            for alloc in found["Allocations"]
+        )
+
+    def where(self, name: str) -> set[str]:
+        """Nodes on which it runs, or shall run."""
+        found = self.cluster.read("job", "status", "-json", name)
+        return {alloc["NodeName"] for alloc in found["Allocations"] if alloc["DesiredStatus"] == "run"}
+
+    def accepted(self, name: str, server: str, version: dict[str, str], **job: Any) -> None:
+        """Submitted, taken within a while (another leader may be needed first), and running."""
+
+        def taken() -> bool:
+            done = self.submit(name, server, version, **job)
+            return done.returncode == 0
+
+        wait_for(f"{name} to be taken", taken, 40, lambda: logs(self.cluster))
+        wait_for(f"{name} to run", lambda: self.runs(name, server), 40, lambda: logs(self.cluster))
+
+
+@pytest.fixture
+def upgrade(tmp_path: Path, level: int) -> Iterator[Upgrade]:
+    released = unpack(tmp_path / "released", level)
+    if released is None:
+        pytest.skip("this clone has no history: `git fetch --unshallow` brings the releases")
+    made = Upgrade(tmp_path, released, level)
+    try:
+        made.cluster.start()
+        wait_for("the nodes", lambda: made.cluster.ready_nodes() == 2, 60, lambda: logs(made.cluster))
+        with serving(Web({"/fetched": b"hello"})) as web:
+            made.web = web.url
+            yield made
+    finally:
+        made.cluster.stop()
+
+
+def processes(marker: str) -> set[int]:
+    """Of the tasks with this in their command line."""
+    found = set()
+    for process in psutil.process_iter(["cmdline"]):
+        if marker in (process.info["cmdline"] or []):
+            found.add(process.pid)
+    return found
+
+
+@pytest.mark.parametrize("level", [1])
+def test_one_by_one(upgrade: Upgrade) -> None:
+    cluster, old, new = upgrade.cluster, upgrade.old, upgrade.new
+    steady = {"count": 4, "command": "/bin/sleep", "args": '["98765"]'}
+    upgrade.accepted("steady", "server1", old, **steady)
+    wait_for("all of it", lambda: len(processes("98765")) == 4)
+    before = processes("98765")
+
+    volume = upgrade.directory / "volume.hcl"
+    volume.write_text('name = "data"')
+
+    def greet(server: str, version: dict[str, str]) -> Any:
+        return cluster.run(
+            "var", "put", "-force", "nomad/jobs", "greeting=hello", server=server, environment=version
+        )
+
+    for number, server in enumerate(cluster.servers, 1):
+        upgrade.upgrade(cluster.servers[server])
+        wait_for(
+            f"{server} to answer", lambda server=server: cluster.read("job", "status", "-json", server=server)
+        )
+        # work comes in by commands and servers of both versions
+        upgrade.accepted(f"old{number}", server, old)
+        other = f"server{number % 3 + 1}"
+        upgrade.accepted(f"new{number}", other, new)
+        if number < 3:
+            for at in cluster.servers:
+                for name, (job, words) in NEWER.items():
+                    refused = upgrade.submit(name, at, new, **job)
+                    assert refused.returncode == 1 and words in refused.stderr, (at, refused)
+                refused = greet(at, new)
+                assert refused.returncode == 1 and "finish the upgrade of server" in refused.stderr, refused
+            assert "finish the upgrade" in cluster.run("volume", "create", str(volume)).stderr
+
+    # all servers know the blocks, no node does yet; then one
+    wait_for("the variable", lambda: greet("server2", new).returncode == 0)
+    for name, (job, _) in NEWER.items():
+
+        def taken(name: str = name, job: dict[str, str] = job) -> bool:
+            return upgrade.submit(name, "server1", new, count=2, **job).returncode == 0
+
+        wait_for(f"{name} to be taken", taken)
+        why = wait_for(
+            "the reason", lambda name=name: (done := cluster.run("job", "why", name)).stdout and done.stdout
+        )
+        assert "too old to know" in why or "upgrade encamp" in why or "does not know" in why, why
+    assert "too old for dynamic volumes" in cluster.run("volume", "create", str(volume)).stderr
+    upgrade.upgrade(cluster.nodes["node2"])
+    for name in NEWER:
+        wait_for(f"{name} to run", lambda name=name: upgrade.runs(name), 40, lambda: logs(cluster))
+        assert upgrade.where(name) == {"node2"}
+    assert "/node2/" in cluster.run("volume", "create", str(volume)).stdout
+    for file in ("greeting", "fetched"):
+        assert [path.read_text() for path in upgrade.directory.rglob(f"t/local/{file}")] == ["hello"] * 2
+    found = wait_for("the service", lambda: cluster.read("service", "info", "-json", "found"))
+    assert {each["Port"] for each in found} == {8080}
+
+    upgrade.upgrade(cluster.nodes["node1"])
+    wait_for("both nodes", lambda: cluster.ready_nodes() == 2)
+    for name in ("steady", "old1", "new1", "old2", "new2", "old3", "new3", *NEWER):
+        wait_for(f"{name} to run", lambda name=name: upgrade.runs(name), 40, lambda: logs(cluster))
+    # nothing was restarted on the way, and what the first release started can be ended
+    assert processes("98765") == before
+    assert cluster.run("job", "stop", "steady").returncode == 0
+    wait_for("its end", lambda: not processes("98765"))
+
+
+@pytest.mark.parametrize("level", [2])
+def test_services_and_templates_go_on_in_every_mixture(upgrade: Upgrade) -> None:
+    cluster, old, new = upgrade.cluster, upgrade.old, upgrade.new
+
+    def write(word: str, server: str, version: dict[str, str]) -> None:
+        words = ("var", "put", "-force", "-job", "reader", "app/word", f"word={word}")
+        wait_for(word, lambda: cluster.run(*words, server=server, environment=version).returncode == 0, 40)
+
+    def rendered() -> list[str]:
+        return [path.read_text() for path in upgrade.directory.rglob("t/secrets/word")]
+
+    write("first", "server1", old)
+    path = upgrade.directory / "reader.hcl"
+    text = READER.replace("sleep 300", "sleep 98766").replace('type = "service"', 'type = "system"')
+    path.write_text(text)
+    assert cluster.run("job", "run", str(path), environment=old).returncode == 0
+    before = wait_for("its tasks", lambda: len(found := processes("98766")) == 2 and found)
+
+    # one node before the servers, and one after them
+    for number, name in enumerate(("node1", *cluster.servers, "node2")):
+        upgrade.upgrade(cluster.members[name])
+        server = f"server{number % 3 + 1}"
+        write(name, server, (old, new)[number % 2])
+        wait_for(
+            f"the files to say {name}", lambda name=name: rendered() == [name] * 2, 60, lambda: logs(cluster)
+        )
+        wait_for(
+            "both instances",
+            lambda server=server: (
+                len(cluster.read("service", "info", "-json", "reader", server=server) or ()) == 2
+            ),
+        )
+    assert processes("98766") == before

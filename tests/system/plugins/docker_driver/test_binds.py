@@ -1,0 +1,97 @@
+"""Binds of places that tasks may change: the container gets what was looked at, whatever stands there by then."""
+
+from __future__ import annotations
+
+import asyncio
+from pathlib import Path
+
+import pytest
+
+from plugins.docker_driver.create import container_name
+from plugins.docker_driver.driver import DockerDriver
+from plugins.docker_driver.pins import sees_our_mounts
+from plugins.driver import DriverError
+from plugins.mounts import mounts_below
+from tests.support.dockerkit import Drivers, MakeTask, log_text
+from tests.system.plugins.docker_driver.test_features import END_S, output
+
+pytestmark = [pytest.mark.docker, pytest.mark.root, pytest.mark.slow]
+
+
+@pytest.fixture(autouse=True)
+def _engine_beside_us(docker_engine: str) -> None:
+    if not sees_our_mounts():
+        pytest.skip("the engine does not see the mounts of this process")
+
+
+async def test_directories_and_files_of_the_allocation(driver: DockerDriver, make_task: MakeTask) -> None:
+    task = make_task(
+        "cat /conf; echo x > /shared/new; echo y > /made/new; (echo z > /conf) 2>/dev/null || echo read-only",
+        config={"volumes": ["local/conf:/conf:ro", "../alloc/data:/shared", "made/deep:/made"]},
+    )
+    root = Path(task.task_dir)
+    (root / "local/conf").write_text("configured\n")
+    binds = driver.context.data_dir / "binds"
+    assert await output(driver, task) == "configured\nread-only\n"
+    assert (Path(task.alloc_dir) / "data/new").read_text() == "x\n"
+    assert (root / "made/deep/new").read_text() == "y\n"
+    assert len(mounts_below(binds)) == 3
+    await driver.destroy(task.id)
+    assert mounts_below(binds) == [] and list(binds.iterdir()) == []
+
+
+async def test_a_link_that_comes_after_the_look_leads_nowhere(
+    driver: DockerDriver, make_task: MakeTask, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Another task of the allocation swaps the directory just before the engine looks."""
+    outside = tmp_path / "outside"
+    outside.mkdir()
+    (outside / "precious").write_text("x")
+    task = make_task("ls /x", config={"volumes": ["../alloc/data:/x"]})
+    data = Path(task.alloc_dir) / "data"
+    data.mkdir()
+    (data / "mine").write_text("x")
+    hold = driver.launcher.pins.hold
+
+    def swapped(*arguments: object) -> str:
+        found = hold(*arguments)  # type: ignore[arg-type]
+        data.rename(data.with_name("away"))
+        data.symlink_to(outside)
+        return found
+
+    monkeypatch.setattr(driver.launcher.pins, "hold", swapped)
+    assert await output(driver, task) == "mine\n"
+    await driver.destroy(task.id)
+
+
+async def test_a_container_can_be_restarted_by_hand(driver: DockerDriver, make_task: MakeTask) -> None:
+    task = make_task("cat /x/file; sleep 1000", config={"volumes": ["local:/x"]})
+    (Path(task.task_dir) / "local/file").write_text("seen\n")
+    await driver.start(task)
+    name = container_name(task.id)
+    await driver.engine.call(lambda client: client.restart(name, timeout=0))
+    async with asyncio.timeout(END_S):
+        while "seen" not in log_text(task):
+            await asyncio.sleep(0.05)
+    await driver.destroy(task.id)
+
+
+async def test_what_a_crash_has_left_is_let_go(drivers: Drivers, make_task: MakeTask) -> None:
+    driver = drivers.make()
+    task = make_task()
+    driver.launcher.pins.hold("gone", str(Path(task.task_dir).parent), "web/local", False)
+    binds = driver.context.data_dir / "binds"
+    assert len(mounts_below(binds)) == 1
+    await driver.launcher.tidy()
+    assert mounts_below(binds) == []
+
+
+async def test_directories_that_were_replaced_are_not_mounted(
+    driver: DockerDriver, make_task: MakeTask
+) -> None:
+    task = make_task()
+    secrets = Path(task.task_dir) / "secrets"
+    secrets.rmdir()
+    secrets.symlink_to("/etc")
+    with pytest.raises(DriverError, match="web/secrets of the allocation is no directory any more"):
+        await driver.start(task)

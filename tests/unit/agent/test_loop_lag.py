@@ -1,0 +1,37 @@
+"""How late the event loop is, and for how long the garbage collector stops it."""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+import time
+
+from daemon.agent.pulse import WINDOW_S, Peak, Pulse
+from tests.support.clusterkit import until
+
+
+def test_a_peak_is_remembered_for_one_to_two_minutes() -> None:
+    peak = Peak()
+    peak.add(3.0, 100.0)
+    peak.add(1.0, 101.0)
+    assert (peak.total_s, peak.count, peak.recent_s(101.0)) == (4.0, 2, 3.0)
+    peak.add(0.5, 100.0 + WINDOW_S)
+    assert peak.recent_s(100.0 + WINDOW_S) == 3.0
+    assert peak.recent_s(100.0 + 2 * WINDOW_S) == 0.5
+    assert peak.recent_s(100.0 + 9 * WINDOW_S) == 0.0
+
+
+async def test_what_blocks_the_loop_is_seen() -> None:
+    beats = []
+    pulse = Pulse(lambda: beats.append(time.monotonic()))
+    task = asyncio.create_task(pulse.run())
+    await until("a beat", lambda: beats)
+    busy_until = time.monotonic() + 0.6
+    while time.monotonic() < busy_until:
+        pass
+    gc.collect()
+    await until("the delay to be seen", lambda: pulse.lateness.recent_s(time.monotonic()) > 0.2)
+    assert pulse.collections.count >= 1 and pulse.collections.total_s > 0
+    task.cancel()
+    await asyncio.wait([task])
+    assert pulse._collecting not in gc.callbacks

@@ -1,0 +1,145 @@
+"""What commands say about jobs that do not work."""
+
+from __future__ import annotations
+
+import itertools
+import json
+
+import pytest
+from msgspec.structs import replace
+
+from daemon.cli import node_stream
+from daemon.cli.following.checks import CheckWatch
+from daemon.cli.following.judge import HealthJudge
+from daemon.cli.following.watch import AllocWatch
+from daemon.cli.views import allocs, jobs
+from daemon.cli.views.plan import plan
+from daemon.jobspec.diff import diff_jobs
+from daemon.model.errors import Unavailable
+from daemon.model.job import JobSource
+from daemon.model.policies import PeriodicConfig
+from daemon.model.service import Check, Service
+from daemon.model.summary import GroupSummary
+from daemon.model.tasks import START_FAILURES, TaskEvent, TaskState
+from daemon.node.runner import words
+from daemon.rpc import messages as m
+from daemon.rpc import methods
+from daemon.rpc.calls.allocs import CheckResult
+from tests.unit.cli.made import ALLOC, ALLOC_3, NOW_NS, make_alloc, make_job, make_stub, running
+
+GREEN = "\x1b[32m"
+
+
+def texts(lines):
+    return [line.text for line in lines]
+
+
+@pytest.mark.parametrize("health", ["pending", "blocked", "failed", "restarting", "idle", "unhealthy", ""])
+def test_a_job_of_which_nothing_runs_is_not_green(health):
+    [_, row] = jobs.job_list([make_stub(health=health)], all_namespaces=False, color=True)
+    assert GREEN not in row and health in row
+    assert ("running" not in row) == (health in ("pending", "blocked", "failed"))
+
+
+def test_with_an_older_server_the_list_has_its_old_columns():
+    stub = make_stub(job_summary={"front": GroupSummary(running=1)})
+    header, row = jobs.job_list([stub], all_namespaces=False, color=True)
+    assert "Health" not in header and f"{GREEN}running" in row
+
+
+@pytest.mark.parametrize("kind", sorted(START_FAILURES))
+def test_a_failure_before_the_start_is_reported_when_it_first_occurs(kind):
+    def after(restarts):
+        failure = TaskEvent(type=kind, time_ns=NOW_NS, display_message="a:1:4: no key\n  {{ x }}\n     ^")
+        events = (failure, words.restarting(NOW_NS, 0, "Restart within policy"))
+        return make_alloc(task_states={"t": TaskState(restarts=restarts, events=events)})
+
+    watch = AllocWatch()
+    watch.step([make_alloc()])
+    # the follower adopts the job's allocations after the evaluation, when this one may have failed already
+    watch.adopt([after(1)])
+    line = f'Task "t" of allocation "{ALLOC[:8]}" could not start: a:1:4: no key. Restart within policy'
+    assert texts(watch.step([after(1)])) == [line, "    {{ x }}", "       ^"]
+    assert texts(watch.step([after(2)])) == [line]
+    source, caret = allocs.events(after(1).task_states["t"].events)[2:4]
+    assert caret.index("^") == source.index("x")
+
+
+def test_an_unhealthy_canary_is_reported_with_its_reason_and_the_deadline():
+    reason = 'Not healthy within healthy_deadline: the check of service "api" fails: HTTP status 500'
+    state = replace(running().task_states["server"], events=(words.unhealthy(NOW_NS, reason),))
+    canary = running(False, task_states={"server": state}, client_description="Tasks are running")
+    lines, _ = HealthJudge(make_job(), 0, 0.0).step(0.0, [canary], ruled={"front": NOW_NS})
+    assert lines[1].text.strip() == reason and "until 2026-01-02T03:04:05Z" in lines[2].text
+
+
+def test_a_failing_check_is_reported_once_and_before_the_deadline():
+    job = make_job()
+    group = replace(job.task_groups[0], services=(Service(name="api", checks=(Check(),)),))
+    watch = CheckWatch(replace(job, task_groups=(group,)), 0)
+    assert not CheckWatch(job, 0).due(0.0, [running()])
+    assert watch.due(0.0, [running(True, id=ALLOC_3), running()]) == [running()]
+    assert not watch.due(1.0, [running()])
+    result = CheckResult(
+        id="c", service="api", check='service: "api" check', status="failure", status_code=500
+    )
+    assert texts(watch.step(running(), [result, result])) == [
+        f'Allocation "{ALLOC[:8]}": the check of service "api" fails: HTTP status 500'
+    ]
+
+
+def test_the_plan_of_a_new_job_lists_its_fields_only_on_request():
+    answer = m.JobPlanResponse(diff=diff_jobs(None, make_job()))
+    assert [line.split()[1] for line in plan(answer, "f")[:3]] == ["Job:", "Task", "Task:"]
+    assert "KillTimeout" not in str(plan(answer, "f")) and "KillTimeout" in str(
+        plan(answer, "f", verbose=True)
+    )
+
+
+def serve_job(agent, job, allocations=()):
+    agent.on(methods.JOB_LIST, m.JobListResponse(jobs=(make_stub(),)))
+    agent.on(methods.JOB_GET, m.JobResponse(job=job, health="idle"))
+    agent.on(methods.ALLOC_LIST, m.AllocListResponse(allocations=allocations))
+    agent.on(methods.EVAL_LIST, m.EvalListResponse())
+    agent.on(methods.JOB_LATEST_DEPLOYMENT, m.DeploymentResponse())
+
+
+def test_the_source_of_a_scaled_job_comes_with_a_note(agent, encamp):
+    serve_job(agent, make_job())
+    source = JobSource(source="job {}\n", written_counts={"front": 3})
+    agent.on(methods.JOB_SOURCE, m.JobSourceResponse(submission=source))
+    result = encamp("job", "inspect", "-hcl", "web")
+    assert result.out == "job {}\n" and 'Group "front" was scaled' in result.err
+
+
+@pytest.mark.parametrize(("spec", "warns"), [("*/30 * * * * *", True), ("*/30 * * * *", False)])
+def test_job_status_warns_of_a_schedule_that_an_upgrade_has_changed(agent, encamp, spec, warns):
+    serve_job(agent, make_job(periodic=PeriodicConfig(specs=(spec,))))
+    result = encamp("job", "status", "-json", "web")
+    assert json.loads(result.out)["Health"] == "idle" and ('"*/30 * * * * * *"' in result.err) == warns
+
+
+def serve_logs(agent, is_connected):
+    async def logs(request, stream):
+        if not is_connected(request):
+            raise Unavailable("the node is not connected", retry_after_s=3)
+        await stream.send(b"hello\n")
+
+    serve_job(agent, make_job(), (running(), running(id=ALLOC_3)))
+    agent.on_stream(methods.FS_LOGS, logs)
+
+
+@pytest.mark.parametrize("options", [(), ("-n", "5")])
+def test_job_logs_waits_for_a_node_that_is_about_to_connect(agent, encamp, monkeypatch, options):
+    monkeypatch.setattr(node_stream, "RETRY_S", 0)
+    attempts = itertools.count()
+    serve_logs(agent, lambda request: next(attempts) > 2)
+    result = encamp("job", "logs", "-stdout", *options, "web")
+    assert (result.code, result.out.count("hello"), result.err) == (0, 2, "")
+
+
+def test_job_logs_shows_the_rest_and_fails_when_logs_are_missing(agent, encamp, monkeypatch):
+    monkeypatch.setattr(node_stream, "WAIT_S", 0)
+    serve_logs(agent, lambda request: request.id == ALLOC_3)
+    result = encamp("job", "logs", "-stdout", "web")
+    assert (result.code, result.out.count("hello")) == (1, 1) and "1 of 2 could not be read" in result.err

@@ -1,0 +1,256 @@
+"""The HTTP API as other programs use it: over a real connection, from a process of its own."""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import http.client
+import json
+import os
+import signal
+import socket
+import time
+from contextlib import closing
+
+import pytest
+import uvicorn
+from starlette.responses import PlainTextResponse
+from uvicorn.server import ServerState
+
+from daemon.agent.endpoints import AgentEndpoints
+from daemon.agent.http_door import HttpDoor
+from daemon.agent.http_setup import HttpSetup, is_plain_host
+from daemon.agent.logs import MonitorHandler
+from daemon.agent.metrics import gather
+from daemon.config.settings import AgentConfig, HttpSettings, Ports, TelemetrySettings
+from daemon.http import shape
+from daemon.http.__main__ import Connection
+from daemon.model.errors import InvalidInput
+from daemon.model.service import Health, Service, ServiceInstance
+from daemon.rpc import messages as m
+from daemon.rpc import methods
+from daemon.rpc.address import Address
+from daemon.rpc.listener import Listener
+from daemon.server.config import ServerConfig
+from tests.support.serverkit import Kit, make_job
+from tests.unit.server.endpoints.test_services import instance, new_node, offer
+
+
+class Site:
+    """A server, its door, and a program that asks."""
+
+    def __init__(self, kit, door):
+        self.kit = kit
+        self.door = door
+
+    async def get(self, path, method="GET", **headers):
+        """Status, headers and body."""
+
+        def ask():
+            with closing(http.client.HTTPConnection("127.0.0.1", self.door.port, timeout=30)) as connection:
+                connection.request(method, path, headers=headers)
+                answer = connection.getresponse()
+                return answer.status, answer.headers, answer.read().decode()
+
+        return await asyncio.to_thread(ask)
+
+    async def read(self, path):
+        status, _, body = await self.get(path)
+        assert status == 200, body
+        return json.loads(body)
+
+
+@pytest.fixture
+async def site(tmp_path):
+    kit = await Kit(ServerConfig(data_dir=None)).start()
+
+    async def figures():
+        return [gather.figure("encamp_info", 1, "1", "global", "dc1")]
+
+    def describe():
+        return m.AgentSelfResponse(server=True, stats=kit.server.stats())
+
+    AgentEndpoints(describe, figures, MonitorHandler()).register_in(kit.dispatcher)
+    listener = Listener(kit.dispatcher)
+    await listener.start(Address("ipc", str(tmp_path / "agent.sock")))
+    config = AgentConfig(ports=Ports(http=0), telemetry=TelemetrySettings(prometheus_metrics=True))
+    door = HttpDoor(config)
+    door.open(str(tmp_path / "agent.sock"))
+    yield Site(kit, door)
+    await door.close()
+    await listener.close()
+    await kit.close()
+
+
+async def test_programs_find_services_as_with_nomad(site):
+    kit, node = site.kit, await new_node(site.kit)
+    await kit.run_and_settle(make_job("web", count=2, group={"services": (Service(name="web"),)}))
+    first, second = kit.allocs("web")
+    shown = ("traefik.enable=true", "x")
+    await offer(kit, node, first, instance(first, port=8001, tags=shown, status=Health.PASSING))
+    await offer(kit, node, second, instance(second, port=8002, status=Health.FAILING))
+    # what Traefik asks
+    (each,) = await site.read("/v1/services?namespace=default&stale")
+    assert each == {"Namespace": "default", "Services": [{"ServiceName": "web", "Tags": sorted(shown)}]}
+    (found,) = await site.read(
+        "/v1/service/web?namespace=default&filter=Tags+contains+%22traefik.enable%3Dtrue%22"
+    )
+    assert (found["Address"], found["Port"], found["AllocID"], found["Tags"]) == (
+        "10.0.0.1",
+        8001,
+        first.id,
+        [*shown],
+    )
+    assert found["NodeID"] == node.id and found["JobID"] == "web"
+    assert len(await site.read("/v1/service/web")) == 1, "those that work"
+    assert len(await site.read("/v1/service/web?all")) == 2
+    assert len(await site.read("/v1/service/web?all&choose=1%7Cme")) == 1
+    assert await site.read("/v1/service/nosuch") == []
+    # a query that waits is answered by the change
+    _, headers, _ = await site.get("/v1/service/web")
+    index = headers["X-Nomad-Index"]
+    waiting = asyncio.ensure_future(site.get(f"/v1/service/web?index={index}&wait=30s"))
+    assert not (await asyncio.wait([waiting], timeout=0.3))[0]
+    await offer(kit, node, second, instance(second, port=8002, status=Health.PASSING))
+    _, headers, body = await asyncio.wait_for(waiting, 10)
+    assert len(json.loads(body)) == 2 and int(headers["X-Nomad-Index"]) > int(index)
+
+
+async def test_a_proxy_that_watches_hears_when_services_have_changed(site):
+    kit, node = site.kit, await new_node(site.kit)
+    await kit.run_and_settle(make_job("web", count=1, group={"services": (Service(name="web"),)}))
+    (alloc,) = kit.allocs("web")
+    with closing(http.client.HTTPConnection("127.0.0.1", site.door.port, timeout=30)) as connection:
+        connection.request("GET", "/v1/event/stream?index=0&topic=Service%3A%2A")
+        lines = filter(None, map(json.loads, await asyncio.to_thread(connection.getresponse)))
+        first = await asyncio.to_thread(next, lines)
+        await offer(kit, node, alloc, instance(alloc, port=8001, status=Health.PASSING))
+        second = await asyncio.to_thread(next, lines)
+    assert second["Index"] > first["Index"] and second["Events"][0]["Topic"] == "Service"
+
+
+async def test_the_agent_says_how_it_is(site):
+    assert await site.read("/v1/agent/health") == {"server": {"ok": True, "message": "ok"}}
+    assert isinstance(await site.read("/v1/status/leader"), str)
+    status, _, body = await site.get("/v1/metrics?format=prometheus")
+    assert status == 200 and 'encamp_info{datacenter="dc1"' in body
+
+
+async def test_programs_find_the_keys_that_check_tokens(site):
+    assert await site.read("/.well-known/jwks.json") == {"keys": []}
+    await site.kit.call(methods.VARIABLE_PUT, m.VariablePutRequest(path="a", items={"k": "v"}))
+    (key,) = (await site.read("/.well-known/jwks.json"))["keys"]
+    assert (key["kty"], key["alg"], key["use"], key["e"]) == ("RSA", "RS256", "sig", "AQAB")
+    assert key["kid"] == site.kit.server.context.state.variables.root_keys[0].id
+
+
+async def test_what_it_does_not_answer(site):
+    assert (await site.get("/v1/services", "POST"))[0] == 405
+    status, _, body = await site.get("/v1/jobs")
+    assert status == 404 and "/v1/services" in body
+    for path in ("services?filter=x", "event/stream", "event/stream?topic=Job", f"services?index={10**20}"):
+        assert (await site.get(f"/v1/{path}"))[0] == 400, path
+    for path in ("index=x", "wait=x", "choose=2", "filter=Port+%3D%3D+1", "per_page=-1"):
+        status, _, body = await site.get(f"/v1/service/web?{path}")
+        assert status == 400 and body, path
+    status, _, body = await site.get("/v1/services", Host="evil.example")
+    assert status == 403 and "IP address" in body
+
+
+async def test_a_process_that_dies_is_replaced(site, monkeypatch):
+    monkeypatch.setattr("daemon.agent.http_door._AGAIN_S", 0.0)
+    assert site.door._process is None, "nobody has asked yet"
+    await site.read("/v1/services")
+    os.kill(site.door._process.pid, signal.SIGKILL)
+    end = time.monotonic() + 20
+    while True:
+        try:
+            assert await site.read("/v1/services") == []
+            break
+        except OSError:
+            assert time.monotonic() < end
+            await asyncio.sleep(0.05)
+
+
+async def test_a_process_that_could_not_be_started_is_started_later(site, monkeypatch):
+    monkeypatch.setattr("daemon.agent.http_door._AGAIN_S", 0.0)
+    start = asyncio.create_subprocess_exec
+
+    async def fail_once(*words, **options):
+        monkeypatch.setattr(asyncio, "create_subprocess_exec", start)
+        raise OSError(errno.EMFILE, "Too many open files")
+
+    monkeypatch.setattr(asyncio, "create_subprocess_exec", fail_once)
+    assert await site.read("/v1/services") == []
+
+
+def test_who_may_ask():
+    setup = HttpSetup(agent="", sockets=(), address="10.0.0.5", networks=("10.0.0.0/8", "fd00::/8"))
+    allowed = ("127.0.0.1", "::1", "10.9.9.9", "::ffff:10.9.9.9", "fd00::1")
+    assert all(map(setup.may_ask, allowed))
+    assert not any(map(setup.may_ask, ("192.168.1.1", "::ffff:192.168.1.1", "fe80::1", "", "nonsense")))
+
+
+@pytest.mark.parametrize(
+    ("host", "good"),
+    [
+        ("localhost:4646", 1),
+        ("127.0.0.1", 1),
+        ("[::1]:80", 1),
+        ("", 1),
+        ("a.b:80", 0),
+        ("localhost.evil.com", 0),
+    ],
+)
+def test_only_pages_of_this_machine_may_ask(host, good):
+    assert is_plain_host(host) == bool(good)
+
+
+def test_filters_about_tags():
+    rows = [ServiceInstance(id=tag, service_name="x", tags=(tag,)) for tag in ("a", 'b"c')]
+    for text, ids in (
+        ('Tags contains "a"', ["a"]),
+        ('Tags not contains "a"', ['b"c']),
+        (r'"b\"c" in Tags', ['b"c']),
+        ('"a" not in Tags', ['b"c']),
+        ("", ["a", 'b"c']),
+    ):
+        assert [row.id for row in shape.matching(rows, text)] == ids
+    with pytest.raises(InvalidInput, match="not supported"):
+        shape.matching(rows, "Port > 1")
+
+
+def test_the_api_may_be_switched_off():
+    assert AgentConfig(http=HttpSettings(enabled=False)).http_address == "127.0.0.1"
+
+
+async def test_a_local_proxy_may_offer_the_public_keys_but_opens_nothing_else(site):
+    far = {"X-Forwarded-For": "127.0.0.1, 192.0.2.9, 127.0.0.1"}
+    assert (await site.get("/.well-known/jwks.json", **far))[0] == 200
+    status, _, body = await site.get("/v1/services", **far)
+    assert status == 403 and "192.0.2.9 (X-Forwarded-For)" in body
+    assert (await site.get("/v1/services", **{"X-Forwarded-For": "::1"}))[0] == 200
+
+
+async def test_a_huge_number_in_choose_is_the_fault_of_the_client(site):
+    assert (await site.get(f"/v1/service/web?choose={5000 * '9'}|key"))[0] == 400
+
+
+@pytest.mark.parametrize("sent", [b"", b"GET / HT", b"GET / HTTP/1.1\r\nHost: a\r\n\r\nGET / HT"])
+async def test_a_request_that_stays_incomplete_loses_its_connection_and_a_slow_answer_does_not(
+    sent, monkeypatch
+):
+    async def slow(scope, receive, send):
+        await asyncio.sleep(2 * Connection.request_s)
+        await PlainTextResponse("late")(scope, receive, send)
+
+    monkeypatch.setattr(Connection, "request_s", 0.1)
+    config = uvicorn.Config(slow, log_config=None, timeout_keep_alive=300)
+    state, loop = ServerState(), asyncio.get_running_loop()
+    async with await loop.create_server(lambda: Connection(config, state, {}), "127.0.0.1", 0) as server:
+        # sent before the server's loop runs, so that a busy machine does not miss the deadline
+        client = socket.create_connection(server.sockets[0].getsockname())
+        client.sendall(sent)
+        reader, writer = await asyncio.open_connection(sock=client)
+        with closing(writer):
+            assert (await asyncio.wait_for(reader.read(), 30)).endswith(b"late") == (b"Host" in sent)

@@ -1,0 +1,303 @@
+"""The node's name server: its records, and real queries from the machine and from tasks on the bridge."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from contextlib import ExitStack, closing
+
+import dns.asyncquery
+import dns.flags
+import dns.message
+import dns.opcode
+import dns.rcode
+import dns.rrset
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+from msgspec.structs import replace
+
+from daemon.model.service import Health, ServiceInstance
+from daemon.model.template import Template
+from daemon.node.identity import Identity
+from daemon.node.names import lookup, responder, upstream
+from daemon.node.names.zone import INSTANCES_MAX, BadQuery, Question
+from daemon.rpc.calls.sources import Found, SourcesResponse
+from tests.support.nodekit import Server, running, until
+from tests.support.own_network import HERE, ask, needs_networks, neighbour, own_network, run
+from tests.system.node.test_bridge_networks import bridged, isolated, script, wait_for_output
+
+
+def instance(address, port=80, **facts):
+    return ServiceInstance(id=address, service_name="web", address=address, port=port, **facts)
+
+
+WEB = (
+    instance("10.0.0.1", tags=("v1.2",), status=Health.PASSING),
+    instance("fd00::2", 81, tags=("Blue",)),
+    instance("db.example", 82),
+    instance("no..name"),
+    instance("10.0.0.3", status=Health.FAILING, tags=("sick",)),
+    instance("10.0.0.4", status=Health.PENDING),
+)
+SIX = "1 1 81 fd000000000000000000000000000002.addr.encamp."
+PLACES = ["1 1 80 0a000001.addr.encamp.", SIX, "1 1 82 db.example."]
+
+
+def told(answer):
+    return [str(each) for records in answer.answer for each in records] or dns.rcode.to_text(answer.rcode())
+
+
+def answered(name, kind, instances=WEB, *, is_stream=False):
+    question = Question(dns.message.make_query(name, kind).to_wire(), is_stream=is_stream)
+    is_web = (question.namespace, question.service.lower()) == ("default", "web")
+    return dns.message.from_wire(question.answer(instances if is_web else ()))
+
+
+@pytest.mark.parametrize(
+    ("name", "kind", "expected"),
+    [
+        ("web.service.encamp", "A", ["10.0.0.1"]),
+        ("wEb.SERVICE.Encamp", "AAAA", ["fd00::2"]),
+        ("web.service.default.encamp", "SRV", PLACES),
+        ("_web._tcp.service.encamp", "SRV", PLACES),
+        ("_web._blue.service.encamp", "SRV", [SIX]),
+        ("v1.2.web.service.encamp", "A", ["10.0.0.1"]),
+        ("0a000001.addr.encamp", "A", ["10.0.0.1"]),
+        ("0a000001.addr.encamp", "AAAA", "NOERROR"),
+        ("web.service.encamp", "TXT", "NOERROR"),
+        ("service.encamp", "NS", "NOERROR"),
+        ("encamp", "NS", ["encamp."]),
+        ("encamp", "SOA", ["encamp. encamp. 1 3600 600 86400 0"]),
+        ("sick.web.service.encamp", "A", "NXDOMAIN"),
+        ("web.service.other.encamp", "A", "NXDOMAIN"),
+        ("0a00.addr.encamp", "A", "NXDOMAIN"),
+    ],
+)
+def test_names_lead_to_the_instances_that_work(name, kind, expected):
+    assert told(answered(name, kind)) == expected
+
+
+def test_what_does_not_fit_into_a_datagram_comes_over_tcp():
+    many = [instance(f"10.0.1.{number}") for number in range(200)]
+    short = answered("web.service.encamp", "SRV", many)
+    assert short.flags & dns.flags.TC and short.answer
+    whole = answered("web.service.encamp", "SRV", many, is_stream=True)
+    assert len(told(whole)) == len(whole.additional) == INSTANCES_MAX
+
+
+@settings(max_examples=500)
+@given(st.dictionaries(st.integers(0, 46), st.integers(0, 255), max_size=4), st.binary(max_size=20))
+def test_a_damaged_query_gets_a_whole_answer_or_none(changes, tail):
+    good = dns.message.make_query("web.service.encamp", "SRV", use_edns=0, id=7).to_wire()
+    try:
+        question = Question(
+            bytes(changes.get(at, byte) for at, byte in enumerate(good)) + tail, is_stream=False
+        )
+    except BadQuery as bad:
+        assert not bad.answer or dns.message.from_wire(bad.answer).flags & dns.flags.QR
+        return
+    for answer in (question.answer(WEB), question.refusal(), question.failure()):
+        assert dns.message.from_wire(answer).flags & dns.flags.QR
+
+
+def test_queries_of_other_kinds_are_told_so_and_answers_are_never_answered():
+    query = dns.message.make_query("web.service.encamp", "A", id=7)
+    later = dns.message.make_query("web.service.encamp", "A", use_edns=1).to_wire()
+    assert told(dns.message.from_wire(Question(later, is_stream=False).answer(WEB))) == "BADVERS"
+    wire, answer = query.to_wire(), dns.message.make_response(query).to_wire()
+    query.set_opcode(dns.opcode.NOTIFY)
+    for data, expected in (
+        (query.to_wire(), "NOTIMP"),
+        (wire[:-3], "FORMERR"),
+        (answer, ""),
+        (wire[:11], ""),
+    ):
+        with pytest.raises(BadQuery) as bad:
+            Question(data, is_stream=False)
+        said = bad.value.answer and dns.message.from_wire(bad.value.answer)
+        assert ((said.id, told(said)) if said else (7, "")) == (7, expected)
+
+
+async def test_the_forwarder_goes_on_after_a_failure_and_asks_a_silent_server_last(tmp_path, monkeypatch):
+    asked, codes = [], {"10.0.0.2": dns.rcode.SERVFAIL, "10.0.0.3": dns.rcode.NXDOMAIN}
+
+    async def over_udp(server, query):
+        asked.append(server[-1])
+        if server not in codes:
+            raise TimeoutError
+        answer = dns.message.make_response(dns.message.from_wire(query))
+        answer.set_rcode(codes[server])
+        return answer.to_wire()
+
+    monkeypatch.setattr(upstream, "_over_udp", over_udp)
+    monkeypatch.setattr(upstream, "RESOLVER", tmp_path / "resolv.conf")
+    upstream.RESOLVER.write_text(
+        "nameserver 10.0.0.1 # the first\nnameserver 10.0.0.2\nnameserver 10.0.0.3\n"
+    )
+    forwarder, query = upstream.Upstream(), dns.message.make_query("www.example", "A").to_wire()
+
+    async def find():
+        asked.clear()
+        return told(dns.message.from_wire(await forwarder.ask(query, is_stream=False))), "".join(asked)
+
+    assert [await find(), await find()] == [("NXDOMAIN", "123"), ("NXDOMAIN", "23")]
+    codes["10.0.0.3"] = dns.rcode.REFUSED
+    assert await find() == ("REFUSED", "231")
+
+
+class Knowing(Server):
+    """A server that knows the service `web`."""
+
+    def __init__(self):
+        super().__init__()
+        self.asked, self.version, self.web = 0, 1, WEB
+
+    async def on_Node_ReadSources(self, request):
+        self.asked += 1
+        [want] = request.wants
+        found = Found(at=0, index=self.version, instances=self.web if want.name == "web" else ())
+        return SourcesResponse(found=(found,) if self.version > want.known_index else ())
+
+
+async def test_many_queries_are_one_call_and_few_names_are_kept(monkeypatch):
+    monkeypatch.setattr(lookup, "FRESH_S", 3600)
+    monkeypatch.setattr(lookup, "NAMES_MAX", 2)
+    server = Knowing()
+    names = lookup.Lookup(Identity(node_id="n", secret_id="s"), server)
+    assert await asyncio.gather(*(names.instances("default", "WeB") for _ in range(50))) == 50 * [WEB]
+    for name in ("a", "web", "b", "web", "a"):
+        await names.instances("default", name)
+    assert server.asked == 4
+
+
+@pytest.mark.parametrize("send", [dns.asyncquery.udp, dns.asyncquery.tcp])
+async def test_answers_follow_the_service_and_outlast_the_servers(data_dir, monkeypatch, send):
+    monkeypatch.setattr(lookup, "FRESH_S", 0)
+    server = Knowing()
+    async with running(data_dir, server, dns=("127.0.53.1", 0)) as agent:
+
+        async def find(name):
+            return told(await send(dns.message.make_query(name, "A"), "127.0.53.1", 30, agent.names.port))
+
+        assert await find("web.service.encamp") == await find("web.service.encamp") == ["10.0.0.1"]
+        server.version, server.web = 2, (instance("10.0.0.9"),)
+        assert await find("web.service.encamp") == ["10.0.0.9"]
+        assert await find("www.example") == "REFUSED"
+        server.away = True
+        assert await find("web.service.encamp") == ["10.0.0.9"]
+        assert await find("other.service.encamp") == "SERVFAIL"
+
+
+async def test_a_client_that_holds_connections_shuts_out_only_itself(data_dir, monkeypatch):
+    monkeypatch.setattr(responder, "CLIENT_MAX", 1)
+    async with running(data_dir, Knowing(), dns=("127.0.53.1", 0)) as agent:
+        place = ("127.0.53.1", agent.names.port)
+        with socket.create_connection(place):
+            await until(lambda: agent.names._busy)
+            reader, writer = await asyncio.open_connection(*place)
+            with closing(writer):
+                assert await asyncio.wait_for(reader.read(), 10) == b""
+            query = dns.message.make_query("web.service.encamp", "A")
+            assert told(await dns.asyncquery.udp(query, place[0], 30, place[1], "127.0.53.2")) == ["10.0.0.1"]
+        await until(lambda: not agent.names._busy)
+
+
+async def test_idle_connections_leave_the_agent_the_files_that_it_needs(data_dir, monkeypatch):
+    """ZeroMQ ends a process that cannot open another file."""
+    monkeypatch.setattr(responder, "files_for_others", lambda: 64)
+    async with running(data_dir, Knowing(), dns=("127.0.53.1", 0)) as agent:
+        place = ("127.0.53.1", agent.names.port)
+        with ExitStack() as held:
+            for number in range(2, 22):
+                reader, writer = await asyncio.open_connection(*place, local_addr=(f"127.0.53.{number}", 0))
+                held.enter_context(closing(writer))
+            assert await asyncio.wait_for(reader.read(), 10) == b""
+            assert agent.names._busy.total() == 8
+        await until(lambda: not agent.names._busy)
+        query = dns.message.make_query("web.service.encamp", "A")
+        assert told(await dns.asyncquery.tcp(query, place[0], 30, place[1])) == ["10.0.0.1"]
+
+
+async def test_a_port_in_use_does_not_keep_the_agent_from_working(data_dir):
+    with socket.create_server(("127.0.53.1", 0)) as taken:
+        async with running(data_dir, Knowing(), dns=taken.getsockname()) as agent:
+            assert agent.names.port == 0
+
+
+class Elsewhere(asyncio.DatagramProtocol):
+    """The machine's name server, for which every name is 192.0.2.7."""
+
+    def connection_made(self, transport):
+        self.transport = transport
+
+    def datagram_received(self, data, sender):
+        self.transport.sendto(self.answer(data), sender)
+
+    @staticmethod
+    def answer(data):
+        answer = dns.message.make_response(dns.message.from_wire(data), recursion_available=True)
+        answer.answer.append(dns.rrset.from_text(answer.question[0].name, 5, "IN", "A", "192.0.2.7"))
+        return answer.to_wire()
+
+    async def connected(self, reader, writer):
+        with closing(writer):
+            await upstream.write_message(writer, self.answer(await upstream.read_message(reader)))
+
+
+@pytest.fixture
+def machine():
+    with own_network(), neighbour() as other:
+        yield other
+
+
+@pytest.mark.root
+@pytest.mark.runc
+@needs_networks
+async def test_tasks_on_the_bridge_find_services_and_other_names_behind_a_firewall(
+    machine, data_dir, monkeypatch
+):
+    monkeypatch.setattr(upstream, "RESOLVER", data_dir / "resolv.conf")
+    upstream.RESOLVER.write_text("nameserver 127.0.0.9\nnameserver 127.0.0.53\n")
+    run("iptables", "-P", "INPUT", "DROP")
+    for device in ("lo", "cable0"):
+        run("iptables", "-A", "INPUT", "-i", device, "-j", "ACCEPT")
+    udp, other = await asyncio.get_running_loop().create_datagram_endpoint(Elsewhere, ("127.0.0.53", 53))
+    tcp, server = await asyncio.start_server(other.connected, "127.0.0.53", 53), Knowing()
+    find = "for name in web.service.encamp www.example; do getent ahostsv4 $name | head -n 1 | cut -d ' ' -f 1; done"
+    task = script("t", f"{find}; export RES_OPTIONS=use-vc; {find}; echo end; exec sleep 60", "exec")
+    with closing(udp), closing(tcp):
+        async with running(data_dir, server, raw_exec=True, extra=isolated()[1:], dns=("127.0.0.1", 4653)):
+            alloc = server.place(bridged(task))
+            await server.status(alloc, "running")
+            assert (await wait_for_output(data_dir, alloc, "t")).split() == [
+                *2 * ["10.0.0.1", "192.0.2.7"],
+                "end",
+            ]
+            # another machine is turned away, where a task would be waited for
+            run("nsenter", f"--net={machine}", "ip", "route", "add", "default", "via", HERE)
+            heard = await asyncio.to_thread(ask, "172.26.64.1", 4653, "tcp", 10, at=machine)
+            assert heard in ("", "ConnectionResetError")
+    assert "encamp" not in run("iptables", "-S")
+
+
+@pytest.mark.root
+@pytest.mark.runc
+@needs_networks
+async def test_a_node_on_its_loopback_interface_gives_the_bridge_an_address_that_it_can_reach(
+    machine, data_dir
+):
+    """As a development agent: its services are at 127.0.0.1, which in an allocation is the allocation itself."""
+    server = Knowing()
+    server.web = (instance("127.0.0.1"),)
+    find = "getent ahostsv4 web.service.encamp | head -n 1 | cut -d ' ' -f 1; cat local/web; echo end; exec sleep 60"
+    data = '{{ range nomadService "web" }}{{ .Address }}{{ end }} '
+    task = replace(
+        script("t", find, "exec"), templates=(Template(data=data, destination="local/web", once=True),)
+    )
+    settings = {"dns": ("127.0.0.1", 4653), "overrides": {"network_interface": "lo"}}
+    async with running(data_dir, server, raw_exec=True, extra=isolated()[1:], **settings):
+        alloc = server.place(bridged(task))
+        assert (await wait_for_output(data_dir, alloc, "t")).split() == ["172.26.64.1", "172.26.64.1", "end"]
+        query = dns.message.make_query("web.service.encamp", "A")
+        assert told(await dns.asyncquery.udp(query, "127.0.0.1", 30, 4653)) == ["127.0.0.1"]

@@ -1,0 +1,26 @@
+"""A driver in a process of its own keeps the same contract as one in the agent."""
+
+from __future__ import annotations
+
+import logging
+
+import pytest
+
+from plugins.hosts.driver import HostedDriver, hosted_driver
+from plugins.hosts.hosts import Hosts
+from tests.unit.plugins import test_raw_exec
+
+
+@pytest.fixture(scope="class")
+def plain(request, tmp_path_factory):
+    hosts = Hosts(tmp_path_factory.mktemp("hosts"), logging.getLogger("test.hosts"))
+    plugin = hosts.open({"plain": "tests.support.third_party_plugins.plain"})["plain"]
+    (facts,) = plugin.description.drivers
+    request.cls.driver_class = hosted_driver(plugin, facts)
+    yield
+    hosts.close()
+
+
+@pytest.mark.usefixtures("plain")
+class TestHostedContract(test_raw_exec.TestRawExecContract):
+    driver_class = HostedDriver

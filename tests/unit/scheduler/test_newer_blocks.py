@@ -1,0 +1,59 @@
+"""While nodes of two versions work together, work goes only to those that act on all that it asks for."""
+
+from __future__ import annotations
+
+import pytest
+
+from daemon.model.enums import EvalStatus
+from daemon.model.job import Job, Task, TaskGroup
+from daemon.model.levels import ATTRIBUTE, newest
+from daemon.scheduler.explain.explain import explain
+from tests.support.fleetkit import NOW, MiniWorld, make_group, make_job, make_node, make_task
+from tests.support.newer import newer
+
+
+@pytest.fixture(params=[(Task, "kill_signal"), (TaskGroup, "shutdown_delay_ns"), (Job, "all_at_once")])
+def asking(request):
+    """A job with a block that came with level 2: of a task, of a group, or of the whole job."""
+    struct, field = request.param
+    task = make_task(kill_signal="SIGINT" if struct is Task else "")
+    group = make_group("web", count=2, tasks=(task,), shutdown_delay_ns=int(struct is TaskGroup))
+    with newer(struct, field, 2):
+        yield make_job(group, all_at_once=struct is Job)
+
+
+def test_only_nodes_that_know_a_block_get_its_work(asking):
+    nodes = [
+        make_node("old"),
+        make_node("new", attributes={ATTRIBUTE: "2"}),
+        make_node("old2", attributes={ATTRIBUTE: "1"}),
+    ]
+    world = MiniWorld(nodes)
+    # what is remembered of a job that is like it but for the block does not count
+    world.run(make_job(make_group("web", count=3)))
+    assert {alloc.node_id for alloc in world.allocs.values()} != {"node-new"}
+    world.allocs.clear()
+    world.run(asking)
+    assert {alloc.node_id for alloc in world.allocs.values()} == {"node-new"}
+
+
+def test_a_job_without_it_goes_anywhere(asking):
+    world = MiniWorld([make_node("old")])
+    world.run(make_job(make_group("web")))
+    assert len(world.allocs) == 1
+
+
+def test_the_reason_names_the_block_and_the_agent(asking):
+    attempt = MiniWorld([make_node("old")]).run(asking)
+    [blocked] = [each for each in attempt.new_evals if each.status == EvalStatus.BLOCKED]
+    words = "\n".join(explain(asking, attempt.evaluation, blocked=blocked, now_ns=NOW))
+    place = newest(asking).place.removeprefix("task_groups.web.")
+    assert f"agent is too old to know {place}" in words and 'upgrade encamp on node "old"' in words
+
+
+def test_only_what_is_set_counts():
+    job = make_job(make_group("web", tasks=(make_task("server"),)))
+    with newer(Task, "kill_signal", 3):
+        assert newest(job).level == 1
+        asking = make_job(make_group("web", tasks=(make_task("server", kill_signal="SIGINT"),)))
+        assert newest(asking) == (3, "task_groups.web.tasks.server.kill_signal")

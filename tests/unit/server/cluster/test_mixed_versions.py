@@ -1,0 +1,61 @@
+"""Servers of two versions in one cluster: nothing is written, or half understood, that one of them cannot read."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+
+import pytest
+from msgspec.structs import replace
+
+from daemon.model.errors import Unavailable
+from daemon.model.job import Job, Task
+from daemon.rpc import messages as m
+from daemon.rpc import methods
+from tests.support.clusterkit import Network, until
+from tests.support.newer import newer
+from tests.support.serverkit import make_job
+
+NAMES = ("a", "b", "c")
+
+
+@pytest.fixture
+async def network() -> AsyncIterator[Network]:
+    network = Network()
+    with newer(Task, "kill_signal", 2):
+        yield network
+        await network.close()
+
+
+def asking() -> Job:
+    return make_job("web", task={"kill_signal": "SIGINT"})
+
+
+async def test_a_block_that_one_server_does_not_know_is_refused_by_all(network: Network) -> None:
+    for name in NAMES:
+        await network.host(name, level=1 if name == "c" else 2, retry_join=NAMES, bootstrap_expect=3)
+    await network.leader()
+    for name in ("a", "b"):
+        state = network.hosts[name].server.context.state
+        await until("the servers", lambda state=state: len(state.servers()) == 3)
+        with pytest.raises(Unavailable, match=r"kill_signal was not written.*finish the upgrade of server c"):
+            await network.hosts[name].call(methods.JOB_REGISTER, m.JobRegisterRequest(job=asking()))
+        assert network.hosts[name].server.context.state.job("default", "web") is None
+        # what everybody knows is taken meanwhile
+        await network.hosts[name].call(methods.JOB_REGISTER, m.JobRegisterRequest(job=make_job(name)))
+
+
+async def test_it_is_taken_once_the_last_server_is_upgraded(network: Network) -> None:
+    for name in NAMES:
+        await network.host(name, level=1, retry_join=NAMES, bootstrap_expect=3)
+    for name in NAMES:
+        await network.leader()
+        await network.hosts[name].restart(feature_level=2)
+    # whoever leads by then must know it
+    for name in NAMES:
+        state = network.hosts[name].server.context.state
+        await until("the level", lambda state=state: state.feature_level == 2)
+    leader = await network.leader()
+    request = m.JobRegisterRequest(job=asking())
+    await network.hosts["a"].call(methods.JOB_REGISTER, request)
+    stored = await until("the job", lambda: leader.server.context.state.job("default", "web"))
+    assert stored is not None and replace(stored.task_groups[0].tasks[0]).kill_signal == "SIGINT"

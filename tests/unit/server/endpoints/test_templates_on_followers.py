@@ -1,0 +1,63 @@
+"""What nodes ask for their tasks is answered by any server that hears the leader, also when it cannot ask it."""
+
+from __future__ import annotations
+
+import pytest
+from msgspec.structs import replace
+
+from daemon.model.levels import ATTRIBUTE, LEVEL
+from daemon.model.template import Identity
+from daemon.rpc import messages as m
+from daemon.rpc import methods
+from daemon.rpc.access import Role
+from daemon.rpc.calls.sources import (
+    NODE_SOURCES,
+    NODE_TOKENS,
+    SourceKind,
+    SourcesRequest,
+    TokensRequest,
+    Want,
+)
+from daemon.rpc.calls.variables import VARIABLE_PUT, VariablePutRequest
+from daemon.rpc.dispatch import Caller
+from tests.support.clusterkit import Network, until
+from tests.support.serverkit import make_job, make_node
+
+
+@pytest.fixture
+async def network():
+    network = Network()
+    yield network
+    await network.close()
+
+
+async def test_a_follower_signs_tokens_and_reads_variables_by_itself(network):
+    hosts = await network.three()
+    leader = await network.leader()
+    near = next(host for host in hosts if host is not leader)
+    await until("the level", lambda: near.server.context.state.feature_level >= 2)
+    node = make_node("n1")
+    node = replace(node, attributes={**node.attributes, ATTRIBUTE: str(LEVEL)})
+    # nodes get no detour by way of a third server
+    caller = Caller(role=Role.NODE, node_id=node.id, transport="tcp")
+    await near.call(methods.NODE_REGISTER, m.NodeRegisterRequest(node=node), caller)
+    await near.call(
+        methods.NODE_HEARTBEAT, m.NodeHeartbeatRequest(node_id=node.id, secret_id=node.secret_id), caller
+    )
+    job = make_job("web", task={"identities": (Identity(name="api", env=True),)})
+    await near.call(methods.JOB_REGISTER, m.JobRegisterRequest(job=job))
+    state = leader.server.context.state
+    (alloc,) = await until("the placement", lambda: list(state.allocs_by_node(node.id)))
+    ask = TokensRequest(
+        node_id=node.id, secret_id=node.secret_id, alloc_id=alloc.id, task="t", state_index=state.index
+    )
+    # only the leader can make the first key
+    assert (await near.call(NODE_TOKENS, ask, caller)).tokens["api"]
+    await near.call(VARIABLE_PUT, VariablePutRequest(path="nomad/jobs/web", items={"password": "new"}))
+    known = state.index
+    network.cut.add((near.name, leader.name))
+    assert (await near.call(NODE_TOKENS, replace(ask, state_index=known), caller)).tokens["api"]
+    want = Want(kind=SourceKind.VARIABLE, name="nomad/jobs/web", alloc_id=alloc.id, task="t")
+    request = SourcesRequest(node_id=node.id, secret_id=node.secret_id, state_index=known, wants=(want,))
+    (found,) = (await near.call(NODE_SOURCES, request, caller)).found
+    assert found.variables[0].items == {"password": "new"}

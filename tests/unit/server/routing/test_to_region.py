@@ -1,0 +1,255 @@
+"""Several regions: requests reach the one that they are for, with the rights that their caller has there."""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import AsyncIterator
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from daemon.model.errors import Conflict, NotFound, PermissionDenied, Unavailable
+from daemon.rpc import messages as m
+from daemon.rpc import methods
+from daemon.rpc.access import Role
+from daemon.rpc.cluster_key import derive, new_cluster_key
+from daemon.rpc.dispatch import Caller
+from daemon.rpc.limits import LOST_S
+from daemon.rpc.security import public_key
+from daemon.server.cluster.founding import Wait, next_step
+from daemon.server.cluster.presence import Presence
+from gossip import Status
+from tests.support.clusterkit import Host, Network, until
+from tests.support.serverkit import make_job
+
+
+class Gossip:
+    """What the pool of all regions tells one server: who is there, and who is not."""
+
+    def __init__(self, network: Network, own: Host) -> None:
+        self._network = network
+        self._own = own
+
+    @property
+    def others(self) -> tuple[Presence, ...]:
+        return tuple(
+            Presence(
+                each.server.directory.record(each.log),
+                each.log.cluster_id,
+                Status.FAILED if each.is_cut else Status.ALIVE,
+                False,
+                each.config.region,
+            )
+            for each in self._network.hosts.values()
+            # a server that is still starting has not joined yet
+            if each is not self._own and each.server._log is not None
+        )
+
+
+@pytest.fixture
+async def network() -> AsyncIterator[Network]:
+    """One server of region global, and one of region west."""
+    network = Network()
+    network.secrets = derive((new_cluster_key(),))  # type: ignore[attr-defined]
+    try:
+        await add(network, "g1", "global")
+        await add(network, "w1", "west")
+        await until("two leaders", lambda: all(host.leads for host in network.hosts.values()))
+        yield network
+    finally:
+        await network.close()
+
+
+async def add(network: Network, name: str, region: str, **cluster: Any) -> Host:
+    host = await network.host(name, region=region, **cluster)
+    host.server.regions._wan = Gossip(network, host)  # type: ignore[assignment]
+    host.server.keyring.use(network.secrets, lambda keys: None)  # type: ignore[attr-defined]
+    return host
+
+
+def jobs(host: Host) -> set[str]:
+    return {job.id for job in host.log.state.jobs()}
+
+
+async def test_a_request_reaches_its_region_from_any_server(network: Network) -> None:
+    here, there = network.hosts["g1"], network.hosts["w1"]
+    await here.call(methods.JOB_REGISTER, m.JobRegisterRequest(job=make_job("by-flag"), region="west"))
+    await here.call(methods.JOB_REGISTER, m.JobRegisterRequest(job=make_job("by-file", region="west")))
+    await here.call(methods.JOB_REGISTER, m.JobRegisterRequest(job=make_job("own")))
+    await there.call(methods.JOB_REGISTER, m.JobRegisterRequest(job=make_job("back"), region="global"))
+    await until("both jobs", lambda: jobs(there) == {"by-flag", "by-file"})
+    assert jobs(here) == {"own", "back"}
+    listed = await here.call(methods.JOB_LIST, m.JobListRequest(region="west"))
+    assert {job.id for job in listed.jobs} == {"by-flag", "by-file"}
+    with pytest.raises(NotFound, match="by-flag"):
+        await here.call(methods.JOB_GET, m.IdQuery(id="by-flag"))
+
+
+async def test_a_stream_comes_from_its_region(network: Network) -> None:
+    here = network.hosts["g1"]
+    await here.call(methods.JOB_REGISTER, m.JobRegisterRequest(job=make_job("far"), region="west"))
+    async with here.stream(methods.EVENT_STREAM, m.EventStreamRequest(region="west", index=1)) as stream:
+        seen = b""
+        while b"far" not in seen:
+            frame = await stream.recv()
+            assert frame is not None
+            seen += frame
+
+
+async def test_a_region_that_does_not_exist_is_refused_by_name(network: Network) -> None:
+    here = network.hosts["g1"]
+    with pytest.raises(NotFound, match="no region 'east'; this server knows: global, west"):
+        await here.call(methods.JOB_LIST, m.JobListRequest(region="east"))
+    with pytest.raises(NotFound, match="no region 'east'"):
+        async with here.stream(methods.EVENT_STREAM, m.EventStreamRequest(region="east")) as stream:
+            await stream.recv()
+
+
+async def test_the_default_region_is_any_region() -> None:
+    """A job file from elsewhere may say `global` in a cluster whose only region has another name."""
+    network = Network()
+    alone = await network.host("a", region="paris")
+    try:
+        await until("a leader", lambda: alone.leads)
+        await alone.call(methods.JOB_REGISTER, m.JobRegisterRequest(job=make_job("j"), region="global"))
+        assert jobs(alone) == {"j"}
+    finally:
+        await network.close()
+
+
+async def test_a_region_goes_on_when_another_is_gone(network: Network) -> None:
+    await add(network, "w2", "west", retry_join=("w1",), bootstrap_expect=0)
+    here, *there = network.hosts.values()
+    await until("the second server", lambda: there[1].log.leader)
+    there[0].is_cut = True
+    await until("the loss of their leader", lambda: there[1].log.silence_s > LOST_S)
+    # the other server of that region cannot write alone, and says so
+    with pytest.raises(Unavailable, match="region 'west' does not answer: w2: no leader"):
+        await here.call(methods.JOB_REGISTER, m.JobRegisterRequest(job=make_job("x"), region="west"))
+    there[1].is_cut = True
+    with pytest.raises(Unavailable, match="all of its servers have failed"):
+        await here.call(methods.JOB_LIST, m.JobListRequest(region="west"))
+    await here.call(methods.JOB_REGISTER, m.JobRegisterRequest(job=make_job("own")))
+    listed = await here.call(m.REGION_LIST, m.Query())
+    assert [(each.name, each.servers, each.alive) for each in listed.regions] == [
+        ("global", 1, 1),
+        ("west", 2, 0),
+    ]
+    for host in there:
+        host.is_cut = False
+    await until("their leader", lambda: there[1].log.silence_s < LOST_S)
+    await here.call(methods.JOB_REGISTER, m.JobRegisterRequest(job=make_job("x"), region="west"))
+    assert "x" in jobs(there[0])
+
+
+async def test_a_server_that_has_left_is_not_missed(network: Network) -> None:
+    here = network.hosts["g1"]
+    [alive] = here.server.regions.servers()
+    here.server.regions._wan = SimpleNamespace(others=(alive, alive._replace(status=Status.LEFT)))
+    listed = await here.call(m.REGION_LIST, m.Query())
+    assert listed.regions[1] == m.Region(name="west", servers=1, alive=1)
+
+
+async def test_two_clusters_of_one_name_are_not_mixed_up(network: Network) -> None:
+    twin = await add(network, "w2", "west")
+    await until("the twin", lambda: twin.leads)
+    with pytest.raises(
+        Conflict, match=r"two clusters are named region 'west', those of w1 \(w1\) and w2 \(w2\)"
+    ):
+        await network.hosts["g1"].call(methods.JOB_LIST, m.JobListRequest(region="west"))
+
+
+async def test_members_of_all_regions_are_listed(network: Network) -> None:
+    here = network.hosts["g1"]
+    own = await here.call(methods.SERVER_MEMBERS, m.MembersRequest())
+    assert [server.name for server in own.servers] == ["g1"]
+    (await add(network, "w2", "west", retry_join=("w1",), bootstrap_expect=0)).is_cut = True
+    found = await here.call(methods.SERVER_MEMBERS, m.MembersRequest(wan=True))
+    assert [(each.name, each.region, each.status) for each in found.servers] == [
+        ("g1", "", "alive"),
+        ("w1", "west", "alive"),
+        ("w2", "west", "failed"),
+    ]
+
+
+def operator(key: str) -> Caller:
+    return Caller(transport="tcp", role=Role.OPERATOR, key=key)
+
+
+async def test_each_region_judges_a_key_by_itself(network: Network) -> None:
+    here, there = network.hosts["g1"], network.hosts["w1"]
+    [common] = network.secrets.operators  # type: ignore[attr-defined]
+    alice = public_key(secrets.token_bytes(32))
+    await here.call(methods.KEY_ADD, m.KeyAddRequest(key=alice, name="alice"))
+    request = m.JobListRequest(region="west")
+    await here.call(methods.JOB_LIST, request, operator(common))
+    with pytest.raises(PermissionDenied, match="region 'west' does not know the key .* 'global' accepts"):
+        await here.call(methods.JOB_LIST, request, operator(alice))
+    await here.call(methods.KEY_ADD, m.KeyAddRequest(key=alice, name="alice", region="west"))
+    await until(
+        "all servers to know it",
+        lambda: all(host.log.state.keys.get(alice) for host in network.hosts.values()),
+    )
+    await here.call(methods.JOB_LIST, request, operator(alice))
+    await there.call(methods.KEY_REVOKE, m.KeyRevokeRequest(id=alice))
+    await until(
+        "its end", lambda: all(host.server.keyring.standing(alice) is None for host in network.hosts.values())
+    )
+    with pytest.raises(PermissionDenied, match="revoked in region 'west'"):
+        await here.call(methods.JOB_LIST, request, operator(alice))
+
+
+async def test_a_key_that_one_region_revokes_is_refused_in_all(network: Network) -> None:
+    here, there = network.hosts["g1"], network.hosts["w1"]
+    known, unknown = (public_key(secrets.token_bytes(32)) for _ in range(2))
+    for key, regions in ((known, ("", "west")), (unknown, ("west",))):
+        for region in regions:
+            await here.call(methods.KEY_ADD, m.KeyAddRequest(key=key, name="bob", region=region))
+        await there.call(methods.KEY_REVOKE, m.KeyRevokeRequest(id=key))
+    keyring = here.server.keyring
+    await until("both to be refused", lambda: keyring.standing(known) is keyring.standing(unknown) is None)
+    with pytest.raises(PermissionDenied, match="was revoked"):
+        await here.call(methods.KEY_ADD, m.KeyAddRequest(key=unknown, name="bob"))
+
+
+async def test_only_servers_pass_requests_on(network: Network) -> None:
+    request = m.RegionRequest(region="west", method=methods.JOB_LIST.name, body=b"")
+    for role in (Role.OPERATOR, Role.NODE, Role.STRANGER):
+        with pytest.raises(PermissionDenied):
+            await network.hosts["w1"].call(m.REGION_ASK, request, Caller(role=role, key="ab" * 32))
+
+
+def test_a_new_server_does_not_join_another_region() -> None:
+    def status(id_: str, region: str, cluster: str = "") -> m.ServerStatusResponse:
+        server = SimpleNamespace(id=id_, name=f"server-{id_}")
+        return m.ServerStatusResponse(server=server, region=region, cluster_id=cluster)  # type: ignore[arg-type]
+
+    step = next_step(status("1", "west"), {"10.0.0.2:4647": status("2", "global", "c")})
+    assert isinstance(step, Wait) and "server-2 is of region 'global', and this one of 'west'" in step.reason
+    # one of the first release does not say its region
+    assert not isinstance(next_step(status("1", "west"), {"10.0.0.2:4647": status("2", "", "c")}), Wait)
+
+
+async def test_a_region_is_renamed_one_server_after_the_other() -> None:
+    network = Network()
+    try:
+        hosts = await network.three()
+        await (await network.leader()).call(
+            methods.JOB_REGISTER, m.JobRegisterRequest(job=make_job("old", region="global"))
+        )
+        for host in hosts:
+            await host.restart(region="paris")
+            leader = await network.leader()
+            # by either name, from either side, and without one
+            for region in ("", "global"):
+                request = m.JobRegisterRequest(job=make_job(f"{host.name}{region}"), region=region)
+                await leader.call(methods.JOB_REGISTER, request)
+                await host.call(methods.JOB_REGISTER, replace(request, job=make_job(f"{host.name}{region}2")))
+        found = await hosts[0].call(methods.JOB_LIST, m.JobListRequest(region="paris"))
+        assert len(found.jobs) == 13
+        members = await hosts[0].call(methods.SERVER_MEMBERS, m.MembersRequest())
+        assert members.region == "paris" and len(members.servers) == 3
+    finally:
+        await network.close()

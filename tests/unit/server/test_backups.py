@@ -1,0 +1,285 @@
+"""Backups of a cluster: saved by any server, restored by all of them at one index, refused whole when they are bad."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Sequence
+from pathlib import Path
+from zlib import crc32
+
+import msgspec
+import pytest
+
+from daemon.consensus.snapshot_file import read_file
+from daemon.model.base import decode, encode
+from daemon.model.errors import EncampError, InvalidInput, Unavailable
+from daemon.rpc import messages as m
+from daemon.rpc import methods
+from daemon.server.backups import due_in_s, name_of, newest_index, superfluous
+from daemon.server.config import BackupConfig
+from daemon.server.variables.sealing import KEY_BYTES, WrappingKeys
+from daemon.state.commands.base import SCHEMA
+from daemon.state.commands.cluster import RestorePart
+from daemon.state.snapshots.snapshot import FRAME
+from daemon.state.state import State
+from tests.support.clusterkit import Host, Network, until
+from tests.support.serverkit import make_job, make_node
+
+
+@pytest.fixture
+async def network() -> AsyncIterator[Network]:
+    network = Network()
+    yield network
+    await network.close()
+
+
+async def save(host: Host, **fields: bool) -> list[bytes]:
+    pieces = []
+    request = m.SnapshotSaveRequest(**fields)
+    async with host.stream(methods.SNAPSHOT_SAVE, request) as stream:
+        while (piece := await stream.recv()) is not None:
+            pieces.append(piece)
+    return pieces
+
+
+async def restore(host: Host, pieces: Sequence[bytes]) -> int:
+    request = m.SnapshotRestoreRequest()
+    async with host.stream(methods.SNAPSHOT_RESTORE, request) as stream:
+        for piece in pieces:
+            await stream.send(piece)
+        stream.end()
+        answer = await stream.recv()
+        assert answer is not None
+        return decode(answer, m.SnapshotRestored).index
+
+
+async def run_job(host: Host, name: str) -> None:
+    await host.call(methods.JOB_REGISTER, m.JobRegisterRequest(job=make_job(name)))
+
+
+def jobs(host: Host) -> set[str]:
+    return {job.id for job in host.server.context.state.jobs()}
+
+
+def whole(host: Host) -> list[bytes]:
+    return list(host.server.context.state.snapshot().pieces())
+
+
+async def same(hosts: Sequence[Host]) -> None:
+    """All have applied the same, and are the same."""
+    states = [host.server.context.state for host in hosts]
+    await until("one index", lambda: len({state.log_index for state in states}) == 1)
+    assert whole(hosts[0]) == whole(hosts[1]) == whole(hosts[-1])
+
+
+async def placed(host: Host, job_id: str) -> str:
+    state = host.server.context.state
+    (alloc,) = await until("a placement", lambda: list(state.allocs_by_job("default", job_id)))
+    return str(alloc.id)
+
+
+async def test_a_backup_takes_the_place_of_the_state_on_every_server(network: Network) -> None:
+    hosts = await network.three()
+    leader = await network.leader()
+    node = make_node("n1")
+    await leader.call(methods.NODE_REGISTER, m.NodeRegisterRequest(node=node))
+    await run_job(leader, "old")
+    alloc_id = await placed(leader, "old")
+    follower = next(host for host in hosts if host is not leader)
+    pieces = await save(follower)
+    await run_job(leader, "new")
+    await placed(leader, "new")
+    before = leader.server.context.state.index
+    # somebody waits for news of a job that the backup has in an older version than is known
+    query = m.IdQuery(id="old", min_query_index=before, max_query_time_ns=20 * 10**9)
+    waiting = asyncio.create_task(leader.call(methods.JOB_GET, query))
+    index = await restore(follower, pieces)
+    assert index > before
+    assert (await waiting).index >= index
+    for host in hosts:
+        await until("the backup", lambda host=host: jobs(host) == {"old"})
+        assert host.server.context.state.cluster_id == leader.log.cluster_id
+        assert len(host.server.context.state.servers()) == 3
+    # the node keeps what the backup wants, and asks for it anew; work goes on from there
+    state = leader.server.context.state
+    assert state.node_alloc_versions(node.id) == {alloc_id: index}
+    await run_job(follower, "later")
+    await placed(leader, "later")
+    await same(hosts)
+
+
+async def test_variables_open_where_the_cluster_key_is_the_same_and_else_nothing_is_replaced(
+    network: Network,
+) -> None:
+    hosts = await network.three()
+    await network.leader()
+    await until("the level", lambda: hosts[0].server.context.state.feature_level == SCHEMA)
+    await hosts[0].call(methods.VARIABLE_PUT, m.VariablePutRequest(path="db", items={"password": "s3cret"}))
+    pieces = await save(hosts[1])
+    for key in (network.wrapping_keys, WrappingKeys((b"x" * KEY_BYTES,))):
+        other = Network()
+        other.wrapping_keys = key
+        try:
+            (bare, *_) = await other.three()
+            await other.leader()
+            await run_job(bare, "own")
+            # this server may be behind the leader, which has answered
+            await until("its own job", lambda bare=bare: jobs(bare) == {"own"})
+            if key != network.wrapping_keys:
+                with pytest.raises(InvalidInput, match="the variables in this backup"):
+                    await restore(bare, pieces)
+                assert jobs(bare) == {"own"}
+                continue
+            await restore(bare, pieces)
+            found = await bare.call(methods.VARIABLE_GET, m.VariableGetRequest(path="db"))
+            assert found.variable.items == {"password": "s3cret"}
+            await until("the restored state", lambda bare=bare: jobs(bare) == set())
+        finally:
+            await other.close()
+
+
+async def test_bare_new_machines_take_over_a_state_that_is_further_than_they_are(
+    network: Network, tmp_path: Path
+) -> None:
+    old = await network.host("old", bootstrap_expect=1)
+    await network.leader()
+    for number in range(40):
+        await run_job(old, f"job-{number}")
+    pieces = await save(old)
+    was = old.server.context.state
+    old.is_cut = True
+    hosts = await network.three(tmp_path)
+    leader = await network.leader(but=old)
+    assert leader.server.context.state.index < was.index
+    index = await restore(leader, pieces)
+    assert index > was.index
+    assert all(job.modify_index < index for job in leader.server.context.state.jobs())
+    await run_job(leader, "next")
+    assert leader.server.context.state.job("default", "next").modify_index > index
+    for host in hosts:
+        await until("all jobs", lambda host=host: len(jobs(host)) == 41)
+        assert host.server.context.state.cluster_id == host.log.cluster_id
+    # and it is all there after a restart, from the log or from a snapshot
+    await hosts[0].log.snapshot()
+    for host in hosts:
+        await host.restart()
+    leader = await network.leader(but=old)
+    assert leader.server.context.state.index >= index and len(jobs(leader)) == 41
+    await run_job(leader, "last")
+    await same(hosts)
+
+
+def framed(piece: bytes, **changes: object) -> bytes:
+    """A piece with other content and a right checksum."""
+    number, kind, rows = msgspec.msgpack.decode(piece[FRAME.size :])
+    body = encode([number, kind, {**rows, **changes}])
+    return FRAME.pack(crc32(body), len(body)) + body
+
+
+async def test_a_bad_backup_changes_nothing(network: Network) -> None:
+    hosts = await network.three()
+    leader = await network.leader()
+    await run_job(leader, "old")
+    good = await save(leader)
+    await run_job(leader, "new")
+    broken = bytearray(good[3])
+    broken[-1] ^= 1
+    bad = {
+        "ends after": good[:-1],
+        "cut off within": [*good[:-1], good[-1][:-1]],
+        "its checksum does not match": [*good[:3], bytes(broken), *good[4:]],
+        "out of place": [good[0], *good[2:]],
+        "schema 99": [framed(good[0], Schema=99), *good[1:]],
+        "no snapshot was sent": [],
+    }
+    for words, pieces in bad.items():
+        with pytest.raises(InvalidInput, match=words):
+            await restore(leader, pieces)
+        assert jobs(leader) == {"old", "new"}
+    await until("what came in to be forgotten", lambda: leader.server.context.state._tables.incoming is None)
+    await run_job(leader, "next")
+    await same(hosts)
+
+
+async def test_a_restore_that_is_half_done_survives_restarts_and_another_begins_anew(
+    network: Network,
+) -> None:
+    host = await network.host("a", bootstrap_expect=1)
+    await network.leader()
+    await run_job(host, "old")
+    pieces = await save(host)
+    await run_job(host, "new")
+    half = RestorePart(time_ns=1, restore_id="x", offset=0, data=b"".join(pieces)[:700])
+    await host.log.propose(half)
+    await host.log.snapshot()
+    before = whole(host)
+    await host.restart()
+    await until("a leader", lambda: host.leads)
+    assert host.server.context.state._tables.incoming.parts == [b"".join(pieces)[:700]]
+    assert [piece for piece in before if piece in whole(host)]
+    await restore(host, pieces)
+    assert jobs(host) == {"old"}
+    rest = RestorePart(time_ns=1, restore_id="x", offset=700, data=b"".join(pieces)[700:])
+    with pytest.raises(EncampError, match="another restore"):
+        await host.log.propose(rest)
+
+
+async def test_a_server_that_lags_gives_a_stale_backup_when_asked(network: Network) -> None:
+    hosts = await network.three()
+    leader = await network.leader()
+    await run_job(leader, "old")
+    behind = next(host for host in hosts if host is not leader)
+    await until("it to know", lambda: jobs(behind) == {"old"})
+    behind.is_cut = True
+    await run_job(leader, "new")
+    assert await save(behind, allow_stale=True) == whole(behind)
+
+
+def test_which_backups_are_due_and_which_may_go() -> None:
+    names = [name_of(hour * 3600 * 10**9, hour) for hour in range(1, 6)]
+    assert names[0] == "encamp-19700101T010000Z-1.snap"
+    assert superfluous([*names, "mine.snap", "encamp-x.snap.tmp"], 2) == names[:3]
+    assert superfluous(names[:2], 2) == []
+    assert newest_index(names) == 5 and newest_index([]) == -1
+    assert due_in_s(names, 3600, 5 * 3600 * 10**9 + 600 * 10**9) == 3000
+    assert due_in_s(names, 3600, 7 * 3600 * 10**9) == 0
+    assert due_in_s([], 3600, 1) == 0
+    assert due_in_s(names, 3600, 3 * 3600 * 10**9) == 3600  # the later ones are of a clock that was wrong
+
+
+async def test_backups_come_by_themselves(network: Network, tmp_path: Path) -> None:
+    host = await network.host("a", bootstrap_expect=1)
+    config = BackupConfig(directory=tmp_path / "backups", interval_s=1.0, retain=2)
+    await host.restart(backups=config)
+    await network.leader()
+    await run_job(host, "one")
+
+    def written() -> set[str]:
+        return {path.name for path in config.directory.glob("*.snap")}
+
+    first = await until("a backup", written)
+    for name in ("two", "three"):
+        before = written()
+        await run_job(host, name)
+        await until("another", lambda before=before: written() - before)
+    await until("the first one to go", lambda: not first & written() and len(written()) == 2)
+    newest = config.directory / max(written())
+    assert State.restore(read_file(newest)).job("default", "two")
+
+
+async def test_a_server_that_has_not_read_its_log_writes_no_backup(network: Network, tmp_path: Path) -> None:
+    """It would be empty, and the newest."""
+    hosts = await network.three()
+    await run_job(await network.leader(), "one")
+    alone, *others = hosts
+    for host in others:
+        host.is_cut = True
+    config = BackupConfig(directory=tmp_path / "backups", interval_s=0.1, retain=2)
+    await alone.restart(backups=config)
+    with pytest.raises(Unavailable, match="knows nothing yet"):
+        await save(alone, allow_stale=True)
+    assert not config.directory.exists()
+    for host in others:
+        host.is_cut = False
+    await until("a backup", lambda: config.directory.exists() and list(config.directory.glob("*.snap")))
+    assert State.restore(read_file(min(config.directory.glob("*.snap")))).job("default", "one")

@@ -1,0 +1,212 @@
+"""The health of a job is the same in the list, in `job status`, in `job why` and in the terminal UI."""
+
+from __future__ import annotations
+
+import time
+
+import pytest
+from msgspec.structs import replace
+
+from daemon.model.base import NS_PER_S
+from daemon.model.enums import ClientStatus, JobType, TaskStateName
+from daemon.model.errors import NotFound
+from daemon.model.job import JobSource
+from daemon.model.policies import ParameterizedConfig, ReschedulePolicy, UpdateStrategy
+from daemon.model.resources import Resources
+from daemon.model.service import Health, ServiceInstance
+from daemon.model.tasks import EventType, TaskEvent, TaskState
+from daemon.node.runner import words
+from daemon.rpc import messages as m
+from daemon.rpc import methods
+from daemon.rpc.calls.views import ViewSpec
+from daemon.server.views.overview import Counts
+from daemon.server.views.tables import TABLES
+from daemon.state.allocs.task_packing import mentions_restart, pack_states
+from daemon.state.state import State
+from tests.support.serverkit import make_job
+
+HUGE = {"resources": Resources(cpu=100, memory_mb=900_000)}
+NEVER = ReschedulePolicy(attempts=0, unlimited=False)
+
+
+def result_of(steps):
+    try:
+        while True:
+            next(steps)
+    except StopIteration as end:
+        return end.value
+
+
+async def health(kit):
+    state, now_ns = kit.server.context.state, kit.server.context.clock.now_ns()
+    [stub] = (await kit.call(methods.JOB_LIST, m.JobListRequest())).jobs
+    [row] = TABLES["jobs"].read(state, ViewSpec(), None, now_ns)
+    assert result_of(Counts(state).read(now_ns)).jobs == {stub.health: 1}
+    assert row[TABLES["jobs"].columns.index("status")] == stub.health
+    assert (await kit.call(methods.JOB_GET, m.IdQuery(id="web"))).health == stub.health
+    assert (await kit.why("web")).health == stub.health
+    return stub.health
+
+
+async def deployed(kit, node, job):
+    """Run a job until its deployment has succeeded."""
+    version = (await kit.run(job)).version
+    state = kit.server.context.state
+    await kit.until("its allocations", lambda: {each.job_version for each in kit.live("web")} == {version})
+    for alloc in kit.live("web"):
+        await kit.report(node, alloc, ClientStatus.RUNNING, healthy=True)
+    await kit.until("success", lambda: state.job_version("default", "web", version).stable)
+
+
+async def test_a_job_that_fits_nowhere_is_blocked_and_keeps_its_status(kit):
+    await kit.node()
+    await kit.run_and_settle(make_job(count=3, task=HUGE))
+    assert await health(kit) == "blocked" and (await kit.why("web")).status == "running"
+
+
+async def test_from_the_placement_to_the_stop(kit):
+    node = await kit.node()
+    await kit.run_and_settle(make_job())
+    assert await health(kit) == "pending"
+    await kit.report(node, kit.live("web")[0], ClientStatus.RUNNING)
+    assert await health(kit) == "deploying"
+    await deployed(kit, node, make_job())
+    assert await health(kit) == "healthy"
+    await kit.report(node, kit.live("web")[0], ClientStatus.FAILED)
+    assert await health(kit) == "failed"
+    await kit.call(methods.JOB_DEREGISTER, m.JobDeregisterRequest(id="web"))
+    assert await health(kit) == "stopped"
+
+
+@pytest.mark.parametrize(
+    ("job", "expected"),
+    [
+        (make_job(count=0), "idle"),
+        (make_job(type=JobType.BATCH, parameterized_job=ParameterizedConfig()), "idle"),
+        (make_job(type=JobType.SYSTEM), "pending"),
+        (make_job(type=JobType.BATCH), "blocked"),
+    ],
+)
+async def test_no_job_is_healthy_without_a_node(kit, job, expected):
+    if eval_id := (await kit.run(job)).eval_id:
+        await kit.settled(eval_id)
+    assert await health(kit) == expected
+
+
+async def test_a_group_that_does_not_fit_degrades_its_job_until_it_is_removed(kit):
+    node = await kit.node()
+    job = make_job(group={"update": UpdateStrategy(max_parallel=0)})
+    big = replace(make_job(task=HUGE).task_groups[0], name="big")
+    await kit.run_and_settle(replace(job, task_groups=(*job.task_groups, big)))
+    await kit.report(node, kit.live("web")[0], ClientStatus.RUNNING)
+    assert await health(kit) == "degraded"
+    await kit.run_and_settle(job)
+    assert await health(kit) == "healthy"
+
+
+def restarting(now_ns):
+    events = (words.received(now_ns), words.started(now_ns), words.restarting(now_ns, 0, "x"))
+    return TaskState(restarts=1, last_restart_ns=now_ns, started_at_ns=now_ns, events=events)
+
+
+def test_the_shortest_restart_is_found_in_packed_states():
+    assert mentions_restart(pack_states({"t": restarting(time.time_ns())}))
+
+
+async def test_a_crash_loop_is_seen_also_after_a_snapshot_and_ends_by_itself(kit):
+    node = await kit.node()
+    await deployed(kit, node, make_job())
+    [alloc], state = kit.live("web"), kit.server.context.state
+    crashed = restarting(time.time_ns())
+    await kit.report(node, alloc, ClientStatus.RUNNING, state=crashed)
+    assert await health(kit) == "restarting"
+    later_ns = state.time_ns + 3600 * NS_PER_S
+    assert State.restore(state.snapshot().pieces()).restarting(("default", "web"), later_ns) == [alloc.id]
+    await kit.report(node, alloc, ClientStatus.RUNNING, state=replace(crashed, state=TaskStateName.RUNNING))
+    assert await health(kit) == "restarting" and not state.restarting(("default", "web"), later_ns)
+
+
+async def test_failing_checks_count(kit):
+    node = await kit.node()
+    await deployed(kit, node, make_job(count=2))
+    services = kit.server.context.state.services
+
+    def report(alloc, status):
+        facts = {"namespace": "default", "job_id": "web", "alloc_id": alloc.id, "node_id": node.id}
+        services.put(alloc.id, [ServiceInstance(id=alloc.id, service_name="web", status=status, **facts)], 1)
+
+    for status, expected in (
+        (Health.FAILING, ["degraded", "unhealthy"]),
+        (Health.PASSING, ["degraded", "healthy"]),
+    ):
+        for alloc, word in zip(kit.live("web"), expected, strict=True):
+            report(alloc, status)
+            assert await health(kit) == word
+
+
+async def test_a_failed_first_deployment_is_reported_although_its_tasks_run(kit):
+    node = await kit.node()
+    await kit.run_and_settle(make_job(group={"reschedule_policy": NEVER}))
+    late = words.unhealthy(1, "Not healthy within healthy_deadline: 't' is starting: Missing: variable a/b")
+    await kit.report(node, kit.live("web")[0], ClientStatus.RUNNING, healthy=False, event=late)
+    await kit.until("the failure", lambda: not kit.server.context.state.active_deployments())
+    answer = await kit.why("web")
+    assert not answer.ok and answer.headline.startswith("the deployment of version 0 failed. Cause: ")
+    assert "Missing: variable a/b" in answer.headline and await health(kit) == "degraded"
+
+
+async def test_a_revert_is_reported_with_its_cause_until_the_next_version(kit):
+    node, state = await kit.node(), kit.server.context.state
+    group = {"update": UpdateStrategy(canary=1, auto_revert=True), "reschedule_policy": NEVER}
+    await deployed(kit, node, make_job(group=group))
+    await kit.run_and_settle(make_job(group=group, task={"env": {"RELEASE": "sick"}}))
+    [canary] = [each for each in kit.live("web") if each.job_version == 1]
+    broken = TaskEvent(
+        type=EventType.SETUP_FAILURE, time_ns=1, display_message="a:1:4: no key\n  {{ x }}\n     ^"
+    )
+    await kit.report(node, canary, ClientStatus.FAILED, healthy=False, event=broken)
+    await kit.until("the revert", lambda: [each.job_version for each in kit.live("web")] == [2])
+    await kit.report(node, kit.live("web")[0], ClientStatus.RUNNING, healthy=True)
+    await kit.until("its deployment", lambda: not state.active_deployments())
+    headline = (await kit.why("web")).headline
+    assert headline.startswith("the deployment of version 1 failed, and the job was reverted to version 0")
+    assert "task 't': a:1:4: no key)" in headline and await health(kit) == "reverted"
+    assert (await kit.call(methods.JOB_GET, m.IdQuery(id="web"))).health_description == headline
+    await deployed(kit, node, make_job(group=group, priority=60))
+    assert await health(kit) == "healthy"
+
+
+async def test_the_place_of_an_error_keeps_its_lines_in_job_why(kit):
+    node = await kit.node()
+    await kit.run_and_settle(make_job())
+    broken = TaskEvent(
+        type=EventType.SETUP_FAILURE, time_ns=1, display_message="a:1:4: no key\n  {{ x }}\n     ^"
+    )
+    await kit.report(node, kit.live("web")[0], ClientStatus.PENDING, event=broken)
+    first, *source = (await kit.why("web")).groups[0].lines[:3]
+    assert first.endswith("Setup Failure: a:1:4: no key") and source == ["  {{ x }}", "     ^"]
+
+
+async def test_the_source_outlives_scaling_and_a_stop(kit):
+    async def source():
+        return (await kit.call(methods.JOB_SOURCE, m.JobSourceRequest(id="web"))).submission
+
+    job, text = make_job(count=2, type=JobType.BATCH), JobSource(source="job {}", variables={"a": "b"})
+    await kit.call(methods.JOB_REGISTER, m.JobRegisterRequest(job=job, submission=text))
+    # more often than versions are kept
+    for count in (*range(3, 12), 2, 5):
+        await kit.call(methods.JOB_SCALE, m.JobScaleRequest(job_id="web", count=count))
+        assert await source() == replace(text, written_counts={"g": 2} if count != 2 else {})
+    changed = m.JobRegisterRequest(job=replace(job, priority=60), submission=text, preserve_counts=True)
+    await kit.call(methods.JOB_REGISTER, changed)
+    await kit.call(methods.JOB_DEREGISTER, m.JobDeregisterRequest(id="web"))
+    assert await source() == replace(text, written_counts={"g": 2})
+
+
+@pytest.mark.parametrize(
+    "method", [methods.JOB_LIST, methods.ALLOC_LIST, methods.EVAL_LIST, methods.DEPLOYMENT_LIST]
+)
+async def test_a_list_of_a_misspelt_namespace_is_an_error(kit, method):
+    with pytest.raises(NotFound, match="there is no namespace 'prdo'; there are: default"):
+        await kit.call(method, method.request(namespace="prdo"))
+    await kit.call(method, method.request(namespace="*"))

@@ -1,0 +1,151 @@
+"""The view stream: people see the part of a table that they look at, and what changes in it."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
+import pytest
+
+from daemon.model.base import decode, encode
+from daemon.model.enums import ClientStatus, JobType
+from daemon.model.policies import ReschedulePolicy
+from daemon.rpc import messages as m
+from daemon.rpc import methods
+from daemon.rpc.calls.views import ViewFrame, ViewRequest, ViewSpec
+from tests.support.clusterkit import Host, MemoryConnection, Network
+from tests.support.serverkit import Kit, make_job, make_node
+
+
+class Screen:
+    """A client of the stream."""
+
+    def __init__(self, stream):
+        self._stream = stream
+        self._serial = 0
+
+    async def frame(self):
+        data = await self._stream.recv()
+        assert data is not None
+        return decode(data, ViewFrame)
+
+    async def look(self, **spec):
+        """The first frame that answers this spec."""
+        self._serial += 1
+        await self._stream.send(encode(ViewSpec(serial=self._serial, **spec)))
+        while (frame := await self.frame()).serial != self._serial:
+            pass
+        return frame
+
+    async def until(self, condition):
+        while not condition(frame := await self.frame()):
+            pass
+        return frame
+
+
+@pytest.fixture
+async def kit() -> AsyncIterator[Kit]:
+    kit = await Kit().start()
+    yield kit
+    await kit.close()
+
+
+@asynccontextmanager
+async def screen(kit, **spec):
+    network = Network()
+    host = Host(network, "a")
+    host.dispatcher = kit.dispatcher
+    network.hosts["a"] = host
+    async with MemoryConnection(host, "a").stream(
+        methods.VIEW_STREAM, ViewRequest(spec=ViewSpec(**spec))
+    ) as stream:
+        yield Screen(stream)
+
+
+def column(frame, name):
+    at = frame.columns.index(name)
+    return [row[at] for row in frame.rows]
+
+
+async def test_a_table_is_searched_sorted_and_cut(kit):
+    for number in range(12):
+        await kit.run(make_job(f"job-{number:02}", count=number % 3 + 1))
+    async with screen(kit, count=5) as watched:
+        first = await watched.frame()
+        assert column(first, "id") == [f"job-{number:02}" for number in range(5)]
+        assert (first.matching, first.total, first.overview.jobs) == (12, 12, {"pending": 12})
+        frame = await watched.look(sort="wanted", reverse=True, count=3, key="job-04")
+        assert column(frame, "wanted") == [3, 3, 3] and 4 <= frame.position < 8
+        frame = await watched.look(search="JOB-0[13]", count=50)
+        assert column(frame, "id") == ["job-01", "job-03"] and frame.total == 12
+        frame = await watched.look(search="JOB-0", invert=True, count=50)
+        assert column(frame, "id") == ["job-10", "job-11"]
+        # no regular expression, so it is taken as it is
+        assert not (await watched.look(search="job-0[", count=50)).rows
+        assert (await watched.look(table="dragons")).problem == "there is no table 'dragons'"
+
+
+async def test_changes_are_sent_as_they_come(kit):
+    async with screen(kit, table="allocs") as watched:
+        assert not (await watched.frame()).rows
+        node = await kit.node()
+        await kit.run_and_settle(make_job("web", count=2))
+        frame = await watched.until(lambda frame: len(frame.rows) == 2)
+        assert column(frame, "status") == ["pending", "pending"] and column(frame, "job") == ["web", "web"]
+        for alloc in kit.allocs("web"):
+            await kit.report(node, alloc, "running")
+        await watched.until(lambda frame: column(frame, "status") == ["running", "running"])
+        frame = await watched.look(table="nodes")
+        assert column(frame, "status") == ["ready"] and column(frame, "allocs") == [2]
+        assert column(frame, "cpu") == [5] and frame.overview.allocs == {"running": 2}
+        assert [each.text for each in frame.lately] == ["job web has version 0", "node n1 is ready"]
+        for table, found in (("evals", "complete"), ("deployments", "running")):
+            assert found in column(await watched.look(table=table), "status")
+
+
+async def test_what_belongs_to_a_job_or_a_node(kit):
+    one, two = await kit.node("n1"), await kit.node("n2")
+    for name in ("a", "b"):
+        await kit.run_and_settle(make_job(name, count=2))
+    async with screen(kit) as watched:
+        frame = await watched.look(table="allocs", job="a")
+        assert column(frame, "job") == ["a", "a"]
+        on = [len((await watched.look(table="allocs", node=node.id)).rows) for node in (one, two)]
+        assert sum(on) == 4
+        assert set(column(await watched.look(table="evals", job="b"), "job")) == {"b"}
+
+
+async def test_a_follower_shows_the_same():
+    network = Network()
+    try:
+        hosts = await network.three()
+        leader = await network.leader()
+        await leader.call(methods.NODE_REGISTER, m.NodeRegisterRequest(node=make_node()))
+        follower = next(host for host in hosts if host is not leader)
+        async with follower.stream(methods.VIEW_STREAM, ViewRequest(spec=ViewSpec(table="nodes"))) as stream:
+            frame = await Screen(stream).until(lambda frame: frame.rows and frame.leader)
+            assert (frame.server, frame.leader) == (follower.config.name, leader.name)
+    finally:
+        await network.close()
+
+
+@pytest.mark.parametrize(("status", "missing"), [("complete", 0), ("failed", 1)])
+async def test_batch_work_is_missing_only_when_it_has_failed_for_good(kit, status, missing):
+    node = await kit.node()
+    never = ReschedulePolicy(attempts=0, unlimited=False)
+    await kit.run_and_settle(make_job("report", type=JobType.BATCH, group={"reschedule_policy": never}))
+    async with screen(kit) as watched:
+        assert column(await watched.frame(), "missing") == [0]
+        await kit.report(node, kit.allocs("report")[0], ClientStatus(status))
+        frame = await watched.until(lambda frame: column(frame, "status") == [status])
+        assert column(frame, "missing") == column(frame, "wanted") == [missing]
+
+
+async def test_a_system_job_is_wanted_on_each_node(kit):
+    for name in ("n1", "n2", "n3"):
+        await kit.node(name)
+    await kit.run_and_settle(make_job("agent", type=JobType.SYSTEM))
+    async with screen(kit) as watched:
+        frame = await watched.frame()
+        assert column(frame, "wanted") == [3]
+        assert [each.status for each in frame.servers] == ["alive"]

@@ -1,0 +1,181 @@
+"""The terminal UI against a real server: what it shows is what the server has, and what it does takes effect."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from contextlib import asynccontextmanager
+
+import pytest
+from textual.widgets import TextArea
+
+from daemon.cli.settings import Settings
+from daemon.rpc.address import Address
+from daemon.rpc.calls.views import KnownServer
+from daemon.rpc.listener import Listener
+from daemon.server.config import ServerConfig
+from daemon.server.views.watching import Views
+from tests.support.serverkit import Kit, make_job
+from tests.unit.tui.screen import seen
+from tui.app import Tui
+
+
+@pytest.fixture
+async def kit(tmp_path):
+    kit = await Kit(ServerConfig(data_dir=None, name="first")).start()
+    listener = Listener(kit.dispatcher)
+    kit.address = await listener.start(Address("ipc", str(tmp_path / "agent.sock")))
+    yield kit
+    await listener.close()
+    await kit.close()
+
+
+class Live:
+    """Presses keys, and waits until the screen shows something."""
+
+    def __init__(self, app, pilot):
+        self.app = app
+        self._pilot = pilot
+
+    async def press(self, *keys):
+        for key in keys:
+            await self._pilot.press(key)
+
+    async def shows(self, *words, limit_s=20.0):
+        until = time.monotonic() + limit_s
+        while not all(word in seen(self.app) for word in words):
+            assert time.monotonic() < until, f"waited for {words}:\n{seen(self.app)}"
+            await asyncio.sleep(0.05)
+        return seen(self.app)
+
+    async def shows_no_more(self, words, limit_s=20.0):
+        until = time.monotonic() + limit_s
+        while words in seen(self.app):
+            assert time.monotonic() < until, seen(self.app)
+            await asyncio.sleep(0.05)
+
+
+@asynccontextmanager
+async def watching(kit):
+    app = Tui(Settings(address=kit.address))
+    async with app.run_test(size=(110, 30), notifications=True) as pilot:
+        yield Live(app, pilot)
+
+
+async def test_a_job_is_watched_explained_and_stopped(kit):
+    await kit.node("n1")
+    async with watching(kit) as live:
+        await live.shows("Nodes", "1 ready")
+        await kit.run_and_settle(make_job("web", count=2))
+        await live.shows("web", "0/2")
+        await live.press("2", "enter")
+        await live.shows("ID", "= web", "Summary")
+        await live.press("tab")
+        await live.shows('Job "web"')
+        await live.press("tab")
+        await live.shows("web.g[0]", "web.g[1]")
+        await live.press("K")
+        await live.shows("Stop job web?")
+        await live.press("y")
+        await kit.until("its end", lambda: kit.server.context.state.job("default", "web").stop)
+        await live.press("escape")
+        await live.shows("stopped")
+
+
+def job_file(count):
+    return f"""job "web" {{
+  type = "batch"
+  parameterized {{}}
+  group "g" {{
+    count = {count}
+    task "t" {{
+      driver = "raw_exec"
+      config {{ command = "/bin/true" }}
+    }}
+  }}
+}}
+"""
+
+
+async def test_the_editor_never_undoes_a_change_of_somebody_else_without_asking(kit, tmp_path):
+    def stored():
+        return kit.server.context.state.job("default", "web")
+
+    async def submit(count):
+        (tmp_path / "web.hcl").write_text(job_file(count))
+        return [lines async for lines in live.app.runner.follow(("job", "run", str(tmp_path / "web.hcl")))]
+
+    async def run(count):
+        live.app.page.query_one(TextArea).text = job_file(count)
+        await live.press("f4")
+
+    async with watching(kit) as live:
+        await submit(1)
+        await live.press("2")
+        await live.shows("web")
+        await live.press("e")
+        await live.shows("count = 1")
+        # the editor's own runs are no conflict
+        for count in (2, 3):
+            await run(count)
+            await kit.until("the run", lambda count=count: stored().task_groups[0].count == count, 20)
+        await submit(7)
+        await run(4)
+        await live.shows("The job was changed", "version 3")
+        # a change while the question is open is refused by the servers
+        await submit(8)
+        await live.press("y")
+        await live.shows("conflicting job modify index")
+        assert stored().task_groups[0].count == 8
+        await run(4)
+        await live.shows("version 4")
+        await live.press("y")
+        await kit.until("the run", lambda: stored().task_groups[0].count == 4, 20)
+
+
+async def test_servers_and_events(kit):
+    async with watching(kit) as live:
+        await live.press("8")
+        await live.shows("1 server in global", "leader", "Term")
+        await live.press("9")
+        await live.shows("Events")
+        await kit.node("n7")
+        await live.shows("Node", "n7", "ready")
+        await kit.node("n8")
+        assert "n8" in (await live.shows("n8")).splitlines()[3] and live.app.page.grid.cursor == 0
+
+
+async def test_an_error_of_the_server_is_shown(kit):
+    async with watching(kit) as live:
+        await kit.run(make_job("web"))
+        await live.press("2")
+        await live.shows("web")
+        # the servers refuse this: the job is not stopped
+        await live.press("m", "up", "up", "enter")
+        await live.shows("is not stopped")
+
+
+async def test_another_agent_is_found_when_this_one_comes_back(kit):
+    async with watching(kit) as live:
+        await live.shows("leader first")
+        real = kit.address
+        live.app.connect(f"{real}.gone", "")
+        await live.shows("no agent answers")
+        live.app.runner.settings.address = real
+        await live.shows_no_more("no agent answers")
+
+
+async def test_another_server_takes_over_as_soon_as_the_first_one_has_ended(kit, tmp_path, monkeypatch):
+    known = (KnownServer(name="other", address=kit.address, status="alive"),)
+    monkeypatch.setattr(Views, "_known_servers", lambda self: known)
+    # it must not take the silence to find out
+    monkeypatch.setattr("tui.feed.SILENCE_S", 3600)
+    first = Listener(kit.dispatcher)
+    app = Tui(Settings(await first.start(Address("ipc", str(tmp_path / "first.sock"))), "operator.key"))
+    async with app.run_test(size=(110, 30)) as pilot:
+        live = Live(app, pilot)
+        await live.shows("leader first")
+        await first.close()
+        await kit.node("n1")
+        await live.shows("1 ready")
+        assert app.runner.settings.address == kit.address

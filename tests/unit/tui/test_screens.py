@@ -1,0 +1,60 @@
+"""Every page of the terminal UI as it looks at two sizes. `ENCAMP_REWRITE=1` writes the screens again."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+import pytest
+
+from tests.unit.tui.screen import seen, stage
+
+SCREENS = Path(__file__).with_name("screens")
+#: name -> the keys that lead there.
+PAGES = {
+    "overview": (),
+    "jobs": ("2",),
+    "job": ("2", "enter"),
+    "job-why": ("2", "j", "enter", "tab"),
+    "job-allocations": ("2", "enter", "tab", "tab"),
+    "allocations": ("3",),
+    "allocation": ("3", "enter"),
+    "logs": ("3", "l"),
+    "nodes": ("4",),
+    "node": ("4", "enter"),
+    "topology": ("5",),
+    "evaluations": ("6",),
+    "deployments": ("7",),
+    "servers": ("8",),
+    "members-lan": ("8", "tab"),
+    "members-wan": ("8", "tab", "tab"),
+    "connections": ("C",),
+    "services": ("0",),
+    "events": ("9",),
+    "evaluation": ("6", "enter"),
+    "rollout": ("7", "enter"),
+    "job-deployments": ("2", "enter", "tab", "tab", "tab", "tab"),
+    "node-allocations": ("4", "enter", "tab"),
+    "files": ("3", "F"),
+    "editor": ("2", "e"),
+    "regions": ("at",),
+    "palette": ("ctrl+p",),
+    "marked": ("2", "space", "j", "space"),
+    "question-about-several": ("2", "space", "j", "space", "K"),
+    "help": ("question_mark",),
+    "menu": ("2", "m"),
+    "question": ("2", "K"),
+}
+
+
+@pytest.mark.parametrize("size", [(80, 24), (120, 40)], ids=lambda size: f"{size[0]}x{size[1]}")
+@pytest.mark.parametrize("name", PAGES)
+async def test_a_page_looks_as_it_did(name, size):
+    async with stage(size) as hands:
+        await hands.press(*PAGES[name])
+        found = seen(hands.app)
+    path = SCREENS / f"{name}-{size[0]}x{size[1]}.txt"
+    if os.environ.get("ENCAMP_REWRITE"):
+        path.parent.mkdir(exist_ok=True)
+        path.write_text(f"{found}\n")
+    assert f"{found}\n" == path.read_text()
