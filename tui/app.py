@@ -18,10 +18,10 @@ from textual.app import App
 from textual.binding import Binding, BindingType
 from textual.events import Event, Key, Paste
 
+from daemon.api.views import ViewFrame, ViewSpec
 from daemon.cli.settings import Settings
 from daemon.cli.text import clean
 from daemon.model.errors import EncampError
-from daemon.rpc.calls.views import ViewFrame, ViewSpec
 from tui.actions import by_id, call_of, possible
 from tui.commands import Runner
 from tui.dialogs import Confirm, Menu, help_text, keys_of
@@ -332,8 +332,8 @@ class Tui(App[None]):
 
     async def _with_task(self, target: Mapping[str, str], work: Callable[[str], None]) -> None:
         """Do something with a task of the allocation. If it has several, ask which."""
+        from daemon.api.allocs import ALLOC_GET
         from daemon.cli.alloc_choice import task_names
-        from daemon.rpc.calls.allocs import ALLOC_GET
 
         try:
             found = await self.runner.ask(ALLOC_GET, target["namespace"], id=target["alloc"])

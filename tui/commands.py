@@ -18,6 +18,7 @@ from typing import Any, TypeVar
 
 import click
 
+from daemon.api.operation import Operation
 from daemon.cli import connect
 from daemon.cli.console import Console
 from daemon.cli.framework import load
@@ -25,7 +26,6 @@ from daemon.cli.registry import TABLE, Entry
 from daemon.cli.session import ConnectionPort, Session
 from daemon.cli.settings import Settings
 from daemon.model.errors import DeadlineExceeded, EncampError, Unavailable
-from daemon.rpc.method import Method
 
 A = TypeVar("A")
 
@@ -132,7 +132,7 @@ class Runner:
         """The same in a thread."""
         return await self._in_thread(lambda: self.call(words, namespace))
 
-    async def ask(self, method: Method[Any, A], namespace: str = "", **fields: Any) -> A:
+    async def ask(self, method: Operation[Any, A], namespace: str = "", **fields: Any) -> A:
         """The answer to one call. Raises: EncampError."""
         return await self._in_thread(
             lambda: self._session(Recorder(), self._settings(namespace)).call(method, **fields)

@@ -21,9 +21,9 @@ from textual.containers import Vertical
 from textual.widget import Widget
 from textual.widgets import TextArea
 
+from daemon.api.jobs import JOB_GET, JOB_SOURCE
 from daemon.model.errors import EncampError, NotFound
 from daemon.model.job import Job, JobSource
-from daemon.rpc.calls.jobs import JOB_GET, JOB_SOURCE
 from tui.dialogs import Confirm
 from tui.lines import Lines
 from tui.output import Pane

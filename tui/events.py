@@ -9,10 +9,10 @@ from collections import defaultdict, deque
 from collections.abc import Mapping
 from typing import Any
 
+from daemon.api.agent import EVENT_STREAM, EventStreamRequest
 from daemon.cli import connect
 from daemon.cli.settings import Settings
 from daemon.model.errors import EncampError, Unavailable
-from daemon.rpc.calls.agent import EVENT_STREAM, EventStreamRequest
 from tui.output import Pane
 from tui.own_rows import OwnRowsPage
 from tui.tables import Row

@@ -14,11 +14,11 @@ from contextlib import suppress
 
 from msgspec.structs import replace
 
+from daemon.api.views import VIEW_STREAM, ViewFrame, ViewRequest, ViewSpec
 from daemon.cli import connect
 from daemon.cli.settings import Settings
 from daemon.model.base import decode, encode
 from daemon.model.errors import EncampError, Unavailable
-from daemon.rpc.calls.views import VIEW_STREAM, ViewFrame, ViewRequest, ViewSpec
 
 #: seconds without a frame after which the connection is given up; the server sends one every 5 s at least.
 SILENCE_S = 15.0

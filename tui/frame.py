@@ -8,9 +8,9 @@ from datetime import datetime, tzinfo
 
 from rich.text import Text
 
+from daemon.api.views import ViewFrame
 from daemon.cli.text import clean, span
 from daemon.model.enums import JobHealth
-from daemon.rpc.calls.views import ViewFrame
 from tui.actions import ACTIONS, Action
 from tui.dialogs import keys_of
 from tui.words import status, trend

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from daemon.rpc.calls.views import ViewFrame, ViewSpec
+from daemon.api.views import ViewFrame, ViewSpec
 from tui.page import NO_ROWS, Page
 from tui.tables import Row
 from tui.words import pattern_of

@@ -14,9 +14,9 @@ from textual.screen import Screen
 from textual.widget import Widget
 from textual.widgets import Input, Static
 
+from daemon.api.views import ViewFrame, ViewSpec
 from daemon.cli.registry import TABLE
 from daemon.model.errors import EncampError
-from daemon.rpc.calls.views import ViewFrame, ViewSpec
 from tui import frame as draw
 from tui.actions import ACTIONS, TAKE_TEXT, bindings_of, by_id
 from tui.grid import MARGIN, Grid

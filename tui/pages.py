@@ -11,8 +11,8 @@ from textual.binding import BindingType
 from textual.containers import Container
 from textual.widgets import Static
 
+from daemon.api.views import ViewFrame
 from daemon.cli.text import many
-from daemon.rpc.calls.views import ViewFrame
 from tui import frame as draw
 from tui.actions import bindings_of
 from tui.grid import Grid

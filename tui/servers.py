@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from daemon.api.autopilot import SERVER_MEMBERS, MembersResponse
 from daemon.cli.text import many, span
 from daemon.model.errors import EncampError
 from daemon.model.server import ServerHealth
-from daemon.rpc.calls.autopilot import SERVER_MEMBERS, MembersResponse
 from tui.output import Pane
 from tui.own_rows import OwnRowsPage
 from tui.tables import Row

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from daemon.api.regions import REGION_LIST
 from daemon.cli.text import clean
 from daemon.model.errors import EncampError
-from daemon.rpc.calls.regions import REGION_LIST
 from tui.dialogs import Menu
 from tui.words import fit
 

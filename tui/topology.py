@@ -12,8 +12,8 @@ from textual.binding import BindingType
 from textual.strip import Strip
 from textual.widget import Widget
 
+from daemon.api.views import ViewFrame
 from daemon.cli.text import many
-from daemon.rpc.calls.views import ViewFrame
 from tui import heat
 from tui.actions import bindings_of
 from tui.output import Pane

@@ -9,17 +9,17 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from daemon.api.allocs import ALLOC_GET
+from daemon.api.autopilot import SERVER_MEMBERS, MembersResponse
+from daemon.api.jobs import JOB_GET, JOB_SOURCE
+from daemon.api.operation import Operation
+from daemon.api.regions import REGION_LIST, Region
+from daemon.api.views import KnownServer, Lately, Overview, ViewFrame, ViewSpec
 from daemon.cli.settings import Settings
 from daemon.model.alloc import Allocation
 from daemon.model.job import Job, JobSource
 from daemon.model.server import ServerHealth
 from daemon.model.tasks import TaskState
-from daemon.rpc.calls.allocs import ALLOC_GET
-from daemon.rpc.calls.autopilot import SERVER_MEMBERS, MembersResponse
-from daemon.rpc.calls.jobs import JOB_GET, JOB_SOURCE
-from daemon.rpc.calls.regions import REGION_LIST, Region
-from daemon.rpc.calls.views import KnownServer, Lately, Overview, ViewFrame, ViewSpec
-from daemon.rpc.method import Method
 from daemon.server.views.tables import TABLES
 from tui.app import Tui
 from tui.events import EventsPage
@@ -282,7 +282,7 @@ class StageRunner:
             return json.dumps(_files())
         return WHY if "why" in words else "\n".join(["$ encamp " + " ".join(words), "", *WHY.splitlines()])
 
-    async def ask(self, method: Method[Any, Any], namespace: str = "", **fields: Any) -> Any:
+    async def ask(self, method: Operation[Any, Any], namespace: str = "", **fields: Any) -> Any:
         """The answer to a call."""
         alloc = Allocation(
             id=fields.get("id", ""),

@@ -19,33 +19,33 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import msgspec
 
 from daemon.agent.advertise import advertised
-from daemon.agent.blank import blank_plugins
 from daemon.agent.endpoints import AgentEndpoints
-from daemon.agent.http_door import HttpDoor
+from daemon.agent.http_listener import HttpListener
 from daemon.agent.keys import AgentKeys, enroller, load_keys, wrapping_keys
 from daemon.agent.logs import MonitorHandler, set_level
 from daemon.agent.metrics.telemetry import Telemetry
 from daemon.agent.notify import Notifier
+from daemon.agent.redact import blank_plugins
 from daemon.agent.relay import relay_all
 from daemon.agent.reload import accept, pending
 from daemon.agent.roles import node_config, server_config
 from daemon.agent.socket_claim import WellKnownName, socket_path
+from daemon.api import catalog as api
+from daemon.api.catalog import OPERATIONS
+from daemon.api.operation import Operation
 from daemon.config.settings import AgentConfig
 from daemon.jobspec import driverconfig
 from daemon.model.base import decode, encode
 from daemon.model.errors import DeadlineExceeded, Unavailable
 from daemon.node.agent import NodeAgent
 from daemon.node.identity import load_identity
-from daemon.rpc import messages as m
 from daemon.rpc.address import Address, host_port, parse_address
 from daemon.rpc.client import Client
+from daemon.rpc.discovery import Discovery
 from daemon.rpc.dispatch import Caller, Dispatcher
-from daemon.rpc.listener import Listener
-from daemon.rpc.method import Method
-from daemon.rpc.methods import METHODS
 from daemon.rpc.peer import Peer
 from daemon.rpc.stream import Stream
-from daemon.rpc.whereabouts import Whereabouts
+from daemon.rpc.transport.listener import Listener
 from plugins.hosts.hosts import RECORDS, Hosts
 from plugins.manager import PluginManager
 from plugins.private import private_directory
@@ -66,7 +66,7 @@ class LocalServer:
     def __init__(self, dispatcher: Dispatcher) -> None:
         self._dispatcher = dispatcher
 
-    async def call(self, method: Method[Q, A], request: Q, *, timeout_s: float = 10.0) -> A:
+    async def call(self, method: Operation[Q, A], request: Q, *, timeout_s: float = 10.0) -> A:
         """Call a method of the server role, with the same encoding and timeouts as over the network."""
         try:
             async with asyncio.timeout(timeout_s):
@@ -89,7 +89,7 @@ class Agent:
         self._listeners: list[Listener] = []
         self._client: Client | None = None
         #: where the servers of a node without the server role are.
-        self._places: Whereabouts | None = None
+        self._places: Discovery | None = None
         self._server: Any = None
         self._node: NodeAgent | None = None
         #: the processes of plugins of third parties.
@@ -103,7 +103,7 @@ class Agent:
         #: sends consensus messages to the other servers.
         self._sockets: RaftSockets | None = None
         self.address = ""
-        self._http = HttpDoor(config)
+        self._http = HttpListener(config)
         #: path of the agent's own ipc socket.
         self.address_of_ipc = ""
         self._telemetry = Telemetry(config, notifier or Notifier({}), lambda: (self._server, self._node))
@@ -163,7 +163,7 @@ class Agent:
 
     async def _connect(self) -> None:
         """Connect to a server, for a node without the server role in this process."""
-        places = self._places = Whereabouts(self.config.client.servers)
+        places = self._places = Discovery(self.config.client.servers)
         mine = Dispatcher()
         node = node_config(self.config, self.data_dir)
         private_directory(node.state_path)
@@ -306,10 +306,10 @@ class Agent:
             for wait in waits:
                 wait.cancel()
 
-    def _describe(self) -> m.AgentSelfResponse:
+    def _describe(self) -> api.AgentSelfResponse:
         from encamp import __version__
 
-        return m.AgentSelfResponse(
+        return api.AgentSelfResponse(
             name=self.config.name,
             region=self.config.region,
             datacenter=self.config.datacenter,
@@ -373,7 +373,7 @@ class _Local:
 def serve_node_methods(dispatcher: Dispatcher, node: NodeAgent) -> None:
     """Serve the node's methods to the server, which calls them over the node's own connection."""
     for name, handler in node.endpoints.handlers.items():
-        method = METHODS[name]
+        method = OPERATIONS[name]
         if method.stream:
 
             async def stream(request: Any, stream: Stream, caller: Caller, handler: Any = handler) -> None:

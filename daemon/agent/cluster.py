@@ -16,14 +16,14 @@ from daemon.config.settings import AgentConfig
 from daemon.consensus.sockets import RaftSockets
 from daemon.rpc.address import host_port, parse_address
 from daemon.rpc.client import Client
+from daemon.rpc.discovery import resolve, resolve_all
 from daemon.rpc.dispatch import Dispatcher
-from daemon.rpc.names import resolve, resolve_all
 from daemon.server.config import ClusterConfig, ServerPorts
 from gossip import LAN, WAN, Check, Config, Gossip
 
 if TYPE_CHECKING:
     from daemon.rpc.cluster_key import ClusterSecrets
-    from daemon.server.cluster.pool import MakeGossip
+    from daemon.server.cluster.gossip_pool import MakeGossip
 
 #: seconds to wait for a connection to another server. The wait is short: if that server is dead, another leads soon.
 READY_S = 1.0

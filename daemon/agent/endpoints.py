@@ -10,9 +10,8 @@ from typing import Any
 
 from daemon.agent.logs import LEVELS, RECENT_MAX, JsonFormatter, MonitorHandler, TextFormatter
 from daemon.agent.stacks import stacks
+from daemon.api import catalog as api
 from daemon.model.errors import InvalidInput
-from daemon.rpc import messages as m
-from daemon.rpc import methods
 from daemon.rpc.dispatch import Caller, Dispatcher
 from daemon.rpc.stream import Stream
 
@@ -25,8 +24,8 @@ class AgentEndpoints:
 
     def __init__(
         self,
-        describe: Callable[[], m.AgentSelfResponse],
-        gather: Callable[[], Coroutine[Any, Any, list[m.Figure]]],
+        describe: Callable[[], api.AgentSelfResponse],
+        gather: Callable[[], Coroutine[Any, Any, list[api.Figure]]],
         monitor: MonitorHandler,
     ) -> None:
         self._describe = describe
@@ -35,25 +34,25 @@ class AgentEndpoints:
 
     def register_in(self, dispatcher: Dispatcher) -> None:
         """Register all handlers of this class."""
-        dispatcher.serve(methods.AGENT_SELF, self.self_)
-        dispatcher.serve(methods.AGENT_METRICS, self.metrics)
-        dispatcher.serve(methods.AGENT_STACKS, self.stacks)
-        dispatcher.serve_stream(methods.AGENT_MONITOR, self.monitor)
+        dispatcher.serve(api.AGENT_SELF, self.self_)
+        dispatcher.serve(api.AGENT_METRICS, self.metrics)
+        dispatcher.serve(api.AGENT_STACKS, self.stacks)
+        dispatcher.serve_stream(api.AGENT_MONITOR, self.monitor)
 
-    async def self_(self, request: m.Query, caller: Caller) -> m.AgentSelfResponse:
+    async def self_(self, request: api.Query, caller: Caller) -> api.AgentSelfResponse:
         """The name, roles, configuration and statistics of this agent."""
         return self._describe()
 
-    async def metrics(self, request: m.Query, caller: Caller) -> m.AgentMetricsResponse:
+    async def metrics(self, request: api.Query, caller: Caller) -> api.AgentMetricsResponse:
         """The current values of all metrics."""
         figures = tuple(await self._gather())
-        return m.AgentMetricsResponse(index=1, timestamp_ns=time.time_ns(), figures=figures)
+        return api.AgentMetricsResponse(index=1, timestamp_ns=time.time_ns(), figures=figures)
 
-    async def stacks(self, request: m.Query, caller: Caller) -> m.AgentStacksResponse:
+    async def stacks(self, request: api.Query, caller: Caller) -> api.AgentStacksResponse:
         """What the agent is doing right now."""
-        return m.AgentStacksResponse(index=1, text=stacks())
+        return api.AgentStacksResponse(index=1, text=stacks())
 
-    async def monitor(self, request: m.MonitorRequest, stream: Stream, caller: Caller) -> None:
+    async def monitor(self, request: api.MonitorRequest, stream: Stream, caller: Caller) -> None:
         """Stream new log lines, after a few recent ones."""
         level = LEVELS.get(request.log_level.upper())
         if level is None:

@@ -14,13 +14,12 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from daemon.api import catalog as api
 from daemon.config.settings import AgentConfig
 from daemon.model.errors import InvalidInput
-from daemon.rpc import messages as m
-from daemon.rpc import methods
 from daemon.rpc.keys import KEY_BYTES, Keys, Kind, join_proof, key_text, read_keys, write_private
 from daemon.rpc.peer import Peer
-from daemon.rpc.security import Credentials, operator_credentials, public_key
+from daemon.rpc.transport.curve import Credentials, operator_credentials, public_key
 
 if TYPE_CHECKING:
     from daemon.rpc.cluster_key import ClusterSecrets
@@ -120,7 +119,7 @@ def enroller(
 
     async def enrol(peer: Peer) -> None:
         proofs = tuple(join_proof(join, public, node_id) for join in get_keys().joins)
-        request = m.KeyEnrolRequest(key=public, node_id=node_id, name=name, proofs=proofs)
-        await peer.call(methods.KEY_ENROL, request, timeout_s=ENROL_S)
+        request = api.KeyEnrolRequest(key=public, node_id=node_id, name=name, proofs=proofs)
+        await peer.call(api.KEY_ENROL, request, timeout_s=ENROL_S)
 
     return enrol

@@ -10,8 +10,8 @@ from daemon.model.base import NS_PER_S
 from daemon.model.node import HostVolume, NodeReserved
 from daemon.node.config import ArtifactLimits, GcLimits, HostNetworkRule, NodeConfig
 from daemon.node.network.plan import Bridge
-from daemon.server.collect import Ages
 from daemon.server.config import BackupConfig, ServerConfig
+from daemon.server.gc.rules import Ages
 
 
 def server_config(config: AgentConfig, data_dir: Path) -> ServerConfig:

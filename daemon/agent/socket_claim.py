@@ -4,7 +4,7 @@ Theory: the socket belongs to the data_dir, so that several agents can run on on
 data_dir. If that path is too long for a unix socket (107 bytes), the socket lies next to the well-known path, and its
 name contains a hash of the data_dir. The first agent of a user also claims the well-known path with a symbolic link. If
 the agent behind a link is gone, another agent takes the link over. Each agent also has an entry next to the well-known
-path (daemon/rpc/agents.py).
+path (daemon/rpc/local_agents.py).
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ import os
 from contextlib import suppress
 from pathlib import Path
 
-from daemon.rpc import agents
+from daemon.rpc import local_agents
 from daemon.rpc.address import SOCKET_BYTES_MAX, SOCKET_NAME, default_socket
 
 
@@ -33,7 +33,7 @@ class WellKnownName:
     def __init__(self, target: Path, link: Path | None = None) -> None:
         self._target = target
         self._link = link or Path(default_socket(os.environ))
-        self._entry = Path(agents.entry(self._link, target))
+        self._entry = Path(local_agents.entry(self._link, target))
         self.held = False
 
     @property
@@ -48,12 +48,12 @@ class WellKnownName:
             self._entry.parent.mkdir(mode=0o700, exist_ok=True)
             for entry in self._entry.parent.iterdir():
                 # an agent that was killed has left its entry, and every command would try it
-                if not agents.answers(entry):
+                if not local_agents.answers(entry):
                     entry.unlink(missing_ok=True)
             self._point(self._entry)
             # after a crash the old link answers again, because we listen at its target
             is_foreign = self._link.is_symlink() and self._link.readlink() != self._target
-            if is_foreign and agents.answers(self._link):
+            if is_foreign and local_agents.answers(self._link):
                 return False
             self._point(self._link)
         except OSError:

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
+from daemon.api.allocs import ALLOC_GET, ALLOC_LIST
 from daemon.cli import resolve
 from daemon.cli.session import Session
 from daemon.model.alloc import Allocation
 from daemon.model.errors import InvalidInput, NotFound
 from daemon.model.job import Job
-from daemon.rpc.calls.allocs import ALLOC_GET, ALLOC_LIST
 
 
 def choose(

@@ -9,73 +9,73 @@ from typing import Any
 
 import click
 
+from daemon.api.operation import Operation
 from daemon.cli import connect
 from daemon.cli.framework import settings_of
 from daemon.model.errors import EncampError
-from daemon.rpc.method import Method
 
 _MOST = 200
 
 
 def jobs(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
     """Ids of jobs."""
-    from daemon.rpc.calls.job_list import JOB_LIST
+    from daemon.api.job_list import JOB_LIST
 
     return _ids(ctx, JOB_LIST, "jobs", incomplete)
 
 
 def allocs(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
     """Ids of allocations."""
-    from daemon.rpc.calls.allocs import ALLOC_LIST
+    from daemon.api.allocs import ALLOC_LIST
 
     return _ids(ctx, ALLOC_LIST, "allocations", incomplete)
 
 
 def evals(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
     """Ids of evaluations."""
-    from daemon.rpc.calls.allocs import EVAL_LIST
+    from daemon.api.allocs import EVAL_LIST
 
     return _ids(ctx, EVAL_LIST, "evaluations", incomplete)
 
 
 def deployments(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
     """Ids of deployments."""
-    from daemon.rpc.calls.deployments import DEPLOYMENT_LIST
+    from daemon.api.deployments import DEPLOYMENT_LIST
 
     return _ids(ctx, DEPLOYMENT_LIST, "deployments", incomplete)
 
 
 def nodes(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
     """Ids of nodes."""
-    from daemon.rpc.calls.nodes import NODE_LIST
+    from daemon.api.nodes import NODE_LIST
 
     return _ids(ctx, NODE_LIST, "nodes", incomplete)
 
 
 def services(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
     """Names of services."""
-    from daemon.rpc.calls.services import SERVICE_LIST
+    from daemon.api.services import SERVICE_LIST
 
     return _ids(ctx, SERVICE_LIST, "services", incomplete, key="service_name")
 
 
 def volumes(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
     """Ids of dynamic host volumes."""
-    from daemon.rpc.calls.volumes import VOLUME_LIST
+    from daemon.api.volumes import VOLUME_LIST
 
     return _ids(ctx, VOLUME_LIST, "volumes", incomplete)
 
 
 def variables(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
     """Paths of variables."""
-    from daemon.rpc.calls.variables import VARIABLE_LIST
+    from daemon.api.variables import VARIABLE_LIST
 
     return _ids(ctx, VARIABLE_LIST, "variables", incomplete, key="path")
 
 
 def servers(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
     """Names and ids of servers."""
-    from daemon.rpc.calls.autopilot import SERVER_MEMBERS
+    from daemon.api.autopilot import SERVER_MEMBERS
 
     try:
         with connect.session(settings_of(ctx), is_typed=False) as session:
@@ -86,7 +86,7 @@ def servers(ctx: click.Context, param: click.Parameter, incomplete: str) -> list
 
 
 def _ids(
-    ctx: click.Context, method: Method[Any, Any], field: str, incomplete: str, key: str = "id"
+    ctx: click.Context, method: Operation[Any, Any], field: str, incomplete: str, key: str = "id"
 ) -> list[str]:
     try:
         with connect.session(settings_of(ctx), is_typed=False) as session:

@@ -12,7 +12,7 @@ from daemon.cli.settings import Settings
 
 
 def _blocking(address: str, key_file: str) -> ConnectionPort:
-    from daemon.rpc.blocking import Connection
+    from daemon.rpc.sync_client import Connection
 
     connection: ConnectionPort = Connection.open(address or None, key_file=key_file)
     return connection

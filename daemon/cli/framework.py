@@ -320,3 +320,8 @@ def command(
 ) -> Callable[[Callable[..., Any]], click.Command]:
     """Declare a command."""
     return click.command(name, cls=Command, example=example, error_code=error_code, **settings)
+
+
+def wan_option(help_: str) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
+    """`-wan`: the command is about other regions, too."""
+    return option("-wan", "wan", is_flag=True, help=help_)

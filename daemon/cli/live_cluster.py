@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from daemon.api.allocs import ALLOC_LIST
+from daemon.api.job_list import JOB_LIST
+from daemon.api.jobs import JOB_VERSIONS
+from daemon.api.nodes import NODE_GET, NODE_LIST
+from daemon.api.operator import SCHEDULER_GET_CONFIG
 from daemon.cli.session import Session
-from daemon.rpc.calls.allocs import ALLOC_LIST
-from daemon.rpc.calls.job_list import JOB_LIST
-from daemon.rpc.calls.jobs import JOB_VERSIONS
-from daemon.rpc.calls.nodes import NODE_GET, NODE_LIST
-from daemon.rpc.calls.operator import SCHEDULER_GET_CONFIG
 
 if TYPE_CHECKING:
     from daemon.model.alloc import Allocation

@@ -12,10 +12,10 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
+from daemon.api.operation import Operation
 from daemon.cli.node_stream import NodeStream
 from daemon.cli.session import Session
 from daemon.cli.tail import WINDOW_BYTES, enough_lines, last_lines
-from daemon.rpc.method import Method
 
 BURST = 16
 QUIET_S = 0.3
@@ -92,7 +92,7 @@ def pump(sources: list[Source], until_s: float | None = None) -> None:
             sources[0].stream.poll(QUIET_S)
 
 
-def read_all(session: Session, method: Method[Any, Any], **fields: Any) -> bytes:
+def read_all(session: Session, method: Operation[Any, Any], **fields: Any) -> bytes:
     """All data of a stream; only for requests with a limited answer."""
     parts: list[bytes] = []
     with NodeStream(session, method, **fields) as stream:
@@ -101,7 +101,7 @@ def read_all(session: Session, method: Method[Any, Any], **fields: Any) -> bytes
     return b"".join(parts)
 
 
-def read_tail(session: Session, method: Method[Any, Any], lines: int, **fields: Any) -> bytes:
+def read_tail(session: Session, method: Operation[Any, Any], lines: int, **fields: Any) -> bytes:
     """The last lines of a log or file. Reads a growing part of its end, so that it fetches little more than needed."""
     window = WINDOW_BYTES
     while True:

@@ -10,9 +10,9 @@ import time
 from functools import partial
 from typing import Any
 
+from daemon.api.operation import Operation
 from daemon.cli.session import Session
 from daemon.model.errors import Unavailable
-from daemon.rpc.method import Method
 
 #: longest wait for a node, and the pause between two attempts.
 WAIT_S = 10.0
@@ -22,7 +22,7 @@ RETRY_S = 0.25
 class NodeStream:
     """A stream that is only read."""
 
-    def __init__(self, session: Session, method: Method[Any, Any], **fields: Any) -> None:
+    def __init__(self, session: Session, method: Operation[Any, Any], **fields: Any) -> None:
         """`fields`: those of the request, and `wait=False` if the node must answer at once."""
         wait = fields.pop("wait", True)
         self._open = partial(session.stream, method, **fields)

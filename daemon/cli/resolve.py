@@ -9,15 +9,15 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from daemon.api.job_list import JOB_LIST, JobStub
 from daemon.cli.session import Session
 from daemon.cli.text import table
 from daemon.model.errors import InvalidInput, NotFound
-from daemon.rpc.calls.job_list import JOB_LIST, JobStub
 
 if TYPE_CHECKING:
+    from daemon.api.nodes import NodeStub
     from daemon.model.alloc import Allocation
     from daemon.model.deployment import Deployment
-    from daemon.rpc.calls.nodes import NodeStub
 
 _SHOWN = 20
 _LOOKED_AT = 1000
@@ -76,7 +76,7 @@ def _alike(session: Session, typed: str) -> str:
 
 def allocation(session: Session, typed: str) -> Allocation:
     """The allocation with that id or prefix, without its metrics."""
-    from daemon.rpc.calls.allocs import ALLOC_LIST
+    from daemon.api.allocs import ALLOC_LIST
 
     check_prefix(typed, "allocation")
     found = [each for page in session.pages(ALLOC_LIST, prefix=typed) for each in page.allocations]
@@ -92,7 +92,7 @@ def allocation(session: Session, typed: str) -> Allocation:
 
 def eval_id(session: Session, typed: str) -> str:
     """The full id of the evaluation with that id or prefix."""
-    from daemon.rpc.calls.allocs import EVAL_LIST
+    from daemon.api.allocs import EVAL_LIST
 
     if len(typed) == _UUID_CHARS:
         return typed
@@ -110,7 +110,7 @@ def eval_id(session: Session, typed: str) -> str:
 
 def deployment(session: Session, typed: str) -> Deployment:
     """The deployment with that id or prefix."""
-    from daemon.rpc.calls.deployments import DEPLOYMENT_LIST
+    from daemon.api.deployments import DEPLOYMENT_LIST
 
     check_prefix(typed, "deployment")
     found = [row for page in session.pages(DEPLOYMENT_LIST, prefix=typed) for row in page.deployments]
@@ -126,7 +126,7 @@ def deployment(session: Session, typed: str) -> Deployment:
 
 def node(session: Session, typed: str) -> NodeStub:
     """The node with that id, prefix or name."""
-    from daemon.rpc.calls.nodes import NODE_LIST
+    from daemon.api.nodes import NODE_LIST
 
     check_prefix(typed, "node")
     found = [stub for page in session.pages(NODE_LIST, prefix=typed) for stub in page.nodes]

@@ -10,14 +10,14 @@ import time
 from collections.abc import Iterator
 from typing import Any, Protocol, TypeVar
 
+from daemon.api.base import Write
+from daemon.api.operation import Operation
 from daemon.cli.console import Console
 from daemon.cli.settings import Settings
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import NotFound, Unavailable
 from daemon.model.levels import newest
 from daemon.rpc.address import Address
-from daemon.rpc.calls.base import Write
-from daemon.rpc.method import Method
 
 Q = TypeVar("Q")
 A = TypeVar("A")
@@ -30,7 +30,7 @@ _OLD_S = 2.0
 
 
 class StreamPort(Protocol):
-    """The part of `daemon.rpc.blocking.Stream` that commands use."""
+    """The part of `daemon.rpc.sync_client.Stream` that commands use."""
 
     def __enter__(self) -> StreamPort: ...
     def __exit__(self, *about: Any) -> None: ...
@@ -52,16 +52,16 @@ class StreamPort(Protocol):
 
 
 class ConnectionPort(Protocol):
-    """The part of `daemon.rpc.blocking.Connection` that commands use."""
+    """The part of `daemon.rpc.sync_client.Connection` that commands use."""
 
     address: Address
     others: tuple[str, ...]
 
-    def call(self, method: Method[Q, A], request: Q, *, timeout_s: float = 10.0) -> A:
+    def call(self, method: Operation[Q, A], request: Q, *, timeout_s: float = 10.0) -> A:
         """Call a unary method."""
         ...
 
-    def stream(self, method: Method[Q, Any], request: Q) -> StreamPort:
+    def stream(self, method: Operation[Q, Any], request: Q) -> StreamPort:
         """Open a stream."""
         ...
 
@@ -87,7 +87,7 @@ class Session:
         """The namespace for single objects; "" is the default namespace."""
         return "" if self.settings.namespace == "*" else self.settings.namespace
 
-    def call(self, method: Method[Q, A], *, timeout_s: float = CALL_S, **fields: Any) -> A:
+    def call(self, method: Operation[Q, A], *, timeout_s: float = CALL_S, **fields: Any) -> A:
         """Call a method; adds region and namespace. While the server is busy, it retries for BUSY_S at most.
 
         Raises: EncampError as the agent reported it; Unavailable, DeadlineExceeded.
@@ -124,7 +124,7 @@ class Session:
         needed = newest(request)
         if needed.level == 1:
             return
-        from daemon.rpc.calls.autopilot import SERVER_MEMBERS
+        from daemon.api.autopilot import SERVER_MEMBERS
 
         if self.call(SERVER_MEMBERS).feature_level < needed.level:
             raise Unavailable(
@@ -133,7 +133,7 @@ class Session:
 
     def _upgrade_advice(self) -> str:
         """Names the servers of the oldest version."""
-        from daemon.rpc.calls.autopilot import SERVER_MEMBERS
+        from daemon.api.autopilot import SERVER_MEMBERS
 
         servers = self._connection.call(
             SERVER_MEMBERS, self._request(SERVER_MEMBERS, {}), timeout_s=CALL_S
@@ -144,11 +144,11 @@ class Session:
             return "finish the upgrade of all servers first"
         return f"finish the upgrade of server {named} (version {oldest or 'unknown'}) first"
 
-    def stream(self, method: Method[Any, Any], **fields: Any) -> StreamPort:
+    def stream(self, method: Operation[Any, Any], **fields: Any) -> StreamPort:
         """Open a stream, to be used as a context manager."""
         return self._connection.stream(method, self._request(method, fields))
 
-    def pages(self, method: Method[Any, A], **fields: Any) -> Iterator[A]:
+    def pages(self, method: Operation[Any, A], **fields: Any) -> Iterator[A]:
         """All pages of a list."""
         fields.setdefault("namespace", self.settings.namespace)
         token = ""
@@ -177,7 +177,7 @@ class Session:
             self.console.note(f"the server that answered has not heard of the leader for {silence_s:.0f} s")
         return answer
 
-    def _request(self, method: Method[Any, Any], fields: dict[str, Any]) -> Any:
+    def _request(self, method: Operation[Any, Any], fields: dict[str, Any]) -> Any:
         fields.setdefault("namespace", self.namespace)
         if self.settings.stale and "allow_stale" in method.request.__struct_fields__:
             fields.setdefault("allow_stale", True)

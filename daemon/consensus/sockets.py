@@ -26,9 +26,9 @@ from daemon.consensus.raft.messages import (
 from daemon.consensus.transport import OnMessage, OnUnreachable
 from daemon.model.errors import PeerFault, Unavailable
 from daemon.rpc.address import Address
-from daemon.rpc.doorstep import Doorstep
-from daemon.rpc.pump import Pump
-from daemon.rpc.security import Credentials, Gate, connect
+from daemon.rpc.transport.curve import Credentials, Gate, connect
+from daemon.rpc.transport.preauth_limit import PreauthLimit
+from daemon.rpc.transport.pump import Pump
 
 _log = logging.getLogger("encamp.log")
 
@@ -49,7 +49,7 @@ class RaftSockets:
         """`credentials`: the shared credentials of all servers in the cluster; without them, nothing is encrypted."""
         self._credentials = credentials
         self._gate: Gate | None = None
-        self._doorstep: Doorstep | None = None
+        self._doorstep: PreauthLimit | None = None
         self._context: zmq.Context[zmq.Socket[bytes]] = zmq.Context(io_threads=1)
         self._socket: zmq.Socket[bytes] | None = None
         self._pump: Pump | None = None
@@ -86,7 +86,7 @@ class RaftSockets:
         self._pump = Pump(socket, self._receive)
         endpoint = str(socket.get_string(zmq.LAST_ENDPOINT)).rstrip("\0")
         if self._credentials is not None:
-            self._doorstep = Doorstep(socket, endpoint)
+            self._doorstep = PreauthLimit(socket, endpoint)
         self.address = endpoint.removeprefix("tcp://")
         return self.address
 

@@ -36,8 +36,8 @@ from daemon.consensus.sqlite_schema import (
     write_meta,
 )
 from daemon.consensus.synced_mark import SyncedMark
+from plugins.disk_full import lacks_room
 from plugins.private import private_database, private_directory
-from plugins.room import lacks_room
 
 #: after about this many appended bytes, a checkpoint copies the write-ahead file into the database.
 CHECKPOINT_BYTES = 16 << 20

@@ -16,7 +16,7 @@ from typing import NamedTuple
 import msgspec
 import numpy as np
 
-from daemon.evaluation.plan_room import FULL, AllocOf, Room
+from daemon.evaluation.plan_capacity import FULL, AllocOf, PlanCapacity
 from daemon.fleet.columns import Ints, Mask
 from daemon.fleet.deltas import READY, STATE_WORDS, amounts
 from daemon.fleet.reservations import block_positions, block_rows
@@ -75,7 +75,7 @@ def check_plan(tracker: FleetTracker, plan: Plan, alloc_of: AllocOf) -> Checked:
 class _Checker:
     def __init__(self, tracker: FleetTracker, plan: Plan, alloc_of: AllocOf) -> None:
         self.fleet = tracker.fleet
-        self.room = Room(self.fleet, plan, alloc_of)
+        self.room = PlanCapacity(self.fleet, plan, alloc_of)
         self.epochs = plan.node_epochs
         self.rejected: dict[str, str] = {}
         self.moved_ports = False

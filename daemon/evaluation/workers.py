@@ -5,7 +5,7 @@ message from a killed worker cannot be mistaken for one from its successor. The 
 Their owner changes with the leader. `use` gives them to the new owner: idle workers at once; busy ones are replaced,
 because the new owner has not asked for their answers.
 
-Not here: the content of the messages (pool.py, lending.py).
+Not here: the content of the messages (pool.py, remote_workers.py).
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ import zmq
 from daemon.aio.scope import Scope
 from daemon.model.errors import Unavailable
 from daemon.rpc.address import SOCKET_BYTES_MAX
-from daemon.rpc.pump import Pump
+from daemon.rpc.transport.pump import Pump
 
 log = logging.getLogger("encamp.pool")
 

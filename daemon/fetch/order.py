@@ -37,7 +37,7 @@ class Order(msgspec.Struct, frozen=True, kw_only=True):
     is_git: bool = False
     #: the result is one file, not a folder.
     wants_file: bool = False
-    #: these five are as in daemon.jobspec.sources.
+    #: these five are as in daemon.jobspec.artifact_source.
     inner: str = ""
     archive: str = ""
     checksum: str = ""

@@ -18,14 +18,14 @@ from starlette.routing import Route
 
 from daemon.agent.http_setup import HttpSetup, is_plain_host
 from daemon.agent.metrics.exporter import text_of
+from daemon.api.agent import AGENT_METRICS, AGENT_SELF, STATUS_LEADER
+from daemon.api.base import Answer, Query
+from daemon.api.operation import Operation
+from daemon.api.services import SERVICE_GET, SERVICE_LIST, ServiceGetRequest
+from daemon.api.variables import ROOT_KEY_LIST
 from daemon.http import shape
 from daemon.model.errors import EncampError, InvalidInput, NotFound, Unavailable
-from daemon.rpc.calls.agent import AGENT_METRICS, AGENT_SELF, STATUS_LEADER
-from daemon.rpc.calls.base import Answer, Query
-from daemon.rpc.calls.services import SERVICE_GET, SERVICE_LIST, ServiceGetRequest
-from daemon.rpc.calls.variables import ROOT_KEY_LIST
 from daemon.rpc.client import Client
-from daemon.rpc.method import Method
 from daemon.server.variables.tokens import jwks
 
 Q = TypeVar("Q")
@@ -109,7 +109,7 @@ class Api:
             "" if is_plain_host(request.headers.get("host", "")) else "ask by an IP address, or by localhost"
         )
 
-    async def _ask(self, request: Request, method: Method[Q, A], query: Q, wait_ns: int = 0) -> A:
+    async def _ask(self, request: Request, method: Operation[Q, A], query: Q, wait_ns: int = 0) -> A:
         """Call the agent, until the client has gone."""
         asking = asyncio.ensure_future(self._client.call(method, query, timeout_s=CALL_S + wait_ns / _NS))
         leaving = asyncio.ensure_future(_gone(request))

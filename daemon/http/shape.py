@@ -7,11 +7,11 @@ import re
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
+from daemon.api.base import Answer
+from daemon.api.services import ServiceStub
 from daemon.jobspec.duration import parse_duration
 from daemon.model.errors import EncampError, InvalidInput
 from daemon.model.service import ServiceInstance
-from daemon.rpc.calls.base import Answer
-from daemon.rpc.calls.services import ServiceStub
 
 _STATUS = {"not_found": 404, "denied": 403, "invalid": 400, "conflict": 409}
 #: more may not fit into the 64 bits of a message.

@@ -10,8 +10,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from daemon.jobspec.apiblock import ApiBlock
-from daemon.jobspec.apinames import BLOCKS, DROPPED, NEUTRAL
+from daemon.jobspec.apinames import BLOCKS, DROPPED, NEUTRAL, ApiBlock
 from daemon.jobspec.body import Attribute, Block, Body, Value
 from daemon.jobspec.diagnostics import DiagnosticError, error, nearest
 from daemon.jobspec.implied import is_implied

@@ -8,7 +8,7 @@ from daemon.model.base import Wire
 class Artifact(Wire, frozen=True, kw_only=True):
     """One download. All texts may contain variables."""
 
-    #: a URL, or one of the short forms that `daemon.jobspec.sources` reads.
+    #: a URL, or one of the short forms that `daemon.jobspec.artifact_source` reads.
     source: str = ""
     #: below the task's directory; "": local/, or with mode `file` local/NAME.
     destination: str = ""

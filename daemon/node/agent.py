@@ -20,6 +20,7 @@ from types import MappingProxyType
 
 from daemon.aio.scope import Scope
 from daemon.aio.threads import in_thread
+from daemon.api.nodes import NodeHeartbeatResponse
 from daemon.model.errors import Unavailable
 from daemon.model.node import Node
 from daemon.node.allocations import Allocations
@@ -28,26 +29,25 @@ from daemon.node.client_stop import ClientStop
 from daemon.node.collector import Collector
 from daemon.node.config import NodeConfig
 from daemon.node.devices.manager import DeviceManager
+from daemon.node.dns.lookup import Lookup
+from daemon.node.dns.responder import Responder
 from daemon.node.drivers.manager import DriverManager, SupervisorFactory
 from daemon.node.env.taskenv import host_environment
 from daemon.node.fingerprint import Fingerprints, make_node
+from daemon.node.heartbeat import DuplicateAgent, Heartbeat
 from daemon.node.identity import Identity
 from daemon.node.machine import Machine
 from daemon.node.migration import Migration
-from daemon.node.names.lookup import Lookup
-from daemon.node.names.responder import Responder
 from daemon.node.ports import ServerPort
-from daemon.node.presence import Presence, Twin
 from daemon.node.report import Reporter
 from daemon.node.runner.alloc_runner import AllocRunner
 from daemon.node.runner.deps import RunnerDeps
 from daemon.node.runner.taskconfig import NodeView
 from daemon.node.serve.endpoints import NodeEndpoints
 from daemon.node.servers import KnownServers
-from daemon.node.templates.feed import Feed
+from daemon.node.templates.watcher import Watcher
 from daemon.node.volumes.manager import VolumeManager
 from daemon.node.watch import Watch
-from daemon.rpc.calls.nodes import NodeHeartbeatResponse
 from plugins.device import DevicePlugin
 from plugins.driver import Driver
 from plugins.fingerprint.base import Fingerprinter
@@ -169,7 +169,9 @@ class NodeAgent:
     def _make_parts(self) -> None:
         config, identity = self.config, self.identity
         self._reporter = Reporter(identity, self._server, self._machine.clock.now_ns)
-        self._presence = Presence(self._server, lambda: self.node, on_answer=self._answered, ready=self.ready)
+        self._presence = Heartbeat(
+            self._server, lambda: self.node, on_answer=self._answered, ready=self.ready
+        )
         self._client_stop = ClientStop(
             self.runners.values, lambda: self._presence.silent_s, heard=self.ready, machine=self._machine
         )
@@ -208,7 +210,7 @@ class NodeAgent:
             held=self._allocations.elsewhere.heard,
             volumes=self._volumes.heard,
         )
-        self._sources = Feed(identity, self._server, lambda: self._watch.state_index)
+        self._sources = Watcher(identity, self._server, lambda: self._watch.state_index)
         self._allocations.deps = RunnerDeps(
             store=self._store,
             drivers=self._drivers,
@@ -250,7 +252,7 @@ class NodeAgent:
         the work belongs to that agent."""
         try:
             await self._presence.run()
-        except Twin as twin:
+        except DuplicateAgent as twin:
             why = (
                 f"{twin}: {self.config.data_dir} is a copy of its data_dir. Move it away and start this agent again; "
                 "it becomes a node of its own"

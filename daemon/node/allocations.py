@@ -14,10 +14,10 @@ from daemon.model.errors import EncampError, NotFound
 from daemon.model.job import Job
 from daemon.model.volume import DynamicVolume
 from daemon.node.collector import Collector
-from daemon.node.elsewhere import Elsewhere
+from daemon.node.handover import Handover
 from daemon.node.report import Reporter
 from daemon.node.runner import inputs as i
-from daemon.node.runner import words
+from daemon.node.runner import task_events
 from daemon.node.runner.alloc_runner import AllocRunner
 from daemon.node.runner.deps import RunnerDeps
 from daemon.node.runner.exclusive import followed
@@ -40,7 +40,7 @@ class Allocations:
 
     def __init__(self, runners: dict[str, AllocRunner], reporter: Reporter, collector: Collector) -> None:
         self.runners = runners
-        self.elsewhere = Elsewhere()
+        self.elsewhere = Handover()
         #: set before the first allocation comes; some of its parts need this object.
         self.deps: RunnerDeps
         self._reporter = reporter
@@ -97,7 +97,7 @@ class Allocations:
         task = rest.partition("/")[0]
         runner = self.runners.get(alloc_id)
         if runner is not None and task in runner.core.tasks:
-            note = words.driver_note(self.deps.now_ns(), event.message, event.details)
+            note = task_events.driver_note(self.deps.now_ns(), event.message, event.details)
             runner.feed(i.ForTask(task=task, input=i.Note(event=note)))
 
     # changes from the servers

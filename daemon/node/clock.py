@@ -3,7 +3,7 @@
 Theory: restart delays, kill timeouts and health checks depend on elapsed time, and some continue after a restart of the
 agent. So the clock is the machine's monotonic clock plus an offset. The first agent after a boot of the machine sets
 the offset from the time of day; a file passes it on to later agents. The servers translate the node's times for people
-(daemon/server/node_times.py).
+(daemon/server/nodes/reports.py).
 """
 
 from __future__ import annotations

@@ -13,6 +13,7 @@ from collections.abc import Callable, Mapping
 from weakref import WeakKeyDictionary
 
 from daemon.aio.threads import in_thread
+from daemon.api.disks import NODE_FETCH_DISK, DiskPage, FetchDiskRequest, Position, ReadDiskRequest
 from daemon.fetch.order import size
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import DeadlineExceeded, EncampError, NotFound, NotLeader, PeerFault, Unavailable
@@ -22,8 +23,7 @@ from daemon.node.machine import Machine
 from daemon.node.ports import ServerPort
 from daemon.node.runner.alloc_runner import AllocRunner
 from daemon.node.runner.taskconfig import Placed
-from daemon.rpc.calls.disks import NODE_FETCH_DISK, DiskPage, FetchDiskRequest, Position, ReadDiskRequest
-from daemon.rpc.limits import NODE_DISK_CALL_S
+from daemon.rpc.timeouts import NODE_DISK_CALL_S
 from plugins.driver import DriverError
 
 log = logging.getLogger("encamp.node")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import Any, Protocol, TypeVar
 
-from daemon.rpc.method import Method
+from daemon.api.operation import Operation
 
 Q = TypeVar("Q")
 A = TypeVar("A")
@@ -14,7 +14,7 @@ A = TypeVar("A")
 class ServerPort(Protocol):
     """The connection to the servers."""
 
-    async def call(self, method: Method[Q, A], request: Q, *, timeout_s: float) -> A:
+    async def call(self, method: Operation[Q, A], request: Q, *, timeout_s: float) -> A:
         """Call and wait for the answer.
 
         Raises: the EncampError that the server answers with; Unavailable or DeadlineExceeded when no server answers.

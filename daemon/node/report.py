@@ -15,6 +15,7 @@ from typing import NamedTuple
 import msgspec
 
 from daemon.aio.retry import backoff_s
+from daemon.api.nodes import NODE_UPDATE_ALLOC, NodeUpdateAllocRequest
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus
 from daemon.model.errors import EncampError
@@ -22,9 +23,8 @@ from daemon.model.resources import AllocatedResources
 from daemon.model.service import ServiceInstance
 from daemon.node.identity import Identity
 from daemon.node.ports import ServerPort
-from daemon.rpc.calls.nodes import NODE_UPDATE_ALLOC, NodeUpdateAllocRequest
-from daemon.rpc.limits import NODE_REPORT_CALL_S, REPORT_S
-from daemon.rpc.writer import Writer
+from daemon.rpc.timeouts import NODE_REPORT_CALL_S, REPORT_S
+from daemon.rpc.write_ids import WriteIds
 
 log = logging.getLogger("encamp.node")
 
@@ -54,7 +54,7 @@ class Reporter:
         #: seconds between two batches; the server sets it.
         self.interval_s = REPORT_S
         self._random = random.Random()
-        self._writer = Writer(f"{self._random.getrandbits(64):016x}")
+        self._writer = WriteIds(f"{self._random.getrandbits(64):016x}")
         self._one_at_a_time = asyncio.Lock()
         #: another agent uses this node's identity and sends the reports.
         self.is_mute = False

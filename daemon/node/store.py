@@ -27,8 +27,8 @@ from daemon.model.errors import InvalidInput, Unavailable
 from daemon.model.job import Job
 from daemon.model.volume import DynamicVolume
 from daemon.node.runner.records import AllocRecord
+from plugins.disk_full import lacks_room
 from plugins.private import private_database
-from plugins.room import lacks_room
 
 log = logging.getLogger("encamp.node")
 

@@ -13,14 +13,14 @@ import random
 from collections.abc import Awaitable, Callable, Collection
 
 from daemon.aio.retry import backoff_s
+from daemon.api.nodes import NODE_ALLOCS, NODE_FETCH, FetchAllocsRequest, NodeAllocsRequest
 from daemon.model.alloc import Allocation
 from daemon.model.errors import EncampError, Unavailable
 from daemon.model.job import Job
 from daemon.model.volume import DynamicVolume
 from daemon.node.identity import Identity
 from daemon.node.ports import ServerPort
-from daemon.rpc.calls.nodes import NODE_ALLOCS, NODE_FETCH, FetchAllocsRequest, NodeAllocsRequest
-from daemon.rpc.limits import NODE_FETCH_CALL_S, NODE_WATCH_CALL_S, NODE_WATCH_S
+from daemon.rpc.timeouts import NODE_FETCH_CALL_S, NODE_WATCH_CALL_S, NODE_WATCH_S
 
 log = logging.getLogger("encamp.node")
 

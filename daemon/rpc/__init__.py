@@ -1,1 +1,1 @@
-"""ZeroMQ transport, message encoding, encryption, and the table of methods."""
+"""RPC over ZeroMQ: clients, the dispatcher, streams, and keys."""

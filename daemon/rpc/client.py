@@ -2,8 +2,8 @@
 
 Theory: there is one connection at a time. When it is lost, its calls in flight fail at once. The client then tries the
 next server after a short wait with jitter. A call that comes in the meantime waits for a few seconds at most. The
-client also leaves a server that does not serve it (stay.py). On each new connection `greet` runs first, then the client
-calls `on_connect`, so that a node can register again.
+client also leaves a server that does not serve it (failover.py). On each new connection `greet` runs first, then the
+client calls `on_connect`, so that a node can register again.
 """
 
 from __future__ import annotations
@@ -20,18 +20,18 @@ import zmq
 from daemon.aio.retry import backoff_s
 from daemon.aio.scope import Scope
 from daemon.aio.signal import Signal
+from daemon.api.operation import OPERATIONS, Operation
 from daemon.model.base import decode, encode
 from daemon.model.errors import DeadlineExceeded, EncampError, PermissionDenied, Unavailable
 from daemon.rpc.address import Address
 from daemon.rpc.dispatch import Dispatcher
-from daemon.rpc.handshake import is_unconfirmed
-from daemon.rpc.limits import STAY_MAX_S
-from daemon.rpc.link import Link
-from daemon.rpc.method import METHODS, Method
+from daemon.rpc.failover import Failover
 from daemon.rpc.peer import Peer
-from daemon.rpc.security import Credentials
-from daemon.rpc.stay import Stay
 from daemon.rpc.stream import Stream
+from daemon.rpc.timeouts import STAY_MAX_S
+from daemon.rpc.transport.curve import Credentials
+from daemon.rpc.transport.handshake import is_unconfirmed
+from daemon.rpc.transport.link import Link
 
 log = logging.getLogger("encamp.rpc")
 
@@ -91,7 +91,7 @@ class Client:
         self._why = "no server has answered yet"
         #: the servers whose last handshake broke off.
         self._broken_off: set[Address] = set()
-        self._stay = Stay()
+        self._stay = Failover()
         self._scope = Scope("rpc client", on_failure=self._failed)
         self._closing = Scope("closed connections")
 
@@ -118,13 +118,13 @@ class Client:
         self._context = self._link_type.context()
         self._scope.spawn(self._stay_connected(self._context), "connection")
 
-    async def call(self, method: Method[Q, A], request: Q, *, timeout_s: float = 10.0) -> A:
+    async def call(self, method: Operation[Q, A], request: Q, *, timeout_s: float = 10.0) -> A:
         """Call a unary method. Raises what Peer.call raises; Unavailable, with the reason, when no server answers."""
         return decode(await self.call_raw(method.name, encode(request), timeout_s=timeout_s), method.response)
 
     async def call_raw(self, name: str, body: bytes, *, timeout_s: float = 10.0) -> bytes:
         """The same as `call`, for a body that the caller has encoded. The answer stays encoded, too."""
-        loop, method = asyncio.get_running_loop(), METHODS.get(name)
+        loop, method = asyncio.get_running_loop(), OPERATIONS.get(name)
         if self._link is not None and self.connected:
             peer = self._link.peer
         else:
@@ -171,7 +171,7 @@ class Client:
             link.lost.set_result(Unavailable(f"{link.address} is no longer configured", retry_after_s=1))
 
     @asynccontextmanager
-    async def stream(self, method: Method[Q, Any], request: Q) -> AsyncIterator[Stream]:
+    async def stream(self, method: Operation[Q, Any], request: Q) -> AsyncIterator[Stream]:
         """Open a stream."""
         async with (await self._ready(self._ready_s)).stream(method, request) as stream:
             yield stream

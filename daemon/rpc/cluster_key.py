@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
 from daemon.rpc.keys import KEY_BYTES, Keys
-from daemon.rpc.security import Credentials, public_key
+from daemon.rpc.transport.curve import Credentials, public_key
 
 
 def new_cluster_key() -> bytes:

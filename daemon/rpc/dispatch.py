@@ -1,7 +1,7 @@
 """The table of handlers: which one serves which method.
 
 Theory: handlers are typed coroutines and know nothing of the wire format. Requests start in turns
-(daemon/aio/turns.py), however many arrive at once and whatever their sender; only heartbeats go first.
+(daemon/aio/throttle.py), however many arrive at once and whatever their sender; only heartbeats go first.
 """
 
 from __future__ import annotations
@@ -13,15 +13,15 @@ from typing import Any, Protocol
 import msgspec
 
 from daemon.aio.deadlines import Deadlines
-from daemon.aio.turns import Turns
+from daemon.aio.throttle import Throttle
+from daemon.api.access import Role, check_node, check_own_key, check_role
+from daemon.api.catalog import OPERATIONS
+from daemon.api.keys import KEY_ENROL
+from daemon.api.operation import Operation
 from daemon.model.base import decode, encode
 from daemon.model.errors import Conflict, InvalidInput, NotFound
-from daemon.rpc.access import Role, check_node, check_own_key, check_role
-from daemon.rpc.calls.keys import KEY_ENROL
-from daemon.rpc.limits import ANSWER_S
-from daemon.rpc.method import Method
-from daemon.rpc.methods import METHODS
 from daemon.rpc.stream import Stream
+from daemon.rpc.timeouts import ANSWER_S
 
 
 class Caller(msgspec.Struct, frozen=True, kw_only=True):
@@ -54,14 +54,14 @@ class Router(Protocol):
     """Decides which server answers a request."""
 
     async def route(
-        self, method: Method[Any, Any], request: Any, body: bytes, caller: Caller, timeout_s: float
+        self, method: Operation[Any, Any], request: Any, body: bytes, caller: Caller, timeout_s: float
     ) -> bytes | None:
         """The answer of another server, or None when this server shall answer. `body`: the request in encoded form."""
 
-    def answering(self, method: Method[Any, Any]) -> AbstractAsyncContextManager[None]:
+    def answering(self, method: Operation[Any, Any]) -> AbstractAsyncContextManager[None]:
         """Surrounds the handler; it raises Unavailable when this server's state has become too old for the answer."""
 
-    def answer_again(self, method: Method[Any, Any], request: Any, error: Conflict) -> Any:
+    def answer_again(self, method: Operation[Any, Any], request: Any, error: Conflict) -> Any:
         """The first answer to a write that turned out to be a copy. Raises `error` when the write is not a copy."""
 
     def stamp(self, answer: Any) -> Any:
@@ -75,12 +75,12 @@ class Regions(Protocol):
         """The other region for which the request is meant; "" when it is for this one."""
 
     async def ask(
-        self, region: str, method: Method[Any, Any], request: Any, caller: Caller, timeout_s: float
+        self, region: str, method: Operation[Any, Any], request: Any, caller: Caller, timeout_s: float
     ) -> bytes:
         """The answer of that region, encoded."""
 
     async def open(
-        self, region: str, method: Method[Any, Any], request: Any, stream: Stream, caller: Caller
+        self, region: str, method: Operation[Any, Any], request: Any, stream: Stream, caller: Caller
     ) -> None:
         """Serve a stream from that region."""
 
@@ -93,7 +93,7 @@ class Dispatcher:
         self._streams: dict[str, StreamHandler] = {}
         self._router: Router | None = None
         self._regions: Regions | None = None
-        self._turns = Turns()
+        self._turns = Throttle()
         #: deadlines of the calls that are being served.
         self.deadlines = Deadlines()
 
@@ -102,13 +102,13 @@ class Dispatcher:
         self._router = router
         self._regions = regions
 
-    def serve(self, method: Method[Any, Any], handler: Handler) -> None:
+    def serve(self, method: Operation[Any, Any], handler: Handler) -> None:
         """Serve a unary method. Registering a second handler for a method is an error."""
         if method.stream or method.name in self._unary:
             raise ValueError(f"{method.name} is a stream or is served already")
         self._unary[method.name] = handler
 
-    def serve_stream(self, method: Method[Any, Any], handler: StreamHandler) -> None:
+    def serve_stream(self, method: Operation[Any, Any], handler: StreamHandler) -> None:
         """Serve a streaming method."""
         if not method.stream or method.name in self._streams:
             raise ValueError(f"{method.name} is no stream or is served already")
@@ -116,7 +116,7 @@ class Dispatcher:
 
     def is_stream(self, name: str) -> bool:
         """True when the method is a stream. False for an unknown method; `call` then reports it."""
-        method = METHODS.get(name)
+        method = OPERATIONS.get(name)
         return method is not None and method.stream
 
     async def call(self, name: str, body: bytes, caller: Caller, timeout_s: float = ANSWER_S) -> bytes:
@@ -124,14 +124,14 @@ class Dispatcher:
 
         Raises: EncampError subclasses, meant for the caller.
         """
-        if name not in METHODS:
+        if name not in OPERATIONS:
             raise NotFound(f"no such RPC method: {name!r}; the caller may be newer than this agent")
         handler = self._unary.get(name)
         if handler is None:
             raise NotFound(f"this agent does not serve {name}: it has not the role for it")
-        if not METHODS[name].urgent:
+        if not OPERATIONS[name].urgent:
             await self._turns.take()
-        method, request = METHODS[name], self._admitted(name, body, caller)
+        method, request = OPERATIONS[name], self._admitted(name, body, caller)
         if self._router is None:
             return encode(await handler(request, caller))
         region = self._elsewhere(method, request, caller)
@@ -154,14 +154,14 @@ class Dispatcher:
         if handler is None:
             raise NotFound(f"this agent does not serve {name}: it has not the role for it")
         await self._turns.take()
-        method, request = METHODS[name], self._admitted(name, body, caller)
+        method, request = OPERATIONS[name], self._admitted(name, body, caller)
         region = self._elsewhere(method, request, caller)
         if region and self._regions is not None:
             await self._regions.open(region, method, request, stream, caller)
         else:
             await handler(request, stream, caller)
 
-    def _elsewhere(self, method: Method[Any, Any], request: Any, caller: Caller) -> str:
+    def _elsewhere(self, method: Operation[Any, Any], request: Any, caller: Caller) -> str:
         """The other region that must answer; "": this one. An agent answers for itself."""
         if self._regions is None or method.target == "agent":
             return ""
@@ -170,7 +170,7 @@ class Dispatcher:
     @staticmethod
     def _admitted(name: str, body: bytes, caller: Caller) -> Any:
         """The decoded request, if the caller may make it."""
-        method = METHODS[name]
+        method = OPERATIONS[name]
         check_role(method, caller.role)
         request = decode(body, method.request)
         if caller.role is Role.NODE:

@@ -16,13 +16,13 @@ from typing import Any, TypeVar
 
 from daemon.aio.futures import fail
 from daemon.aio.scope import Scope
+from daemon.api.operation import Operation
 from daemon.model.base import decode, encode
 from daemon.model.errors import DeadlineExceeded, EncampError, PeerFault, Unavailable
 from daemon.rpc.dispatch import Caller, Dispatcher
 from daemon.rpc.frames import Header, Kind, check_size, decode_failure, encode_failure
-from daemon.rpc.limits import ANSWER_S
-from daemon.rpc.method import Method
 from daemon.rpc.stream import SendFrame, Stream
+from daemon.rpc.timeouts import ANSWER_S
 
 log = logging.getLogger("encamp.rpc")
 
@@ -69,7 +69,7 @@ class Peer:
 
     # ---- outgoing calls ----
 
-    async def call(self, method: Method[Q, A], request: Q, *, timeout_s: float = 10.0) -> A:
+    async def call(self, method: Operation[Q, A], request: Q, *, timeout_s: float = 10.0) -> A:
         """Call a unary method of the other side.
 
         Raises: what the other side raised; DeadlineExceeded; Unavailable when the connection is lost.
@@ -92,7 +92,7 @@ class Peer:
                 self._cancel(call_id)
 
     @asynccontextmanager
-    async def stream(self, method: Method[Q, Any], request: Q) -> AsyncIterator[Stream]:
+    async def stream(self, method: Operation[Q, Any], request: Q) -> AsyncIterator[Stream]:
         """Open a stream to the other side. Leaving the block cancels the stream if it is still open."""
         call_id = next(self._ids)
         future: asyncio.Future[bytes] = asyncio.get_running_loop().create_future()

@@ -9,6 +9,7 @@ import asyncio
 from collections import deque
 from collections.abc import Callable
 
+from daemon.aio.scope import Scope
 from daemon.model.errors import EncampError, PeerFault
 from daemon.rpc.frames import STREAM_CREDIT, Header, Kind
 
@@ -97,3 +98,18 @@ class Stream:
         self._our_end = True
         self._error = error
         self._changed.set()
+
+
+async def splice(near: Stream, far: Stream) -> None:
+    """Pass frames in both directions until the far side ends. Its error is raised here."""
+
+    async def forward() -> None:
+        while (data := await near.recv()) is not None:
+            await far.send(data)
+        far.end()
+
+    async with Scope("splice", on_failure=lambda name, error: None) as scope:
+        scope.spawn(forward(), "forward")
+        while (data := await far.recv()) is not None:
+            await near.send(data)
+        near.end()

@@ -9,12 +9,12 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from daemon.rpc.limits import EXPIRY_S
+from daemon.rpc.timeouts import EXPIRY_S
 from daemon.server.admission import Limits
 from daemon.server.clock import Clock
 from daemon.server.cluster.peers import Resolve, as_they_are
-from daemon.server.collect import Ages
 from daemon.server.context import Ids
+from daemon.server.gc.rules import Ages
 from daemon.server.variables.tokens import new_signing_key
 from daemon.state.commands.base import SCHEMA
 
@@ -22,8 +22,8 @@ if TYPE_CHECKING:
     from daemon.consensus.logstore import LogStore
     from daemon.evaluation.workers import Workers
     from daemon.rpc.dispatch import Dispatcher
+    from daemon.server.cluster.gossip_pool import MakeGossip
     from daemon.server.cluster.peers import Connection
-    from daemon.server.cluster.pool import MakeGossip
     from daemon.server.cluster.transport import Wire
     from daemon.server.variables.sealing import WrappingKeys
 

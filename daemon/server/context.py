@@ -17,9 +17,9 @@ from daemon.model.errors import PermissionDenied, Unavailable
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
 from daemon.model.write import WriteId
-from daemon.rpc.limits import CATCH_UP_S
+from daemon.rpc.timeouts import CATCH_UP_S
 from daemon.server.clock import Clock
-from daemon.server.parked import Parked
+from daemon.server.waiters import Waiters
 from daemon.state.changes import Changes
 from daemon.state.commands import AnyCommand
 from daemon.state.state import State
@@ -121,7 +121,7 @@ class ServerContext:
         #: raised to the state's index after each entry.
         self.index_signal = Signal()
         #: blocking queries.
-        self.parked = Parked()
+        self.parked = Waiters()
 
     async def propose(self, command: AnyCommand) -> Changes:
         """Write a command to the log. The first one for a client's write contains the identity of that write.

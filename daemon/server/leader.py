@@ -13,7 +13,8 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import asdict
 
 from daemon.aio.scope import Scope
-from daemon.consensus.shell import Log
+from daemon.api.nodes import Departure
+from daemon.consensus.log import Log
 from daemon.evaluation.service import EvaluationService
 from daemon.evaluation.workers import Workers
 from daemon.model.enums import NodeStatus
@@ -21,29 +22,28 @@ from daemon.model.errors import EncampError
 from daemon.model.node import Node, NodeEvent
 from daemon.model.server import ServerRecord
 from daemon.model.write import WriteId
-from daemon.rpc.calls.nodes import Departure
-from daemon.server import node_evals
 from daemon.server.admission import Admission, Load
-from daemon.server.brake import Brake
-from daemon.server.cluster.pilot import Pilot
-from daemon.server.cluster.presence import Presence
-from daemon.server.cluster.regions import Regions
-from daemon.server.cluster.revocations import Revocations
-from daemon.server.collect import Ages, collectable
+from daemon.server.auth.revocations import Revocations
+from daemon.server.autopilot.controller import AutopilotController
+from daemon.server.cluster.member import MemberInfo
 from daemon.server.config import ServerConfig
 from daemon.server.context import ServerContext
-from daemon.server.deployments.watcher import DeploymentWatcher
-from daemon.server.drainer import Drainer
-from daemon.server.heartbeat import Heartbeats
-from daemon.server.launcher import Launcher
-from daemon.server.liveness import status_of_silent
-from daemon.server.quarantine import Quarantine
-from daemon.server.timekeeper import Timekeeper
-from daemon.server.turns import Turns
-from daemon.server.twins import Twins
+from daemon.server.deployments.controller import DeploymentController
+from daemon.server.deployments.rolling_restart import RollingRestarts
+from daemon.server.drain.controller import DrainController
+from daemon.server.gc.rules import Ages, collectable
+from daemon.server.launches.controller import LaunchController
+from daemon.server.mass_loss.controller import MassLossController
+from daemon.server.nodes import evals
+from daemon.server.nodes.duplicate_agents import DuplicateAgents
+from daemon.server.nodes.heartbeat import Heartbeats
+from daemon.server.nodes.liveness import status_of_silent
+from daemon.server.quarantine.controller import QuarantineController
+from daemon.server.routing.to_region import RegionRouter
 from daemon.server.variables.encrypter import Encrypter
-from daemon.server.variables.keeper import Keeper
+from daemon.server.variables.key_rotation import KeyRotation
 from daemon.server.variables.locks import Locks
+from daemon.server.wall_time.controller import WallTimeController
 from daemon.state.changes import Changes
 from daemon.state.commands import NodeStatusUpdate
 
@@ -66,16 +66,16 @@ class Leader:
         workers: Workers,
         me: Callable[[], ServerRecord],
         on_failure: Callable[[str, BaseException], None],
-        pool: Callable[[], Sequence[Presence]] = tuple,
-        regions: Regions,
+        pool: Callable[[], Sequence[MemberInfo]] = tuple,
+        regions: RegionRouter,
         encrypter: Encrypter,
     ) -> None:
         self._context = context
         self._config = config
         self._log = log_
         self.heartbeats = Heartbeats(config.heartbeat_expiry_s)
-        self._twins = Twins()
-        self.quarantine = Quarantine(context)
+        self._twins = DuplicateAgents()
+        self.quarantine = QuarantineController(context)
         self.evaluation = EvaluationService(
             context.state,
             log_.propose_nowait,
@@ -87,15 +87,15 @@ class Leader:
             failed_on=self.quarantine.failed_on,
         )
         self.admission = Admission(config.limits, self._load)
-        self.launcher = Launcher(context)
-        self.drainer = Drainer(context)
-        self.brake = Brake(context)
-        self.deployments = DeploymentWatcher(context)
-        self.pilot = Pilot(context, log_, me, pool)
+        self.launcher = LaunchController(context)
+        self.drainer = DrainController(context)
+        self.brake = MassLossController(context)
+        self.deployments = DeploymentController(context)
+        self.pilot = AutopilotController(context, log_, me, pool)
         self.revocations = Revocations(context, regions)
-        self.keeper = Keeper(context, encrypter)
+        self.keeper = KeyRotation(context, encrypter)
         self.locks = Locks(context)
-        self.turns = Turns(context)
+        self.turns = RollingRestarts(context)
         self._scope = Scope("leader", on_failure=on_failure)
         #: nodes whose data comes from a restored backup, or from another agent with the same identity.
         self._doubted: set[str] = set()
@@ -124,7 +124,7 @@ class Leader:
         self._doubted.update(node.id for node in nodes if node.modify_index <= restored_index)
         living = (node.id for node in nodes if node.status != NodeStatus.DOWN)
         self.heartbeats.start(living, self._context.clock.mono_s(), grace_s)
-        self._scope.spawn(Timekeeper(self._context).run(), "clock")
+        self._scope.spawn(WallTimeController(self._context).run(), "clock")
         self._scope.spawn(self._watch_heartbeats(), "heartbeats")
         self._scope.spawn(self.launcher.run(), "launcher")
         self._scope.spawn(self.drainer.run(), "drainer")
@@ -220,7 +220,7 @@ class Leader:
                     status=status,
                     description=reason,
                     event=NodeEvent(message="Node heartbeat missed", subsystem="Cluster", timestamp_ns=now),
-                    evaluations=node_evals.for_nodes(self._context, nodes, held),
+                    evaluations=evals.for_nodes(self._context, nodes, held),
                     held=tuple(sorted(held)),
                 )
             )

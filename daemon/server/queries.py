@@ -7,10 +7,10 @@ from typing import TypeVar
 
 from msgspec.structs import replace
 
+from daemon.api.base import Answer, Query
 from daemon.model.errors import InvalidInput, NotFound
-from daemon.rpc.calls.base import Answer, Query
 from daemon.server.context import ServerContext
-from daemon.server.parked import Topic
+from daemon.server.waiters import Topic
 from daemon.state.state import State
 
 #: longest wait of a blocking query, and the one used when none is asked for.

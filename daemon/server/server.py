@@ -14,52 +14,52 @@ from collections.abc import Awaitable, Callable, Sequence
 
 from daemon.aio.scope import Scope
 from daemon.aio.signal import Signal
-from daemon.consensus.seat import Sources
-from daemon.consensus.shell import Log
+from daemon.consensus.log import Log
+from daemon.consensus.membership import Sources
 from daemon.model.errors import NotLeader
 from daemon.rpc.dispatch import Dispatcher
+from daemon.server.auth.keyring import Keyring
 from daemon.server.backups import Backups
 from daemon.server.clock import resume
-from daemon.server.cluster.beats import Beats
-from daemon.server.cluster.departures import Departures
-from daemon.server.cluster.detour import Detour
+from daemon.server.cluster.bootstrap import Bootstrap
 from daemon.server.cluster.directory import Directory
-from daemon.server.cluster.endpoints import ClusterEndpoints
-from daemon.server.cluster.formation import Formation
-from daemon.server.cluster.lending import Lender
-from daemon.server.cluster.lookout import Lookout
+from daemon.server.cluster.gossip_pool import GossipPool
+from daemon.server.cluster.member import MemberInfo
 from daemon.server.cluster.peers import Peers
-from daemon.server.cluster.pool import Pool
-from daemon.server.cluster.presence import Presence
 from daemon.server.cluster.recovery import Recovery
-from daemon.server.cluster.regions import Regions
-from daemon.server.cluster.router import Router
+from daemon.server.cluster.remote_workers import RemoteWorkers
+from daemon.server.cluster.removal_check import RemovalCheck
 from daemon.server.cluster.transport import ServerTransport
-from daemon.server.collect import Ages
 from daemon.server.config import ServerConfig, ServerPorts
 from daemon.server.context import ServerContext
 from daemon.server.endpoints.allocs import AllocEndpoints
+from daemon.server.endpoints.cluster import ClusterEndpoints
+from daemon.server.endpoints.departures import Departures
 from daemon.server.endpoints.disks import DiskEndpoints
+from daemon.server.endpoints.gossip import GossipEndpoints
+from daemon.server.endpoints.heartbeat import HeartbeatEndpoints
 from daemon.server.endpoints.keys import KeyEndpoints
 from daemon.server.endpoints.nodes import NodeEndpoints
 from daemon.server.endpoints.operator import OperatorEndpoints
-from daemon.server.endpoints.pool import PoolEndpoints
-from daemon.server.endpoints.presence import PresenceEndpoints
 from daemon.server.endpoints.regions import RegionEndpoints
 from daemon.server.endpoints.servers import ServerEndpoints
 from daemon.server.endpoints.snapshots import SnapshotEndpoints
-from daemon.server.endpoints.sources import SourceEndpoints
 from daemon.server.endpoints.system import SystemEndpoints
+from daemon.server.endpoints.templates import TemplateEndpoints
 from daemon.server.endpoints.variables import VariableEndpoints
 from daemon.server.endpoints.workloads import register_workloads
-from daemon.server.forward import Forwarder
-from daemon.server.handover import Handover
-from daemon.server.keyring import Keyring
+from daemon.server.events.buffer import ChangeBuffer
+from daemon.server.gc.rules import Ages
 from daemon.server.leader import Leader
-from daemon.server.links import NodeLinks
-from daemon.server.node_watch import NodeWatch
-from daemon.server.outages import Outages
-from daemon.server.ring import ChangeRing
+from daemon.server.nodes.connections import NodeConnections
+from daemon.server.nodes.grace import GracePeriod
+from daemon.server.nodes.handover import Handover
+from daemon.server.nodes.watch import NodeWatch
+from daemon.server.routing.heartbeat_batch import HeartbeatBatcher
+from daemon.server.routing.relay import Relay
+from daemon.server.routing.to_leader import LeaderRouter
+from daemon.server.routing.to_node import NodeRouter
+from daemon.server.routing.to_region import RegionRouter
 from daemon.server.variables.encrypter import Encrypter
 from daemon.server.variables.sealing import WrappingKeys
 from daemon.server.views.watching import Views
@@ -75,8 +75,8 @@ class Server:
     def __init__(self, config: ServerConfig, ports: ServerPorts | None = None) -> None:
         self.config = config
         self.ports = ports or ServerPorts()
-        self.links = NodeLinks()
-        self.ring = ChangeRing()
+        self.links = NodeConnections()
+        self.ring = ChangeBuffer()
         self.watch = NodeWatch()
         #: what other servers may call on this one over its own connections to them.
         self.back = Dispatcher()
@@ -84,19 +84,19 @@ class Server:
         self.directory = Directory(config, self.peers, lambda: self._leader is not None)
         self.departures = Departures(self.links, self.directory.leader, self.get_leader)
         self.context: ServerContext
-        self.forwarder: Forwarder
-        self.lookout: Lookout
-        self.formation: Formation | None = None
+        self.forwarder: NodeRouter
+        self.lookout: RemovalCheck
+        self.formation: Bootstrap | None = None
         #: None: this server does not gossip.
-        self.pool: Pool | None = None
+        self.pool: GossipPool | None = None
         #: the pool of all regions.
-        self.wan: Pool | None = None
-        self.regions: Regions
+        self.wan: GossipPool | None = None
+        self.regions: RegionRouter
         #: RPC addresses of servers of other regions.
         self.retry_join_wan = config.cluster.retry_join_wan if config.cluster is not None else ()
         self.workers = self.ports.workers(self.config.workers)
-        self._lender: Lender | None = None
-        self._beats: Beats | None = None
+        self._lender: RemoteWorkers | None = None
+        self._beats: HeartbeatBatcher | None = None
         self._scope = Scope("server", on_failure=self._failed)
         self._transport: ServerTransport | None = None
         self._log: Log | None = None
@@ -125,7 +125,7 @@ class Server:
             sources=Sources(clock.now_ns, ids.new, ids.below),
         )
         self.directory.log = log_
-        self._outages = Outages(has_restarted=bool(log_.cluster_id))
+        self._outages = GracePeriod(has_restarted=bool(log_.cluster_id))
         self.context = ServerContext(log_.state, log_.propose, clock, ids, region=self.config.region)
         self.context.jobs_read_all_variables = self.config.jobs_read_all_variables
         resume(clock, log_.state)
@@ -179,14 +179,14 @@ class Server:
         check = self.encrypter.check_backup
         SnapshotEndpoints(context, log_, to_leader, self.without_services, check).register_in(dispatcher)
         KeyEndpoints(context, self.keyring).register_in(dispatcher)
-        SourceEndpoints(context, self.encrypter, self.get_leader).register_in(dispatcher)
+        TemplateEndpoints(context, self.encrypter, self.get_leader).register_in(dispatcher)
         VariableEndpoints(context, self.encrypter, self.get_leader).register_in(dispatcher)
         NodeEndpoints(context, self.watch, self._handover).register_in(dispatcher)
-        PresenceEndpoints(context, self.get_leader, self.links).register_in(dispatcher)
+        HeartbeatEndpoints(context, self.get_leader, self.links).register_in(dispatcher)
         SystemEndpoints(context, self.ring, self.collect, self.directory.leader_address).register_in(
             dispatcher
         )
-        self.forwarder = Forwarder(context.state, allocs, self.links, to_leader)
+        self.forwarder = NodeRouter(context.state, allocs, self.links, to_leader)
         self.forwarder.register_in(dispatcher)
         self.forwarder.register_in(self.back)
         DiskEndpoints(context, self.forwarder).register_in(dispatcher)
@@ -199,18 +199,18 @@ class Server:
             refresh = self._transport.refresh if self._transport is not None else lambda: None
             if self.ports.gossip is not None:
                 seeds = self.directory.seeds
-                self.pool = Pool(self.ports.gossip, log_, self.peers, record, region, seeds, refresh)
+                self.pool = GossipPool(self.ports.gossip, log_, self.peers, record, region, seeds, refresh)
                 self.directory.pool = self.pool
             if self.ports.gossip_wan is not None:
                 make = self.ports.gossip_wan
-                self.wan = Pool(make, log_, self.peers, record, region, self._seeds_wan, is_wide=True)
-            self.formation = Formation(
+                self.wan = GossipPool(make, log_, self.peers, record, region, self._seeds_wan, is_wide=True)
+            self.formation = Bootstrap(
                 log_, self.peers, self.config.cluster, record, refresh, region, self.pool, self.wan
             )
             self.directory.formation = self.formation
             ClusterEndpoints(context, log_, self.formation, self.get_leader).register_in(dispatcher)
-        PoolEndpoints(self.pool, self.wan).register_in(dispatcher)
-        self.regions = Regions(region, self.wan, self.peers, context.ids.new)
+        GossipEndpoints(self.pool, self.wan).register_in(dispatcher)
+        self.regions = RegionRouter(region, self.wan, self.peers, context.ids.new)
         RegionEndpoints(context, self.regions, self.keyring, dispatcher).register_in(dispatcher)
         ServerEndpoints(
             context,
@@ -221,13 +221,13 @@ class Server:
             self._in_pool,
         ).register_in(dispatcher)
         Recovery(log_, self.peers, record).register_in(dispatcher)
-        self.lookout = Lookout(log_, self.peers, context.clock)
-        detour = Detour(log_, self.peers, dispatcher)
+        self.lookout = RemovalCheck(log_, self.peers, context.clock)
+        detour = Relay(log_, self.peers, dispatcher)
         detour.register_in(dispatcher)
-        beats = self._beats = Beats(dispatcher)
+        beats = self._beats = HeartbeatBatcher(dispatcher)
         beats.register_in(dispatcher)
         self.departures.register_in(dispatcher)
-        router = Router(
+        router = LeaderRouter(
             log_,
             to_leader,
             self.links,
@@ -241,7 +241,7 @@ class Server:
         self._scope.spawn(router.lagging.watch(), "lag")
         dispatcher.use(router, self.regions)
 
-    def _in_pool(self) -> Sequence[Presence]:
+    def _in_pool(self) -> Sequence[MemberInfo]:
         """The other servers of this region, as the gossip knows them."""
         return self.pool.others if self.pool is not None else ()
 
@@ -321,7 +321,7 @@ class Server:
             lender, self._lender = self._lender, None
             await lender.close()
         if log_ is not None:
-            self._lender = Lender(self.workers, self.directory.leader, log_.server_id)
+            self._lender = RemoteWorkers(self.workers, self.directory.leader, log_.server_id)
             self._lender.start()
 
     def _observe(self, changes: Changes) -> None:

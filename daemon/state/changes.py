@@ -5,7 +5,7 @@ as they are, and not their single allocations. The other lists contain pairs (be
 `before`, a removed one no `after`. An object that an entry changes twice appears once. `reset` means that consumers
 must forget what they know and read the state again.
 
-Not here: history; a bounded ring in the server keeps it (daemon/server/ring.py).
+Not here: history; a bounded ring in the server keeps it (daemon/server/events/buffer.py).
 """
 
 from __future__ import annotations

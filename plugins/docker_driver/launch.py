@@ -21,9 +21,9 @@ from plugins.docker_driver.cgroups import SharedParent
 from plugins.docker_driver.config import DockerConfig
 from plugins.docker_driver.create import BEST_LOG, LABEL_TASK, USUAL_LOG, create_body, joins_allocation
 from plugins.docker_driver.engine import Engine, pauses
-from plugins.docker_driver.entrance import Entrances
 from plugins.docker_driver.facts import start_error
 from plugins.docker_driver.images import Images
+from plugins.docker_driver.pause_container import PauseContainers
 from plugins.docker_driver.pins import Pins, check_places
 from plugins.docker_driver.settings import DockerSettings
 from plugins.docker_driver.stream import EngineError, line_error
@@ -75,7 +75,7 @@ class Launcher:
         self.settings = settings
         self.pins = pins
         self.parent = parent
-        self.entrances = Entrances(engine, node_id, logger)
+        self.entrances = PauseContainers(engine, node_id, logger)
         #: names of containers that are being created.
         self._making: set[str] = set()
         self.node_id = node_id

@@ -17,7 +17,7 @@ from contextlib import suppress
 
 from plugins.hosts.calls import ANSWER_MAX_BYTES, LOAD_S, UNUSABLE_STATUS, Description, environment
 from plugins.hosts.channel import Channel, ChannelLost, Handler, Unexpected, WrongAnswer
-from plugins.hosts.chatter import Chatter
+from plugins.hosts.output import PluginOutput
 
 #: seconds between two questions whether it still answers, and seconds for the answer.
 _PING_S, _ANSWER_S = 2.0, 8.0
@@ -83,7 +83,7 @@ class PluginProcess:
     async def _live(self) -> str:
         """Start a process and stay with it until its end. Returns what was wrong, as the end of a sentence."""
         ours, theirs = socket.socketpair()
-        chatter = Chatter(self._logger)
+        chatter = PluginOutput(self._logger)
         with theirs:
             try:
                 process = await asyncio.create_subprocess_exec(

@@ -10,7 +10,7 @@ ROOT = Path(__file__).resolve().parents[2]
 PLACES = (
     "daemon/node/disk",
     "daemon/node/artifacts/fetcher.py",
-    "daemon/node/artifacts/hand.py",
+    "daemon/node/runner/hooks/artifacts.py",
     "daemon/node/artifacts/staging.py",
     "daemon/node/migration.py",
     "daemon/node/runner",

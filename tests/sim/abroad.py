@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import asyncio
 
+from daemon.api import catalog as api
 from daemon.model.errors import EncampError
-from daemon.rpc import messages as m
-from daemon.rpc import methods
-from daemon.rpc.writer import Writer
+from daemon.rpc.write_ids import WriteIds
 from tests.sim.jobs import make_job
 from tests.sim.process import CURRENT
 from tests.sim.rpc import sim_client
@@ -55,8 +54,8 @@ class Traveller:
         await client.start()
         for number in range(JOBS):
             id_ = f"batch-{number}@{WEST}"
-            request = m.JobRegisterRequest(job=make_job(random, id_, f"w{number}"), region=WEST)
-            await self._insist(client, Writer(f"traveller{number}").sign(request))
+            request = api.JobRegisterRequest(job=make_job(random, id_, f"w{number}"), region=WEST)
+            await self._insist(client, WriteIds(f"traveller{number}").sign(request))
             self.acknowledged.add(id_)
             await asyncio.sleep(random.uniform(1.0, 6.0))
         await CURRENT.get().terminated.wait()
@@ -64,7 +63,7 @@ class Traveller:
     async def _insist(self, client, request):
         while True:
             try:
-                await client.call(methods.JOB_REGISTER, request, timeout_s=4.0)
+                await client.call(api.JOB_REGISTER, request, timeout_s=4.0)
             except EncampError as error:
                 self.world.note("traveller", error)
                 if self.world.loop.time() > 41.0:

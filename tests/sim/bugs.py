@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from daemon.consensus.lag import Lag
-from daemon.consensus.shell import Log
+from daemon.consensus.log import Log
 from daemon.consensus.writing import Disk
 from daemon.evaluation import commits
 from daemon.evaluation.broker import Broker
@@ -24,16 +24,16 @@ from daemon.fleet import view
 from daemon.model.plan import PlanResult
 from daemon.node import allocations
 from daemon.node.migration import Migration
-from daemon.node.runner import service_hand
 from daemon.node.runner.alloc_runner import AllocRunner
+from daemon.node.runner.hooks import services
 from daemon.node.store import NodeStore
 from daemon.node.volumes.manager import VolumeManager
-from daemon.rpc.stay import Stay
-from daemon.server.brake import Brake
+from daemon.rpc.failover import Failover
 from daemon.server.clock import Clock
-from daemon.server.cluster.pool import Pool
-from daemon.server.cluster.regions import Regions
-from daemon.server.outages import Outages
+from daemon.server.cluster.gossip_pool import GossipPool
+from daemon.server.mass_loss.controller import MassLossController
+from daemon.server.nodes.grace import GracePeriod
+from daemon.server.routing.to_region import RegionRouter
 from daemon.state.apply import plan as apply_plan
 from daemon.state.apply.draft import Draft
 from daemon.state.service_table import ServiceTable
@@ -150,7 +150,7 @@ def _unheld(real):
 
 BUGS = {
     "unlist an instance whose check was edited": Bug(
-        service_hand, "still_listed", lambda real: lambda *_: (), "no check of it has failed", 1, "catalog"
+        services, "still_listed", lambda real: lambda *_: (), "no check of it has failed", 1, "catalog"
     ),
     "offer the instances of unreachable nodes": Bug(
         ServiceTable, "_is_reachable", lambda real: lambda *_: True, "on an unreachable node", 1, "catalog"
@@ -160,17 +160,19 @@ BUGS = {
         AllocRunner, "_report", lambda real: lambda *_: {}["gone"], "has hit a bug", 1, "short"
     ),
     "give up all nodes at once": Bug(
-        Brake, "holds", _hold_nobody, "given up within a minute", 1, "mass_loss"
+        MassLossController, "holds", _hold_nobody, "given up within a minute", 1, "mass_loss"
     ),
     "replace the work of held nodes": Bug(
         view, "node_view", _unheld, "before the turn of its node", 3, "mass_loss"
     ),
     "stay longer with each server that fails": Bug(
-        Stay, "served", _drop, "is healthy", 1, "servers_part_often"
+        Failover, "served", _drop, "is healthy", 1, "servers_part_often"
     ),
-    "stay with a server that hangs": Bug(Stay, "unanswered", _drop, "is healthy", 1, "servers_fall_silent"),
+    "stay with a server that hangs": Bug(
+        Failover, "unanswered", _drop, "is healthy", 1, "servers_fall_silent"
+    ),
     "count silence at once after an outage": Bug(
-        Outages, "grace_s", lambda real: lambda *_: 0.0, "is healthy", 5, "a_majority_returns"
+        GracePeriod, "grace_s", lambda real: lambda *_: 0.0, "is healthy", 5, "a_majority_returns"
     ),
     "take a copy for a new write": Bug(WriteTable, "fault", _all_new, "took effect twice", 5, "late_copies"),
     "skip an fsync": Bug(SimLogStore, "sync", _skip_fsync, "was something else", 5, "blackouts"),
@@ -198,9 +200,9 @@ BUGS = {
         Clock, "now_ns", _by_the_wall, "ahead of what has passed", 3, "clock_jumps"
     ),
     "keep changes of tags to oneself": Bug(Gossip, "set_tags", _drop, "has old tags", 1, "short"),
-    "join no pool": Bug(Pool, "_search", lambda real: _forever, "misses", 1, "short"),
+    "join no pool": Bug(GossipPool, "_search", lambda real: _forever, "misses", 1, "short"),
     "answer for another region": Bug(
-        Regions, "elsewhere", lambda real: lambda *_: "", "was written in region", 2, "two_regions"
+        RegionRouter, "elsewhere", lambda real: lambda *_: "", "was written in region", 2, "two_regions"
     ),
     "drop the report of a node that is ahead": Bug(
         Log, "read_barrier", lambda real: _read_at_once, "is pending", 10, "busy_leader"

@@ -11,10 +11,10 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from daemon.api import catalog as api
 from daemon.consensus.raft.options import RaftOptions
 from daemon.model.policies import SECOND, DisconnectStrategy
 from daemon.model.service import Health
-from daemon.rpc import messages as m
 from tests.sim.jobs import make_checked
 
 #: the lag at which a server gives up, a failover, and the second for which a node keeps an answer.
@@ -74,7 +74,7 @@ def catalog(cluster):
         world.at(
             5.0 + 14.0 * turn,
             cluster.users.submit,
-            m.JobRegisterRequest(job=replace(job, task_groups=(edited,), meta={})),
+            api.JobRegisterRequest(job=replace(job, task_groups=(edited,), meta={})),
         )
     for at in (45.0, 70.0):
         world.at(at + random.random(), _fill_a_follower, cluster, 18.0)
@@ -100,8 +100,8 @@ def _fill_a_follower(cluster, for_s):
     limits = RaftOptions()
     for number in range(limits.window_messages + 10):
         text = limits.append_bytes_max // limits.window_messages * "x"
-        request = m.VariablePutRequest(path="large", items={"text": text})
-        world.later(0.02 * number, cluster.users.submit, request, m.VARIABLE_PUT)
+        request = api.VariablePutRequest(path="large", items={"text": text})
+        world.later(0.02 * number, cluster.users.submit, request, api.VARIABLE_PUT)
 
     def end():
         full.machine.disk_is_full = False

@@ -13,6 +13,7 @@ import sqlite3
 import uuid
 from collections import deque
 
+from daemon.api.disks import DiskPage, DiskPiece, Position
 from daemon.consensus.logstore import StoreFull
 from daemon.consensus.memory_store import MemoryStore
 from daemon.consensus.port import HardState
@@ -20,7 +21,6 @@ from daemon.model.errors import Unavailable
 from daemon.node.disk.allocdisk import AllocDisk
 from daemon.node.gc import DiskUse
 from daemon.node.store import NodeStore, _Write
-from daemon.rpc.calls.disks import DiskPage, DiskPiece, Position
 
 
 class SimLogStore(MemoryStore):

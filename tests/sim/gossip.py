@@ -91,7 +91,8 @@ class SimGossip:
 
 
 def sim_gossip(world, host, region, *, is_wide=False):
-    """Makes the member of a server's pool (daemon.server.cluster.pool.MakeGossip); `is_wide`: that of all regions."""
+    """Makes the member of a server's pool (daemon.server.cluster.gossip_pool.MakeGossip); `is_wide`: that of all
+    regions."""
     port = 4649 if is_wide else 4648
 
     async def make(name, tags, admit):

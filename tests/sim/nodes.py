@@ -7,15 +7,15 @@ import uuid
 from pathlib import Path
 
 from daemon.agent.agent import serve_node_methods
+from daemon.api.access import Role
 from daemon.model.errors import Unavailable
 from daemon.node.agent import NodeAgent
 from daemon.node.clock import NodeClock
 from daemon.node.config import GcLimits, NodeConfig
 from daemon.node.identity import Identity
 from daemon.node.services.probes import Result
-from daemon.rpc.access import Role
+from daemon.rpc.discovery import Discovery
 from daemon.rpc.dispatch import Dispatcher
-from daemon.rpc.whereabouts import Whereabouts
 from daemon.server.cluster.peers import as_they_are
 from plugins.fingerprint.base import Fingerprinter, NodeResources, ProbeResult
 from tests.sim.disks import SimAllocDisk, SimNodeStore, SimVolumes
@@ -203,7 +203,7 @@ class SimNode:
     async def _main(self):
         process = CURRENT.get()
         dispatcher = Dispatcher()
-        places = Whereabouts(self._servers, random_=process.random, resolve=as_they_are)
+        places = Discovery(self._servers, random_=process.random, resolve=as_they_are)
         client = self._client = sim_client(places.configured, dispatcher, look=places.look)
         await client.start()
         config = NodeConfig(

@@ -11,7 +11,7 @@ import asyncio
 import contextvars
 from random import Random
 
-from daemon.rpc.access import Role
+from daemon.api.access import Role
 
 #: the process on whose behalf the present step runs; None: the harness.
 CURRENT = contextvars.ContextVar("simulated process", default=None)

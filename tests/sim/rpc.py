@@ -10,12 +10,12 @@ import itertools
 from types import SimpleNamespace
 
 from daemon.aio.scope import Scope
+from daemon.api.access import Role
 from daemon.model.errors import Unavailable
-from daemon.rpc.access import Role
 from daemon.rpc.client import Client
 from daemon.rpc.dispatch import Caller, Dispatcher
 from daemon.rpc.peer import Peer
-from daemon.rpc.silence import SILENT_S
+from daemon.rpc.transport.idle_timeout import SILENT_S
 from tests.sim.network import Pipe
 from tests.sim.process import CURRENT
 
@@ -25,7 +25,7 @@ SERVER_PATIENCE_S = 15.0
 
 
 class SimLink:
-    """As daemon.rpc.link.Link: one connection, from the client's side."""
+    """As daemon.rpc.transport.link.Link: one connection, from the client's side."""
 
     def __init__(self, context, address, dispatcher, credentials, attempt):
         self.address = address
@@ -143,7 +143,7 @@ class Connection:
 
 
 class SimListener:
-    """As daemon.rpc.listener.Listener: what a process serves at an address."""
+    """As daemon.rpc.transport.listener.Listener: what a process serves at an address."""
 
     transport = "tcp"
 

@@ -11,11 +11,11 @@ from functools import partial
 
 import msgspec
 
+from daemon.api import catalog as api
 from daemon.consensus.port import EntryKind
 from daemon.model.policies import EphemeralDisk, PeriodicConfig
 from daemon.model.resources import Resources
 from daemon.model.volume import DynamicVolume
-from daemon.rpc import messages as m
 from tests.sim.abroad import two_regions
 from tests.sim.bystanders import a_majority_returns, servers_fall_silent, servers_part_often
 from tests.sim.catalog import catalog
@@ -111,7 +111,7 @@ def clock_jumps(cluster):
     world = cluster.world
     cron = make_job(world.stream("cron"), "batch-cron", "cron")
     cron = msgspec.structs.replace(cron, periodic=PeriodicConfig(specs=("*/10 * * * * * *",)))
-    world.at(5.0, cluster.users.submit, m.JobRegisterRequest(job=cron))
+    world.at(5.0, cluster.users.submit, api.JobRegisterRequest(job=cron))
     for turn, jump_s in enumerate(
         (3 * HOUR_S, -3 * HOUR_S, -2 * HOUR_S, 10 * DAY_S, 2 * HOUR_S - 10 * DAY_S)
     ):
@@ -201,7 +201,7 @@ def leader_dies_in_a_large_plan(cluster):
     [task] = group.tasks
     task = msgspec.structs.replace(task, resources=Resources(cpu=5, memory_mb=10))
     group = msgspec.structs.replace(group, count=1000, tasks=(task,), update=None)
-    request = m.JobRegisterRequest(job=msgspec.structs.replace(job, task_groups=(group,)))
+    request = api.JobRegisterRequest(job=msgspec.structs.replace(job, task_groups=(group,)))
     world.at(20.0, cluster.users.submit, request)
 
     def on_append(machine, entries):
@@ -255,7 +255,7 @@ def failing_checks(cluster):
     world = cluster.world
     world.broken_paths.add("/bad")
     for at, path in ((5.0, "/good"), (35.0, "/bad")):
-        request = m.JobRegisterRequest(job=make_checked(world.stream("checked"), path))
+        request = api.JobRegisterRequest(job=make_checked(world.stream("checked"), path))
         world.at(at, cluster.users.submit, request)
     world.at(80.0, world.broken_paths.add, "/good")
     world.at(95.0, world.broken_paths.remove, "/good")
@@ -284,14 +284,16 @@ def data_on_the_move(cluster):
     world, users, random = cluster.world, cluster.users, cluster.world.stream("scenario")
     job = make_job(random, "wide-moving", "moving")
     group = msgspec.structs.replace(job.task_groups[0], ephemeral_disk=EphemeralDisk(migrate=True))
-    world.at(5.0, users.submit, m.JobRegisterRequest(job=msgspec.structs.replace(job, task_groups=(group,))))
+    world.at(
+        5.0, users.submit, api.JobRegisterRequest(job=msgspec.structs.replace(job, task_groups=(group,)))
+    )
     for turn in range(12):
         at, node, drained = 15.0 + 8.0 * turn, *random.sample(cluster.nodes, 2)
         id_ = f"{turn:08}-0000-4000-8000-000000000000"
         volume = DynamicVolume(id=id_, name=f"v{turn}", node_id=node.identity.node_id, plugin_id="mkdir")
-        world.at(at, users.submit, m.VolumePutRequest(volume=volume, is_new=True), m.VOLUME_PUT)
+        world.at(at, users.submit, api.VolumePutRequest(volume=volume, is_new=True), api.VOLUME_PUT)
         if turn % 2:
-            world.at(at + random.random(), users.submit, m.VolumeDeleteRequest(id=id_), m.VOLUME_DELETE)
+            world.at(at + random.random(), users.submit, api.VolumeDeleteRequest(id=id_), api.VOLUME_DELETE)
         for later in (0.0, 5.0):
             world.at(at + later, users.toggle_drain, drained.identity.node_id)
         world.at(at + random.uniform(0.0, 1.5), node.machine.kill)

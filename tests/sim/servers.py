@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from random import Random
 
+from daemon.api.access import Role
 from daemon.consensus.raft.messages import decode_message, encode_message
-from daemon.rpc.access import Role
 from daemon.rpc.address import parse_address
 from daemon.rpc.dispatch import Dispatcher
 from daemon.server.clock import Clock

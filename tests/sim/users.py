@@ -10,10 +10,9 @@ import asyncio
 
 import msgspec
 
+from daemon.api import catalog as api
 from daemon.model.errors import Conflict, DeadlineExceeded, EncampError, InvalidInput, NotFound, Unavailable
-from daemon.rpc import messages as m
-from daemon.rpc import methods
-from daemon.rpc.writer import Writer
+from daemon.rpc.write_ids import WriteIds
 from tests.sim.jobs import SHAPES, make_job
 from tests.sim.process import CURRENT
 from tests.sim.rpc import sim_client
@@ -109,44 +108,44 @@ class Users:
 
     def _register(self, random):
         id_, mark = self._job_id(random), self._mark()
-        request = m.JobRegisterRequest(job=make_job(random, id_, mark))
-        return id_, mark, lambda client: client.call(methods.JOB_REGISTER, request)
+        request = api.JobRegisterRequest(job=make_job(random, id_, mark))
+        return id_, mark, lambda client: client.call(api.JOB_REGISTER, request)
 
     def _plan(self, random):
         id_ = self._job_id(random)
-        request = m.JobPlanRequest(job=make_job(random, id_, "plan"))
-        return id_, "", lambda client: client.call(methods.JOB_PLAN, request)
+        request = api.JobPlanRequest(job=make_job(random, id_, "plan"))
+        return id_, "", lambda client: client.call(api.JOB_PLAN, request)
 
     def _scale(self, random):
         id_, count = self._job_id(random), random.randrange(8)
-        request = m.JobScaleRequest(job_id=id_, count=count)
-        return id_, str(count), lambda client: client.call(methods.JOB_SCALE, request)
+        request = api.JobScaleRequest(job_id=id_, count=count)
+        return id_, str(count), lambda client: client.call(api.JOB_SCALE, request)
 
     def _stop(self, random):
         id_ = self._job_id(random)
-        request = m.JobDeregisterRequest(id=id_, purge=random.random() < 0.2)
-        return id_, "stop", lambda client: client.call(methods.JOB_DEREGISTER, request)
+        request = api.JobDeregisterRequest(id=id_, purge=random.random() < 0.2)
+        return id_, "stop", lambda client: client.call(api.JOB_DEREGISTER, request)
 
     def _read(self, random):
         id_ = self._job_id(random)
-        return id_, "", lambda client: client.call(methods.JOB_GET, m.IdQuery(id=id_))
+        return id_, "", lambda client: client.call(api.JOB_GET, api.IdQuery(id=id_))
 
     def _write_register(self, random):
         id_, mark = f"register-{random.randrange(REGISTERS)}", self._mark()
         if id_ == VARIABLE:
-            written = m.VariablePutRequest(path=id_, items={"mark": mark})
-            return id_, mark, lambda client: client.call(methods.VARIABLE_PUT, written, timeout_s=3.0)
-        request = m.JobRegisterRequest(job=make_job(random, id_, mark))
-        return id_, mark, lambda client: client.call(methods.JOB_REGISTER, request, timeout_s=3.0)
+            written = api.VariablePutRequest(path=id_, items={"mark": mark})
+            return id_, mark, lambda client: client.call(api.VARIABLE_PUT, written, timeout_s=3.0)
+        request = api.JobRegisterRequest(job=make_job(random, id_, mark))
+        return id_, mark, lambda client: client.call(api.JOB_REGISTER, request, timeout_s=3.0)
 
     def _read_register(self, random):
         id_ = f"register-{random.randrange(REGISTERS)}"
 
         async def read(client):
             if id_ == VARIABLE:
-                return await client.call(methods.VARIABLE_GET, m.VariableGetRequest(path=id_), timeout_s=3.0)
+                return await client.call(api.VARIABLE_GET, api.VariableGetRequest(path=id_), timeout_s=3.0)
             try:
-                return await client.call(methods.JOB_GET, m.IdQuery(id=id_), timeout_s=3.0)
+                return await client.call(api.JOB_GET, api.IdQuery(id=id_), timeout_s=3.0)
             except NotFound:
                 return None
 
@@ -155,51 +154,51 @@ class Users:
     def _drain(self, random):
         node_id = random.choice(self.node_ids)
         if self.drained.pop(node_id, False):
-            request = m.NodeDrainRequest(node_id=node_id, mark_eligible=True)
+            request = api.NodeDrainRequest(node_id=node_id, mark_eligible=True)
         else:
             self.drained[node_id] = True
-            request = m.NodeDrainRequest(node_id=node_id, drain_spec=m.DrainSpec(deadline_ns=10**10))
-        return node_id, "drain", lambda client: client.call(methods.NODE_DRAIN, request)
+            request = api.NodeDrainRequest(node_id=node_id, drain_spec=api.DrainSpec(deadline_ns=10**10))
+        return node_id, "drain", lambda client: client.call(api.NODE_DRAIN, request)
 
     def _eligibility(self, random):
         node_id, wanted = random.choice(self.node_ids), random.choice(("eligible", "ineligible"))
-        request = m.NodeEligibilityRequest(node_id=node_id, eligibility=wanted)
-        return node_id, wanted, lambda client: client.call(methods.NODE_ELIGIBILITY, request)
+        request = api.NodeEligibilityRequest(node_id=node_id, eligibility=wanted)
+        return node_id, wanted, lambda client: client.call(api.NODE_ELIGIBILITY, request)
 
     def _stop_alloc(self, random):
         id_ = self._job_id(random)
 
         async def stop(client):
-            found = await client.call(methods.ALLOC_LIST, m.AllocListRequest(job=id_))
+            found = await client.call(api.ALLOC_LIST, api.AllocListRequest(job=id_))
             running = sorted(one.id for one in found.allocations if one.client_status == "running")
             if not running:
                 return found
-            return await client.call(methods.ALLOC_STOP, m.AllocStopRequest(id=random.choice(running)))
+            return await client.call(api.ALLOC_STOP, api.AllocStopRequest(id=random.choice(running)))
 
         return id_, "", stop
 
     def _evaluate(self, random):
         id_ = self._job_id(random)
-        request = m.JobEvaluateRequest(id=id_, force_reschedule=True)
-        return id_, "", lambda client: client.call(methods.JOB_EVALUATE, request)
+        request = api.JobEvaluateRequest(id=id_, force_reschedule=True)
+        return id_, "", lambda client: client.call(api.JOB_EVALUATE, request)
 
     def _collect(self, random):
-        return "", "", lambda client: client.call(methods.SYSTEM_GC, m.Write())
+        return "", "", lambda client: client.call(api.SYSTEM_GC, api.Write())
 
     # for scenarios
 
-    def submit(self, request, method=methods.JOB_REGISTER):
+    def submit(self, request, method=api.JOB_REGISTER):
         """One more call, made until somebody takes it."""
         self._do(lambda: self._insist(method, request))
 
     def toggle_drain(self, node_id):
         """Begin a drain, or end it."""
-        request = m.NodeDrainRequest(node_id=node_id, drain_spec=m.DrainSpec(deadline_ns=10**10))
+        request = api.NodeDrainRequest(node_id=node_id, drain_spec=api.DrainSpec(deadline_ns=10**10))
         if self.drained.pop(node_id, False):
-            request = m.NodeDrainRequest(node_id=node_id, mark_eligible=True)
+            request = api.NodeDrainRequest(node_id=node_id, mark_eligible=True)
         else:
             self.drained[node_id] = True
-        self._do(lambda: self._insist(methods.NODE_DRAIN, request))
+        self._do(lambda: self._insist(api.NODE_DRAIN, request))
 
     def _do(self, work):
         process = self._machine.process
@@ -215,14 +214,14 @@ class Users:
 
     async def _undrain(self):
         for node_id in self.node_ids:
-            await self._insist(methods.NODE_DRAIN, m.NodeDrainRequest(node_id=node_id, mark_eligible=True))
-            request = m.NodeEligibilityRequest(node_id=node_id, eligibility="eligible")
-            await self._insist(methods.NODE_ELIGIBILITY, request)
+            await self._insist(api.NODE_DRAIN, api.NodeDrainRequest(node_id=node_id, mark_eligible=True))
+            request = api.NodeEligibilityRequest(node_id=node_id, eligibility="eligible")
+            await self._insist(api.NODE_ELIGIBILITY, request)
 
     async def _insist(self, method, request):
         # known by its identity, it may be sent as often as it takes
         self._marks += 1
-        request = Writer(f"insisting{self._marks}").sign(request)
+        request = WriteIds(f"insisting{self._marks}").sign(request)
         client = sim_client(self.servers)
         await client.start()
         while True:
@@ -241,7 +240,7 @@ class Users:
 
 
 def _mark_of(answer):
-    if isinstance(answer, m.VariableGetResponse):
+    if isinstance(answer, api.VariableGetResponse):
         return answer.variable.items["mark"] if answer.variable is not None else ""
     job = getattr(answer, "job", None)
     return job.meta.get("mark", "") if job is not None else ""

@@ -13,11 +13,11 @@ from typing import Any
 from daemon.model.alloc import Allocation
 from daemon.model.artifact import Artifact
 from daemon.node.artifacts.fetcher import Fetcher
-from daemon.node.artifacts.hand import ArtifactHand
 from daemon.node.config import ArtifactLimits, NodeConfig
 from daemon.node.disk.layout import AllocLayout
 from daemon.node.disk.prepare import TaskDirs, prepare
 from daemon.node.env.interpolate import NodeFacts
+from daemon.node.runner.hooks.artifacts import ArtifactHook
 from daemon.node.runner.taskconfig import NodeView, Placed
 from plugins.driver import Capabilities
 from plugins.mounts import unmount_below
@@ -45,7 +45,7 @@ class Place:
             view=lambda: NodeView(facts=NodeFacts(id="n", name="n", attributes={"cpu.arch": "amd64"})),
             now_ns=lambda: 1,
         )
-        hand = ArtifactHand(
+        hand = ArtifactHook(
             "web",
             placed=lambda: Placed.of(alloc, job),
             layout=self.layout,

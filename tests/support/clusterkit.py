@@ -11,12 +11,12 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from daemon.api.access import Role
+from daemon.consensus.log import Log
 from daemon.consensus.memory_store import MemoryStore
 from daemon.consensus.raft.messages import decode_message, encode_message
-from daemon.consensus.shell import Log
 from daemon.model.base import decode, encode
 from daemon.model.errors import DeadlineExceeded, EncampError, Unavailable
-from daemon.rpc.access import Role
 from daemon.rpc.dispatch import Caller, Dispatcher
 from daemon.rpc.stream import Stream
 from daemon.server.config import ClusterConfig, ServerConfig, ServerPorts

@@ -15,13 +15,12 @@ from typing import Any, NamedTuple
 import psutil
 
 from contrib.cluster.local import LocalCluster
+from daemon.api import catalog as api
 from daemon.model.enums import JobType, NodeStatus
 from daemon.model.errors import EncampError
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.policies import ParameterizedConfig
-from daemon.rpc import messages as m
-from daemon.rpc import methods
-from daemon.rpc.blocking import Connection
+from daemon.rpc.sync_client import Connection
 from tests.support.disks import Disk, disk
 from tests.support.harness import wait_for
 from tests.support.machines import Network, network
@@ -81,7 +80,7 @@ class Hosts:
         if not self.cluster.servers[server].is_running:
             return {}
         try:
-            said = self.call(server, methods.AGENT_SELF, m.Query(), timeout_s=2)
+            said = self.call(server, api.AGENT_SELF, api.Query(), timeout_s=2)
         except EncampError:
             return {}
         return dict(said.stats["log"])
@@ -97,11 +96,11 @@ class Hosts:
         leader = wait_for("a leader", self.leader, 30, self.told)
         return [name for name in self.cluster.servers if name != leader]
 
-    def nodes(self) -> dict[str, m.NodeStub]:
+    def nodes(self) -> dict[str, api.NodeStub]:
         """By name; nobody while there is no leader."""
         client = Client(self.cluster, random.Random())
         try:
-            return {node.name: node for node in client.call(methods.NODE_LIST, m.Query()).nodes}
+            return {node.name: node for node in client.call(api.NODE_LIST, api.Query()).nodes}
         except EncampError:
             return {}
 
@@ -110,8 +109,8 @@ class Hosts:
         found: set[str] = set()
         token = ""
         while True:
-            request = m.JobListRequest(allow_stale=stale, next_token=token, per_page=1000)
-            answer = self.call(server, methods.JOB_LIST, request, timeout_s)
+            request = api.JobListRequest(allow_stale=stale, next_token=token, per_page=1000)
+            answer = self.call(server, api.JOB_LIST, request, timeout_s)
             found |= {job.id for job in answer.jobs}
             token = answer.next_token
             if not token:
@@ -171,13 +170,13 @@ class Hosts:
         # a server that is cut off is still there to be asked, and refuses
         leader = wait_for("a leader", self.leader, 30, self.told)
         for job in jobs:
-            self.call(leader, methods.JOB_DEREGISTER, m.JobDeregisterRequest(id=job, purge=True))
+            self.call(leader, api.JOB_DEREGISTER, api.JobDeregisterRequest(id=job, purge=True))
         wait_for("the jobs to end", lambda: not any(map(self.running, jobs)), 40, self.told)
 
     def submit(self, server: str, size: int = 0, timeout_s: float = 10.0) -> str:
         """Register another small job, which runs nothing, by way of a server; its id. Raises: EncampError."""
         job = small_job(f"{server}-{next(self._numbers)}", size)
-        self.call(server, methods.JOB_REGISTER, m.JobRegisterRequest(job=job), timeout_s)
+        self.call(server, api.JOB_REGISTER, api.JobRegisterRequest(job=job), timeout_s)
         return job.id
 
     def served_after(self, began_s: float, server: str) -> float:
@@ -259,7 +258,7 @@ class Submitter(Meanwhile):
     def step(self) -> None:
         job = small_job(f"{id(self):x}-{next(self._numbers)}")
         try:
-            self._client.call(methods.JOB_REGISTER, m.JobRegisterRequest(job=job))
+            self._client.call(api.JOB_REGISTER, api.JobRegisterRequest(job=job))
         except EncampError:
             self.unknown += 1
         else:

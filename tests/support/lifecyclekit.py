@@ -37,12 +37,12 @@ from daemon.model.policies import ReschedulePolicy, UpdateStrategy
 from daemon.model.tasks import EventType, TaskEvent, TaskState
 from daemon.scheduler.reconcile.run_limits import limited
 from daemon.scheduler.schedule import schedule
-from daemon.server import node_evals
-from daemon.server.collect import Ages, collectable
 from daemon.server.context import Ids, ServerContext
 from daemon.server.deployments import rules
-from daemon.server.drains import step
-from daemon.server.liveness import status_of_returning, status_of_silent
+from daemon.server.drain.rules import step
+from daemon.server.gc.rules import Ages, collectable
+from daemon.server.nodes import evals
+from daemon.server.nodes.liveness import status_of_returning, status_of_silent
 from daemon.state import commands as c
 from daemon.state.allocs.task_packing import pack_states
 from daemon.state.state import State
@@ -288,7 +288,7 @@ class Cluster:
             health=judged,
             deployment_id=alloc.deployment_id,
         )
-        follow = node_evals.for_updates(self.context, [(alloc, status, healthy)])
+        follow = evals.for_updates(self.context, [(alloc, status, healthy)])
         self.apply(
             c.AllocClientUpdate(
                 time_ns=self.now, node_id=alloc.node_id, updates=(update,), evaluations=follow
@@ -322,7 +322,7 @@ class Cluster:
             assert node is not None
             status = status_of_silent(self.state, node, self.now)
             if status != node.status:
-                self._status(node_id, status, node_evals.for_node(self.context, node))
+                self._status(node_id, status, evals.for_node(self.context, node))
 
     def _returns(self) -> None:
         for node in list(self.state.nodes()):
@@ -331,7 +331,7 @@ class Cluster:
             status = status_of_returning(node, self.state.allocs_by_node(node.id))
             if status != node.status:
                 ready = status == NodeStatus.READY
-                self._status(node.id, status, node_evals.for_node(self.context, node) if ready else ())
+                self._status(node.id, status, evals.for_node(self.context, node) if ready else ())
 
     def _status(self, node_id: str, status: NodeStatus, evaluations: tuple[Evaluation, ...]) -> None:
         self.apply(

@@ -12,6 +12,7 @@ from typing import Any
 import msgspec
 
 from daemon.aio.signal import Signal
+from daemon.api import catalog as api
 from daemon.model.alloc import Allocation
 from daemon.model.enums import DesiredStatus, JobType
 from daemon.model.errors import NotFound, Unavailable
@@ -21,7 +22,6 @@ from daemon.model.resources import AllocatedResources, AllocatedShared, Allocate
 from daemon.model.service import ServiceInstance
 from daemon.node.agent import NodeAgent
 from daemon.node.config import NodeConfig
-from daemon.rpc import messages as m
 
 DEADLINE_S = 15.0
 #: health that tests can wait for.
@@ -84,38 +84,38 @@ class Server:
         answer = await asyncio.wait_for(handler(request), timeout_s)
         return msgspec.msgpack.decode(msgspec.msgpack.encode(answer), type=method.response)
 
-    async def on_Node_Register(self, request: m.NodeRegisterRequest) -> Any:
+    async def on_Node_Register(self, request: api.NodeRegisterRequest) -> Any:
         self.node = request.node
         self.registrations += 1
         self.forget_node = False
-        return m.NodeHeartbeatResponse(heartbeat_ttl_ns=SECOND // 10, report_interval_ns=SECOND // 50)
+        return api.NodeHeartbeatResponse(heartbeat_ttl_ns=SECOND // 10, report_interval_ns=SECOND // 50)
 
-    async def on_Node_UpdateStatus(self, request: m.NodeHeartbeatRequest) -> Any:
+    async def on_Node_UpdateStatus(self, request: api.NodeHeartbeatRequest) -> Any:
         if self.forget_node:
-            return m.NodeHeartbeatResponse(register_again=True)
+            return api.NodeHeartbeatResponse(register_again=True)
         if self.node is None or self.node.secret_id != request.secret_id:
             raise NotFound("no such node")
         self.beats += 1
-        return m.NodeHeartbeatResponse(
+        return api.NodeHeartbeatResponse(
             heartbeat_ttl_ns=SECOND // 10, report_interval_ns=SECOND // 50, servers=self.servers
         )
 
-    async def on_Node_GetClientAllocs(self, request: m.NodeAllocsRequest) -> Any:
+    async def on_Node_GetClientAllocs(self, request: api.NodeAllocsRequest) -> Any:
         for _ in range(600):
             if self.away:
                 raise Unavailable("the server went away")
             if await self.index.wait_past(request.min_query_index, 0.1):
                 break
         allocs = {alloc.id: alloc.alloc_modify_index for alloc in self.allocs.values()}
-        return m.NodeAllocsResponse(index=self.index.value, allocs=allocs, held=self.held)
+        return api.NodeAllocsResponse(index=self.index.value, allocs=allocs, held=self.held)
 
-    async def on_Alloc_GetAllocs(self, request: m.FetchAllocsRequest) -> Any:
+    async def on_Alloc_GetAllocs(self, request: api.FetchAllocsRequest) -> Any:
         found = [self.allocs[id_] for id_ in request.alloc_ids if id_ in self.allocs]
         keys = {(alloc.namespace, alloc.job_id, alloc.job_version) for alloc in found}
         jobs = tuple(self.jobs[key] for key in sorted(keys) if key in self.jobs)
-        return m.FetchAllocsResponse(index=self.index.value, allocations=tuple(found), jobs=jobs)
+        return api.FetchAllocsResponse(index=self.index.value, allocations=tuple(found), jobs=jobs)
 
-    async def on_Node_UpdateAlloc(self, request: m.NodeUpdateAllocRequest) -> Any:
+    async def on_Node_UpdateAlloc(self, request: api.NodeUpdateAllocRequest) -> Any:
         if self.refuse_reports:
             raise Unavailable("not now")
         self.services.update(request.services)
@@ -130,7 +130,7 @@ class Server:
                     task_states=update.task_states,
                     deployment_status=update.deployment_status,
                 )
-        return m.Empty(index=self.index.value)
+        return api.Empty(index=self.index.value)
 
     # what a test does
 

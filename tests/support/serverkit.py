@@ -9,6 +9,8 @@ from typing import Any, TypeVar
 
 import msgspec
 
+from daemon.api import catalog as api
+from daemon.api.operation import Operation
 from daemon.model.alloc import Allocation, AllocHealth
 from daemon.model.base import decode, encode
 from daemon.model.enums import ClientStatus, TaskStateName
@@ -17,10 +19,7 @@ from daemon.model.node import DriverInfo, Node, NodeNetwork, NodeResources
 from daemon.model.policies import EphemeralDisk, LogRotation
 from daemon.model.resources import Resources
 from daemon.model.tasks import EventType, TaskEvent, TaskState
-from daemon.rpc import messages as m
-from daemon.rpc import methods
 from daemon.rpc.dispatch import Caller, Dispatcher
-from daemon.rpc.method import Method
 from daemon.server.config import ServerConfig
 from daemon.server.server import Server
 
@@ -40,7 +39,7 @@ class Kit:
         await self.server.start(self.dispatcher)
         return self
 
-    async def call(self, method: Method[Q, A], request: Q) -> A:
+    async def call(self, method: Operation[Q, A], request: Q) -> A:
         return decode(await self.dispatcher.call(method.name, encode(request), Caller()), method.response)
 
     async def until(self, what: str, read: Callable[[], Any], limit_s: float = 20.0) -> Any:
@@ -60,12 +59,12 @@ class Kit:
     async def node(self, name: str = "n1", **changes: Any) -> Node:
         node = make_node(name, **changes)
         self.nodes[node.id] = node
-        await self.call(methods.NODE_REGISTER, m.NodeRegisterRequest(node=node))
+        await self.call(api.NODE_REGISTER, api.NodeRegisterRequest(node=node))
         return node
 
-    async def beat(self, node: Node) -> m.NodeHeartbeatResponse:
+    async def beat(self, node: Node) -> api.NodeHeartbeatResponse:
         return await self.call(
-            methods.NODE_HEARTBEAT, m.NodeHeartbeatRequest(node_id=node.id, secret_id=node.secret_id)
+            api.NODE_HEARTBEAT, api.NodeHeartbeatRequest(node_id=node.id, secret_id=node.secret_id)
         )
 
     async def report(self, node: Node, alloc: Allocation, status: ClientStatus, *, healthy: bool | None = None,
@@ -91,16 +90,16 @@ class Kit:
             deployment_status=AllocHealth(healthy=healthy, timestamp_ns=now) if healthy is not None else None,
         )
         await self.call(
-            methods.NODE_UPDATE_ALLOC,
-            m.NodeUpdateAllocRequest(
+            api.NODE_UPDATE_ALLOC,
+            api.NodeUpdateAllocRequest(
                 node_id=node.id, secret_id=node.secret_id, updates=(update,), sent_at_ns=0 if is_old else now
             ),
         )
 
     # ---- jobs ----
 
-    async def run(self, job: Job) -> m.JobRegisterResponse:
-        return await self.call(methods.JOB_REGISTER, m.JobRegisterRequest(job=job))
+    async def run(self, job: Job) -> api.JobRegisterResponse:
+        return await self.call(api.JOB_REGISTER, api.JobRegisterRequest(job=job))
 
     async def settled(self, eval_id: str) -> Any:
         """The evaluation once it has ended."""
@@ -118,8 +117,8 @@ class Kit:
     def live(self, job_id: str) -> list[Allocation]:
         return [alloc for alloc in self.allocs(job_id) if not alloc.terminal]
 
-    async def why(self, job_id: str) -> m.JobWhyResponse:
-        return await self.call(methods.JOB_WHY, m.IdQuery(id=job_id))
+    async def why(self, job_id: str) -> api.JobWhyResponse:
+        return await self.call(api.JOB_WHY, api.IdQuery(id=job_id))
 
     async def close(self) -> None:
         await self.server.close()

@@ -11,7 +11,7 @@ from prometheus_client.registry import Collector
 
 from daemon.agent.metrics.gather import by_name
 from daemon.agent.metrics.names import METRICS
-from daemon.rpc.calls.agent import Figure
+from daemon.api.agent import Figure
 
 
 def families(figures: Iterable[Figure]) -> Iterable[Metric]:

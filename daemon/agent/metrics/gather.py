@@ -11,12 +11,12 @@ from collections.abc import AsyncIterator, Iterable, Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from daemon.agent.loop_lag import LoopLag
 from daemon.agent.metrics.names import METRICS
-from daemon.agent.pulse import Pulse
+from daemon.api.agent import Figure
 from daemon.node.runner.alloc_runner import AllocRunner
 from daemon.node.runner.status import client_status
 from daemon.node.serve.stats import host_usage, task_usage
-from daemon.rpc.calls.agent import Figure
 
 if TYPE_CHECKING:
     from daemon.node.agent import NodeAgent
@@ -38,7 +38,7 @@ def figure(name: str, value: float, *labels: object) -> Figure:
     )
 
 
-def of_process(pulse: Pulse, started_s: float) -> Iterator[Figure]:
+def of_process(pulse: LoopLag, started_s: float) -> Iterator[Figure]:
     """The agent as a process."""
     now_s = time.monotonic()
     used = resource.getrusage(resource.RUSAGE_SELF)

@@ -7,13 +7,13 @@ import time
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from daemon.agent.loop_lag import LoopLag
 from daemon.agent.metrics import gather
 from daemon.agent.notify import Notifier
-from daemon.agent.pulse import Pulse
 from daemon.aio.scope import Scope
+from daemon.api.agent import Figure
 from daemon.config.settings import AgentConfig
 from daemon.model.errors import EncampError
-from daemon.rpc.calls.agent import Figure
 
 if TYPE_CHECKING:
     from daemon.node.agent import NodeAgent
@@ -36,7 +36,7 @@ class Telemetry:
         self._config = config
         self._notifier = notifier
         self._roles = roles
-        self._pulse = Pulse(self._beat)
+        self._pulse = LoopLag(self._beat)
         self._scope = Scope("telemetry")
         self._started_s = self._told_at_s = time.monotonic()
         self._is_up = False

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import click
 
+from daemon.api.allocs import ALLOC_RESTART, ALLOC_SIGNAL, ALLOC_STOP
 from daemon.cli import complete, resolve
 from daemon.cli.following import follow
 from daemon.cli.framework import command, option, verbose_option
 from daemon.cli.session import Session
 from daemon.cli.with_session import with_session
 from daemon.model.errors import InvalidInput
-from daemon.rpc.calls.allocs import ALLOC_RESTART, ALLOC_SIGNAL, ALLOC_STOP
 
 ACT_S = 60.0
 

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import click
 
+from daemon.api.allocs import ALLOC_CHECKS
 from daemon.cli import complete, resolve
 from daemon.cli.framework import command, json_option
 from daemon.cli.session import Session
 from daemon.cli.views import services as view
 from daemon.cli.with_session import with_session
 from daemon.model.base import to_json
-from daemon.rpc.calls.allocs import ALLOC_CHECKS
 
 
 @command("checks", example="encamp alloc checks 8a1f")

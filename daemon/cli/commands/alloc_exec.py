@@ -16,6 +16,7 @@ from typing import Any
 
 import click
 
+from daemon.api.alloc_files import ALLOC_EXEC, ExecInput, ExecOutput
 from daemon.cli import alloc_choice, complete
 from daemon.cli.console import write_raw
 from daemon.cli.framework import command, option
@@ -25,7 +26,6 @@ from daemon.cli.with_session import with_session
 from daemon.model.alloc import Allocation
 from daemon.model.base import decode, encode
 from daemon.model.errors import InvalidInput, PeerFault
-from daemon.rpc.calls.streams import ALLOC_EXEC, ExecInput, ExecOutput
 
 CHUNK = 16 * 1024
 TICK_S = 1.0

@@ -6,6 +6,7 @@ from typing import Any
 
 import click
 
+from daemon.api.alloc_files import FS_LIST, FS_STAT, FS_STREAM, FileInfo
 from daemon.cli import alloc_choice, complete
 from daemon.cli.commands.alloc_logs import TAIL_LINES
 from daemon.cli.framework import command, json_option, option
@@ -16,7 +17,6 @@ from daemon.cli.text import iso, size, table
 from daemon.cli.with_session import with_session
 from daemon.model.base import to_json
 from daemon.model.errors import InvalidInput
-from daemon.rpc.calls.streams import FS_LIST, FS_STAT, FS_STREAM, FileInfo
 
 
 @command("fs", example="encamp alloc fs 8a1f\nencamp alloc fs -f 8a1f alloc/logs/server.stdout.0")

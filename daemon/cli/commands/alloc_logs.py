@@ -7,6 +7,7 @@ from functools import partial
 
 import click
 
+from daemon.api.alloc_files import FS_LOGS
 from daemon.cli import alloc_choice, complete
 from daemon.cli.console import write_raw
 from daemon.cli.framework import command, option
@@ -15,7 +16,6 @@ from daemon.cli.node_stream import NodeStream
 from daemon.cli.session import Session
 from daemon.cli.with_session import with_session
 from daemon.model.errors import InvalidInput
-from daemon.rpc.calls.streams import FS_LOGS
 
 TAIL_LINES = 10
 

@@ -6,6 +6,7 @@ import time
 
 import click
 
+from daemon.api.allocs import ALLOC_CHECKS, ALLOC_GET, ALLOC_STATS, TaskUsage
 from daemon.cli import complete, resolve
 from daemon.cli.framework import command, json_option, option, verbose_option
 from daemon.cli.session import Session
@@ -19,7 +20,6 @@ from daemon.model.base import to_json
 from daemon.model.enums import ClientStatus
 from daemon.model.errors import EncampError
 from daemon.model.job import Job
-from daemon.rpc.calls.allocs import ALLOC_CHECKS, ALLOC_GET, ALLOC_STATS, TaskUsage
 
 
 @command("status", example="encamp alloc status 8a1f")

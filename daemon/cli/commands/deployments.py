@@ -6,6 +6,15 @@ from typing import Any
 
 import click
 
+from daemon.api.deployments import (
+    DEPLOYMENT_ALLOCS,
+    DEPLOYMENT_FAIL,
+    DEPLOYMENT_LIST,
+    DEPLOYMENT_PAUSE,
+    DEPLOYMENT_PROMOTE,
+    DeploymentUpdateResponse,
+)
+from daemon.api.operation import Operation
 from daemon.cli import complete, resolve
 from daemon.cli.following.follow import Follower
 from daemon.cli.following.judge import why_bad
@@ -16,15 +25,6 @@ from daemon.cli.with_session import with_session
 from daemon.model.base import to_json
 from daemon.model.enums import DeploymentStatus
 from daemon.model.errors import InvalidInput
-from daemon.rpc.calls.deployments import (
-    DEPLOYMENT_ALLOCS,
-    DEPLOYMENT_FAIL,
-    DEPLOYMENT_LIST,
-    DEPLOYMENT_PAUSE,
-    DEPLOYMENT_PROMOTE,
-    DeploymentUpdateResponse,
-)
-from daemon.rpc.method import Method
 
 
 @command("list", example="encamp deployment list\nencamp deployment list -status running")
@@ -134,7 +134,7 @@ def _steered(
     session: Session,
     deployment: str,
     as_json: bool,
-    method: Method[Any, DeploymentUpdateResponse],
+    method: Operation[Any, DeploymentUpdateResponse],
     word: str,
     **fields: Any,
 ) -> None:

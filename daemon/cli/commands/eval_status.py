@@ -6,6 +6,7 @@ import time
 
 import click
 
+from daemon.api.allocs import ALLOC_LIST, EVAL_GET, EVAL_LIST
 from daemon.cli import complete, resolve
 from daemon.cli.following import follow
 from daemon.cli.framework import command, json_option, option, verbose_option
@@ -15,7 +16,6 @@ from daemon.cli.views.jobs import alloc_table
 from daemon.cli.views.metrics import failures
 from daemon.cli.with_session import with_session
 from daemon.model.base import to_json
-from daemon.rpc.calls.allocs import ALLOC_LIST, EVAL_GET, EVAL_LIST
 
 
 @command("list", example="encamp eval list -job web -status blocked")

@@ -8,13 +8,12 @@ import sys
 
 import click
 
-from daemon.cli.framework import command, json_option
-from daemon.cli.regions import wan_option
+from daemon.api.gossip import GOSSIP_KEYRING, GossipKeyringResponse
+from daemon.cli.framework import command, json_option, wan_option
 from daemon.cli.session import Session
 from daemon.cli.text import Cell, table
 from daemon.cli.with_session import with_session
 from daemon.model.base import to_json
-from daemon.rpc.calls.pool import GOSSIP_KEYRING, GossipKeyringResponse
 from daemon.rpc.keys import KEY_BYTES
 
 #: seconds to wait: silent servers are asked several times.

@@ -6,13 +6,13 @@ import time
 
 import click
 
+from daemon.api.allocs import ALLOC_LIST
 from daemon.cli import complete, resolve
 from daemon.cli.framework import command, json_option, option, verbose_option
 from daemon.cli.session import Session
 from daemon.cli.views import jobs as view
 from daemon.cli.with_session import with_session
 from daemon.model.base import to_json
-from daemon.rpc.calls.allocs import ALLOC_LIST
 
 
 @command("allocs", example="encamp job allocs web\nencamp job allocs -all web")

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import click
 
+from daemon.api.jobs import JOB_DISPATCH, JOB_GET, PERIODIC_FORCE
 from daemon.cli import complete, resolve
 from daemon.cli.durations import DURATION
 from daemon.cli.following import follow
@@ -17,7 +18,6 @@ from daemon.cli.with_session import with_session
 from daemon.model.base import to_json
 from daemon.model.errors import InvalidInput
 from daemon.model.payload import PAYLOAD_BYTES_MAX
-from daemon.rpc.calls.jobs import JOB_DISPATCH, JOB_GET, PERIODIC_FORCE
 
 #: seconds that a launch is followed at most, unless -timeout is given.
 FOLLOW_S = 24 * 3600.0

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import click
 
+from daemon.api.jobs import JOB_EVALUATE
 from daemon.cli import complete, resolve
 from daemon.cli.following import follow
 from daemon.cli.framework import command, json_option, option, verbose_option
 from daemon.cli.session import Session
 from daemon.cli.with_session import with_session
 from daemon.model.base import to_json
-from daemon.rpc.calls.jobs import JOB_EVALUATE
 
 
 @command("eval", example="encamp job eval -force-reschedule web")

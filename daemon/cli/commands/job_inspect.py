@@ -6,6 +6,7 @@ from typing import Any
 
 import click
 
+from daemon.api.jobs import JOB_GET, JOB_SOURCE, JOB_VERSIONS
 from daemon.cli import complete, resolve
 from daemon.cli.framework import command, json_option, option
 from daemon.cli.session import Session
@@ -15,7 +16,6 @@ from daemon.jobspec.difftypes import JobDiff
 from daemon.model.base import to_json
 from daemon.model.errors import NotFound
 from daemon.model.job import Job
-from daemon.rpc.calls.jobs import JOB_GET, JOB_SOURCE, JOB_VERSIONS
 
 
 @command("inspect", example="encamp job inspect -hcl web")

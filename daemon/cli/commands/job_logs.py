@@ -10,6 +10,9 @@ from typing import Any
 
 import click
 
+from daemon.api.alloc_files import FS_LOGS
+from daemon.api.allocs import ALLOC_LIST
+from daemon.api.jobs import JOB_GET
 from daemon.cli import alloc_choice, complete, resolve
 from daemon.cli.commands.alloc_logs import follow_source
 from daemon.cli.framework import command, option
@@ -21,9 +24,6 @@ from daemon.cli.text import paint
 from daemon.cli.with_session import with_session
 from daemon.model.alloc import Allocation
 from daemon.model.errors import EncampError, InvalidInput, NotFound, Unavailable
-from daemon.rpc.calls.allocs import ALLOC_LIST
-from daemon.rpc.calls.jobs import JOB_GET
-from daemon.rpc.calls.streams import FS_LOGS
 
 #: streams that may be open at the same time; for a job with more outputs, the user must select some.
 STREAMS_MAX = 100

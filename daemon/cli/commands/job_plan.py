@@ -8,12 +8,12 @@ from typing import Any
 
 import click
 
+from daemon.api.jobs import JOB_PLAN
 from daemon.cli import connect, job_file
 from daemon.cli.console import Console
 from daemon.cli.framework import command, option, settings_of, verbose_option
 from daemon.cli.views import plan as view
 from daemon.model.base import to_json
-from daemon.rpc.calls.jobs import JOB_PLAN
 
 PLAN_S = 60.0
 CHANGES = 1

@@ -7,6 +7,8 @@ from typing import Any
 
 import click
 
+from daemon.api.allocs import ALLOC_LIST, ALLOC_RESTART, ALLOC_STOP
+from daemon.api.jobs import JOB_GET
 from daemon.cli import complete, resolve
 from daemon.cli.durations import DURATION
 from daemon.cli.following.follow import Follower
@@ -19,8 +21,6 @@ from daemon.cli.with_session import with_session
 from daemon.model.alloc import Allocation
 from daemon.model.errors import EncampError, InvalidInput, Unavailable
 from daemon.model.job import Job
-from daemon.rpc.calls.allocs import ALLOC_LIST, ALLOC_RESTART, ALLOC_STOP
-from daemon.rpc.calls.jobs import JOB_GET
 
 ACT_S = 60.0
 

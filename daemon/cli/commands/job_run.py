@@ -8,6 +8,8 @@ from typing import Any
 
 import click
 
+from daemon.api.allocs import ALLOC_LIST, EVAL_GET
+from daemon.api.jobs import JOB_GET, JOB_REGISTER, JobRegisterResponse
 from daemon.cli import connect, job_file
 from daemon.cli.console import Console
 from daemon.cli.durations import DURATION
@@ -21,8 +23,6 @@ from daemon.model.base import to_json
 from daemon.model.enums import JobStatus, JobType
 from daemon.model.errors import DeadlineExceeded, NotLeader, Unavailable
 from daemon.model.job import Job, JobSource
-from daemon.rpc.calls.allocs import ALLOC_LIST, EVAL_GET
-from daemon.rpc.calls.jobs import JOB_GET, JOB_REGISTER, JobRegisterResponse
 
 REGISTER_S = 30.0
 #: the job has deadlines of its own; this limit only prevents a script from waiting for ever.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import click
 
+from daemon.api.jobs import JOB_SCALE, JOB_SCALE_STATUS
 from daemon.cli import complete, resolve
 from daemon.cli.following import follow
 from daemon.cli.framework import command, json_option, option, verbose_option
@@ -12,7 +13,6 @@ from daemon.cli.text import clean, iso, short, table
 from daemon.cli.with_session import with_session
 from daemon.model.base import to_json
 from daemon.model.errors import InvalidInput
-from daemon.rpc.calls.jobs import JOB_SCALE, JOB_SCALE_STATUS
 
 
 @command("scale", example="encamp job scale web 5\nencamp job scale shop frontend 5")

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import click
 
+from daemon.api.job_list import JOB_LIST
 from daemon.cli import complete
 from daemon.cli.framework import command, json_option, option, verbose_option
 from daemon.cli.session import Session
 from daemon.cli.views import jobs as view
 from daemon.cli.with_session import with_session
 from daemon.model.base import to_json
-from daemon.rpc.calls.job_list import JOB_LIST
 
 
 @command("status", example="encamp job status\nencamp job status -evals web")

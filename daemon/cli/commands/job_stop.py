@@ -7,6 +7,8 @@ from typing import Any
 
 import click
 
+from daemon.api.allocs import ALLOC_LIST
+from daemon.api.jobs import JOB_DEREGISTER, JOB_GET
 from daemon.cli import complete, resolve
 from daemon.cli.following import follow
 from daemon.cli.framework import command, option, verbose_option
@@ -15,8 +17,6 @@ from daemon.cli.text import many
 from daemon.cli.with_session import with_session
 from daemon.model.enums import ClientStatus
 from daemon.model.errors import InvalidInput
-from daemon.rpc.calls.allocs import ALLOC_LIST
-from daemon.rpc.calls.jobs import JOB_DEREGISTER, JOB_GET
 
 
 @command("stop", example="encamp job stop web\nencamp job stop -purge -yes web")

@@ -6,6 +6,9 @@ from typing import Any
 
 import click
 
+from daemon.api.deployments import JOB_DEPLOYMENTS, JOB_LATEST_DEPLOYMENT, JOB_REVERT, JOB_TAG
+from daemon.api.job_list import JobStub
+from daemon.api.jobs import JOB_GET, JOB_VERSIONS
 from daemon.cli import complete, resolve
 from daemon.cli.following.follow import Follower
 from daemon.cli.framework import command, json_option, option, verbose_option
@@ -15,9 +18,6 @@ from daemon.cli.with_session import with_session
 from daemon.model.base import to_json
 from daemon.model.enums import JobType
 from daemon.model.errors import InvalidInput, NotFound
-from daemon.rpc.calls.deployments import JOB_DEPLOYMENTS, JOB_LATEST_DEPLOYMENT, JOB_REVERT, JOB_TAG
-from daemon.rpc.calls.job_list import JobStub
-from daemon.rpc.calls.jobs import JOB_GET, JOB_VERSIONS
 
 REVERT_S = 24 * 3600.0
 

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import click
 
+from daemon.api.jobs import JOB_WHY
 from daemon.cli import complete, resolve
 from daemon.cli.framework import command, json_option
 from daemon.cli.session import Session
 from daemon.cli.views.why import why as lines
 from daemon.cli.with_session import with_session
 from daemon.model.base import to_json
-from daemon.rpc.calls.jobs import JOB_WHY
 
 
 @command("why", example="encamp job why web")

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import click
 
+from daemon.api.agent import AGENT_MONITOR
 from daemon.cli.framework import command, option
 from daemon.cli.session import Session
 from daemon.cli.with_session import with_session
-from daemon.rpc.calls.agent import AGENT_MONITOR
 
 LEVELS = ("trace", "debug", "info", "warn", "error")
 

@@ -6,6 +6,8 @@ import sys
 
 import click
 
+from daemon.api.agent import AGENT_SELF
+from daemon.api.nodes import NODE_DRAIN, DrainSpec, NodeDrainResponse, NodeStub
 from daemon.cli import complete, resolve
 from daemon.cli.durations import DURATION
 from daemon.cli.following import drain_follow
@@ -14,8 +16,6 @@ from daemon.cli.session import Session
 from daemon.cli.with_session import with_session
 from daemon.model.base import NS_PER_S, to_json
 from daemon.model.errors import InvalidInput
-from daemon.rpc.calls.agent import AGENT_SELF
-from daemon.rpc.calls.nodes import NODE_DRAIN, DrainSpec, NodeDrainResponse, NodeStub
 
 DEADLINE_S = 3600.0
 

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import click
 
+from daemon.api.agent import AGENT_SELF
+from daemon.api.nodes import NODE_ELIGIBILITY
 from daemon.cli import complete, resolve
 from daemon.cli.framework import command, option
 from daemon.cli.session import Session
 from daemon.cli.with_session import with_session
 from daemon.model.errors import InvalidInput
-from daemon.rpc.calls.agent import AGENT_SELF
-from daemon.rpc.calls.nodes import NODE_ELIGIBILITY
 
 
 @command("eligibility", example="encamp node eligibility -disable 3c9e")

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import time
 
+from daemon.api.agent import AGENT_SELF
+from daemon.api.nodes import NODE_DRAIN, NODE_GET, NODE_LIST, DrainSpec, NodeResponse
 from daemon.cli.durations import DURATION
 from daemon.cli.framework import command, option
 from daemon.cli.session import Session
@@ -12,8 +14,6 @@ from daemon.model.base import NS_PER_S
 from daemon.model.enums import Eligibility, NodeStatus
 from daemon.model.errors import NotFound, PermissionDenied, Unavailable
 from daemon.model.node import Node
-from daemon.rpc.calls.agent import AGENT_SELF
-from daemon.rpc.calls.nodes import NODE_DRAIN, NODE_GET, NODE_LIST, DrainSpec, NodeResponse
 
 #: note of a drain that this command has started; its value says whether the node took new work before.
 MARK = "leave"

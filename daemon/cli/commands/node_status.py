@@ -6,6 +6,9 @@ import time
 
 import click
 
+from daemon.api.agent import AGENT_SELF
+from daemon.api.allocs import ALLOC_LIST, ALLOC_STATS
+from daemon.api.nodes import NODE_GET, NODE_LIST, NODE_STATS, NodeResponse
 from daemon.cli import complete, resolve
 from daemon.cli.framework import command, json_option, option, verbose_option
 from daemon.cli.session import Session
@@ -17,9 +20,6 @@ from daemon.cli.with_session import with_session
 from daemon.model.alloc import Allocation
 from daemon.model.base import to_json
 from daemon.model.errors import EncampError, InvalidInput
-from daemon.rpc.calls.agent import AGENT_SELF
-from daemon.rpc.calls.allocs import ALLOC_LIST, ALLOC_STATS
-from daemon.rpc.calls.nodes import NODE_GET, NODE_LIST, NODE_STATS, NodeResponse
 
 
 @command("status", example="encamp node status\nencamp node status -stats -self")

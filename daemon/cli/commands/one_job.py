@@ -8,6 +8,9 @@ from __future__ import annotations
 import time
 from typing import Any
 
+from daemon.api.allocs import ALLOC_LIST, EVAL_GET, EVAL_LIST
+from daemon.api.deployments import JOB_LATEST_DEPLOYMENT
+from daemon.api.jobs import JOB_GET
 from daemon.cli import resolve
 from daemon.cli.session import Session
 from daemon.cli.text import many
@@ -16,9 +19,6 @@ from daemon.cli.views import jobs as view
 from daemon.cli.views import launches as launch_view
 from daemon.cli.views.metrics import failures
 from daemon.model.base import to_json
-from daemon.rpc.calls.allocs import ALLOC_LIST, EVAL_GET, EVAL_LIST
-from daemon.rpc.calls.deployments import JOB_LATEST_DEPLOYMENT
-from daemon.rpc.calls.jobs import JOB_GET
 
 
 def show(

@@ -7,6 +7,7 @@ from typing import Any
 import click
 from msgspec.structs import replace
 
+from daemon.api.autopilot import AUTOPILOT_GET_CONFIG, AUTOPILOT_SET_CONFIG, SERVER_HEALTH
 from daemon.cli.durations import DURATION
 from daemon.cli.framework import command, json_option, option, verbose_option
 from daemon.cli.session import Session
@@ -15,7 +16,6 @@ from daemon.cli.views import servers as view
 from daemon.cli.with_session import with_session
 from daemon.model.base import NS_PER_S, to_json
 from daemon.model.errors import InvalidInput
-from daemon.rpc.calls.autopilot import AUTOPILOT_GET_CONFIG, AUTOPILOT_SET_CONFIG, SERVER_HEALTH
 
 UNHEALTHY = 2
 

@@ -11,6 +11,9 @@ from typing import Any
 
 import click
 
+from daemon.api.agent import AGENT_METRICS, AGENT_MONITOR, AGENT_SELF, AGENT_STACKS
+from daemon.api.autopilot import AUTOPILOT_GET_CONFIG, SERVER_HEALTH, SERVER_MEMBERS
+from daemon.api.operator import SCHEDULER_GET_CONFIG
 from daemon.cli.durations import DURATION
 from daemon.cli.framework import command, option
 from daemon.cli.session import Session
@@ -18,9 +21,6 @@ from daemon.cli.text import many
 from daemon.cli.with_session import with_session
 from daemon.model.base import to_json
 from daemon.model.errors import EncampError
-from daemon.rpc.calls.agent import AGENT_METRICS, AGENT_MONITOR, AGENT_SELF, AGENT_STACKS
-from daemon.rpc.calls.autopilot import AUTOPILOT_GET_CONFIG, SERVER_HEALTH, SERVER_MEMBERS
-from daemon.rpc.calls.operator import SCHEDULER_GET_CONFIG
 
 
 @command("debug", example="encamp operator debug -duration 30s")

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import click
 
+from daemon.api.keys import KEY_ADD, KEY_LIST, KEY_REVOKE
 from daemon.cli.framework import command, json_option, option, verbose_option
 from daemon.cli.session import Session
 from daemon.cli.text import Cell, age, clean, short, status, table
@@ -16,7 +17,6 @@ from daemon.cli.with_session import with_session
 from daemon.model.base import to_json
 from daemon.model.errors import Conflict
 from daemon.model.key import EnrolledKey
-from daemon.rpc.calls.keys import KEY_ADD, KEY_LIST, KEY_REVOKE
 from daemon.rpc.keys import KEY_BYTES, Kind, key_text, write_private
 
 
@@ -83,7 +83,7 @@ def create(session: Session, name: str, file: Path, read_only: bool) -> None:
 
     With -read-only, the key also reads logs and files of tasks, but runs nothing in them.
     """
-    from daemon.rpc.security import public_key
+    from daemon.rpc.transport.curve import public_key
 
     if file.exists():
         raise Conflict(f"{file} exists already, and keys are never written over: name another file")

@@ -5,11 +5,11 @@ from __future__ import annotations
 import click
 
 from daemon.agent.metrics.names import METRICS
+from daemon.api.agent import AGENT_METRICS
 from daemon.cli.framework import command, option
 from daemon.cli.session import Session
 from daemon.cli.with_session import with_session
 from daemon.model.base import to_json
-from daemon.rpc.calls.agent import AGENT_METRICS
 
 
 @command("metrics", example="encamp operator metrics\nencamp operator metrics -format prometheus")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import click
 
+from daemon.api.autopilot import RAFT_REMOVE_PEER, RAFT_TRANSFER, SERVER_MEMBERS
 from daemon.cli import complete
 from daemon.cli.framework import command, json_option, option, verbose_option
 from daemon.cli.session import Session
@@ -13,7 +14,6 @@ from daemon.cli.with_session import with_session
 from daemon.model.base import to_json
 from daemon.model.errors import InvalidInput
 from daemon.model.server import ServerHealth
-from daemon.rpc.calls.autopilot import RAFT_REMOVE_PEER, RAFT_TRANSFER, SERVER_MEMBERS
 
 #: seconds to wait for a change, which needs answers from the other servers.
 CHANGE_S = 30.0

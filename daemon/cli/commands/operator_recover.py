@@ -7,6 +7,7 @@ import time
 
 import click
 
+from daemon.api.autopilot import OPERATOR_RECOVER, RecoverResponse
 from daemon.cli.framework import command, json_option, option
 from daemon.cli.session import Session
 from daemon.cli.text import age, iso
@@ -14,7 +15,6 @@ from daemon.cli.views import servers as view
 from daemon.cli.with_session import with_session
 from daemon.model.base import to_json
 from daemon.model.errors import InvalidInput
-from daemon.rpc.calls.autopilot import OPERATOR_RECOVER, RecoverResponse
 
 RECOVER_S = 120.0
 

@@ -8,6 +8,7 @@ from typing import Any
 import click
 from msgspec.structs import replace
 
+from daemon.api.operator import SCHEDULER_GET_CONFIG, SCHEDULER_SET_CONFIG
 from daemon.cli.durations import DURATION
 from daemon.cli.framework import command, json_option, option
 from daemon.cli.session import Session
@@ -16,7 +17,6 @@ from daemon.cli.with_session import with_session
 from daemon.model.base import NS_PER_S, to_json
 from daemon.model.errors import InvalidInput
 from daemon.model.scheduler_config import ALGORITHMS, QUARANTINE_MODES, SchedulerConfig
-from daemon.rpc.calls.operator import SCHEDULER_GET_CONFIG, SCHEDULER_SET_CONFIG
 
 KINDS = ("system", "sysbatch", "batch", "service")
 

@@ -10,6 +10,7 @@ from typing import Any
 
 import click
 
+from daemon.api.snapshots import SNAPSHOT_RESTORE, SNAPSHOT_SAVE, SnapshotRestored
 from daemon.cli.framework import command, json_option, option
 from daemon.cli.session import Session, StreamPort
 from daemon.cli.text import iso, pairs, size, table
@@ -17,7 +18,6 @@ from daemon.cli.with_session import with_session
 from daemon.consensus.snapshot_file import FileWriter, read_file
 from daemon.model.base import decode, to_json
 from daemon.model.errors import InvalidInput
-from daemon.rpc.calls.snapshots import SNAPSHOT_RESTORE, SNAPSHOT_SAVE, SnapshotRestored
 from daemon.state.snapshots.summary import Contents
 
 _FILE = click.Path(path_type=Path, dir_okay=False)

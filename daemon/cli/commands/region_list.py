@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
+from daemon.api.regions import REGION_LIST
 from daemon.cli.framework import command, json_option
 from daemon.cli.session import Session
 from daemon.cli.text import Cell, table
 from daemon.cli.with_session import with_session
 from daemon.model.base import to_json
-from daemon.rpc.calls.regions import REGION_LIST
 
 
 @command("list", example="encamp region list")

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import click
 
+from daemon.api.variables import ROOT_KEY_LIST, ROOT_KEY_REMOVE, ROOT_KEY_ROTATE
 from daemon.cli.framework import command, json_option, option
 from daemon.cli.session import Session
 from daemon.cli.views import variables as view
 from daemon.cli.with_session import with_session
 from daemon.model.base import to_json
-from daemon.rpc.calls.variables import ROOT_KEY_LIST, ROOT_KEY_REMOVE, ROOT_KEY_ROTATE
 
 
 @command("list", example="encamp operator root keyring list")

@@ -4,15 +4,14 @@ from __future__ import annotations
 
 import click
 
+from daemon.api.gossip import SERVER_FORCE_LEAVE, SERVER_JOIN
 from daemon.cli import complete
-from daemon.cli.framework import command, json_option
-from daemon.cli.regions import wan_option
+from daemon.cli.framework import command, json_option, wan_option
 from daemon.cli.session import Session
 from daemon.cli.text import clean
 from daemon.cli.with_session import with_session
 from daemon.model.base import to_json
 from daemon.model.errors import Unavailable
-from daemon.rpc.calls.pool import SERVER_FORCE_LEAVE, SERVER_JOIN
 
 #: seconds to wait; a dead address alone takes several.
 JOIN_S = 30.0

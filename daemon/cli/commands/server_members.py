@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from daemon.cli.framework import command, json_option, verbose_option
-from daemon.cli.regions import wan_option
+from daemon.api.autopilot import SERVER_MEMBERS
+from daemon.cli.framework import command, json_option, verbose_option, wan_option
 from daemon.cli.session import Session
 from daemon.cli.views import servers as view
 from daemon.cli.with_session import with_session
 from daemon.model.base import to_json
-from daemon.rpc.calls.autopilot import SERVER_MEMBERS
 
 
 @command("members", example="encamp server members")

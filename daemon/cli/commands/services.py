@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import click
 
+from daemon.api.services import SERVICE_DELETE, SERVICE_GET, SERVICE_LIST
 from daemon.cli import complete
 from daemon.cli.framework import command, json_option, verbose_option
 from daemon.cli.session import Session
@@ -11,7 +12,6 @@ from daemon.cli.views import services as view
 from daemon.cli.with_session import with_session
 from daemon.model.base import to_json
 from daemon.model.errors import NotFound
-from daemon.rpc.calls.services import SERVICE_DELETE, SERVICE_GET, SERVICE_LIST
 
 
 @command("list", example="encamp service list\nencamp service list -namespace '*'")

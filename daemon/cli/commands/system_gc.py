@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from daemon.api.operator import SYSTEM_GC
 from daemon.cli.framework import command
 from daemon.cli.session import Session
 from daemon.cli.with_session import with_session
-from daemon.rpc.calls.operator import SYSTEM_GC
 
 GC_S = 60.0
 

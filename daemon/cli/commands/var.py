@@ -7,6 +7,7 @@ from pathlib import Path
 
 import click
 
+from daemon.api.variables import VARIABLE_DELETE, VARIABLE_GET, VARIABLE_LIST, VARIABLE_PUT
 from daemon.cli import complete, variable_file
 from daemon.cli.console import Console
 from daemon.cli.framework import command, option, settings_of
@@ -16,7 +17,6 @@ from daemon.cli.with_session import with_session
 from daemon.model.base import to_json
 from daemon.model.errors import Conflict, InvalidInput, NotFound
 from daemon.model.variable import Variable
-from daemon.rpc.calls.variables import VARIABLE_DELETE, VARIABLE_GET, VARIABLE_LIST, VARIABLE_PUT
 
 _out = option(
     "-out",

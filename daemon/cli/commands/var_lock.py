@@ -12,6 +12,13 @@ from uuid import uuid4
 
 import click
 
+from daemon.api.variables import (
+    VARIABLE_ACQUIRE,
+    VARIABLE_LIST,
+    VARIABLE_PUT,
+    VARIABLE_RELEASE,
+    VARIABLE_RENEW,
+)
 from daemon.cli import complete, variable_file
 from daemon.cli.durations import DURATION
 from daemon.cli.framework import command, option
@@ -21,13 +28,6 @@ from daemon.cli.with_session import with_session
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import Conflict, DeadlineExceeded, EncampError, NotFound, Unavailable
 from daemon.model.variable import DELAY_NS, TTL_NS, VariableLock
-from daemon.rpc.calls.variables import (
-    VARIABLE_ACQUIRE,
-    VARIABLE_LIST,
-    VARIABLE_PUT,
-    VARIABLE_RELEASE,
-    VARIABLE_RENEW,
-)
 
 _POLL_S = 0.1
 _RETRY_S = 1.0

@@ -9,6 +9,7 @@ from contextlib import suppress
 import click
 from msgspec.structs import replace
 
+from daemon.api.volumes import VOLUME_DELETE, VOLUME_GET, VOLUME_LIST, VOLUME_PUT
 from daemon.cli import complete
 from daemon.cli.framework import command, json_option, option, verbose_option
 from daemon.cli.session import Session
@@ -18,7 +19,6 @@ from daemon.cli.with_session import with_session
 from daemon.model.base import NS_PER_S, to_json
 from daemon.model.errors import Conflict, DeadlineExceeded, InvalidInput, NotFound
 from daemon.model.volume import READY, DynamicVolume
-from daemon.rpc.calls.volumes import VOLUME_DELETE, VOLUME_GET, VOLUME_LIST, VOLUME_PUT
 
 #: a plugin has a minute, and may have to wait for others.
 _WAIT_S = 180.0

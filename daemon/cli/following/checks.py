@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from daemon.api.allocs import CheckResult
 from daemon.cli.following.watch import Line
 from daemon.cli.text import clean
 from daemon.model.alloc import Allocation
 from daemon.model.job import Job
 from daemon.model.service import check_title
-from daemon.rpc.calls.allocs import CheckResult
 
 #: allocations that are polled in one round, and the seconds between two rounds.
 POLLED_MAX = 3

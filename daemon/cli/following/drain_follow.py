@@ -9,14 +9,14 @@ from __future__ import annotations
 
 import time
 
+from daemon.api.allocs import ALLOC_LIST
+from daemon.api.nodes import NODE_GET, NodeStub
 from daemon.cli.following.drain_watch import DrainWatch
 from daemon.cli.following.follow import Follower
 from daemon.cli.following.watch import Line
 from daemon.cli.session import Session
 from daemon.cli.text import short, span
 from daemon.model.alloc import Allocation
-from daemon.rpc.calls.allocs import ALLOC_LIST
-from daemon.rpc.calls.nodes import NODE_GET, NodeStub
 
 #: seconds for tasks to stop after the drain. They may use their kill timeouts, which the servers do not know here.
 STOPPING_S = 600.0

@@ -12,6 +12,10 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Any, TypeVar
 
+from daemon.api.allocs import ALLOC_CHECKS, ALLOC_LIST, EVAL_GET
+from daemon.api.deployments import DEPLOYMENT_GET, JOB_DEPLOYMENTS
+from daemon.api.jobs import JOB_GET
+from daemon.api.operation import Operation
 from daemon.cli.following.checks import CheckWatch
 from daemon.cli.following.judge import (
     HealthJudge,
@@ -29,10 +33,6 @@ from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import DeadlineExceeded, EncampError, NotFound, NotLeader, Unavailable
 from daemon.model.job import Job
-from daemon.rpc.calls.allocs import ALLOC_CHECKS, ALLOC_LIST, EVAL_GET
-from daemon.rpc.calls.deployments import DEPLOYMENT_GET, JOB_DEPLOYMENTS
-from daemon.rpc.calls.jobs import JOB_GET
-from daemon.rpc.method import Method
 
 A = TypeVar("A")
 POLL_S = 1.0
@@ -75,7 +75,7 @@ class Follower:
         self.say([Line(verdict.headline, info=True), *details])
         return verdict
 
-    def fetch(self, method: Method[Any, A], **fields: Any) -> A:
+    def fetch(self, method: Operation[Any, A], **fields: Any) -> A:
         """Call a method, and retry after temporary failures.
 
         Raises: a temporary failure that lasts longer than PATIENCE_S; any other error, at once.
@@ -90,7 +90,7 @@ class Follower:
                 self.say([Line(f"The agent cannot answer now ({error.message}); trying again")])
                 time.sleep(POLL_S)
 
-    def changed(self, method: Method[Any, A], **fields: Any) -> A:
+    def changed(self, method: Operation[Any, A], **fields: Any) -> A:
         """Read what has changed: waits for an index newer than the last one, for `POLL_S` at most."""
         since = time.monotonic() - self._fetched_s
         if since < PAUSE_S:

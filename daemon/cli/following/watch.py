@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import NamedTuple
 
+from daemon.api.allocs import EvalResponse
 from daemon.cli.text import clean, short
 from daemon.cli.views.allocs import quoted, source_lines
 from daemon.cli.views.metrics import failures
@@ -17,7 +18,6 @@ from daemon.model.alloc import Allocation
 from daemon.model.enums import Trigger
 from daemon.model.evaluation import Evaluation
 from daemon.model.tasks import START_FAILURES, WAITS, EventType
-from daemon.rpc.calls.allocs import EvalResponse
 
 #: lines for one step; a job with a million allocations is not listed one by one.
 LINES_MAX = 30

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 from datetime import tzinfo
 
+from daemon.api.allocs import TaskUsage
 from daemon.cli.text import Cell, age, clean, iso, pairs, short, size, status, table, title
 from daemon.cli.views.devices import of_task
 from daemon.model.alloc import Allocation
 from daemon.model.job import Job
 from daemon.model.tasks import START_FAILURES, EventType, TaskEvent, TaskState
-from daemon.rpc.calls.allocs import TaskUsage
 
 
 def alloc_pairs(

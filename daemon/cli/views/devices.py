@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from daemon.api.devices import DeviceFigure, DeviceUsage
 from daemon.cli.text import Cell, clean, pairs, status, table
 from daemon.model.node import Node
-from daemon.rpc.calls.devices import DeviceFigure, DeviceUsage
 
 
 def devices(node: Node, *, color: bool = False) -> list[str]:

@@ -11,10 +11,10 @@ from daemon.model.enums import ClientStatus, JobHealth
 from daemon.model.summary import GroupSummary
 
 if TYPE_CHECKING:
+    from daemon.api.job_list import JobStub
+    from daemon.api.jobs import JobResponse
     from daemon.model.alloc import Allocation
     from daemon.model.evaluation import Evaluation
-    from daemon.rpc.calls.job_list import JobStub
-    from daemon.rpc.calls.jobs import JobResponse
 
 
 def status_word(word: str, stop: bool, health: str, groups: Mapping[str, GroupSummary]) -> Cell:

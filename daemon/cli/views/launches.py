@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from datetime import tzinfo
 
+from daemon.api.jobs import JobResponse
 from daemon.cli.text import Cell, iso, pairs, span, status, table
 from daemon.model.base import NS_PER_S
 from daemon.model.launch import Run
-from daemon.rpc.calls.jobs import JobResponse
 
 
 def next_launch(at_ns: int, now_ns: int, zone: tzinfo | None = None) -> str:

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from datetime import tzinfo
 
+from daemon.api.nodes import HostStatsResponse, NodeResponse, NodeStub
 from daemon.cli.following.drain_watch import deadline_words
 from daemon.cli.text import Cell, clean, iso, pairs, short, size, span, status, table
 from daemon.model.node import PLUGIN_PROBLEM, DrainMetadata, Node, NodeQuarantine
-from daemon.rpc.calls.nodes import HostStatsResponse, NodeResponse, NodeStub
 
 
 def node_list(stubs: Sequence[NodeStub], *, verbose: bool = False, color: bool = False) -> list[str]:

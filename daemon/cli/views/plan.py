@@ -5,11 +5,11 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
+from daemon.api.jobs import JobPlanResponse
 from daemon.cli.text import clean, iso, paint, title
 from daemon.cli.views.metrics import failures
 from daemon.jobspec.difftypes import JobDiff
 from daemon.model.plan import GroupAnnotation
-from daemon.rpc.calls.jobs import JobPlanResponse
 
 #: field of the annotation, its word, whether it changes running allocations.
 _WORDS = (

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
+from daemon.api.allocs import CheckResult
+from daemon.api.services import ServiceStub
 from daemon.cli.text import Cell, clean, pairs, short, status, table
 from daemon.model.service import Health, ServiceInstance
-from daemon.rpc.calls.allocs import CheckResult
-from daemon.rpc.calls.services import ServiceStub
 
 
 def services(rows: Sequence[ServiceStub], *, several: bool, color: bool) -> list[str]:

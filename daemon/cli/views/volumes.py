@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
+from daemon.api.volumes import VolumeResponse
 from daemon.cli.text import Cell, pairs, short, size, status, table, title
 from daemon.cli.views.jobs import alloc_table
 from daemon.model.base import to_plain
 from daemon.model.volume import DynamicVolume
-from daemon.rpc.calls.volumes import VolumeResponse
 
 _HEADER = ("ID", "Name", "Namespace", "Plugin ID", "Node ID", "Node Pool", "State")
 

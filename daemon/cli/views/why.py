@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from daemon.api.jobs import GroupWhy, JobWhyResponse
 from daemon.cli.text import clean, paint, title
 from daemon.cli.views.metrics import metric_lines
-from daemon.rpc.calls.jobs import GroupWhy, JobWhyResponse
 
 
 def why(answer: JobWhyResponse, *, color: bool = False) -> list[str]:

@@ -5,10 +5,10 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
+from daemon.jobspec.artifact_source import PACKED_FILES, Source, SourceError, read_source
 from daemon.jobspec.rules.destinations import place_in_allocation, warn_if_hidden
 from daemon.jobspec.rules.policies import one_of
 from daemon.jobspec.rules.problem import Report
-from daemon.jobspec.sources import PACKED_FILES, Source, SourceError, read_source
 from daemon.model.artifact import Artifact
 from daemon.model.job import Task
 

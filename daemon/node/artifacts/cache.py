@@ -14,7 +14,7 @@ import shutil
 from contextlib import suppress
 from pathlib import Path
 
-from daemon.jobspec.sources import Source
+from daemon.jobspec.artifact_source import Source
 from plugins.folder import Folder
 from plugins.private import private_directory
 

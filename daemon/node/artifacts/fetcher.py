@@ -22,7 +22,7 @@ from msgspec.structs import replace
 
 from daemon.aio.threads import in_thread
 from daemon.fetch.order import LOAD, Limits, Order, Said
-from daemon.jobspec.sources import Source
+from daemon.jobspec.artifact_source import Source
 from daemon.model.artifact import Artifact
 from daemon.node.artifacts.cache import Cache, key_of
 from daemon.node.config import NodeConfig

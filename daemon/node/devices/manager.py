@@ -16,12 +16,12 @@ import logging
 from collections.abc import Callable, Iterable, Mapping
 
 from daemon.aio.scope import Scope
+from daemon.api.devices import DeviceFigure, DeviceUsage
 from daemon.model.node import DeviceInstance, NodeDevice
 from daemon.model.resources import AllocatedDevice
 from daemon.node.config import NodeConfig
 from daemon.node.devices.remote import RemotePlugin
 from daemon.node.machine import Machine
-from daemon.rpc.calls.devices import DeviceFigure, DeviceUsage
 from plugins.device import Device, DeviceGroup, DevicePlugin, DeviceStats, DriverError, Reservation
 
 log = logging.getLogger("encamp.node")

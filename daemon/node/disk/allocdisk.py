@@ -8,11 +8,11 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
+from daemon.api.disks import DiskPage, Position
 from daemon.node.disk import prepare, transfer
 from daemon.node.disk.layout import AllocLayout
 from daemon.node.disk.prepare import TaskDirs
 from daemon.node.gc import DiskUse
-from daemon.rpc.calls.disks import DiskPage, Position
 from plugins.alloc_user import DYNAMIC_UIDS
 from plugins.supervisor.users import parse_ranges
 

@@ -14,9 +14,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from daemon.api.alloc_files import FileInfo
 from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
 from daemon.node.disk.layout import HIDDEN
-from daemon.rpc.calls.streams import FileInfo
 from plugins.folder import Folder
 
 

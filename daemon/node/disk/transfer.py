@@ -16,8 +16,8 @@ from contextlib import ExitStack, closing, suppress
 
 from msgspec.structs import replace
 
+from daemon.api.disks import DiskPage, DiskPiece, Position
 from daemon.node.disk.layout import AllocLayout, kept_folders
-from daemon.rpc.calls.disks import DiskPage, DiskPiece, Position
 from plugins import alloc_user, mounts
 from plugins.folder import Folder
 

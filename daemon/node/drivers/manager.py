@@ -20,9 +20,9 @@ import msgspec
 from daemon.aio.scope import Scope
 from daemon.model.node import DriverInfo
 from daemon.node.config import NodeConfig
+from daemon.node.drivers.orphans import end_strangers
 from daemon.node.drivers.remote import RemoteDriver
 from daemon.node.drivers.starts import Starts
-from daemon.node.drivers.strangers import end_strangers
 from daemon.node.machine import Machine
 from plugins.driver import Driver, DriverContext, DriverError, DriverEvent, Fingerprint
 from plugins.hosts.driver import HostedDriver

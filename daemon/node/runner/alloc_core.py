@@ -18,7 +18,7 @@ import msgspec
 from daemon.model.errors import InvariantBroken
 from daemon.model.tasks import TaskEvent
 from daemon.node.runner import inputs as i
-from daemon.node.runner import words
+from daemon.node.runner import task_events
 from daemon.node.runner.effects import (
     AwaitPredecessor,
     CancelTimer,
@@ -109,7 +109,7 @@ class AllocCore:
             case i.Begin():
                 self._set(begun_ns=now_ns)
                 for task in self.tasks.values():
-                    task.step(i.Note(event=words.received(now_ns)), now_ns)
+                    task.step(i.Note(event=task_events.received(now_ns)), now_ns)
                 return [AwaitPredecessor()] if input.waits else self._prepare()
             case i.Resume():
                 return self._resume(now_ns)
@@ -123,7 +123,7 @@ class AllocCore:
             case i.PrepareFailed():
                 if phase == AllocPhase.PREPARING:
                     self._set(failed=True, description=input.message)
-                    event = words.setup_failure(now_ns, input.message)
+                    event = task_events.setup_failure(now_ns, input.message)
                     self._begin_kill(event, why="", no_delay=True)
                 return []
             case i.Stop():
@@ -147,7 +147,7 @@ class AllocCore:
             case i.RunTooLong():
                 if not self.ending:
                     self._set(failed=True, description="It ran longer than max_run_duration allows")
-                    self._begin_kill(words.max_run(now_ns, self.spec.max_run_ns), why="")
+                    self._begin_kill(task_events.max_run(now_ns, self.spec.max_run_ns), why="")
                 return []
             case i.HealthyLongEnough():
                 if self._judging and self._healthy_since_ns() is not None and self._healthy_at_ns:
@@ -240,7 +240,7 @@ class AllocCore:
         delay_ns = self.spec.shutdown_delay_ns
         for task in self.tasks.values():
             if task.record.phase == Phase.RUNNING:
-                task.step(i.Note(event=words.shutdown_delay(now_ns, delay_ns)), now_ns)
+                task.step(i.Note(event=task_events.shutdown_delay(now_ns, delay_ns)), now_ns)
         return [SetTimer(timer=Timer.GROUP_DELAY, at_ns=now_ns + delay_ns)]
 
     def _restart(self, input: i.RestartTasks, now_ns: int) -> list[Effect]:
@@ -296,11 +296,11 @@ class AllocCore:
         failed = next((task for task in dead if task.record.state.failed), None)
         leader = next((task for task in dead if task.spec.leader), None)
         if failed is not None:
-            self._begin_kill(words.sibling_failed(now_ns, failed.spec.name), why="")
+            self._begin_kill(task_events.sibling_failed(now_ns, failed.spec.name), why="")
         elif leader is not None:
-            self._begin_kill(words.leader_dead(now_ns, leader.spec.name), why="")
+            self._begin_kill(task_events.leader_dead(now_ns, leader.spec.name), why="")
         elif all(task.record.phase == Phase.DEAD for task in self._of(Role.MAIN)):
-            self._begin_kill(words.main_dead(now_ns), why="")
+            self._begin_kill(task_events.main_dead(now_ns), why="")
 
     def _take_down(self, round: Round, now_ns: int) -> list[Effect]:
         if round.begins_at_ns:
@@ -391,4 +391,4 @@ class AllocCore:
     def _unhealthy(self, now_ns: int, reason: str) -> None:
         self._set(healthy=False, healthy_at_ns=now_ns)
         for task in self._of(Role.MAIN):
-            task.step(i.Note(event=words.unhealthy(now_ns, reason)), now_ns)
+            task.step(i.Note(event=task_events.unhealthy(now_ns, reason)), now_ns)

@@ -21,7 +21,7 @@ from daemon.node.disk.layout import AllocLayout
 from daemon.node.disk.prepare import explain
 from daemon.node.network.programs import NetworkProblem
 from daemon.node.runner import inputs as i
-from daemon.node.runner import words
+from daemon.node.runner import task_events
 from daemon.node.runner.alloc_core import AllocCore
 from daemon.node.runner.deps import RunnerDeps
 from daemon.node.runner.effects import (
@@ -35,12 +35,12 @@ from daemon.node.runner.effects import (
     TearDown,
     Timer,
 )
-from daemon.node.runner.place_hand import PlaceHand
+from daemon.node.runner.hooks.alloc_setup import AllocSetupHook
+from daemon.node.runner.hooks.services import ServiceHook
 from daemon.node.runner.records import AllocPhase, AllocRecord, Phase
-from daemon.node.runner.service_hand import ServiceHand
 from daemon.node.runner.specs import AllocSpec, alloc_spec
 from daemon.node.runner.status import client_update, news
-from daemon.node.runner.task_hand import TaskHand
+from daemon.node.runner.task_runner import TaskRunner
 from daemon.node.runner.taskconfig import Placed
 from daemon.node.runner.timers import Timers
 from daemon.node.services.checks import Checks
@@ -67,10 +67,10 @@ class AllocRunner:
         self._inputs: deque[i.AllocInput | Placed] = deque()
         self._woken = asyncio.Event()
         self._scope = Scope(f"alloc {placed.alloc.id[:8]}")
-        self._hands: dict[str, TaskHand] = {}
+        self._hands: dict[str, TaskRunner] = {}
         self._timers = Timers(self._timer)
-        self._place = PlaceHand(self.layout, deps, self.feed)
-        self._services = ServiceHand(self.core, deps, self.feed)
+        self._place = AllocSetupHook(self.layout, deps, self.feed)
+        self._services = ServiceHook(self.core, deps, self.feed)
         self._reported: tuple[Allocation, tuple[ServiceInstance, ...] | None] | None = None
         #: the last state that was written to the agent's log. For a restored allocation, an earlier agent has logged
         #: it.
@@ -160,7 +160,7 @@ class AllocRunner:
 
     def _make_hands(self) -> None:
         for name in self.core.tasks:
-            self._hands[name] = TaskHand(
+            self._hands[name] = TaskRunner(
                 name,
                 placed=lambda: self.placed,
                 layout=self.layout,
@@ -294,7 +294,7 @@ class AllocRunner:
         """What the checks of its services say."""
         return self._services.checks
 
-    def running(self, task: str) -> tuple[TaskHand, str]:
+    def running(self, task: str) -> tuple[TaskRunner, str]:
         """The hand of a running task, and the driver's id of its current attempt. Raises NotFound, Conflict."""
         core = self.core.tasks.get(task)
         if core is None:
@@ -328,5 +328,5 @@ class AllocRunner:
                 raise InvalidInput(
                     f"signal {signal} was not sent to task {name!r}: {error.message}"
                 ) from error
-            event = words.signaling(self._deps.now_ns(), signal, reason)
+            event = task_events.signaling(self._deps.now_ns(), signal, reason)
             self.feed(i.ForTask(task=name, input=i.Note(event=event)))

@@ -20,7 +20,7 @@ from daemon.node.network.kinds import AllNetworks
 from daemon.node.runner.taskconfig import NodeView, Placed
 from daemon.node.services.prober import Prober
 from daemon.node.store import NodeStore
-from daemon.node.templates.feed import Feed
+from daemon.node.templates.watcher import Watcher
 from daemon.node.volumes.manager import VolumeManager
 
 
@@ -44,7 +44,7 @@ class RunnerDeps(msgspec.Struct, frozen=True, kw_only=True):
     report: Callable[[Allocation, tuple[ServiceInstance, ...] | None], None]
     prober: Prober
     #: what templates read.
-    sources: Feed
+    sources: Watcher
     #: downloads artifacts.
     fetcher: Fetcher
     #: events that must be set before the allocation may start.

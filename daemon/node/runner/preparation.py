@@ -10,12 +10,12 @@ import asyncio
 from collections.abc import Callable
 
 from daemon.model.payload import unpack_payload
-from daemon.node.artifacts.hand import ArtifactHand
 from daemon.node.disk.layout import AllocLayout
 from daemon.node.disk.payload import write_payload
+from daemon.node.runner.hooks.artifacts import ArtifactHook
+from daemon.node.runner.hooks.templates import TemplateHook
 from daemon.node.runner.taskconfig import NodeView, Placed, Rendered, environment_of
-from daemon.node.templates.given import Given
-from daemon.node.templates.hand import TemplateHand
+from daemon.node.templates.delivered import Delivered
 from plugins.driver import Capabilities
 
 
@@ -29,8 +29,8 @@ class Preparation:
         placed: Callable[[], Placed],
         layout: AllocLayout,
         node: Callable[[], NodeView],
-        artifacts: ArtifactHand,
-        templates: TemplateHand,
+        artifacts: ArtifactHook,
+        templates: TemplateHook,
     ) -> None:
         self._name = name
         self._placed = placed
@@ -50,7 +50,7 @@ class Preparation:
             await step(capabilities, given)
         return self._templates.rendered
 
-    async def _write_payload(self, capabilities: Capabilities, given: Given) -> None:
+    async def _write_payload(self, capabilities: Capabilities, given: Delivered) -> None:
         placed = self._placed()
         task = placed.task(self._name)
         if task.dispatch_payload is None:
@@ -66,5 +66,5 @@ class Preparation:
         file, payload = names.text(task.dispatch_payload.file), unpack_payload(placed.job.payload)
         await asyncio.to_thread(write_payload, self._layout, self._name, file, payload)
 
-    async def _fetch_artifacts(self, capabilities: Capabilities, given: Given) -> None:
+    async def _fetch_artifacts(self, capabilities: Capabilities, given: Delivered) -> None:
         await self._artifacts.fetch(capabilities, given.secrets)

@@ -13,7 +13,7 @@ import msgspec
 
 from daemon.model.policies import RestartPolicy
 from daemon.node.runner.records import Window
-from daemon.node.runner.words import duration
+from daemon.node.runner.task_events import duration
 
 _JITTER = 0.25
 

@@ -20,7 +20,7 @@ from daemon.model.enums import TaskStateName
 from daemon.model.errors import InvariantBroken
 from daemon.model.tasks import TaskEvent
 from daemon.node.runner import inputs as i
-from daemon.node.runner import words
+from daemon.node.runner import task_events
 from daemon.node.runner.effects import (
     Abort,
     CancelTimer,
@@ -119,7 +119,7 @@ class TaskCore:
 
     def _event(self, event: TaskEvent) -> None:
         state = self.record.state
-        self._set(state=msgspec.structs.replace(state, events=words.with_event(state, event)))
+        self._set(state=msgspec.structs.replace(state, events=task_events.with_event(state, event)))
 
     def _state(self, **changes: Any) -> None:
         self._set(state=msgspec.structs.replace(self.record.state, **changes))
@@ -143,12 +143,12 @@ class TaskCore:
     def _start(self, now_ns: int) -> list[Effect]:
         self._phase(Phase.STARTING, attempt=self.record.attempt + 1, handle=None, after=After.NOTHING)
         if self.record.attempt == 1:
-            self._event(words.setup(now_ns))
+            self._event(task_events.setup(now_ns))
         return [self._launch()]
 
     def _dead(self, now_ns: int) -> None:
         self._phase(Phase.DEAD, handle=None, after=After.NOTHING)
-        self._state(finished_at_ns=words.ended_ns(self.record.state) or now_ns)
+        self._state(finished_at_ns=task_events.ended_ns(self.record.state) or now_ns)
 
     def _wait_again(self) -> None:
         self._phase(Phase.WAITING, handle=None, after=After.NOTHING, is_anew=True)
@@ -163,7 +163,7 @@ class TaskCore:
     def _begin_stop(self, now_ns: int) -> list[Effect]:
         self._phase(Phase.RESTARTING if self._comes_again else Phase.STOPPING)
         why = self.record.kill_why
-        self._event(words.killing(now_ns, self.spec.kill_signal, self.spec.kill_timeout_ns, why))
+        self._event(task_events.killing(now_ns, self.spec.kill_signal, self.spec.kill_timeout_ns, why))
         return [self._stop_effect()]
 
     # transitions
@@ -174,15 +174,15 @@ class TaskCore:
     def _launched(self, input: i.Launched, now_ns: int) -> list[Effect]:
         aborting = self.record.phase == Phase.ABORTING
         self._phase(Phase.RUNNING, handle=input.handle, is_anew=False)
-        self._event(words.started(now_ns))
+        self._event(task_events.started(now_ns))
         self._state(started_at_ns=now_ns)
         return self._begin_stop(now_ns) if aborting else []
 
     def _launch_failed(self, input: i.LaunchFailed, now_ns: int) -> list[Effect]:
         if input.setup:
-            self._event(words.setup_failure(now_ns, input.message, download=input.download))
+            self._event(task_events.setup_failure(now_ns, input.message, download=input.download))
         else:
-            self._event(words.driver_failure(now_ns, input.message, ended_agent=input.ended_agent))
+            self._event(task_events.driver_failure(now_ns, input.message, ended_agent=input.ended_agent))
         return self._ended(
             now_ns, successful=False, recoverable=input.recoverable, jitter=input.jitter, started=False
         )
@@ -191,7 +191,7 @@ class TaskCore:
         if self._comes_again:
             self._wait_again()
             return []
-        self._event(words.killed(now_ns))
+        self._event(task_events.killed(now_ns))
         self._dead(now_ns)
         return []
 
@@ -210,13 +210,13 @@ class TaskCore:
 
     def _restarted(self, now_ns: int, why: str, after: After) -> list[Effect]:
         """Start again without asking the restart policy."""
-        self._event(words.restarting(now_ns, 0, why))
+        self._event(task_events.restarting(now_ns, 0, why))
         self._phase(Phase.ENDING, after=after, handle=None)
         self._state(restarts=self.record.state.restarts + 1, last_restart_ns=now_ns)
         return [self._destroy()]
 
     def _fail(self, input: i.Fail, now_ns: int) -> list[Effect]:
-        self._event(words.restart_signaled(now_ns, input.reason))
+        self._event(task_events.restart_signaled(now_ns, input.reason))
         self._set(after=After.FAILED)
         return self._wind_down(now_ns)
 
@@ -224,10 +224,10 @@ class TaskCore:
         # a power cut is no failure; but a task that is meant to end may have done its work, so its policy decides
         is_cut_short = input.rebooted and bool(input.result.error) and self.spec.on_success
         if is_cut_short and self.record.phase == Phase.RUNNING:
-            return self._restarted(now_ns, words.REBOOTED, After.LAUNCH)
+            return self._restarted(now_ns, task_events.REBOOTED, After.LAUNCH)
         at_ns = max(input.ended_ns, self.record.state.started_at_ns) if input.ended_ns else now_ns
         is_failure = not (input.result.successful or self.record.killed or self._comes_again)
-        self._event(words.terminated(at_ns, input.result, input.stderr if is_failure else ""))
+        self._event(task_events.terminated(at_ns, input.result, input.stderr if is_failure else ""))
         return self._ended(
             now_ns,
             successful=input.result.successful and self.record.after != After.FAILED,
@@ -244,11 +244,12 @@ class TaskCore:
         if self.record.phase == Phase.DELAYING:
             effects.append(CancelTimer(task=self.spec.name, timer=Timer.SHUTDOWN_DELAY))
         if self._comes_again:
-            return [*effects, *self._restarted(now_ns, words.restart_reason(self.record.state), After.AGAIN)]
+            reason = task_events.restart_reason(self.record.state)
+            return [*effects, *self._restarted(now_ns, reason, After.AGAIN)]
         effects.append(self._destroy())
         if self.record.killed:
             if started:
-                self._event(words.killed(now_ns))
+                self._event(task_events.killed(now_ns))
             self._phase(Phase.ENDING, after=After.DEAD, handle=None)
             return effects
         verdict = decide(
@@ -265,7 +266,7 @@ class TaskCore:
 
     def _judged(self, verdict: Verdict, now_ns: int) -> None:
         if verdict.restart:
-            self._event(words.restarting(now_ns, verdict.delay_ns, verdict.reason))
+            self._event(task_events.restarting(now_ns, verdict.delay_ns, verdict.reason))
             self._state(restarts=self.record.state.restarts + 1, last_restart_ns=now_ns)
             self._phase(
                 Phase.ENDING,
@@ -276,7 +277,7 @@ class TaskCore:
             )
             return
         if verdict.failed:
-            self._event(words.not_restarting(now_ns, verdict.reason, fails=True))
+            self._event(task_events.not_restarting(now_ns, verdict.reason, fails=True))
         self._state(failed=verdict.failed)
         self._set(after=After.DEAD)
         self._phase(Phase.ENDING, handle=None)
@@ -316,7 +317,7 @@ class TaskCore:
                 self._dead(now_ns)
                 return []
             case Phase.BACKOFF:
-                self._event(words.killed(now_ns))
+                self._event(task_events.killed(now_ns))
                 self._dead(now_ns)
                 return [CancelTimer(task=self.spec.name, timer=Timer.RESTART)]
             case Phase.STARTING:
@@ -348,14 +349,14 @@ class TaskCore:
     def _delay(self, now_ns: int) -> list[Effect]:
         stop_at_ns = now_ns + self.spec.shutdown_delay_ns
         self._phase(Phase.DELAYING, stop_at_ns=stop_at_ns)
-        self._event(words.shutdown_delay(now_ns, self.spec.shutdown_delay_ns))
+        self._event(task_events.shutdown_delay(now_ns, self.spec.shutdown_delay_ns))
         return [SetTimer(task=self.spec.name, timer=Timer.SHUTDOWN_DELAY, at_ns=stop_at_ns)]
 
     def _take_down(self, input: i.TakeDown, now_ns: int) -> list[Effect]:
         phase = self.record.phase
         if self.record.killed or phase == Phase.WAITING:
             return []
-        self._event(words.restart_signaled(now_ns, input.reason))
+        self._event(task_events.restart_signaled(now_ns, input.reason))
         self._set(after=After.AGAIN)
         match phase:
             case Phase.DEAD:

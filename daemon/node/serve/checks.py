@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import hashlib
 
+from daemon.api.allocs import CheckResult
 from daemon.model.base import NS_PER_S
 from daemon.model.service import Health
 from daemon.node.services.checks import Checks
-from daemon.rpc.calls.allocs import CheckResult
 
 _WORDS = {Health.PASSING: "success", Health.FAILING: "failure"}
 

@@ -12,11 +12,11 @@ from collections.abc import AsyncIterator
 from typing import Literal
 
 from daemon.aio.scope import Scope
+from daemon.api.alloc_files import ExecInput, ExecOutput
 from daemon.model.base import decode, encode
 from daemon.model.errors import EncampError
 from daemon.node.drivers.remote import RemoteDriver
 from daemon.node.ports import ServerStream
-from daemon.rpc.calls.streams import ExecInput, ExecOutput
 from plugins.driver import DriverError, ExecIO, ExitResult
 
 _QUEUE_MAX = 16

@@ -1,4 +1,4 @@
-"""The methods that a node serves: `target="node"` in daemon.rpc.methods.
+"""The methods that a node serves: `target="node"` in daemon.api.catalog.
 
 A request names an allocation by its id or a unique prefix of the id. Errors are those of daemon.model.errors.
 """
@@ -12,6 +12,7 @@ from typing import Any
 
 import msgspec
 
+from daemon.api import catalog as api
 from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
 from daemon.node.devices.manager import DeviceManager
 from daemon.node.disk.contain import list_directory, stat_path
@@ -22,8 +23,6 @@ from daemon.node.serve.command import run_command
 from daemon.node.serve.files import stream_file
 from daemon.node.serve.logs import LogReader, stream_logs
 from daemon.node.serve.stats import host_usage, task_usage, with_devices
-from daemon.rpc import messages as m
-from daemon.rpc import methods
 
 Handler = UnaryHandler | StreamHandler
 
@@ -47,17 +46,17 @@ class NodeEndpoints:
         self._devices = devices
         self._exec_disabled = exec_disabled
         self.handlers: dict[str, Callable[..., Any]] = {
-            methods.ALLOC_RESTART.name: self.restart,
-            methods.ALLOC_SIGNAL.name: self.signal,
-            methods.ALLOC_STATS.name: self.alloc_stats,
-            methods.ALLOC_CHECKS.name: self.checks,
-            methods.ALLOC_EXEC.name: self.exec,
-            methods.ALLOC_READ_DISK.name: read_disk,
-            methods.FS_LIST.name: self.list,
-            methods.FS_STAT.name: self.stat,
-            methods.FS_STREAM.name: self.stream,
-            methods.FS_LOGS.name: self.logs,
-            methods.NODE_STATS.name: self.host_stats,
+            api.ALLOC_RESTART.name: self.restart,
+            api.ALLOC_SIGNAL.name: self.signal,
+            api.ALLOC_STATS.name: self.alloc_stats,
+            api.ALLOC_CHECKS.name: self.checks,
+            api.ALLOC_EXEC.name: self.exec,
+            api.ALLOC_READ_DISK.name: read_disk,
+            api.FS_LIST.name: self.list,
+            api.FS_STAT.name: self.stat,
+            api.FS_STREAM.name: self.stream,
+            api.FS_LOGS.name: self.logs,
+            api.NODE_STATS.name: self.host_stats,
         }
 
     def _runner(self, alloc_id: str) -> AllocRunner:
@@ -76,45 +75,45 @@ class NodeEndpoints:
             )
         return found[0]
 
-    async def restart(self, request: m.AllocRestartRequest) -> m.Empty:
+    async def restart(self, request: api.AllocRestartRequest) -> api.Empty:
         """Allocations.Restart."""
         runner = self._runner(request.id)
         runner.restart(request.task, all_tasks=request.all_tasks, reason="A user asked for a restart")
-        return m.Empty()
+        return api.Empty()
 
-    async def signal(self, request: m.AllocSignalRequest) -> m.Empty:
+    async def signal(self, request: api.AllocSignalRequest) -> api.Empty:
         """Allocations.Signal."""
         name = request.signal.upper()
         name = name if name.startswith("SIG") else f"SIG{name}"
         await self._runner(request.id).signal(request.task, name, "A user sent it")
-        return m.Empty()
+        return api.Empty()
 
-    async def alloc_stats(self, request: m.IdQuery) -> m.AllocStatsResponse:
+    async def alloc_stats(self, request: api.IdQuery) -> api.AllocStatsResponse:
         """Allocations.Stats."""
         runner = self._runner(request.id)
         tasks = await task_usage(runner, self._core_mhz())
-        return m.AllocStatsResponse(tasks=await with_devices(tasks, runner, self._devices))
+        return api.AllocStatsResponse(tasks=await with_devices(tasks, runner, self._devices))
 
-    async def checks(self, request: m.IdQuery) -> m.AllocChecksResponse:
+    async def checks(self, request: api.IdQuery) -> api.AllocChecksResponse:
         """Allocations.Checks."""
-        return m.AllocChecksResponse(checks=results(self._runner(request.id).checks))
+        return api.AllocChecksResponse(checks=results(self._runner(request.id).checks))
 
-    async def host_stats(self, _request: m.IdQuery) -> m.HostStatsResponse:
+    async def host_stats(self, _request: api.IdQuery) -> api.HostStatsResponse:
         """ClientStats.Stats."""
         host, devices = await asyncio.gather(host_usage(self._data_dir), self._devices.usage())
         return msgspec.structs.replace(host, devices=devices)
 
-    async def list(self, request: m.FsRequest) -> m.FsListResponse:
+    async def list(self, request: api.FsRequest) -> api.FsListResponse:
         """FileSystem.List."""
         root = self._runner(request.id).layout.root
-        return m.FsListResponse(files=tuple(await asyncio.to_thread(list_directory, root, request.path)))
+        return api.FsListResponse(files=tuple(await asyncio.to_thread(list_directory, root, request.path)))
 
-    async def stat(self, request: m.FsRequest) -> m.FsListResponse:
+    async def stat(self, request: api.FsRequest) -> api.FsListResponse:
         """FileSystem.Stat."""
         root = self._runner(request.id).layout.root
-        return m.FsListResponse(files=(await asyncio.to_thread(stat_path, root, request.path),))
+        return api.FsListResponse(files=(await asyncio.to_thread(stat_path, root, request.path),))
 
-    async def stream(self, request: m.FsRequest, stream: ServerStream) -> m.Empty:
+    async def stream(self, request: api.FsRequest, stream: ServerStream) -> api.Empty:
         """FileSystem.Stream: frames of raw bytes."""
         runner = self._runner(request.id)
         await stream_file(
@@ -127,9 +126,9 @@ class NodeEndpoints:
             follow=request.follow,
             ended=runner.done.is_set,
         )
-        return m.Empty()
+        return api.Empty()
 
-    async def logs(self, request: m.LogsRequest, stream: ServerStream) -> m.Empty:
+    async def logs(self, request: api.LogsRequest, stream: ServerStream) -> api.Empty:
         """FileSystem.Logs: frames of raw bytes."""
         runner = self._runner(request.id)
         core = runner.core.tasks.get(request.task)
@@ -148,9 +147,9 @@ class NodeEndpoints:
             follow=request.follow,
             ended=runner.done.is_set,
         )
-        return m.Empty()
+        return api.Empty()
 
-    async def exec(self, request: m.ExecRequest, stream: ServerStream) -> m.Empty:
+    async def exec(self, request: api.ExecRequest, stream: ServerStream) -> api.Empty:
         """Allocations.Exec: ExecInput frames in, ExecOutput frames out."""
         if self._exec_disabled:
             raise PermissionDenied("commands in tasks are off on this node (client.disable_remote_exec)")
@@ -165,4 +164,4 @@ class NodeEndpoints:
         hand, id_ = runner.running(request.task or names[0])
         command = hand.action(request.action) if request.action else [*request.command]
         await run_command(hand.driver(), id_, command, tty=request.tty, stream=stream)
-        return m.Empty()
+        return api.Empty()

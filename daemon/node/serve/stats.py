@@ -10,12 +10,12 @@ from pathlib import Path
 
 import msgspec
 
+from daemon.api.allocs import TaskUsage
+from daemon.api.nodes import HostStatsResponse
 from daemon.model.errors import EncampError
 from daemon.node.devices.manager import DeviceManager
 from daemon.node.runner.alloc_runner import AllocRunner
 from daemon.node.runner.records import Phase
-from daemon.rpc.calls.allocs import TaskUsage
-from daemon.rpc.calls.nodes import HostStatsResponse
 from plugins.driver import DriverError
 
 log = logging.getLogger("encamp.node")

@@ -13,8 +13,8 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from daemon.model.service import Health, check_title
-from daemon.node.services.offers import Watched
 from daemon.node.services.probes import Result
+from daemon.node.services.registrations import Watched
 
 _WORST_FIRST = (Health.FAILING, Health.PENDING, Health.UNCHECKED, Health.PASSING)
 

@@ -11,10 +11,10 @@ from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
 from typing import Any
 
+from daemon.api.templates import Found, SourceKind
 from daemon.model.service import Health, ServiceInstance, rank
 from daemon.model.variable import Variable, item_of_key, path_of_secret
-from daemon.node.templates.feed import Key
-from daemon.rpc.calls.sources import Found, SourceKind
+from daemon.node.templates.watcher import Key
 from daemon.template.sources import Interface, Service
 
 _USABLE = (Health.PASSING, Health.UNCHECKED)

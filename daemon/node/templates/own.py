@@ -10,9 +10,9 @@ from collections.abc import Collection, Mapping
 
 from msgspec.structs import replace
 
+from daemon.api.templates import Found, SourceKind
 from daemon.model.service import ServiceInstance
-from daemon.node.templates.feed import Key
-from daemon.rpc.calls.sources import Found, SourceKind
+from daemon.node.templates.watcher import Key
 
 
 class OwnServices:

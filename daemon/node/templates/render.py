@@ -15,16 +15,16 @@ from typing import Any, Generic, NamedTuple, TypeVar
 
 from msgspec.structs import replace
 
+from daemon.api.templates import Found
 from daemon.model.errors import EncampError
 from daemon.model.template import Secret, Template
 from daemon.model.variable import item_of_key, path_of_secret
 from daemon.node.disk.layout import AllocLayout
 from daemon.node.services.loopback import substituted
 from daemon.node.templates.data import Data
-from daemon.node.templates.feed import Feed, Key, Reader, secrets_in
 from daemon.node.templates.files import read_file
 from daemon.node.templates.own import OwnServices
-from daemon.rpc.calls.sources import Found
+from daemon.node.templates.watcher import Key, Reader, Watcher, secrets_in
 from daemon.template import envfile
 from daemon.template.faults import TemplateFault, Waits
 from daemon.template.render import Options, read, render
@@ -96,7 +96,7 @@ class _Made(NamedTuple, Generic[T]):
 class Renderer:
     """Owned by a task. `tell` adds an event to it. Its errors may contain values of variables."""
 
-    def __init__(self, feed: Feed, reader: Reader, tell: Callable[[str], None]) -> None:
+    def __init__(self, feed: Watcher, reader: Reader, tell: Callable[[str], None]) -> None:
         self._feed = feed
         self._reader = reader
         self._tell = tell

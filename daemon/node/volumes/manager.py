@@ -18,6 +18,7 @@ from msgspec.structs import replace
 
 from daemon.aio.scope import Scope
 from daemon.aio.signal import Signal
+from daemon.api.volumes import NODE_REPORT_VOLUME, VolumeReportRequest
 from daemon.model.alloc import Allocation
 from daemon.model.errors import EncampError, Unavailable
 from daemon.model.job import TaskGroup
@@ -27,8 +28,7 @@ from daemon.node.identity import Identity
 from daemon.node.ports import ServerPort
 from daemon.node.store import NodeStore
 from daemon.node.volumes.plugins import VolumePlugins, VolumeProblem
-from daemon.rpc.calls.volumes import NODE_REPORT_VOLUME, VolumeReportRequest
-from daemon.rpc.limits import NODE_REPORT_CALL_S
+from daemon.rpc.timeouts import NODE_REPORT_CALL_S
 from plugins.driver import DriverError
 
 log = logging.getLogger("encamp.volumes")

@@ -20,7 +20,7 @@ from daemon.scheduler.explain.unit_lack import unit_checks
 from daemon.scheduler.fit.feasible import Check, Suited, cached
 from daemon.scheduler.rank.parts import parts_of
 from daemon.scheduler.rank.ranker import Ranker
-from daemon.scheduler.rank.standing import ORDER
+from daemon.scheduler.rank.score_cache import ORDER
 from daemon.scheduler.working import Working
 
 _BEST = 5

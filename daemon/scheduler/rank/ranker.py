@@ -1,6 +1,6 @@
 """Ranker: finds the best node for one more allocation of a group, again and again. Pure.
 
-Theory: standing.py keeps the keys of all rows, and the ranker corrects them where this job differs. A placement or a
+Theory: score_cache.py keeps the keys of all rows, and the ranker corrects them where this job differs. A placement or a
 stop changes only the key of its own row (and closes the rows of a property value that has reached its limit). So n
 placements cost a few passes over the nodes and one heap step each. In bulk, only the best n rows can be used, so only
 they enter the heap; a row that was used returns with its new key. If the group has spread blocks, keys contain only
@@ -37,8 +37,8 @@ from daemon.scheduler.rank.score import (
     steps,
     sum_rows,
 )
+from daemon.scheduler.rank.score_cache import Columns, columns_of, shortage, standing, ties_of
 from daemon.scheduler.rank.spread import Spreads
-from daemon.scheduler.rank.standing import Columns, columns_of, shortage, standing, ties_of
 from daemon.scheduler.rank.wishes import NO_WISHES, Wishes
 from daemon.scheduler.working import Working
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable
 
 import encamp
-from daemon.consensus.shell import Log
+from daemon.consensus.log import Log
 from daemon.model.server import ServerRecord
-from daemon.server.cluster.formation import Formation
+from daemon.server.cluster.bootstrap import Bootstrap
+from daemon.server.cluster.gossip_pool import GossipPool
 from daemon.server.cluster.peers import Connection, Peers
-from daemon.server.cluster.pool import Pool
 from daemon.server.config import ClusterConfig, ServerConfig
 
 
@@ -22,8 +22,8 @@ class Directory:
         self._peers = peers
         self._leads = leads
         self.log: Log | None = None
-        self.pool: Pool | None = None
-        self.formation: Formation | None = None
+        self.pool: GossipPool | None = None
+        self.formation: Bootstrap | None = None
         #: where this server listens.
         self.address = ""
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from daemon.consensus.standing import Standing
+from daemon.consensus.peer_status import PeerStatus
 from daemon.model.base import NS_PER_S
 from daemon.model.server import ServerHealth, ServerRecord
 
@@ -13,7 +13,7 @@ UNKNOWN = "unknown"
 FAILED_S = 5.0
 
 
-def server_health(member: Standing, record: ServerRecord | None, stable_since_ns: int = 0) -> ServerHealth:
+def server_health(member: PeerStatus, record: ServerRecord | None, stable_since_ns: int = 0) -> ServerHealth:
     """The health of one member. `stable_since_ns`: since when the autopilot finds it healthy; 0: it does not."""
     record = record or ServerRecord(id=member.id)
     silence_s = member.silence_s

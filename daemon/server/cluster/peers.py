@@ -6,10 +6,10 @@ from collections.abc import Awaitable, Callable, Iterable
 from contextlib import AbstractAsyncContextManager
 from typing import Any, Protocol, TypeVar
 
+from daemon.api.cluster import SERVER_STATUS, ServerStatusRequest, ServerStatusResponse
+from daemon.api.operation import Operation
 from daemon.model.errors import Unavailable
-from daemon.rpc.calls.cluster import SERVER_STATUS, ServerStatusRequest, ServerStatusResponse
 from daemon.rpc.dispatch import Dispatcher
-from daemon.rpc.method import Method
 from daemon.rpc.stream import Stream
 
 Q = TypeVar("Q")
@@ -27,13 +27,13 @@ class Connection(Protocol):
     async def start(self) -> None:
         """Begin to connect."""
 
-    async def call(self, method: Method[Q, A], request: Q, *, timeout_s: float = 10.0) -> A:
+    async def call(self, method: Operation[Q, A], request: Q, *, timeout_s: float = 10.0) -> A:
         """Call a unary method."""
 
     async def call_raw(self, name: str, body: bytes, *, timeout_s: float = 10.0) -> bytes:
         """The same for an encoded request; the answer is encoded, too."""
 
-    def stream(self, method: Method[Q, Any], request: Q) -> AbstractAsyncContextManager[Stream]:
+    def stream(self, method: Operation[Q, Any], request: Q) -> AbstractAsyncContextManager[Stream]:
         """Open a stream."""
 
     async def close(self) -> None:

@@ -14,11 +14,10 @@ from msgspec.structs import replace
 
 from daemon.aio.retry import retry
 from daemon.aio.scope import Scope
-from daemon.consensus.shell import Log
+from daemon.api import catalog as api
+from daemon.consensus.log import Log
 from daemon.model.errors import Conflict, EncampError
 from daemon.model.server import ServerHealth, ServerRecord
-from daemon.rpc import messages as m
-from daemon.rpc import methods
 from daemon.rpc.dispatch import Caller, Dispatcher
 from daemon.server.cluster.health import ALIVE, FAILED, server_health
 from daemon.server.cluster.peers import Peers
@@ -40,9 +39,9 @@ class Recovery:
 
     def register_in(self, dispatcher: Dispatcher) -> None:
         """Register the handlers."""
-        dispatcher.serve(methods.OPERATOR_RECOVER, self.recover)
+        dispatcher.serve(api.OPERATOR_RECOVER, self.recover)
 
-    async def recover(self, request: m.RecoverRequest, caller: Caller) -> m.RecoverResponse:
+    async def recover(self, request: api.RecoverRequest, caller: Caller) -> api.RecoverResponse:
         """Report what would be lost; if the request is confirmed, continue alone."""
         self._check_lost()
         servers = await self._look()
@@ -54,7 +53,7 @@ class Recovery:
             )
             await self._log.seat.go_on_alone(self._record)
         state = self._log.state
-        return m.RecoverResponse(
+        return api.RecoverResponse(
             index=state.index,
             time_ns=state.calendar.day_ns(state.time_ns),
             cluster_id=self._log.cluster_id,

@@ -10,13 +10,13 @@ import asyncio
 from collections.abc import Callable, Iterator
 from typing import Protocol
 
+from daemon.api import catalog as api
+from daemon.api.cluster import RaftSnapshotRequest
 from daemon.consensus.raft.members import Members
 from daemon.consensus.raft.messages import AnyMessage, InstallSnapshot, encode_message
 from daemon.consensus.transport import OnMessage, OnUnreachable
 from daemon.model.errors import DeadlineExceeded
 from daemon.model.server import ServerRecord
-from daemon.rpc import methods
-from daemon.rpc.calls.cluster import RaftSnapshotRequest
 from daemon.server.cluster.peers import Peers
 
 #: timeouts for sending one piece of a snapshot, and for the receiver to store all of it.
@@ -65,7 +65,7 @@ class ServerTransport:
         server = self._servers().get(receiver)
         connection = await self._peers.at(server.rpc_address if server is not None else "")
         request = RaftSnapshotRequest(head=encode_message(head))
-        async with connection.stream(methods.RAFT_SNAPSHOT, request) as stream:
+        async with connection.stream(api.RAFT_SNAPSHOT, request) as stream:
             while (piece := await asyncio.to_thread(next, pieces, None)) is not None:
                 await _within(PIECE_S, stream.send(piece), receiver)
             stream.end()

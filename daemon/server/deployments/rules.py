@@ -6,7 +6,7 @@ clock: it expires whether or not there is news of the allocations.
 
 Allocations that are unhealthy or have failed are replaced as long as their group's reschedule policy allows it. The
 rollout ends when an unhealthy allocation cannot be replaced, when one is unhealthy in a group without a progress
-deadline, or when tasks fail without hope (hopeless.py). An allocation that was healthy before it failed only needs a
+deadline, or when tasks fail without hope (fail_fast.py). An allocation that was healthy before it failed only needs a
 replacement: the rollout continues.
 """
 
@@ -21,7 +21,7 @@ from daemon.model.deployment import Deployment, GroupDeployment
 from daemon.model.enums import ClientStatus, DeploymentStatus
 from daemon.model.job import Job
 from daemon.scheduler.reconcile.reschedule import due_at_ns
-from daemon.server.deployments.hopeless import why_hopeless, why_unhealthy
+from daemon.server.deployments.fail_fast import why_hopeless, why_unhealthy
 
 
 @dataclass(frozen=True)

@@ -7,11 +7,10 @@ from functools import partial
 
 import msgspec
 
+from daemon.api import catalog as api
 from daemon.model.alloc import Allocation, DesiredTransition
 from daemon.model.enums import Trigger
 from daemon.model.errors import NotFound
-from daemon.rpc import messages as m
-from daemon.rpc import methods
 from daemon.rpc.dispatch import Caller, Dispatcher
 from daemon.server.context import ServerContext
 from daemon.server.queries import blocking, check_namespace, namespace_of, page, resolve
@@ -27,9 +26,9 @@ class AllocEndpoints:
 
     def register_in(self, dispatcher: Dispatcher) -> None:
         """Register the handlers."""
-        dispatcher.serve(methods.ALLOC_LIST, self.list)
-        dispatcher.serve(methods.ALLOC_GET, self.get)
-        dispatcher.serve(methods.ALLOC_STOP, self.stop)
+        dispatcher.serve(api.ALLOC_LIST, self.list)
+        dispatcher.serve(api.ALLOC_GET, self.get)
+        dispatcher.serve(api.ALLOC_STOP, self.stop)
 
     def find(self, text: str) -> Allocation:
         """The allocation with that id or unique prefix. Raises NotFound, InvalidInput."""
@@ -39,12 +38,12 @@ class AllocEndpoints:
             raise NotFound(f"alloc not found: {text!r} was collected just now")
         return alloc
 
-    async def list(self, request: m.AllocListRequest, caller: Caller) -> m.AllocListResponse:
+    async def list(self, request: api.AllocListRequest, caller: Caller) -> api.AllocListResponse:
         """Allocations of a job, a node, an evaluation, or all; newest first."""
         state = self._context.state
         check_namespace(state, request)
 
-        def read() -> m.AllocListResponse:
+        def read() -> api.AllocListResponse:
             found: Iterable[Found]
             if request.eval or request.node:
                 found = self._of_one(request)
@@ -53,7 +52,7 @@ class AllocEndpoints:
             chosen = (each for each in found if each.id.startswith(request.prefix))
             taken, token = page(chosen, lambda each: each.key, request)
             rows = (each.make() for each in taken)
-            return m.AllocListResponse(
+            return api.AllocListResponse(
                 index=state.table_index("allocs"),
                 allocations=tuple(
                     msgspec.structs.replace(row, metrics=None) for row in rows if row is not None
@@ -63,7 +62,7 @@ class AllocEndpoints:
 
         return await blocking(self._context, request, read, "allocs")
 
-    def _of_one(self, request: m.AllocListRequest) -> Sequence[Found]:
+    def _of_one(self, request: api.AllocListRequest) -> Sequence[Found]:
         """Allocations of one evaluation or node: few enough to be sorted."""
         state = self._context.state
         if request.eval:
@@ -79,18 +78,18 @@ class AllocEndpoints:
         ]
         return sorted(found, key=lambda each: each.key)
 
-    async def get(self, request: m.IdQuery, caller: Caller) -> m.AllocResponse:
+    async def get(self, request: api.IdQuery, caller: Caller) -> api.AllocResponse:
         """One allocation, with the job version that it runs."""
         id_ = self.find(request.id).id
 
-        def read() -> m.AllocResponse:
+        def read() -> api.AllocResponse:
             alloc = self.find(id_)
             job = self._context.state.job_version(alloc.namespace, alloc.job_id, alloc.job_version)
-            return m.AllocResponse(index=alloc.modify_index, allocation=alloc, job=job)
+            return api.AllocResponse(index=alloc.modify_index, allocation=alloc, job=job)
 
         return await blocking(self._context, request, read, ("allocs", id_))
 
-    async def stop(self, request: m.AllocStopRequest, caller: Caller) -> m.EvalIdResponse:
+    async def stop(self, request: api.AllocStopRequest, caller: Caller) -> api.EvalIdResponse:
         """Stop an allocation; the scheduler replaces it."""
         alloc = self.find(request.id)
         job = self._context.state.job(alloc.namespace, alloc.job_id)
@@ -108,10 +107,10 @@ class AllocEndpoints:
                 evaluations=(evaluation,),
             )
         )
-        return m.EvalIdResponse(index=changes.index, eval_id=evaluation.id, eval_create_index=changes.index)
+        return api.EvalIdResponse(index=changes.index, eval_id=evaluation.id, eval_create_index=changes.index)
 
 
-def _wanted(request: m.AllocListRequest) -> Wanted:
+def _wanted(request: api.AllocListRequest) -> Wanted:
     """A filter for the jobs whose allocations are asked for."""
     namespace, job = namespace_of(request.namespace), request.job
 

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import msgspec
 
+from daemon.api import catalog as api
 from daemon.model.deployment import Deployment, DeploymentChange, words_of
 from daemon.model.enums import DeploymentStatus, Trigger
 from daemon.model.errors import Conflict, InvalidInput, NotFound, Unavailable
 from daemon.model.evaluation import Evaluation
-from daemon.rpc import messages as m
-from daemon.rpc import methods
 from daemon.rpc.dispatch import Caller, Dispatcher, require
 from daemon.server.context import ServerContext
 from daemon.server.queries import blocking, check_namespace, namespace_of, page, resolve
@@ -33,24 +32,24 @@ class DeploymentEndpoints:
 
     def register_in(self, dispatcher: Dispatcher) -> None:
         """Register the handlers."""
-        dispatcher.serve(methods.DEPLOYMENT_LIST, self.list)
-        dispatcher.serve(methods.DEPLOYMENT_GET, self.get)
-        dispatcher.serve(methods.DEPLOYMENT_ALLOCS, self.allocations)
-        dispatcher.serve(methods.DEPLOYMENT_PROMOTE, self.promote)
-        dispatcher.serve(methods.DEPLOYMENT_PAUSE, self.pause)
-        dispatcher.serve(methods.DEPLOYMENT_FAIL, self.fail)
-        dispatcher.serve(methods.DEPLOYMENT_HEALTH, self.health)
-        dispatcher.serve(methods.JOB_DEPLOYMENTS, self.of_job)
-        dispatcher.serve(methods.JOB_LATEST_DEPLOYMENT, self.latest)
+        dispatcher.serve(api.DEPLOYMENT_LIST, self.list)
+        dispatcher.serve(api.DEPLOYMENT_GET, self.get)
+        dispatcher.serve(api.DEPLOYMENT_ALLOCS, self.allocations)
+        dispatcher.serve(api.DEPLOYMENT_PROMOTE, self.promote)
+        dispatcher.serve(api.DEPLOYMENT_PAUSE, self.pause)
+        dispatcher.serve(api.DEPLOYMENT_FAIL, self.fail)
+        dispatcher.serve(api.DEPLOYMENT_HEALTH, self.health)
+        dispatcher.serve(api.JOB_DEPLOYMENTS, self.of_job)
+        dispatcher.serve(api.JOB_LATEST_DEPLOYMENT, self.latest)
 
     # ---- reads ----
 
-    async def list(self, request: m.DeploymentListRequest, caller: Caller) -> m.DeploymentListResponse:
+    async def list(self, request: api.DeploymentListRequest, caller: Caller) -> api.DeploymentListResponse:
         """Deployments, newest first."""
         state = self._context.state
         check_namespace(state, request)
 
-        def read() -> m.DeploymentListResponse:
+        def read() -> api.DeploymentListResponse:
             namespace = namespace_of(request.namespace)
             found = [
                 row
@@ -62,62 +61,64 @@ class DeploymentEndpoints:
             ]
             found.sort(key=lambda row: (-row.create_index, row.id))
             taken, token = page(found, lambda row: f"{2**62 - row.create_index:019d}.{row.id}", request)
-            return m.DeploymentListResponse(
+            return api.DeploymentListResponse(
                 index=state.table_index("deployments"), deployments=tuple(taken), next_token=token
             )
 
         return await blocking(self._context, request, read, "deployments")
 
-    async def get(self, request: m.IdQuery, caller: Caller) -> m.DeploymentResponse:
+    async def get(self, request: api.IdQuery, caller: Caller) -> api.DeploymentResponse:
         """One deployment."""
         id_ = self._find(request.id).id
 
-        def read() -> m.DeploymentResponse:
+        def read() -> api.DeploymentResponse:
             row = self._find(id_)
-            return m.DeploymentResponse(index=row.modify_index, deployment=row)
+            return api.DeploymentResponse(index=row.modify_index, deployment=row)
 
         return await blocking(self._context, request, read, ("deployments", id_))
 
-    async def allocations(self, request: m.IdQuery, caller: Caller) -> m.AllocListResponse:
+    async def allocations(self, request: api.IdQuery, caller: Caller) -> api.AllocListResponse:
         """The allocations that belong to a deployment."""
         state = self._context.state
         row = self._find(request.id)
 
-        def read() -> m.AllocListResponse:
+        def read() -> api.AllocListResponse:
             mine = [a for a in state.allocs_by_job(row.namespace, row.job_id) if a.deployment_id == row.id]
             mine.sort(key=lambda alloc: (-alloc.create_index, alloc.id))
-            return m.AllocListResponse(
+            return api.AllocListResponse(
                 index=state.table_index("allocs"),
                 allocations=tuple(msgspec.structs.replace(alloc, metrics=None) for alloc in mine),
             )
 
         return await blocking(self._context, request, read, "allocs")
 
-    async def of_job(self, request: m.IdQuery, caller: Caller) -> m.DeploymentListResponse:
+    async def of_job(self, request: api.IdQuery, caller: Caller) -> api.DeploymentListResponse:
         """The deployments of a job, newest first."""
         state = self._context.state
 
-        def read() -> m.DeploymentListResponse:
+        def read() -> api.DeploymentListResponse:
             found = state.deployments_by_job(namespace_of(request.namespace), request.id)
-            return m.DeploymentListResponse(index=state.table_index("deployments"), deployments=tuple(found))
+            return api.DeploymentListResponse(
+                index=state.table_index("deployments"), deployments=tuple(found)
+            )
 
         return await blocking(self._context, request, read, "deployments")
 
-    async def latest(self, request: m.IdQuery, caller: Caller) -> m.DeploymentResponse:
+    async def latest(self, request: api.IdQuery, caller: Caller) -> api.DeploymentResponse:
         """The newest deployment of a job, if it has one."""
         state = self._context.state
 
-        def read() -> m.DeploymentResponse:
+        def read() -> api.DeploymentResponse:
             row = state.latest_deployment(namespace_of(request.namespace), request.id)
-            return m.DeploymentResponse(index=state.table_index("deployments"), deployment=row)
+            return api.DeploymentResponse(index=state.table_index("deployments"), deployment=row)
 
         return await blocking(self._context, request, read, "deployments")
 
     # ---- writes ----
 
     async def promote(
-        self, request: m.DeploymentPromoteRequest, caller: Caller
-    ) -> m.DeploymentUpdateResponse:
+        self, request: api.DeploymentPromoteRequest, caller: Caller
+    ) -> api.DeploymentUpdateResponse:
         """Promote groups whose canaries are healthy, so that their rollout continues."""
         if request.all == bool(request.groups):
             raise InvalidInput("say which groups to promote: all of them, or a list of names")
@@ -132,7 +133,9 @@ class DeploymentEndpoints:
             )
         )
 
-    async def pause(self, request: m.DeploymentPauseRequest, caller: Caller) -> m.DeploymentUpdateResponse:
+    async def pause(
+        self, request: api.DeploymentPauseRequest, caller: Caller
+    ) -> api.DeploymentUpdateResponse:
         """Pause a deployment, or resume it."""
         row = self._find(request.deployment_id)
         if row.active and request.pause == (row.status == DeploymentStatus.PAUSED):
@@ -145,7 +148,7 @@ class DeploymentEndpoints:
             DeploymentStatusUpdate(time_ns=self._context.clock.now_ns(), change=change, evaluation=evaluation)
         )
 
-    async def fail(self, request: m.DeploymentFailRequest, caller: Caller) -> m.DeploymentUpdateResponse:
+    async def fail(self, request: api.DeploymentFailRequest, caller: Caller) -> api.DeploymentUpdateResponse:
         """End a deployment as failed."""
         row = self._find(request.deployment_id)
         change = DeploymentChange(
@@ -160,7 +163,9 @@ class DeploymentEndpoints:
             )
         )
 
-    async def health(self, request: m.DeploymentHealthRequest, caller: Caller) -> m.DeploymentUpdateResponse:
+    async def health(
+        self, request: api.DeploymentHealthRequest, caller: Caller
+    ) -> api.DeploymentUpdateResponse:
         """Store the health that a person has set."""
         row = self._find(request.deployment_id)
         both = set(request.healthy_allocation_ids) & set(request.unhealthy_allocation_ids)
@@ -195,12 +200,12 @@ class DeploymentEndpoints:
             job, Trigger.DEPLOYMENT_WATCHER, priority=row.eval_priority, deployment_id=row.id
         )
 
-    async def _propose(self, command: AnyCommand) -> m.DeploymentUpdateResponse:
+    async def _propose(self, command: AnyCommand) -> api.DeploymentUpdateResponse:
         changes = await self._context.propose(command)
         result = changes.result
         if not isinstance(result, DeploymentChanged):
             raise Unavailable(f"the log answered a change of a deployment with {result!r}")
-        return m.DeploymentUpdateResponse(
+        return api.DeploymentUpdateResponse(
             index=changes.index,
             eval_id=result.eval_id,
             eval_create_index=changes.index if result.eval_id else 0,

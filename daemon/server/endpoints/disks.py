@@ -2,25 +2,25 @@
 
 from __future__ import annotations
 
-from daemon.model.enums import NodeStatus
-from daemon.model.errors import NotFound, PermissionDenied
-from daemon.rpc.calls.disks import (
+from daemon.api.disks import (
     ALLOC_READ_DISK,
     NODE_FETCH_DISK,
     DiskPage,
     FetchDiskRequest,
     ReadDiskRequest,
 )
+from daemon.model.enums import NodeStatus
+from daemon.model.errors import NotFound, PermissionDenied
 from daemon.rpc.dispatch import Caller, Dispatcher
+from daemon.server.auth.node_secret import own_alloc
 from daemon.server.context import ServerContext
-from daemon.server.forward import Forwarder
-from daemon.server.node_secret import own_alloc
+from daemon.server.routing.to_node import NodeRouter
 
 
 class DiskEndpoints:
     """The handler."""
 
-    def __init__(self, context: ServerContext, forwarder: Forwarder) -> None:
+    def __init__(self, context: ServerContext, forwarder: NodeRouter) -> None:
         self._context = context
         self._forwarder = forwarder
 

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
+from daemon.api import catalog as api
 from daemon.model.evaluation import Evaluation
-from daemon.rpc import messages as m
-from daemon.rpc import methods
 from daemon.rpc.dispatch import Caller, Dispatcher
 from daemon.server.context import ServerContext
 from daemon.server.queries import blocking, check_namespace, namespace_of, page, resolve
-from daemon.server.why import explanations
+from daemon.server.why.job import explanations
 
 
 class EvalEndpoints:
@@ -19,15 +18,15 @@ class EvalEndpoints:
 
     def register_in(self, dispatcher: Dispatcher) -> None:
         """Register the handlers."""
-        dispatcher.serve(methods.EVAL_LIST, self.list)
-        dispatcher.serve(methods.EVAL_GET, self.get)
+        dispatcher.serve(api.EVAL_LIST, self.list)
+        dispatcher.serve(api.EVAL_GET, self.get)
 
-    async def list(self, request: m.EvalListRequest, caller: Caller) -> m.EvalListResponse:
+    async def list(self, request: api.EvalListRequest, caller: Caller) -> api.EvalListResponse:
         """Evaluations, newest first."""
         state = self._context.state
         check_namespace(state, request)
 
-        def read() -> m.EvalListResponse:
+        def read() -> api.EvalListResponse:
             namespace = namespace_of(request.namespace)
             if request.job and namespace != "*":
                 found = list(state.evals_by_job(namespace, request.job))
@@ -36,33 +35,33 @@ class EvalEndpoints:
             wanted = [e for e in found if self._matches(e, request)]
             wanted.sort(key=lambda e: (-e.create_index, e.id))
             taken, token = page(wanted, lambda e: f"{2**62 - e.create_index:019d}.{e.id}", request)
-            return m.EvalListResponse(
+            return api.EvalListResponse(
                 index=state.table_index("evals"), evaluations=tuple(taken), next_token=token
             )
 
         return await blocking(self._context, request, read, "evals")
 
     @staticmethod
-    def _matches(evaluation: Evaluation, request: m.EvalListRequest) -> bool:
+    def _matches(evaluation: Evaluation, request: api.EvalListRequest) -> bool:
         return (
             (not request.job or evaluation.job_id == request.job)
             and (not request.status or evaluation.status == request.status)
             and evaluation.id.startswith(request.prefix)
         )
 
-    async def get(self, request: m.IdQuery, caller: Caller) -> m.EvalResponse:
+    async def get(self, request: api.IdQuery, caller: Caller) -> api.EvalResponse:
         """One evaluation, those related to it, and why its groups were not placed."""
         state = self._context.state
         id_ = resolve(state, "evals", request.id, "evaluation")
 
-        def read() -> m.EvalResponse:
+        def read() -> api.EvalResponse:
             evaluation = state.eval(id_)
             if evaluation is None:
                 resolve(state, "evals", id_, "evaluation")
                 raise AssertionError(id_)
             links = (evaluation.previous_eval, evaluation.next_eval, evaluation.blocked_eval)
             related = [e for e in (state.eval(link) for link in links if link) if e is not None]
-            return m.EvalResponse(
+            return api.EvalResponse(
                 index=evaluation.modify_index,
                 evaluation=evaluation,
                 explanations=explanations(state, evaluation),

@@ -13,18 +13,17 @@ from typing import cast
 import msgspec
 from msgspec.structs import replace
 
+from daemon.api import catalog as api
 from daemon.model.base import encode
 from daemon.model.enums import JobHealth, JobStatus
 from daemon.model.errors import NotFound
 from daemon.model.job import Job
 from daemon.model.launch import Launches, Run
 from daemon.model.summary import JobSummary
-from daemon.rpc import messages as m
-from daemon.rpc import methods
 from daemon.rpc.dispatch import Caller, Dispatcher, require
 from daemon.server.context import ServerContext, is_parent
 from daemon.server.job_health import counts_of, health_of, revert_notice
-from daemon.server.periodic import next_ns
+from daemon.server.launches.periodic import next_ns
 from daemon.server.queries import PAGE_MAX, blocking, check_namespace, namespace_of
 from daemon.state.job_index import JobKey
 
@@ -46,15 +45,15 @@ class JobListEndpoints:
 
     def register_in(self, dispatcher: Dispatcher) -> None:
         """Register the handlers."""
-        dispatcher.serve(methods.JOB_LIST, self.list)
-        dispatcher.serve(methods.JOB_GET, self.get)
+        dispatcher.serve(api.JOB_LIST, self.list)
+        dispatcher.serve(api.JOB_GET, self.get)
 
-    async def list(self, request: m.JobListRequest, caller: Caller) -> m.JobListResponse:
+    async def list(self, request: api.JobListRequest, caller: Caller) -> api.JobListResponse:
         """Jobs whose id begins with the prefix, with the counts of their groups."""
         state = self._context.state
         check_namespace(state, request)
 
-        def read() -> m.JobListResponse:
+        def read() -> api.JobListResponse:
             size = request.per_page if 0 < request.per_page <= PAGE_MAX else PAGE_MAX
             taken: list[msgspec.Raw] = []
             token, now_ns = "", self._context.clock.now_ns()
@@ -63,12 +62,12 @@ class JobListEndpoints:
                     token = _JOINT.join(key)
                     break
                 taken.append(self._stub(key, job, summary, now_ns))
-            jobs = cast(tuple[m.JobStub, ...], tuple(taken))
-            return m.JobListResponse(index=state.table_index("jobs"), jobs=jobs, next_token=token)
+            jobs = cast(tuple[api.JobStub, ...], tuple(taken))
+            return api.JobListResponse(index=state.table_index("jobs"), jobs=jobs, next_token=token)
 
         return await blocking(self._context, request, read, "jobs")
 
-    def _found(self, request: m.JobListRequest) -> Iterator[tuple[JobKey, Job, JobSummary]]:
+    def _found(self, request: api.JobListRequest) -> Iterator[tuple[JobKey, Job, JobSummary]]:
         """The jobs asked for, in order, from the page's token on."""
         namespace = None if request.namespace == "*" else namespace_of(request.namespace)
         parent = request.parent
@@ -105,8 +104,8 @@ class JobListEndpoints:
         state = self._context.state
         return health_of(state, job, counts_of(state, job, summary, now_ns))
 
-    def _new_stub(self, job: Job, summary: JobSummary, health: JobHealth) -> m.JobStub:
-        return m.JobStub(
+    def _new_stub(self, job: Job, summary: JobSummary, health: JobHealth) -> api.JobStub:
+        return api.JobStub(
             id=job.id,
             name=job.name,
             namespace=job.namespace,
@@ -130,14 +129,14 @@ class JobListEndpoints:
             health=health.value,
         )
 
-    def _children(self, job: Job) -> m.JobChildren | None:
+    def _children(self, job: Job) -> api.JobChildren | None:
         """Counts of the children; None for jobs that cannot have any."""
         if not is_parent(job):
             return None
         found = self._context.state.children(*job.key)
         if found is None:
-            return m.JobChildren()
-        return m.JobChildren(**{status.value: count for status, count in found.by_status.items()})
+            return api.JobChildren()
+        return api.JobChildren(**{status.value: count for status, count in found.by_status.items()})
 
     def _as_they_stand(self, row: Launches | None) -> Launches | None:
         """The launches, with `pending` as the outcome of those that have not begun."""
@@ -151,17 +150,17 @@ class JobListEndpoints:
         runs = tuple(replace(run, outcome="pending") if waits(run) else run for run in row.runs)
         return replace(row, runs=runs)
 
-    async def get(self, request: m.IdQuery, caller: Caller) -> m.JobResponse:
+    async def get(self, request: api.IdQuery, caller: Caller) -> api.JobResponse:
         """One job."""
         state = self._context.state
         key = namespace_of(request.namespace), require(request.id, "a job id")
 
-        def read() -> m.JobResponse:
+        def read() -> api.JobResponse:
             job = state.job(*key)
             if job is None:
                 raise NotFound(f"job not found: {request.id!r} in namespace {key[0]!r}")
             launches = state.launches(*job.key) if is_parent(job) else None
-            return m.JobResponse(
+            return api.JobResponse(
                 index=max(job.modify_index, launches.modify_index if launches is not None else 0),
                 job=job,
                 summary=state.summary(*job.key).summary,

@@ -8,6 +8,7 @@ from itertools import pairwise
 import msgspec
 
 from daemon.aio.threads import in_thread
+from daemon.api import catalog as api
 from daemon.jobspec.diff import annotate, diff_jobs
 from daemon.jobspec.rules.problem import Problem
 from daemon.jobspec.validate import JOB_COUNT_MAX, SoundJobs, validate_job
@@ -18,15 +19,13 @@ from daemon.model.errors import InvalidInput, NotFound, Unavailable
 from daemon.model.job import Job
 from daemon.model.metrics import AllocMetric
 from daemon.model.plan import GroupAnnotation
-from daemon.rpc import messages as m
-from daemon.rpc import methods
 from daemon.rpc.dispatch import Caller, Dispatcher, require
 from daemon.server.context import ServerContext, is_parent
-from daemon.server.dryrun import DryRunner
-from daemon.server.periodic import next_ns
+from daemon.server.endpoints.dry_run import DryRunner
+from daemon.server.launches.periodic import next_ns
 from daemon.server.queries import namespace_of
 from daemon.server.variables.access import access_warnings
-from daemon.server.why import why
+from daemon.server.why.job import why
 from daemon.state.apply.jobs import changed_kind
 from daemon.state.changes import JobRegistered
 from daemon.state.commands import AllocTransition, EvalsUpsert, JobDeregister, JobRegister
@@ -44,18 +43,18 @@ class JobEndpoints:
 
     def register_in(self, dispatcher: Dispatcher) -> None:
         """Register the handlers."""
-        dispatcher.serve(methods.JOB_REGISTER, self.register)
-        dispatcher.serve(methods.JOB_VALIDATE, self.validate)
-        dispatcher.serve(methods.JOB_PLAN, self.plan)
-        dispatcher.serve(methods.JOB_VERSIONS, self.versions)
-        dispatcher.serve(methods.JOB_SOURCE, self.source)
-        dispatcher.serve(methods.JOB_DEREGISTER, self.deregister)
-        dispatcher.serve(methods.JOB_EVALUATE, self.evaluate)
-        dispatcher.serve(methods.JOB_WHY, self.why)
+        dispatcher.serve(api.JOB_REGISTER, self.register)
+        dispatcher.serve(api.JOB_VALIDATE, self.validate)
+        dispatcher.serve(api.JOB_PLAN, self.plan)
+        dispatcher.serve(api.JOB_VERSIONS, self.versions)
+        dispatcher.serve(api.JOB_SOURCE, self.source)
+        dispatcher.serve(api.JOB_DEREGISTER, self.deregister)
+        dispatcher.serve(api.JOB_EVALUATE, self.evaluate)
+        dispatcher.serve(api.JOB_WHY, self.why)
 
     # ---- writes ----
 
-    async def register(self, request: m.JobRegisterRequest, caller: Caller) -> m.JobRegisterResponse:
+    async def register(self, request: api.JobRegisterRequest, caller: Caller) -> api.JobRegisterResponse:
         """Create or change a job, and ask for its evaluation."""
         self._context.admit("the job", False)
         self._context.check_open("the job")
@@ -91,7 +90,7 @@ class JobEndpoints:
             )
         )
         registered = _registered(changes.result)
-        return m.JobRegisterResponse(
+        return api.JobRegisterResponse(
             index=changes.index,
             eval_id=registered.eval_id,
             eval_create_index=changes.index if registered.eval_id else 0,
@@ -135,17 +134,17 @@ class JobEndpoints:
             raise InvalidInput(f"job {job.id!r} was refused: " + "; ".join(problems), problems=problems)
         return job
 
-    async def validate(self, request: m.JobValidateRequest, caller: Caller) -> m.JobValidateResponse:
+    async def validate(self, request: api.JobValidateRequest, caller: Caller) -> api.JobValidateResponse:
         """What Register would say, without writing."""
         try:
             self._admit(request.job, request.namespace)
         except InvalidInput as error:
-            return m.JobValidateResponse(
+            return api.JobValidateResponse(
                 validation_errors=tuple(error.details.get("problems", [error.message]))
             )
-        return m.JobValidateResponse(index=self._context.state.index)
+        return api.JobValidateResponse(index=self._context.state.index)
 
-    async def plan(self, request: m.JobPlanRequest, caller: Caller) -> m.JobPlanResponse:
+    async def plan(self, request: api.JobPlanRequest, caller: Caller) -> api.JobPlanResponse:
         """What Register would do: the diff, and the scheduler's plan, nothing written."""
         job = self._admit(request.job, request.namespace)
         state = self._context.state
@@ -163,7 +162,7 @@ class JobEndpoints:
         finally:
             if comparing is not None:
                 await asyncio.wait([comparing])
-        return m.JobPlanResponse(
+        return api.JobPlanResponse(
             index=state.index,
             diff=diff,
             annotations=annotations,
@@ -174,13 +173,13 @@ class JobEndpoints:
             next_periodic_launch_ns=next_ns(job, None, self._context.clock.wall_ns()),
         )
 
-    async def deregister(self, request: m.JobDeregisterRequest, caller: Caller) -> m.EvalIdResponse:
+    async def deregister(self, request: api.JobDeregisterRequest, caller: Caller) -> api.EvalIdResponse:
         """Stop a job. An unknown job is no error."""
         self._context.admit("the stop", True)
         namespace = namespace_of(request.namespace)
         job = self._context.state.job(namespace, require(request.id, "a job id"))
         if job is None:
-            return m.EvalIdResponse(index=self._context.state.index)
+            return api.EvalIdResponse(index=self._context.state.index)
         evaluation = (
             None
             if is_parent(job)
@@ -196,14 +195,14 @@ class JobEndpoints:
                 no_shutdown_delay=request.no_shutdown_delay,
             )
         )
-        return m.EvalIdResponse(
+        return api.EvalIdResponse(
             index=changes.index,
             eval_id=evaluation.id if evaluation is not None else "",
             eval_create_index=changes.index if evaluation is not None else 0,
             job_modify_index=_registered(changes.result).job_modify_index,
         )
 
-    async def evaluate(self, request: m.JobEvaluateRequest, caller: Caller) -> m.EvalIdResponse:
+    async def evaluate(self, request: api.JobEvaluateRequest, caller: Caller) -> api.EvalIdResponse:
         """A new evaluation; with force_reschedule failed allocations are replaced now."""
         self._context.admit("the evaluation", False)
         job = self._job(request.namespace, request.id)
@@ -226,7 +225,7 @@ class JobEndpoints:
             )
         else:
             changes = await self._context.propose(EvalsUpsert(time_ns=now, evaluations=(evaluation,)))
-        return m.EvalIdResponse(index=changes.index, eval_id=evaluation.id, eval_create_index=changes.index)
+        return api.EvalIdResponse(index=changes.index, eval_id=evaluation.id, eval_create_index=changes.index)
 
     # ---- reads ----
 
@@ -236,14 +235,14 @@ class JobEndpoints:
             raise NotFound(f"job not found: {job_id!r} in namespace {namespace_of(namespace)!r}")
         return job
 
-    async def versions(self, request: m.IdQuery, caller: Caller) -> m.JobVersionsResponse:
+    async def versions(self, request: api.IdQuery, caller: Caller) -> api.JobVersionsResponse:
         """All versions kept, newest first, with what each changed."""
         job = self._job(request.namespace, request.id)
         versions = tuple(self._context.state.job_versions(job.namespace, job.id))
         diffs = tuple(diff_jobs(older, newer) for newer, older in pairwise(versions))
-        return m.JobVersionsResponse(index=job.modify_index, versions=versions, diffs=diffs)
+        return api.JobVersionsResponse(index=job.modify_index, versions=versions, diffs=diffs)
 
-    async def source(self, request: m.JobSourceRequest, caller: Caller) -> m.JobSourceResponse:
+    async def source(self, request: api.JobSourceRequest, caller: Caller) -> api.JobSourceResponse:
         """The text that a version was made from."""
         job = self._job(request.namespace, request.id)
         version = job.version if request.version < 0 else request.version
@@ -252,9 +251,9 @@ class JobEndpoints:
             raise NotFound(
                 f"job source not found: version {version} of {job.id!r} was submitted without its text"
             )
-        return m.JobSourceResponse(index=job.modify_index, submission=source, version=version)
+        return api.JobSourceResponse(index=job.modify_index, submission=source, version=version)
 
-    async def why(self, request: m.IdQuery, caller: Caller) -> m.JobWhyResponse:
+    async def why(self, request: api.IdQuery, caller: Caller) -> api.JobWhyResponse:
         """Say in plain words why the job does not run as it should."""
         return why(
             self._context.state, self._job(request.namespace, request.id), self._context.clock.now_ns()

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import re
 
+from daemon.api import catalog as api
 from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
 from daemon.model.key import EnrolledKey, KeyRole
-from daemon.rpc import messages as m
-from daemon.rpc import methods
 from daemon.rpc.dispatch import Caller, Dispatcher, require
+from daemon.server.auth.keyring import Keyring
 from daemon.server.context import ServerContext
-from daemon.server.keyring import Keyring
 from daemon.server.queries import ID_PREFIX_MIN, blocking
 from daemon.state.commands.keys import KeyEnrol, KeysRevoke
 
@@ -27,17 +26,17 @@ class KeyEndpoints:
 
     def register_in(self, dispatcher: Dispatcher) -> None:
         """Register the handlers."""
-        dispatcher.serve(methods.KEY_ENROL, self.enrol)
-        dispatcher.serve(methods.KEY_ADD, self.add)
-        dispatcher.serve(methods.KEY_LIST, self.list)
-        dispatcher.serve(methods.KEY_REVOKE, self.revoke)
+        dispatcher.serve(api.KEY_ENROL, self.enrol)
+        dispatcher.serve(api.KEY_ADD, self.add)
+        dispatcher.serve(api.KEY_LIST, self.list)
+        dispatcher.serve(api.KEY_REVOKE, self.revoke)
 
-    async def enrol(self, request: m.KeyEnrolRequest, caller: Caller) -> m.Empty:
+    async def enrol(self, request: api.KeyEnrolRequest, caller: Caller) -> api.Empty:
         """Enrol a node's key, if the node has proved a join key. Nothing happens when the key is known already."""
         node_id = require(request.node_id, "a node id")
         known = self._context.state.keys.get(request.key)
         if known is not None and not known.revoked and known.node_id == node_id:
-            return m.Empty(index=self._context.state.index)
+            return api.Empty(index=self._context.state.index)
         if not self._keyring.may_join(request.key, node_id, request.proofs):
             raise PermissionDenied(
                 f"node {node_id} does not have the join key of this cluster: its key_file is of another cluster, or "
@@ -47,27 +46,27 @@ class KeyEndpoints:
         key = EnrolledKey(id=_key(request.key), role=KeyRole.NODE, node_id=node_id, name=_name(request.name))
         return await self._enrol(key)
 
-    async def add(self, request: m.KeyAddRequest, caller: Caller) -> m.KeyAddResponse:
+    async def add(self, request: api.KeyAddRequest, caller: Caller) -> api.KeyAddResponse:
         """Enrol the key of another operator."""
         servers = self._keyring.servers()
         name = _name(require(request.name, "a name"))
         done = await self._enrol(_operators(request, name))
-        return m.KeyAddResponse(index=done.index, servers=servers)
+        return api.KeyAddResponse(index=done.index, servers=servers)
 
-    async def _enrol(self, key: EnrolledKey) -> m.Empty:
+    async def _enrol(self, key: EnrolledKey) -> api.Empty:
         changes = await self._context.propose(KeyEnrol(time_ns=self._context.clock.now_ns(), key=key))
-        return m.Empty(index=changes.index)
+        return api.Empty(index=changes.index)
 
-    async def list(self, request: m.Query, caller: Caller) -> m.KeyListResponse:
+    async def list(self, request: api.Query, caller: Caller) -> api.KeyListResponse:
         """All keys but the servers' own."""
 
-        def read() -> m.KeyListResponse:
+        def read() -> api.KeyListResponse:
             keys = tuple(key for key in self._keyring.all() if key.id.startswith(request.prefix))
-            return m.KeyListResponse(index=max(1, self._context.state.table_index("keys")), keys=keys)
+            return api.KeyListResponse(index=max(1, self._context.state.table_index("keys")), keys=keys)
 
         return await blocking(self._context, request, read, "keys")
 
-    async def revoke(self, request: m.KeyRevokeRequest, caller: Caller) -> m.KeyRevokeResponse:
+    async def revoke(self, request: api.KeyRevokeRequest, caller: Caller) -> api.KeyRevokeResponse:
         """Revoke a key. Every server closes the key's connections when it applies the entry."""
         key = self._find(request.id)
         if self._context.state.keys.get(key.id) is None:
@@ -75,7 +74,7 @@ class KeyEndpoints:
             await self._enrol(key)
         now = self._context.clock.now_ns()
         changes = await self._context.propose(KeysRevoke(time_ns=now, ids=(key.id,)))
-        return m.KeyRevokeResponse(index=changes.index, key=self._context.state.keys.get(key.id) or key)
+        return api.KeyRevokeResponse(index=changes.index, key=self._context.state.keys.get(key.id) or key)
 
     def _find(self, text: str) -> EnrolledKey:
         """Find a key by the beginning of its id, or by the id of its node. Raises NotFound, InvalidInput."""
@@ -95,7 +94,7 @@ class KeyEndpoints:
         return found[0]
 
 
-def _operators(request: m.KeyAddRequest, name: str) -> EnrolledKey:
+def _operators(request: api.KeyAddRequest, name: str) -> EnrolledKey:
     return EnrolledKey(id=_key(request.key), role=KeyRole.OPERATOR, name=name, read_only=request.read_only)
 
 

@@ -4,16 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from daemon.api import catalog as api
 from daemon.model.enums import Trigger
 from daemon.model.errors import InvalidInput, NotFound, Unavailable
 from daemon.model.job import Job
-from daemon.rpc import messages as m
-from daemon.rpc import methods
 from daemon.rpc.dispatch import Caller, Dispatcher, require
 from daemon.server.context import ServerContext
-from daemon.server.dispatching import check_dispatch, dispatched_child
+from daemon.server.launches.parameterized import check_dispatch, dispatched_child
+from daemon.server.launches.periodic import Due
 from daemon.server.leader import Leader
-from daemon.server.periodic import Due
 from daemon.server.queries import namespace_of
 from daemon.state.changes import Launched
 from daemon.state.commands import JobDispatch
@@ -28,8 +27,8 @@ class LaunchEndpoints:
 
     def register_in(self, dispatcher: Dispatcher) -> None:
         """Register the handlers."""
-        dispatcher.serve(methods.JOB_DISPATCH, self.dispatch)
-        dispatcher.serve(methods.PERIODIC_FORCE, self.force)
+        dispatcher.serve(api.JOB_DISPATCH, self.dispatch)
+        dispatcher.serve(api.PERIODIC_FORCE, self.force)
 
     def _parent(self, namespace: str, job_id: str) -> Job:
         job = self._context.state.job(namespace_of(namespace), require(job_id, "a job id"))
@@ -37,7 +36,7 @@ class LaunchEndpoints:
             raise NotFound(f"job not found: {job_id!r} in namespace {namespace_of(namespace)!r}")
         return job
 
-    async def dispatch(self, request: m.JobDispatchRequest, caller: Caller) -> m.JobDispatchResponse:
+    async def dispatch(self, request: api.JobDispatchRequest, caller: Caller) -> api.JobDispatchResponse:
         """Launch a parameterized job with payload and meta."""
         self._context.admit("the dispatch", False)
         self._context.check_open("the dispatch")
@@ -52,7 +51,7 @@ class LaunchEndpoints:
             evaluation = self._context.evaluation(child, Trigger.JOB_REGISTER)
         changes = await self._context.propose(JobDispatch(time_ns=now, child=child, evaluation=evaluation))
         launched = _launched(changes.result)
-        return m.JobDispatchResponse(
+        return api.JobDispatchResponse(
             index=changes.index,
             dispatched_job_id=launched.job_id,
             eval_id=launched.eval_id,
@@ -61,7 +60,7 @@ class LaunchEndpoints:
             existing=launched.existing,
         )
 
-    async def force(self, request: m.PeriodicForceRequest, caller: Caller) -> m.PeriodicForceResponse:
+    async def force(self, request: api.PeriodicForceRequest, caller: Caller) -> api.PeriodicForceResponse:
         """Launch a periodic job now."""
         self._context.admit("the launch", False)
         self._context.check_open("the launch")
@@ -73,7 +72,7 @@ class LaunchEndpoints:
         due = Due(self._context.clock.wall_ns(), 0)
         changes = await self._leader().launcher.propose(parent, due, forced=True)
         launched = _launched(changes.result)
-        return m.PeriodicForceResponse(
+        return api.PeriodicForceResponse(
             index=changes.index,
             job_id=launched.job_id,
             eval_id=launched.eval_id,

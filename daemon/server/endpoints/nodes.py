@@ -1,12 +1,13 @@
 """Node.*: what people read about nodes, and what nodes read and report about their allocations.
 
-Not here: registrations and heartbeats (presence.py).
+Not here: registrations and heartbeats (heartbeat.py).
 """
 
 from __future__ import annotations
 
 import msgspec
 
+from daemon.api import catalog as api
 from daemon.fleet.usage import usage_of
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
@@ -16,17 +17,14 @@ from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
 from daemon.model.node import DrainStrategy, Node
 from daemon.model.service import ServiceInstance
-from daemon.rpc import messages as m
-from daemon.rpc import methods
 from daemon.rpc.dispatch import Caller, Dispatcher
-from daemon.server import node_evals
+from daemon.server.auth.node_secret import authenticate
 from daemon.server.context import ServerContext
-from daemon.server.drains import staying
-from daemon.server.handover import Handover
-from daemon.server.node_secret import authenticate
-from daemon.server.node_times import translated
-from daemon.server.node_watch import NodeWatch
-from daemon.server.old_news import is_old_news
+from daemon.server.drain.rules import staying
+from daemon.server.nodes import evals
+from daemon.server.nodes.handover import Handover
+from daemon.server.nodes.reports import is_old_news, translated
+from daemon.server.nodes.watch import NodeWatch
 from daemon.server.queries import WAIT_MAX_S, blocking, page, resolve
 from daemon.server.volumes import VolumesByNode
 from daemon.state.allocs.task_packing import pack_states
@@ -44,39 +42,39 @@ class NodeEndpoints:
 
     def register_in(self, dispatcher: Dispatcher) -> None:
         """Register the handlers."""
-        dispatcher.serve(methods.NODE_LIST, self.list)
-        dispatcher.serve(methods.NODE_GET, self.get)
-        dispatcher.serve(methods.NODE_ELIGIBILITY, self.eligibility)
-        dispatcher.serve(methods.NODE_DRAIN, self.drain)
-        dispatcher.serve(methods.NODE_ALLOCS, self.allocs)
-        dispatcher.serve(methods.NODE_FETCH, self.fetch)
-        dispatcher.serve(methods.NODE_UPDATE_ALLOC, self.update_alloc)
+        dispatcher.serve(api.NODE_LIST, self.list)
+        dispatcher.serve(api.NODE_GET, self.get)
+        dispatcher.serve(api.NODE_ELIGIBILITY, self.eligibility)
+        dispatcher.serve(api.NODE_DRAIN, self.drain)
+        dispatcher.serve(api.NODE_ALLOCS, self.allocs)
+        dispatcher.serve(api.NODE_FETCH, self.fetch)
+        dispatcher.serve(api.NODE_UPDATE_ALLOC, self.update_alloc)
 
     # ---- for people ----
 
-    async def list(self, request: m.Query, caller: Caller) -> m.NodeListResponse:
+    async def list(self, request: api.Query, caller: Caller) -> api.NodeListResponse:
         """Nodes in the order of their ids."""
         state = self._context.state
 
-        def read() -> m.NodeListResponse:
+        def read() -> api.NodeListResponse:
             found = (node for node in state.nodes() if node.id.startswith(request.prefix))
             nodes, token = page(sorted(found, key=lambda node: node.id), lambda node: node.id, request)
-            return m.NodeListResponse(
+            return api.NodeListResponse(
                 index=state.table_index("nodes"), nodes=tuple(_stub(node) for node in nodes), next_token=token
             )
 
         return await blocking(self._context, request, read, "nodes")
 
-    async def get(self, request: m.IdQuery, caller: Caller) -> m.NodeResponse:
+    async def get(self, request: api.IdQuery, caller: Caller) -> api.NodeResponse:
         """One node with what its allocations hold; its secret is blanked."""
         state = self._context.state
         id_ = resolve(state, "nodes", request.id, "node")
 
-        def read() -> m.NodeResponse:
+        def read() -> api.NodeResponse:
             node = self._node(id_)
             held = [a for a in state.allocs_by_node(node.id) if not a.client_terminal]
             usages = [usage_of(alloc.allocated_resources) for alloc in held]
-            return m.NodeResponse(
+            return api.NodeResponse(
                 index=max(node.modify_index, 1),
                 node=msgspec.structs.replace(node, secret_id=""),
                 allocated_cpu=sum(usage.cpu for usage in usages),
@@ -88,7 +86,7 @@ class NodeEndpoints:
 
         return await blocking(self._context, request, read, ("nodes", id_))
 
-    async def eligibility(self, request: m.NodeEligibilityRequest, caller: Caller) -> m.EvalIdResponse:
+    async def eligibility(self, request: api.NodeEligibilityRequest, caller: Caller) -> api.EvalIdResponse:
         """Allow or forbid new work on a node."""
         state = self._context.state
         node = self._node(resolve(state, "nodes", request.node_id, "node"))
@@ -98,9 +96,7 @@ class NodeEndpoints:
             raise InvalidInput(
                 f"eligibility is `eligible` or `ineligible`, not {request.eligibility!r}"
             ) from None
-        evaluations = (
-            node_evals.for_system_jobs(self._context, node) if wanted == Eligibility.ELIGIBLE else ()
-        )
+        evaluations = evals.for_system_jobs(self._context, node) if wanted == Eligibility.ELIGIBLE else ()
         changes = await self._context.propose(
             NodeEligibility(
                 time_ns=self._context.clock.now_ns(),
@@ -109,9 +105,9 @@ class NodeEndpoints:
                 evaluations=evaluations,
             )
         )
-        return m.EvalIdResponse(index=changes.index, eval_id=evaluations[0].id if evaluations else "")
+        return api.EvalIdResponse(index=changes.index, eval_id=evaluations[0].id if evaluations else "")
 
-    async def drain(self, request: m.NodeDrainRequest, caller: Caller) -> m.NodeDrainResponse:
+    async def drain(self, request: api.NodeDrainRequest, caller: Caller) -> api.NodeDrainResponse:
         """Begin, change or end the drain of a node."""
         node = self._node(resolve(self._context.state, "nodes", request.node_id, "node"))
         spec = request.drain_spec
@@ -122,7 +118,7 @@ class NodeEndpoints:
                 raise InvalidInput("a node that begins to drain cannot be made eligible; give one of the two")
             drain = DrainStrategy(deadline_ns=spec.deadline_ns, ignore_system_jobs=spec.ignore_system_jobs)
         elif request.mark_eligible:
-            evaluations = node_evals.for_system_jobs(self._context, node)
+            evaluations = evals.for_system_jobs(self._context, node)
         changes = await self._context.propose(
             NodeDrain(
                 time_ns=self._context.clock.now_ns(),
@@ -134,7 +130,7 @@ class NodeEndpoints:
                 staying=staying(self._context.state, node) if drain is None else (),
             )
         )
-        return m.NodeDrainResponse(
+        return api.NodeDrainResponse(
             index=changes.index,
             node_modify_index=changes.index,
             eval_id=evaluations[0].id if evaluations else "",
@@ -142,7 +138,7 @@ class NodeEndpoints:
 
     # ---- for nodes ----
 
-    async def allocs(self, request: m.NodeAllocsRequest, caller: Caller) -> m.NodeAllocsResponse:
+    async def allocs(self, request: api.NodeAllocsRequest, caller: Caller) -> api.NodeAllocsResponse:
         """The allocations that the node must know, with the index of the servers' last change of each."""
         self._check_heritage(request.cluster_id)
         await self._context.catch_up(request.known_index)
@@ -150,7 +146,7 @@ class NodeEndpoints:
         if request.min_query_index > 0:
             wait_s = min(WAIT_MAX_S, request.max_query_time_ns / NS_PER_S or WAIT_MAX_S)
             await self._watch.wait_past(request.node_id, request.min_query_index, wait_s)
-        return m.NodeAllocsResponse(
+        return api.NodeAllocsResponse(
             index=self._watch.index(request.node_id),
             state_index=self._context.state.index,
             cluster_id=self._context.state.cluster_id,
@@ -173,7 +169,7 @@ class NodeEndpoints:
                 retry_after_s=1,
             )
 
-    async def fetch(self, request: m.FetchAllocsRequest, caller: Caller) -> m.FetchAllocsResponse:
+    async def fetch(self, request: api.FetchAllocsRequest, caller: Caller) -> api.FetchAllocsResponse:
         """Whole allocations of the node, with the job versions that they refer to."""
         await self._context.catch_up(request.known_index)
         authenticate(self._context.state, request.node_id, request.secret_id)
@@ -189,9 +185,9 @@ class NodeEndpoints:
             job = state.job_version(alloc.namespace, alloc.job_id, alloc.job_version)
             if job is not None:
                 jobs[(*job.key, job.version)] = job
-        return m.FetchAllocsResponse(index=state.index, allocations=tuple(found), jobs=tuple(jobs.values()))
+        return api.FetchAllocsResponse(index=state.index, allocations=tuple(found), jobs=tuple(jobs.values()))
 
-    async def update_alloc(self, request: m.NodeUpdateAllocRequest, caller: Caller) -> m.Empty:
+    async def update_alloc(self, request: api.NodeUpdateAllocRequest, caller: Caller) -> api.Empty:
         """Task states and health of the node's allocations. Refused while the node counts as down."""
         state = self._context.state
         if any(update.alloc_modify_index > state.index for update in request.updates):
@@ -215,7 +211,7 @@ class NodeEndpoints:
             and not is_old_news(state, alloc, update, services.get(alloc.id))
         ]
         if not known:
-            return m.Empty(index=state.index)
+            return api.Empty(index=state.index)
         news = [
             (
                 alloc,
@@ -229,10 +225,10 @@ class NodeEndpoints:
                 time_ns=self._context.clock.now_ns(),
                 node_id=node.id,
                 updates=tuple(_client_update(update, services.get(update.id)) for update, _ in known),
-                evaluations=node_evals.for_updates(self._context, news),
+                evaluations=evals.for_updates(self._context, news),
             )
         )
-        return m.Empty(index=changes.index)
+        return api.Empty(index=changes.index)
 
     # ---- helpers ----
 
@@ -275,8 +271,8 @@ def _client_update(update: Allocation, services: tuple[ServiceInstance, ...] | N
     )
 
 
-def _stub(node: Node) -> m.NodeStub:
-    return m.NodeStub(
+def _stub(node: Node) -> api.NodeStub:
+    return api.NodeStub(
         id=node.id,
         name=node.name,
         datacenter=node.datacenter,

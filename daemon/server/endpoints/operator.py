@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from daemon.rpc import messages as m
-from daemon.rpc import methods
+from daemon.api import catalog as api
 from daemon.rpc.dispatch import Caller, Dispatcher
 from daemon.server.context import ServerContext
 from daemon.server.queries import blocking
@@ -18,20 +17,20 @@ class OperatorEndpoints:
 
     def register_in(self, dispatcher: Dispatcher) -> None:
         """Register the handlers."""
-        dispatcher.serve(methods.SCHEDULER_GET_CONFIG, self.get)
-        dispatcher.serve(methods.SCHEDULER_SET_CONFIG, self.set)
+        dispatcher.serve(api.SCHEDULER_GET_CONFIG, self.get)
+        dispatcher.serve(api.SCHEDULER_SET_CONFIG, self.set)
 
-    async def get(self, request: m.Query, caller: Caller) -> m.SchedulerConfigResponse:
+    async def get(self, request: api.Query, caller: Caller) -> api.SchedulerConfigResponse:
         """The current settings."""
         state = self._context.state
 
-        def read() -> m.SchedulerConfigResponse:
+        def read() -> api.SchedulerConfigResponse:
             config = state.scheduler_config
-            return m.SchedulerConfigResponse(index=max(config.modify_index, 1), scheduler_config=config)
+            return api.SchedulerConfigResponse(index=max(config.modify_index, 1), scheduler_config=config)
 
         return await blocking(self._context, request, read, "settings")
 
-    async def set(self, request: m.SchedulerConfigRequest, caller: Caller) -> m.SchedulerConfigResponse:
+    async def set(self, request: api.SchedulerConfigRequest, caller: Caller) -> api.SchedulerConfigResponse:
         """Replace the settings; with `cas`, only if they have not changed since that index."""
         changes = await self._context.propose(
             SchedulerConfigSet(
@@ -41,4 +40,4 @@ class OperatorEndpoints:
             )
         )
         config = self._context.state.scheduler_config
-        return m.SchedulerConfigResponse(index=changes.index, scheduler_config=config, updated=True)
+        return api.SchedulerConfigResponse(index=changes.index, scheduler_config=config, updated=True)

@@ -4,21 +4,21 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from daemon.api import catalog as api
+from daemon.api.access import Role
 from daemon.model.errors import NotFound, PermissionDenied
-from daemon.rpc import messages as m
-from daemon.rpc.access import Role
 from daemon.rpc.dispatch import Caller, Dispatcher
 from daemon.rpc.stream import Stream
-from daemon.server.cluster.regions import Regions
+from daemon.server.auth.keyring import Keyring
 from daemon.server.context import ServerContext
-from daemon.server.keyring import Keyring
+from daemon.server.routing.to_region import RegionRouter
 
 
 class RegionEndpoints:
     """Handlers about regions."""
 
     def __init__(
-        self, context: ServerContext, regions: Regions, keyring: Keyring, dispatcher: Dispatcher
+        self, context: ServerContext, regions: RegionRouter, keyring: Keyring, dispatcher: Dispatcher
     ) -> None:
         self._context = context
         self._regions = regions
@@ -27,28 +27,28 @@ class RegionEndpoints:
 
     def register_in(self, dispatcher: Dispatcher) -> None:
         """Register the handlers."""
-        dispatcher.serve(m.REGION_LIST, self.list)
-        dispatcher.serve(m.REGION_ASK, self.ask)
-        dispatcher.serve_stream(m.REGION_STREAM, self.stream)
-        dispatcher.serve(m.KEY_REVOKED, self.revoked)
+        dispatcher.serve(api.REGION_LIST, self.list)
+        dispatcher.serve(api.REGION_ASK, self.ask)
+        dispatcher.serve_stream(api.REGION_STREAM, self.stream)
+        dispatcher.serve(api.KEY_REVOKED, self.revoked)
 
-    async def list(self, request: m.Query, caller: Caller) -> m.RegionListResponse:
+    async def list(self, request: api.Query, caller: Caller) -> api.RegionListResponse:
         """All regions that this server knows, with its own."""
-        return m.RegionListResponse(
+        return api.RegionListResponse(
             index=self._context.state.index, region=self._regions.own, regions=self._regions.counted()
         )
 
-    async def ask(self, request: m.RegionRequest, caller: Caller) -> m.RegionResponse:
+    async def ask(self, request: api.RegionRequest, caller: Caller) -> api.RegionResponse:
         """Answer a request from another region, with the rights that its caller has here."""
         asking = self._caller(request, caller)
         body = await self._dispatcher.call(request.method, request.body, asking, request.timeout_s)
-        return m.RegionResponse(body=body)
+        return api.RegionResponse(body=body)
 
-    async def stream(self, request: m.RegionRequest, stream: Stream, caller: Caller) -> None:
+    async def stream(self, request: api.RegionRequest, stream: Stream, caller: Caller) -> None:
         """The same for a stream."""
         await self._dispatcher.open(request.method, request.body, stream, self._caller(request, caller))
 
-    def _caller(self, request: m.RegionRequest, caller: Caller) -> Caller:
+    def _caller(self, request: api.RegionRequest, caller: Caller) -> Caller:
         """What the caller in the other region may do here. Raises: PermissionDenied, NotFound."""
         own = self._regions.own
         if request.region != own:
@@ -68,8 +68,8 @@ class RegionEndpoints:
         role = Role.LOCAL if standing.role is Role.SERVER else standing.role
         return replace(caller, role=role, key=request.key, node_id=standing.node_id, is_relayed=True)
 
-    async def revoked(self, request: m.RevokedKeysRequest, caller: Caller) -> m.RevokedKeysResponse:
+    async def revoked(self, request: api.RevokedKeysRequest, caller: Caller) -> api.RevokedKeysResponse:
         """The keys that were revoked here, for other regions."""
         state = self._context.state
         keys = (key for key in state.keys.all() if key.revoked and key.modify_index > request.after_index)
-        return m.RevokedKeysResponse(index=state.index, keys=tuple(keys))
+        return api.RevokedKeysResponse(index=state.index, keys=tuple(keys))

@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
+from daemon.api import catalog as api
 from daemon.jobspec.validate import JOB_COUNT_MAX
 from daemon.model.enums import Trigger
 from daemon.model.errors import InvalidInput, NotFound, Unavailable
 from daemon.model.job import Job
-from daemon.rpc import messages as m
-from daemon.rpc import methods
 from daemon.rpc.dispatch import Caller, Dispatcher, require
 from daemon.server.context import ServerContext, is_parent
-from daemon.server.periodic import next_ns
+from daemon.server.launches.periodic import next_ns
 from daemon.server.queries import blocking, namespace_of
 from daemon.state.changes import JobRegistered
 from daemon.state.commands import JobScale
@@ -24,8 +23,8 @@ class ScalingEndpoints:
 
     def register_in(self, dispatcher: Dispatcher) -> None:
         """Register the handlers."""
-        dispatcher.serve(methods.JOB_SCALE, self.scale)
-        dispatcher.serve(methods.JOB_SCALE_STATUS, self.status)
+        dispatcher.serve(api.JOB_SCALE, self.scale)
+        dispatcher.serve(api.JOB_SCALE_STATUS, self.status)
 
     def _job(self, namespace: str, job_id: str) -> Job:
         job = self._context.state.job(namespace_of(namespace), require(job_id, "a job id"))
@@ -33,7 +32,7 @@ class ScalingEndpoints:
             raise NotFound(f"job not found: {job_id!r} in namespace {namespace_of(namespace)!r}")
         return job
 
-    async def scale(self, request: m.JobScaleRequest, caller: Caller) -> m.JobScaleResponse:
+    async def scale(self, request: api.JobScaleRequest, caller: Caller) -> api.JobScaleResponse:
         """Change the count of a group, or note something about its scaling."""
         job = self._job(request.namespace, request.job_id)
         name = request.group or _only_group(job)
@@ -65,7 +64,7 @@ class ScalingEndpoints:
         result = changes.result
         if not isinstance(result, JobRegistered):
             raise Unavailable(f"the log answered a change of count with {result!r}")
-        return m.JobScaleResponse(
+        return api.JobScaleResponse(
             index=changes.index,
             eval_id=result.eval_id,
             eval_create_index=changes.index if result.eval_id else 0,
@@ -73,14 +72,14 @@ class ScalingEndpoints:
             version=result.version,
         )
 
-    async def status(self, request: m.IdQuery, caller: Caller) -> m.JobScaleStatusResponse:
+    async def status(self, request: api.IdQuery, caller: Caller) -> api.JobScaleStatusResponse:
         """The counts of a job's groups, and their scaling events, newest first."""
         state, job = self._context.state, self._job(request.namespace, request.id)
 
-        def read() -> m.JobScaleStatusResponse:
+        def read() -> api.JobScaleStatusResponse:
             job = self._job(request.namespace, request.id)
             row = state.scaling(*job.key)
-            return m.JobScaleStatusResponse(
+            return api.JobScaleStatusResponse(
                 index=max(job.modify_index, row.modify_index if row else 0),
                 job_id=job.id,
                 namespace=job.namespace,

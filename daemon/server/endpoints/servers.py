@@ -7,15 +7,14 @@ from collections.abc import Callable, Sequence
 
 from msgspec.structs import replace
 
-from daemon.consensus.shell import Log
+from daemon.api import catalog as api
+from daemon.consensus.log import Log
 from daemon.model.errors import Conflict, InvalidInput, NotFound, NotLeader, Unavailable
 from daemon.model.server import ServerHealth, ServerRecord
-from daemon.rpc import messages as m
-from daemon.rpc import methods
 from daemon.rpc.dispatch import Caller, Dispatcher
+from daemon.server.autopilot.controller import remove_server
 from daemon.server.cluster.health import ALIVE, server_health
-from daemon.server.cluster.pilot import remove_server
-from daemon.server.cluster.presence import Presence, health_of
+from daemon.server.cluster.member import MemberInfo, health_of
 from daemon.server.context import ServerContext
 from daemon.server.leader import Leader
 from daemon.state.commands.cluster import AutopilotConfigSet
@@ -33,8 +32,8 @@ class ServerEndpoints:
         log_: Log,
         leader: Callable[[], Leader],
         me: Callable[[], ServerRecord],
-        abroad: Callable[[], Sequence[Presence]] = tuple,
-        pool: Callable[[], Sequence[Presence]] = tuple,
+        abroad: Callable[[], Sequence[MemberInfo]] = tuple,
+        pool: Callable[[], Sequence[MemberInfo]] = tuple,
     ) -> None:
         """`me`: the record of this server; if it is alone, the state has none. `abroad`: servers of other regions.
         `pool`: the others of this region, as the gossip knows them."""
@@ -47,14 +46,14 @@ class ServerEndpoints:
 
     def register_in(self, dispatcher: Dispatcher) -> None:
         """Register the handlers."""
-        dispatcher.serve(methods.SERVER_MEMBERS, self.members)
-        dispatcher.serve(methods.SERVER_HEALTH, self.health)
-        dispatcher.serve(methods.AUTOPILOT_GET_CONFIG, self.get_config)
-        dispatcher.serve(methods.AUTOPILOT_SET_CONFIG, self.set_config)
-        dispatcher.serve(methods.RAFT_REMOVE_PEER, self.remove)
-        dispatcher.serve(methods.RAFT_TRANSFER, self.transfer)
+        dispatcher.serve(api.SERVER_MEMBERS, self.members)
+        dispatcher.serve(api.SERVER_HEALTH, self.health)
+        dispatcher.serve(api.AUTOPILOT_GET_CONFIG, self.get_config)
+        dispatcher.serve(api.AUTOPILOT_SET_CONFIG, self.set_config)
+        dispatcher.serve(api.RAFT_REMOVE_PEER, self.remove)
+        dispatcher.serve(api.RAFT_TRANSFER, self.transfer)
 
-    async def members(self, request: m.MembersRequest, caller: Caller) -> m.MembersResponse:
+    async def members(self, request: api.MembersRequest, caller: Caller) -> api.MembersResponse:
         """All members, with the health that the autopilot finds. A follower knows only its contact with the leader."""
         state = self._context.state
         try:
@@ -67,7 +66,7 @@ class ServerEndpoints:
         servers = [replace(server, gossip=said.get(server.id, "")) for server in servers]
         if request.wan:
             servers = [*servers, *(health_of(each) for each in self._abroad())]
-        return m.MembersResponse(
+        return api.MembersResponse(
             index=state.index,
             known_leader=bool(self._log.leader),
             last_contact_ns=int(self._log.silence_s * 1e9),
@@ -81,25 +80,25 @@ class ServerEndpoints:
         records = {server.id: server for server in (*self._context.state.servers(), self._me())}
         return [server_health(member, records.get(member.id)) for member in self._log.members()]
 
-    async def health(self, request: m.Query, caller: Caller) -> m.HealthResponse:
+    async def health(self, request: api.Query, caller: Caller) -> api.HealthResponse:
         """The health that the autopilot finds."""
         pilot = self._leader().pilot
         servers = tuple(pilot.health())
-        return m.HealthResponse(
+        return api.HealthResponse(
             index=self._context.state.index,
             healthy=all(server.healthy for server in servers),
             failure_tolerance=pilot.failure_tolerance,
             servers=servers,
         )
 
-    async def get_config(self, request: m.Query, caller: Caller) -> m.AutopilotConfigResponse:
+    async def get_config(self, request: api.Query, caller: Caller) -> api.AutopilotConfigResponse:
         """The autopilot's settings."""
         config = self._context.state.autopilot
-        return m.AutopilotConfigResponse(index=max(config.modify_index, 1), config=config)
+        return api.AutopilotConfigResponse(index=max(config.modify_index, 1), config=config)
 
     async def set_config(
-        self, request: m.AutopilotConfigRequest, caller: Caller
-    ) -> m.AutopilotConfigResponse:
+        self, request: api.AutopilotConfigRequest, caller: Caller
+    ) -> api.AutopilotConfigResponse:
         """Replace the settings; with `cas`, only if they have not changed since that index."""
         changes = await self._context.propose(
             AutopilotConfigSet(
@@ -108,9 +107,9 @@ class ServerEndpoints:
                 check_index=request.modify_index if request.cas else None,
             )
         )
-        return m.AutopilotConfigResponse(index=changes.index, config=self._context.state.autopilot)
+        return api.AutopilotConfigResponse(index=changes.index, config=self._context.state.autopilot)
 
-    async def remove(self, request: m.PeerRequest, caller: Caller) -> m.PeerResponse:
+    async def remove(self, request: api.PeerRequest, caller: Caller) -> api.PeerResponse:
         """Remove a server from the cluster, unless the others could not continue without it."""
         server = self._find(request.id, is_leaving=True)
         others = [each for each in self._seen() if each.voter and each.id != server.id]
@@ -123,16 +122,16 @@ class ServerEndpoints:
             )
         await remove_server(self._context, self._log, server.id)
         log.warning("server %s (%s) was removed by an operator", server.id, server.name)
-        return m.PeerResponse(index=self._context.state.index, server=server)
+        return api.PeerResponse(index=self._context.state.index, server=server)
 
-    async def transfer(self, request: m.PeerRequest, caller: Caller) -> m.PeerResponse:
+    async def transfer(self, request: api.PeerRequest, caller: Caller) -> api.PeerResponse:
         """Transfer the leadership. Returns when that is done."""
         if len(self._log.core.config.voters) == 1:
             raise InvalidInput("no other server votes, so that none can lead instead of this one")
         wanted = self._find(request.id) if request.id else None
         if wanted is not None and wanted.id == self._log.server_id:
             # it leads already: nothing is left to do
-            return m.PeerResponse(index=self._context.state.index, server=wanted)
+            return api.PeerResponse(index=self._context.state.index, server=wanted)
         chosen = self._log.transfer(wanted.id if wanted is not None else "")
         while self._log.core.successor:
             await self._log.changed.wait_past(self._log.changed.value, 1.0)
@@ -143,7 +142,7 @@ class ServerEndpoints:
                 "`encamp operator autopilot health` shows how it stands",
                 retry_after_s=None,
             )
-        return m.PeerResponse(index=self._context.state.index, server=server)
+        return api.PeerResponse(index=self._context.state.index, server=server)
 
     def _find(self, named: str, *, is_leaving: bool = False) -> ServerHealth:
         """The server with that id, name, or beginning of an id.

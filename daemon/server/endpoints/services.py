@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections import Counter
 
+from daemon.api import services as m
+from daemon.api.base import Empty, Query
 from daemon.model.errors import InvalidInput
 from daemon.model.service import rank
-from daemon.rpc.calls import services as m
-from daemon.rpc.calls.base import Empty, Query
 from daemon.rpc.dispatch import Caller, Dispatcher, require
 from daemon.server.context import ServerContext
 from daemon.server.queries import blocking, namespace_of, page

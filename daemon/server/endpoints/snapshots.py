@@ -13,15 +13,13 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import suppress
 from typing import Any
 
-from daemon.consensus.shell import Log
+from daemon.api import catalog as api
+from daemon.api.operation import Operation
+from daemon.consensus.log import Log
 from daemon.model.base import encode
 from daemon.model.errors import EncampError, InvalidInput, NotLeader, Unavailable
-from daemon.rpc import messages as m
-from daemon.rpc import methods
 from daemon.rpc.dispatch import Caller, Dispatcher
-from daemon.rpc.method import Method
-from daemon.rpc.splice import splice
-from daemon.rpc.stream import Stream
+from daemon.rpc.stream import Stream, splice
 from daemon.server.cluster.peers import ToLeader
 from daemon.server.context import ServerContext
 from daemon.state.commands.cluster import RestoreEnd, RestorePart
@@ -55,14 +53,14 @@ class SnapshotEndpoints:
 
     def register_in(self, dispatcher: Dispatcher) -> None:
         """Register the handlers."""
-        dispatcher.serve_stream(methods.SNAPSHOT_SAVE, self.save)
-        dispatcher.serve_stream(methods.SNAPSHOT_RESTORE, self.restore)
+        dispatcher.serve_stream(api.SNAPSHOT_SAVE, self.save)
+        dispatcher.serve_stream(api.SNAPSHOT_RESTORE, self.restore)
 
-    async def save(self, request: m.SnapshotSaveRequest, stream: Stream, caller: Caller) -> None:
+    async def save(self, request: api.SnapshotSaveRequest, stream: Stream, caller: Caller) -> None:
         """Send the state as it is now."""
         if not request.allow_stale:
             if not self._log.is_leader:
-                await self._pass_on(methods.SNAPSHOT_SAVE, request, stream, caller)
+                await self._pass_on(api.SNAPSHOT_SAVE, request, stream, caller)
                 return
             await self._log.read_barrier()
         if not self._context.state.cluster_id:
@@ -74,10 +72,10 @@ class SnapshotEndpoints:
         while (piece := await asyncio.to_thread(next, pieces, None)) is not None:
             await stream.send(piece)
 
-    async def restore(self, request: m.SnapshotRestoreRequest, stream: Stream, caller: Caller) -> None:
+    async def restore(self, request: api.SnapshotRestoreRequest, stream: Stream, caller: Caller) -> None:
         """Replace the state with the backup in the stream. A bad backup changes nothing."""
         if not self._log.is_leader:
-            await self._pass_on(methods.SNAPSHOT_RESTORE, request, stream, caller)
+            await self._pass_on(api.SNAPSHOT_RESTORE, request, stream, caller)
             return
         restore_id = self._context.ids.new()
         log.warning("a backup is coming in, to take the place of the state")
@@ -99,7 +97,7 @@ class SnapshotEndpoints:
             raise
         index = self._context.state.index
         log.warning("a backup has taken the place of the state at index %d", index)
-        await stream.send(encode(m.SnapshotRestored(index=index)))
+        await stream.send(encode(api.SnapshotRestored(index=index)))
 
     async def _end(self, restore_id: str) -> None:
         await self._context.propose(
@@ -114,7 +112,7 @@ class SnapshotEndpoints:
             )
 
     async def _pass_on(
-        self, method: Method[Any, Any], request: object, stream: Stream, caller: Caller
+        self, method: Operation[Any, Any], request: object, stream: Stream, caller: Caller
     ) -> None:
         leader = None if caller.is_server else await self._leader()
         if leader is None:

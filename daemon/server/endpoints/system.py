@@ -4,16 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 
+from daemon.api import catalog as api
 from daemon.model.base import to_json
 from daemon.model.errors import Unavailable
-from daemon.rpc import messages as m
-from daemon.rpc import methods
 from daemon.rpc.dispatch import Caller, Dispatcher
 from daemon.rpc.stream import Stream
-from daemon.server.collect import Ages
 from daemon.server.context import ServerContext
-from daemon.server.events import Topics, events_of
-from daemon.server.ring import ChangeRing
+from daemon.server.events.buffer import ChangeBuffer
+from daemon.server.events.topics import Topics, events_of
+from daemon.server.gc.rules import Ages
 
 #: seconds without an event after which a heartbeat `{}` is sent.
 HEARTBEAT_S = 10.0
@@ -25,7 +24,7 @@ class SystemEndpoints:
     def __init__(
         self,
         context: ServerContext,
-        ring: ChangeRing,
+        ring: ChangeBuffer,
         collect: Callable[[Ages], Awaitable[int]],
         leader_address: Callable[[], str],
     ) -> None:
@@ -36,20 +35,20 @@ class SystemEndpoints:
 
     def register_in(self, dispatcher: Dispatcher) -> None:
         """Register the handlers."""
-        dispatcher.serve(methods.STATUS_LEADER, self.leader)
-        dispatcher.serve(methods.SYSTEM_GC, self.gc)
-        dispatcher.serve_stream(methods.EVENT_STREAM, self.events)
+        dispatcher.serve(api.STATUS_LEADER, self.leader)
+        dispatcher.serve(api.SYSTEM_GC, self.gc)
+        dispatcher.serve_stream(api.EVENT_STREAM, self.events)
 
-    async def leader(self, request: m.Query, caller: Caller) -> m.LeaderResponse:
+    async def leader(self, request: api.Query, caller: Caller) -> api.LeaderResponse:
         """The leader's address."""
-        return m.LeaderResponse(index=self._context.state.index, leader=self._leader_address())
+        return api.LeaderResponse(index=self._context.state.index, leader=self._leader_address())
 
-    async def gc(self, request: m.Write, caller: Caller) -> m.Empty:
+    async def gc(self, request: api.Write, caller: Caller) -> api.Empty:
         """Delete everything that has ended, whatever its age."""
         await self._collect(Ages.now())
-        return m.Empty(index=self._context.state.index)
+        return api.Empty(index=self._context.state.index)
 
-    async def events(self, request: m.EventStreamRequest, stream: Stream, caller: Caller) -> None:
+    async def events(self, request: api.EventStreamRequest, stream: Stream, caller: Caller) -> None:
         """Send JSON lines, one batch for each log entry: `{"Index": n, "Time": ns, "Events": [...]}`.
 
         `{}` is a heartbeat.

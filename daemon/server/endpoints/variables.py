@@ -6,6 +6,8 @@ import asyncio
 from collections import Counter
 from collections.abc import Callable
 
+from daemon.api import variables as m
+from daemon.api.base import Empty, Query
 from daemon.model.errors import Unavailable
 from daemon.model.variable import (
     Variable,
@@ -13,14 +15,12 @@ from daemon.model.variable import (
     check_lock,
     check_path,
 )
-from daemon.rpc.calls import variables as m
-from daemon.rpc.calls.base import Empty, Query
 from daemon.rpc.dispatch import Caller, Dispatcher, require
 from daemon.server.context import ServerContext
 from daemon.server.leader import Leader
 from daemon.server.queries import blocking, namespace_of, page
 from daemon.server.variables.encrypter import Encrypter
-from daemon.server.variables.keeper import shown
+from daemon.server.variables.key_rotation import shown
 from daemon.state.commands.variables import (
     VariableAcquire,
     VariableDelete,

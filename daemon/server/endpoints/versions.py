@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import msgspec
 
+from daemon.api import catalog as api
 from daemon.model.enums import Trigger
 from daemon.model.errors import Conflict, InvalidInput, NotFound, Unavailable
 from daemon.model.job import Job
-from daemon.rpc import messages as m
-from daemon.rpc import methods
 from daemon.rpc.dispatch import Caller, Dispatcher, require
 from daemon.server.context import ServerContext, is_parent
-from daemon.server.periodic import next_ns
+from daemon.server.launches.periodic import next_ns
 from daemon.server.queries import namespace_of
 from daemon.state.changes import Changes, JobRegistered
 from daemon.state.commands import JobRegister, JobStable, JobTag
@@ -28,9 +27,9 @@ class VersionEndpoints:
 
     def register_in(self, dispatcher: Dispatcher) -> None:
         """Register the handlers."""
-        dispatcher.serve(methods.JOB_REVERT, self.revert)
-        dispatcher.serve(methods.JOB_STABLE, self.stable)
-        dispatcher.serve(methods.JOB_TAG, self.tag)
+        dispatcher.serve(api.JOB_REVERT, self.revert)
+        dispatcher.serve(api.JOB_STABLE, self.stable)
+        dispatcher.serve(api.JOB_TAG, self.tag)
 
     def _job(self, namespace: str, job_id: str) -> Job:
         job = self._context.state.job(namespace_of(namespace), require(job_id, "a job id"))
@@ -38,7 +37,7 @@ class VersionEndpoints:
             raise NotFound(f"job not found: {job_id!r} in namespace {namespace_of(namespace)!r}")
         return job
 
-    async def revert(self, request: m.JobRevertRequest, caller: Caller) -> m.JobRegisterResponse:
+    async def revert(self, request: api.JobRevertRequest, caller: Caller) -> api.JobRegisterResponse:
         """Register an earlier version's spec as a new version. One that was stable needs no canaries."""
         self._context.admit("the job", False)
         self._context.check_open("the job")
@@ -70,7 +69,7 @@ class VersionEndpoints:
             )
         )
         registered = _registered(changes)
-        return m.JobRegisterResponse(
+        return api.JobRegisterResponse(
             index=changes.index,
             eval_id=registered.eval_id,
             eval_create_index=changes.index if registered.eval_id else 0,
@@ -78,7 +77,7 @@ class VersionEndpoints:
             version=registered.version,
         )
 
-    async def stable(self, request: m.JobStableRequest, caller: Caller) -> m.Empty:
+    async def stable(self, request: api.JobStableRequest, caller: Caller) -> api.Empty:
         """Store whether a version is known to be good."""
         job = self._job(request.namespace, request.job_id)
         changes = await self._context.propose(
@@ -90,9 +89,9 @@ class VersionEndpoints:
                 stable=request.stable,
             )
         )
-        return m.Empty(index=changes.index)
+        return api.Empty(index=changes.index)
 
-    async def tag(self, request: m.JobTagRequest, caller: Caller) -> m.JobTagResponse:
+    async def tag(self, request: api.JobTagRequest, caller: Caller) -> api.JobTagResponse:
         """Set or remove the tag of a version."""
         job = self._job(request.namespace, request.job_id)
         name = require(request.name.strip(), "a tag name")
@@ -112,7 +111,7 @@ class VersionEndpoints:
             )
         )
         found = self._context.state.job_version(job.namespace, job.id, _registered(changes).version)
-        return m.JobTagResponse(
+        return api.JobTagResponse(
             index=changes.index,
             version=_registered(changes).version,
             tag=found.version_tag if found is not None else None,

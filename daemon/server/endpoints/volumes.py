@@ -6,17 +6,17 @@ import asyncio
 
 from msgspec.structs import replace
 
+from daemon.api import volumes as m
+from daemon.api.base import Empty, IdQuery, Query
 from daemon.jobspec.rules.volumes import check_volume
 from daemon.jobspec.validate import errors
 from daemon.model.enums import Trigger
 from daemon.model.errors import Conflict, InvalidInput, NotFound
 from daemon.model.volume import DELETING, READY, UNAVAILABLE, DynamicVolume, settled
-from daemon.rpc.calls import volumes as m
-from daemon.rpc.calls.base import Empty, IdQuery, Query
 from daemon.rpc.dispatch import Caller, Dispatcher
-from daemon.server import node_evals
+from daemon.server.auth.node_secret import authenticate
 from daemon.server.context import ServerContext
-from daemon.server.node_secret import authenticate
+from daemon.server.nodes import evals
 from daemon.server.queries import blocking, check_namespace, namespace_of, page, resolve
 from daemon.server.volumes import changed, out_of_reach, placed
 from daemon.state.commands import VolumesForget, VolumesPut
@@ -92,7 +92,7 @@ class VolumeEndpoints:
     async def _write(self, volume: DynamicVolume) -> Empty:
         context = self._context
         node = context.state.node(volume.node_id)
-        evaluations = node_evals.for_system_jobs(context, node) if node and volume.state == READY else ()
+        evaluations = evals.for_system_jobs(context, node) if node and volume.state == READY else ()
         command = VolumesPut(time_ns=context.clock.now_ns(), volumes=(volume,), evaluations=evaluations)
         return Empty(index=(await context.propose(command)).index)
 

@@ -6,8 +6,8 @@ from collections.abc import Callable
 
 from daemon.rpc.dispatch import Dispatcher
 from daemon.server.context import ServerContext
-from daemon.server.dryrun import DryRunner
 from daemon.server.endpoints.deployments import DeploymentEndpoints
+from daemon.server.endpoints.dry_run import DryRunner
 from daemon.server.endpoints.evals import EvalEndpoints
 from daemon.server.endpoints.job_list import JobListEndpoints
 from daemon.server.endpoints.jobs import JobEndpoints

@@ -10,10 +10,10 @@ from collections import Counter
 from collections.abc import Callable, Generator, Iterable
 from typing import TypeVar
 
+from daemon.api.views import Overview
 from daemon.model.base import NS_PER_S
 from daemon.model.job import Job
 from daemon.model.summary import JobSummary
-from daemon.rpc.calls.views import Overview
 from daemon.server.job_health import counts_of, health_of
 from daemon.server.views.tables import node_status
 from daemon.state.state import State

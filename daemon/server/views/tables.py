@@ -16,6 +16,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
+from daemon.api.views import ViewSpec
 from daemon.fleet.fleet import Fleet
 from daemon.model.alloc import Allocation
 from daemon.model.deployment import Deployment
@@ -25,7 +26,6 @@ from daemon.model.job import Job
 from daemon.model.node import Node
 from daemon.model.service import Health
 from daemon.model.summary import JobSummary
-from daemon.rpc.calls.views import ViewSpec
 from daemon.server.job_health import counts_of, health_of
 from daemon.state.state import State
 

@@ -19,21 +19,21 @@ from msgspec.structs import replace
 
 from daemon.aio.scope import Scope
 from daemon.aio.signal import Signal
-from daemon.consensus.shell import Log
+from daemon.api.access import Role
+from daemon.api.views import VIEW_STREAM, KnownServer, Overview, ViewFrame, ViewRequest, ViewSpec
+from daemon.consensus.log import Log
 from daemon.fleet.fleet import Fleet
 from daemon.fleet.tracker import FleetTracker
 from daemon.model.base import decode, encode
 from daemon.model.errors import NotLeader
 from daemon.model.server import ServerRecord
-from daemon.rpc.access import Role
-from daemon.rpc.calls.views import VIEW_STREAM, KnownServer, Overview, ViewFrame, ViewRequest, ViewSpec
 from daemon.rpc.dispatch import Caller, Dispatcher
 from daemon.rpc.stream import Stream
-from daemon.server.cluster.presence import Presence
+from daemon.server.cluster.member import MemberInfo
 from daemon.server.context import ServerContext
 from daemon.server.leader import Leader
-from daemon.server.views.lately import News
 from daemon.server.views.overview import FRESH_NS, Counts
+from daemon.server.views.recent import News
 from daemon.server.views.tables import TABLES, Row
 from daemon.state.changes import Changes
 
@@ -72,7 +72,7 @@ class Views:
         name: str,
         servers: Callable[[], Mapping[str, ServerRecord]],
         leader: Callable[[], Leader],
-        pool: Callable[[], Sequence[Presence]],
+        pool: Callable[[], Sequence[MemberInfo]],
     ) -> None:
         """`name`: that of this server; `servers`: all known ones, by id; `leader`: raises NotLeader elsewhere;
         `pool`: the other servers, as the gossip knows them."""

@@ -1,8 +1,8 @@
 """Apply: marks on nodes where the work of several jobs failed. Pure.
 
 Theory: a mark does not change the node's status. A mark that is in effect keeps new work away from the node, and
-changes its epoch; running work continues. The leader decides (daemon/server/quarantines.py), but if an operator has
-decided otherwise in the meantime, that wins.
+changes its epoch; running work continues. The leader decides (daemon/server/quarantine/rules.py), but if an operator
+has decided otherwise in the meantime, that wins.
 """
 
 from __future__ import annotations

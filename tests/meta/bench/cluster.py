@@ -17,16 +17,15 @@ from pathlib import Path
 import msgspec
 import psutil
 
+from daemon.api import catalog as api
+from daemon.api.access import Identity, Role
 from daemon.consensus.sockets import RaftSockets
 from daemon.model.node import DriverInfo, Node, NodeNetwork, NodeResources
-from daemon.rpc import messages as m
-from daemon.rpc import methods
-from daemon.rpc.access import Role, Standing
 from daemon.rpc.address import parse_address
 from daemon.rpc.client import Client
 from daemon.rpc.cluster_key import derive
 from daemon.rpc.dispatch import Caller, Dispatcher
-from daemon.rpc.listener import Listener
+from daemon.rpc.transport.listener import Listener
 from daemon.server.config import ClusterConfig, ServerConfig, ServerPorts
 from daemon.server.server import Server
 
@@ -153,20 +152,20 @@ async def serve(seat: Seat) -> None:
 
     children: list[int] = []
 
-    async def describe(request: m.Query, caller: Caller) -> m.AgentSelfResponse:
+    async def describe(request: api.Query, caller: Caller) -> api.AgentSelfResponse:
         stats = server.stats()
         workers = _children_cpu_s(children)
         stats["process"] = {"cpu_s": time.process_time(), "workers_cpu_s": workers}
         stats["stalls"] = {"seconds": list(stalls.seconds)}
         stats["gc"] = {"longest_ms": pauses.longest_ms, "count": pauses.count}
-        return m.AgentSelfResponse(stats=msgspec.to_builtins(stats))
+        return api.AgentSelfResponse(stats=msgspec.to_builtins(stats))
 
-    dispatcher.serve(methods.AGENT_SELF, describe)
+    dispatcher.serve(api.AGENT_SELF, describe)
 
-    def judge(key: str) -> Standing:
+    def judge(key: str) -> Identity:
         """The loader may do what nodes and operators may."""
         is_server = credentials is not None and key in credentials.servers
-        return Standing(Role.SERVER if is_server else Role.LOCAL)
+        return Identity(Role.SERVER if is_server else Role.LOCAL)
 
     listener = Listener(dispatcher, credentials=credentials, judge=judge)
     server.address = await listener.start(parse_address(f"127.0.0.1:{seat.port}"))

@@ -13,12 +13,11 @@ import time
 import psutil
 from msgspec.structs import replace
 
+from daemon.api import catalog as api
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.policies import EphemeralDisk, LogRotation
 from daemon.model.resources import Resources
 from daemon.model.scheduler_config import SPREAD, SchedulerConfig
-from daemon.rpc import messages as m
-from daemon.rpc import methods
 from daemon.rpc.client import Client
 from tests.meta.bench.fleet_gossip import gossip_cost
 from tests.meta.bench.fleet_losses import Losses
@@ -132,17 +131,17 @@ async def _rest(here: Site, nodes: int, seconds: float) -> list[Figure]:
 
 async def _everywhere(client: Client, nodes: int) -> float:
     """Run one allocation on every node. Returns the seconds until all are reported as running."""
-    config = m.SchedulerConfigRequest(scheduler_config=SchedulerConfig(scheduler_algorithm=SPREAD))
-    await client.call(methods.SCHEDULER_SET_CONFIG, config)
+    config = api.SchedulerConfigRequest(scheduler_config=SchedulerConfig(scheduler_algorithm=SPREAD))
+    await client.call(api.SCHEDULER_SET_CONFIG, config)
     began = time.monotonic()
     running = 0
     for first in range(0, nodes, JOB_SIZE):
         count = min(JOB_SIZE, nodes - first)
         job = replace(make_job(count), id=f"{JOB}-{first}")
-        await client.call(methods.JOB_REGISTER, m.JobRegisterRequest(job=job), timeout_s=60)
+        await client.call(api.JOB_REGISTER, api.JobRegisterRequest(job=job), timeout_s=60)
         while running < first + count:
             await asyncio.sleep(0.1)
-            jobs = (await client.call(methods.JOB_LIST, m.JobListRequest(), timeout_s=60)).jobs
+            jobs = (await client.call(api.JOB_LIST, api.JobListRequest(), timeout_s=60)).jobs
             running = sum(group.running for each in jobs for group in each.job_summary.values())
     return time.monotonic() - began
 

@@ -9,7 +9,7 @@ import time
 import encamp
 from daemon.model.levels import LEVEL
 from daemon.model.server import ServerRecord
-from daemon.server.cluster.presence import tags_of
+from daemon.server.cluster.member import tags_of
 from gossip import Config, Gossip
 from tests.meta.bench.report import Figure
 

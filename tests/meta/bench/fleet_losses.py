@@ -7,8 +7,7 @@ import time
 from collections.abc import Collection
 from typing import Any
 
-from daemon.rpc import messages as m
-from daemon.rpc import methods
+from daemon.api import catalog as api
 from daemon.rpc.client import Client
 
 LIMIT_S = 50.0
@@ -34,18 +33,16 @@ class Losses:
         """Note what runs on the nodes that are about to die."""
         self._killed, self._up = frozenset(node_ids), set(node_ids)
         for node_id in node_ids:
-            answer = await self._client.call(
-                methods.ALLOC_LIST, m.AllocListRequest(node=node_id), timeout_s=60
-            )
+            answer = await self._client.call(api.ALLOC_LIST, api.AllocListRequest(node=node_id), timeout_s=60)
             self._lost.update(alloc.id for alloc in answer.allocations if not alloc.terminal)
             self._index = max(self._index, answer.index)
         assert self._lost, "the nodes that are to die have no work"
 
     async def follow(self) -> None:
         """Read the event stream until every lost allocation has a successor that runs."""
-        request = m.EventStreamRequest(topics=("Node", "Allocation"), index=self._index)
+        request = api.EventStreamRequest(topics=("Node", "Allocation"), index=self._index)
         until = time.monotonic() + LIMIT_S
-        async with self._client.stream(methods.EVENT_STREAM, request) as stream:
+        async with self._client.stream(api.EVENT_STREAM, request) as stream:
             while self._up or self._lost or self._starting:
                 assert time.monotonic() < until, (
                     f"after {LIMIT_S:g} s, not down: {self._up}; not replaced: {self._lost}; not running: "

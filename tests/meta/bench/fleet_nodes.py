@@ -28,22 +28,22 @@ import zmq
 from daemon.agent.keys import AgentKeys, enroller
 from daemon.agent.run import allow_files
 from daemon.aio.scope import Scope
+from daemon.api.nodes import NodeHeartbeatResponse
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus
 from daemon.model.job import Job
 from daemon.model.levels import ATTRIBUTE, LEVEL
 from daemon.model.resources import AllocatedResources
 from daemon.model.service import Health, ServiceInstance
+from daemon.node.heartbeat import Heartbeat
 from daemon.node.identity import Identity
-from daemon.node.presence import Presence
 from daemon.node.report import Reporter, Services
 from daemon.node.watch import Watch
 from daemon.rpc.address import parse_address
-from daemon.rpc.calls.nodes import NodeHeartbeatResponse
 from daemon.rpc.client import Client
 from daemon.rpc.keys import Keys, read_keys
-from daemon.rpc.link import Link
-from daemon.rpc.security import Credentials, public_key
+from daemon.rpc.transport.curve import Credentials, public_key
+from daemon.rpc.transport.link import Link
 from tests.meta.bench.cluster import make_node
 from tests.meta.bench.list import task_state
 
@@ -110,7 +110,7 @@ class FleetNode:
         #: the latest state of each allocation, with its services, as this node has reported it.
         self._allocs: dict[str, tuple[Allocation, Services]] = {}
         self.ready = asyncio.Event()
-        self._presence = Presence(
+        self._presence = Heartbeat(
             self._client, lambda: self._node, on_answer=self._answered, ready=self.ready
         )
         self._reporter = Reporter(identity, self._client, time.time_ns)

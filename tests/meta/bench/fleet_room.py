@@ -11,7 +11,7 @@ import msgspec
 import psutil
 
 from daemon.agent.run import allow_files
-from daemon.rpc.doorstep import files_for_others
+from daemon.rpc.transport.preauth_limit import files_for_others
 
 #: open files of a node: three signals of ZeroMQ, the connection, and its duplicate that measures silence. It needs as
 #: many again while it goes from one server to another.

@@ -16,11 +16,10 @@ import msgspec
 import psutil
 
 from contrib.cluster.local import LocalCluster, Member
-from daemon.rpc import messages as m
-from daemon.rpc import methods
+from daemon.api import catalog as api
 from daemon.rpc.address import SOCKET_NAME, parse_address
 from daemon.rpc.client import Client
-from daemon.rpc.security import operator_credentials
+from daemon.rpc.transport.curve import operator_credentials
 from tests.meta.bench.cluster import node_id
 from tests.meta.bench.fleet_nodes import Crowd
 from tests.meta.bench.fleet_room import room, taken
@@ -72,7 +71,7 @@ class Site:
                     f"fleet: the servers have no leader:\n{_logs(ended or self._cluster.servers.values())}"
                 )
             await asyncio.sleep(0.1)
-        address = (await self.client.call(methods.STATUS_LEADER, m.Query())).leader.partition(":")[0]
+        address = (await self.client.call(api.STATUS_LEADER, api.Query())).leader.partition(":")[0]
         self._leader = next(name for name, each in self._cluster.servers.items() if each.address == address)
         self._term = await self._now_term()
 
@@ -90,7 +89,7 @@ class Site:
         await self._lead()
 
     async def _now_term(self) -> int:
-        return int((await self.client.call(methods.AGENT_SELF, m.Query())).stats["log"]["term"])
+        return int((await self.client.call(api.AGENT_SELF, api.Query())).stats["log"]["term"])
 
     async def leader_changes(self) -> int:
         """How many elections there were since the start. With any, the figures are of several leaders."""

@@ -11,7 +11,8 @@ import time
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 
-from daemon.consensus.shell import Log
+from daemon.api import catalog as api
+from daemon.consensus.log import Log
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus, TaskStateName
 from daemon.model.job import Job, Task, TaskGroup
@@ -19,9 +20,7 @@ from daemon.model.node import Node
 from daemon.model.policies import EphemeralDisk, LogRotation
 from daemon.model.resources import Resources
 from daemon.model.tasks import TaskState
-from daemon.node.runner import words
-from daemon.rpc import messages as m
-from daemon.rpc import methods
+from daemon.node.runner import task_events
 from daemon.rpc.client import Client
 from tests.meta.bench.cluster import Stalls, make_node
 from tests.meta.bench.placing import (
@@ -148,18 +147,18 @@ async def _median_ms(call: Callable[[], Awaitable[object]], repeats: int = 15) -
 async def _pages(running: Cluster) -> dict[str, float]:
     """Reads that people make."""
     client = running.client
-    middle = m.JobListRequest(namespace="*", per_page=PAGE, next_token="default job-00000")
-    nodes = m.Query(per_page=PAGE)
-    allocs = m.AllocListRequest(per_page=PAGE)
-    of_job = m.AllocListRequest(job="job-00000", per_page=PAGE)
-    one = m.IdQuery(id="job-00000")
+    middle = api.JobListRequest(namespace="*", per_page=PAGE, next_token="default job-00000")
+    nodes = api.Query(per_page=PAGE)
+    allocs = api.AllocListRequest(per_page=PAGE)
+    of_job = api.AllocListRequest(job="job-00000", per_page=PAGE)
+    one = api.IdQuery(id="job-00000")
     return {
-        "page of 1,000 jobs (ms)": await _median_ms(lambda: client.call(methods.JOB_LIST, middle)),
-        "the same, server alone (ms)": await _server_ms(client, methods.JOB_LIST, middle),
-        "page of 1,000 nodes (ms)": await _median_ms(lambda: client.call(methods.NODE_LIST, nodes)),
-        "page of 1,000 allocs (ms)": await _median_ms(lambda: client.call(methods.ALLOC_LIST, allocs), 3),
-        "one job (ms)": await _median_ms(lambda: client.call(methods.JOB_GET, one)),
-        "allocations of one job (ms)": await _median_ms(lambda: client.call(methods.ALLOC_LIST, of_job)),
+        "page of 1,000 jobs (ms)": await _median_ms(lambda: client.call(api.JOB_LIST, middle)),
+        "the same, server alone (ms)": await _server_ms(client, api.JOB_LIST, middle),
+        "page of 1,000 nodes (ms)": await _median_ms(lambda: client.call(api.NODE_LIST, nodes)),
+        "page of 1,000 allocs (ms)": await _median_ms(lambda: client.call(api.ALLOC_LIST, allocs), 3),
+        "one job (ms)": await _median_ms(lambda: client.call(api.JOB_GET, one)),
+        "allocations of one job (ms)": await _median_ms(lambda: client.call(api.ALLOC_LIST, of_job)),
     }
 
 
@@ -176,8 +175,8 @@ async def _report_running(client: Client, nodes: list[Node]) -> None:
     """Every node reports all its allocations running, as its agent would: in one message."""
 
     async def report(node: Node) -> None:
-        held = m.NodeAllocsRequest(node_id=node.id, secret_id=node.secret_id)
-        ids = (await client.call(methods.NODE_ALLOCS, held, timeout_s=120)).allocs
+        held = api.NodeAllocsRequest(node_id=node.id, secret_id=node.secret_id)
+        ids = (await client.call(api.NODE_ALLOCS, held, timeout_s=120)).allocs
         state = task_state(time.time_ns())
         updates = tuple(
             Allocation(
@@ -191,16 +190,20 @@ async def _report_running(client: Client, nodes: list[Node]) -> None:
             )
             for id_ in ids
         )
-        request = m.NodeUpdateAllocRequest(node_id=node.id, secret_id=node.secret_id, updates=updates)
+        request = api.NodeUpdateAllocRequest(node_id=node.id, secret_id=node.secret_id, updates=updates)
         if updates:
-            await client.call(methods.NODE_UPDATE_ALLOC, request, timeout_s=300)
+            await client.call(api.NODE_UPDATE_ALLOC, request, timeout_s=300)
 
     await windowed(nodes, report)
 
 
 def task_state(now_ns: int) -> TaskState:
     """What a node reports of a task that has just started."""
-    said = (words.received(now_ns), words.setup(now_ns + 3_000_000), words.started(now_ns + 8_000_000))
+    said = (
+        task_events.received(now_ns),
+        task_events.setup(now_ns + 3_000_000),
+        task_events.started(now_ns + 8_000_000),
+    )
     return TaskState(state=TaskStateName.RUNNING, started_at_ns=said[-1].time_ns, events=said)
 
 

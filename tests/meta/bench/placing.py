@@ -16,15 +16,14 @@ from pathlib import Path
 
 import msgspec
 
+from daemon.api import catalog as api
 from daemon.model.errors import EncampError
 from daemon.model.job import Job
 from daemon.model.node import Node
-from daemon.rpc import messages as m
-from daemon.rpc import methods
 from daemon.rpc.address import parse_address
 from daemon.rpc.client import Client
 from daemon.rpc.cluster_key import derive
-from daemon.rpc.security import Credentials
+from daemon.rpc.transport.curve import Credentials
 from tests.meta.bench.cluster import Seat
 
 #: requests that the loader keeps under way at once.
@@ -111,7 +110,7 @@ def free_ports(count: int) -> list[int]:
 async def has_leader(client: Client) -> bool:
     """Whether a write would be taken now."""
     try:
-        await client.call(methods.JOB_LIST, m.JobListRequest(), timeout_s=2)
+        await client.call(api.JOB_LIST, api.JobListRequest(), timeout_s=2)
     except EncampError:
         return False
     return True
@@ -148,7 +147,7 @@ async def register_nodes(client: Client, nodes: Sequence[Node]) -> None:
     """Register all nodes."""
 
     async def send(node: Node) -> None:
-        await client.call(methods.NODE_REGISTER, m.NodeRegisterRequest(node=node), timeout_s=120)
+        await client.call(api.NODE_REGISTER, api.NodeRegisterRequest(node=node), timeout_s=120)
 
     await windowed(nodes, send)
 
@@ -157,14 +156,14 @@ async def register_jobs(client: Client, jobs: Sequence[Job]) -> None:
     """Register all jobs."""
 
     async def send(job: Job) -> None:
-        await client.call(methods.JOB_REGISTER, m.JobRegisterRequest(job=job), timeout_s=300)
+        await client.call(api.JOB_REGISTER, api.JobRegisterRequest(job=job), timeout_s=300)
 
     await windowed(jobs, send)
 
 
 async def stats(client: Client) -> dict[str, dict[str, object]]:
     """The server's figures."""
-    return (await client.call(methods.AGENT_SELF, m.Query(), timeout_s=60)).stats
+    return (await client.call(api.AGENT_SELF, api.Query(), timeout_s=60)).stats
 
 
 async def placed(client: Client, count: int, limit_s: float) -> int:

@@ -8,9 +8,8 @@ from __future__ import annotations
 import asyncio
 import time
 
+from daemon.api import catalog as api
 from daemon.model.errors import EncampError
-from daemon.rpc import messages as m
-from daemon.rpc import methods
 from tests.meta.bench import c1m
 from tests.meta.bench.placing import Cluster, cluster, has_leader
 from tests.meta.bench.report import Figure
@@ -46,7 +45,7 @@ async def latency(writes: int, servers: int) -> Figure:
         for number in range(writes):
             start = time.perf_counter()
             await running.client.call(
-                methods.SCHEDULER_SET_CONFIG, m.SchedulerConfigRequest(scheduler_config=_config(number))
+                api.SCHEDULER_SET_CONFIG, api.SchedulerConfigRequest(scheduler_config=_config(number))
             )
             took.append((time.perf_counter() - start) * 1000)
     took.sort()
@@ -96,7 +95,7 @@ async def failover(crashes: int) -> Figure:
 
 async def leader_number(running: Cluster) -> int:
     """Which process leads."""
-    answer = await running.client.call(methods.STATUS_LEADER, m.Query())
+    answer = await running.client.call(api.STATUS_LEADER, api.Query())
     port = int(answer.leader.rpartition(":")[2])
     return next(number for number, seat in enumerate(running.seats) if seat.port == port)
 
@@ -105,7 +104,7 @@ async def writes_again(running: Cluster) -> bool:
     """Whether a write is acknowledged."""
     try:
         await running.client.call(
-            methods.SCHEDULER_SET_CONFIG, m.SchedulerConfigRequest(scheduler_config=_config(0)), timeout_s=20
+            api.SCHEDULER_SET_CONFIG, api.SchedulerConfigRequest(scheduler_config=_config(0)), timeout_s=20
         )
     except EncampError:
         return False

@@ -10,13 +10,12 @@ from contextlib import asynccontextmanager
 import psutil
 from msgspec.structs import replace
 
-from daemon.agent.http_door import HttpDoor
+from daemon.agent.http_listener import HttpListener
+from daemon.api import catalog as api
 from daemon.config.settings import AgentConfig, Ports
 from daemon.model.job import Job
 from daemon.model.scheduler_config import SPREAD, SchedulerConfig
 from daemon.model.service import Check, Service
-from daemon.rpc import messages as m
-from daemon.rpc import methods
 from tests.meta.bench.fleet_site import Site, processor_s, site
 from tests.meta.bench.list import COUNT, make_job
 from tests.meta.bench.placing import register_jobs
@@ -40,8 +39,8 @@ async def measure(scale: float) -> list[Figure]:
     async with site(NODES, 1) as here, asyncio.timeout(LIMIT_S):
         await here.let_in()
         # else a few nodes would get all of them
-        config = m.SchedulerConfigRequest(scheduler_config=SchedulerConfig(scheduler_algorithm=SPREAD))
-        await here.client.call(methods.SCHEDULER_SET_CONFIG, config)
+        config = api.SchedulerConfigRequest(scheduler_config=SchedulerConfig(scheduler_algorithm=SPREAD))
+        await here.client.call(api.SCHEDULER_SET_CONFIG, config)
         await register_jobs(here.client, [_with_service(number) for number in range(jobs)])
         await _offered(here, count)
         await asyncio.sleep(SETTLE_S)
@@ -71,7 +70,7 @@ async def _offered(here: Site, count: int) -> None:
     while True:
         found, token = 0, ""
         while True:
-            page = await here.client.call(methods.SERVICE_LIST, m.Query(per_page=1_000, next_token=token))
+            page = await here.client.call(api.SERVICE_LIST, api.Query(per_page=1_000, next_token=token))
             found, token = found + len(page.services), page.next_token
             if not token:
                 break
@@ -82,7 +81,7 @@ async def _offered(here: Site, count: int) -> None:
 
 async def _followed(here: Site, followers: int, jobs: int) -> Figure:
     """Compare what changes of other services cost, without and with programs that wait."""
-    door = HttpDoor(AgentConfig(ports=Ports(http=0)))
+    door = HttpListener(AgentConfig(ports=Ports(http=0)))
     door.open(here.socket)
     try:
         last = [f"job-{jobs - 1 - at // COUNT:05d}-{at % COUNT}" for at in range(2 * CHANGES)]
@@ -110,7 +109,7 @@ async def _waiting(here: Site, port: int, names: Iterable[str]) -> AsyncIterator
     """HTTP calls, each of which waits for a change of one service."""
     calls, writers = [], []
     for name in names:
-        index = (await here.client.call(methods.SERVICE_GET, m.ServiceGetRequest(name=name))).index
+        index = (await here.client.call(api.SERVICE_GET, api.ServiceGetRequest(name=name))).index
         reader, writer = await asyncio.open_connection("127.0.0.1", port)
         words = f"GET /v1/service/{name}?index={index}&wait=5m HTTP/1.1\r\nHost: localhost\r\n\r\n"
         writer.write(words.encode())
@@ -131,8 +130,8 @@ async def _change(here: Site, names: Iterable[str]) -> float:
     http = with_word("daemon.http", psutil.Process().children())[0]
     before = here.processor_s()["leader"] + processor_s(http.pid)
     for name in names:
-        (found,) = (await here.client.call(methods.SERVICE_GET, m.ServiceGetRequest(name=name))).instances
-        await here.client.call(methods.SERVICE_DELETE, m.ServiceDeleteRequest(name=name, id=found.id))
+        (found,) = (await here.client.call(api.SERVICE_GET, api.ServiceGetRequest(name=name))).instances
+        await here.client.call(api.SERVICE_DELETE, api.ServiceDeleteRequest(name=name, id=found.id))
     return here.processor_s()["leader"] + processor_s(http.pid) - before
 
 
@@ -142,7 +141,7 @@ async def _back(here: Site, seconds: float) -> Figure:
     began, down = time.monotonic(), set[str]()
     before = here.processor_s()["leader"]
     while time.monotonic() < began + seconds:
-        nodes = (await here.client.call(methods.NODE_LIST, m.Query(per_page=1_000), timeout_s=60)).nodes
+        nodes = (await here.client.call(api.NODE_LIST, api.Query(per_page=1_000), timeout_s=60)).nodes
         down.update(node.id for node in nodes if node.status != "ready")
         await asyncio.sleep(0.5)
     used_s, span_s = here.processor_s()["leader"] - before, time.monotonic() - began

@@ -10,7 +10,7 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
-from daemon.rpc.calls.variables import VARIABLE_PUT, VariablePutRequest
+from daemon.api.variables import VARIABLE_PUT, VariablePutRequest
 from daemon.template.render import Options, read, render
 from tests.meta.bench.placing import cluster
 from tests.meta.bench.report import Figure

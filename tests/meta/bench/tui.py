@@ -14,7 +14,7 @@ from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 
-from daemon.rpc.calls.views import VIEW_STREAM, ViewRequest, ViewSpec
+from daemon.api.views import VIEW_STREAM, ViewRequest, ViewSpec
 from daemon.rpc.client import Client
 from tests.meta.bench.cluster import make_node
 from tests.meta.bench.list import COUNT, make_job

@@ -27,7 +27,7 @@ _TEXTS = [
     ("daemon/fetch/credentials.py", ".{parts.scheme}://{host}.helper", ".helper", _GIT, "not_given"),
     ("daemon/node/runner/preparation.py", "self._write_payload, self._fetch_artifacts",
      "self._fetch_artifacts, self._write_payload", _PREPARED, "comes_first"),
-    ("daemon/node/templates/hand.py", "seed=self._given.seed, ", "", _PREPARED, "outlast"),
+    ("daemon/node/runner/hooks/templates.py", "seed=self._given.seed, ", "", _PREPARED, "outlast"),
     ("daemon/fetch/confine.py", "    os.setgroups([])\n", "", _GUARDS, "no_rights"),
     (_ARCHIVES, '".." in parts or ', "", _GUARDS, "leads_out"),
     (_ARCHIVES, "if self._bytes > self._limits.unpacked_bytes:", "if False:", _GUARDS, "unfold"),
@@ -36,7 +36,7 @@ _TEXTS = [
     ("daemon/node/disk/command.py", " and facts.st_nlink == 1", "", _GUARDS, "executable"),
     (_STAGING, "if facts.st_uid != self._made_by:", "if False:", _GUARDS, "second_name"),
     ("daemon/node/artifacts/cache.py", 'if kind in ("md5", "sha1"):', "if False:", _CACHED, "never_change"),
-    ("daemon/node/artifacts/hand.py", " if _mark(each) not in has]", "]", _CASES, "not_fetched_again"),
+    ("daemon/node/runner/hooks/artifacts.py", " if _mark(each) not in has]", "]", _CASES, "not_fetched_again"),
 ]  # fmt: skip
 
 MUTATIONS = [

@@ -6,11 +6,11 @@ from tests.meta.mutations.mutate import Mutation
 
 _CLOCK = ("daemon/server/clock.py", ("tests/unit/server/test_clock.py",))
 _CALENDAR = ("daemon/state/calendar.py", ("tests/unit/server/test_clock.py",))
-_KEEPER = ("daemon/server/timekeeper.py", ("tests/unit/server/wall_time/test_clock_jumps.py",))
-_LAUNCHER = ("daemon/server/launcher.py", ("tests/unit/server/wall_time/test_clock_jumps.py",))
-_TIMES = ("daemon/server/node_times.py", ("tests/unit/server/wall_time/test_clock_jumps.py",))
+_KEEPER = ("daemon/server/wall_time/controller.py", ("tests/unit/server/wall_time/test_clock_jumps.py",))
+_LAUNCHER = ("daemon/server/launches/controller.py", ("tests/unit/server/wall_time/test_clock_jumps.py",))
+_TIMES = ("daemon/server/nodes/reports.py", ("tests/unit/server/wall_time/test_clock_jumps.py",))
 _NODE = ("daemon/node/clock.py", ("tests/unit/node/test_clock.py",))
-_PARKED = ("daemon/server/parked.py", ("tests/unit/server/test_waiters.py",))
+_PARKED = ("daemon/server/waiters.py", ("tests/unit/server/test_waiters.py",))
 
 _TEXTS: list[tuple[tuple[str, tuple[str, ...]], str, str]] = [
     (_CLOCK, "gap_ns <= GAP_NS or", "True or"),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from tests.meta.mutations.mutate import Mutation
 
-_PILOT = ("daemon/server/cluster/autopilot.py", ("tests/unit/server/autopilot/test_rules.py",))
+_PILOT = ("daemon/server/autopilot/rules.py", ("tests/unit/server/autopilot/test_rules.py",))
 _INCOMING = (
     "daemon/state/snapshots/incoming.py",
     ("tests/unit/server/test_backups.py", "tests/unit/state/apply/test_restore.py"),

@@ -5,18 +5,18 @@ from __future__ import annotations
 from tests.meta.mutations.mutate import Mutation
 
 _ROLLOUTS = ("daemon/server/deployments/rules.py", ("tests/unit/server/deployments/test_rules.py",))
-_HOPELESS = ("daemon/server/deployments/hopeless.py", ("tests/unit/server/deployments/test_rules.py",))
-_DRAINS = ("daemon/server/drains.py", ("tests/unit/server/drain/test_drains.py",))
+_HOPELESS = ("daemon/server/deployments/fail_fast.py", ("tests/unit/server/deployments/test_rules.py",))
+_DRAINS = ("daemon/server/drain/rules.py", ("tests/unit/server/drain/test_drains.py",))
 _APPLY = ("daemon/state/apply/drains.py", ("tests/unit/server/drain/test_drains.py",))
 _SCALE = ("daemon/state/apply/scaling.py", ("tests/unit/server/endpoints/test_scaling.py",))
-_COLLECT = ("daemon/server/collect.py", ("tests/unit/server/test_gc.py",))
-_SCORES = ("daemon/server/failures.py", ("tests/unit/server/quarantine/test_scores.py",))
-_MARKS = ("daemon/server/quarantines.py", ("tests/unit/server/quarantine/test_scores.py",))
-_QUARANTINE = ("daemon/server/quarantine.py", ("tests/unit/server/quarantine/test_controller.py",))
+_COLLECT = ("daemon/server/gc/rules.py", ("tests/unit/server/gc/test_rules.py",))
+_SCORES = ("daemon/server/quarantine/scores.py", ("tests/unit/server/quarantine/test_scores.py",))
+_MARKS = ("daemon/server/quarantine/rules.py", ("tests/unit/server/quarantine/test_scores.py",))
+_QUARANTINE = ("daemon/server/quarantine/controller.py", ("tests/unit/server/quarantine/test_controller.py",))
 _MARKED = ("daemon/state/apply/quarantine.py", ("tests/unit/server/quarantine/test_controller.py",))
 _NODES = ("daemon/state/apply/nodes.py", ("tests/unit/server/quarantine/test_controller.py",))
-_LOSSES = ("daemon/server/mass_loss.py", ("tests/unit/server/mass_loss/test_rules.py",))
-_BRAKE = ("daemon/server/brake.py", ("tests/unit/server/mass_loss/test_controller.py",))
+_LOSSES = ("daemon/server/mass_loss/rules.py", ("tests/unit/server/mass_loss/test_rules.py",))
+_BRAKE = ("daemon/server/mass_loss/controller.py", ("tests/unit/server/mass_loss/test_controller.py",))
 _FATE = ("daemon/scheduler/reconcile/classify.py", ("tests/unit/server/mass_loss/test_controller.py",))
 
 _TEXTS: list[tuple[tuple[str, tuple[str, ...]], str, str]] = [
@@ -71,7 +71,7 @@ _TEXTS: list[tuple[tuple[str, tuple[str, ...]], str, str]] = [
     (_LOSSES, "            due_ns = max(due_ns, times[-most] + MINUTE_NS)\n", "            pass\n"),
     (_BRAKE, "known.union(fresh[room(found, self._share) :])", "known"),
     (_BRAKE, " or state.feature_level < NodeStatusUpdate.newer[\"held\"]", ""),
-    (_BRAKE, "evaluations=node_evals.for_nodes(self._context, nodes)", "evaluations=()"),
+    (_BRAKE, "evaluations=evals.for_nodes(self._context, nodes)", "evaluations=()"),
     (_FATE, "if out_of_sight and node is not None and node.held:", "if False:"),
     (_NODES, "            quarantine=stored.quarantine,\n", ""),
 ]  # fmt: skip

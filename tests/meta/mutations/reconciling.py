@@ -25,7 +25,7 @@ _CLASSIFY = ("daemon/scheduler/reconcile/classify.py", _SIGHT)
 _NODEWISE = ("daemon/scheduler/nodewise.py", (*_SYSTEM, *_SIGHT))
 _WHOLE_SYSTEM = ("daemon/scheduler/system.py", _SYSTEM)
 _STATE = ("daemon/state/apply/allocs.py", ("tests/unit/state/apply/test_disconnects.py",))
-_LIVENESS = ("daemon/server/liveness.py", ("tests/unit/state/apply/test_disconnects.py",))
+_LIVENESS = ("daemon/server/nodes/liveness.py", ("tests/unit/state/apply/test_disconnects.py",))
 
 _WHOLE = ("tests/unit/lifecycle",)
 _ENDS = ("daemon/scheduler/reconcile/classify.py", _WHOLE)
@@ -35,8 +35,8 @@ _LINKS = ("daemon/fleet/view.py", _WHOLE)
 _TURNS = ("daemon/scheduler/reconcile/group_pass.py", _WHOLE)
 _HEALTHY = ("daemon/state/allocs/rollout_counts.py", _WHOLE)
 _VERSIONS = ("daemon/state/job_versions.py", _WHOLE)
-_NEWS = ("daemon/server/node_evals.py", _WHOLE)
-_COLLECT = ("daemon/server/collect.py", _WHOLE)
+_NEWS = ("daemon/server/nodes/evals.py", _WHOLE)
+_COLLECT = ("daemon/server/gc/rules.py", _WHOLE)
 
 _TEXTS: list[tuple[tuple[str, tuple[str, ...]], str, str]] = [
     (_ROLLOUT, "not (self.paused or self.failed or self.canarying)", "not (self.failed or self.canarying)"),

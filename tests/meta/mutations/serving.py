@@ -7,7 +7,7 @@ from tests.meta.mutations.mutate import Mutation
 _RULES = ("tests/unit/node/services/test_checks.py",)
 _CHECKS = ("daemon/node/services/checks.py", _RULES)
 _PROBE = ("daemon/node/services/probe.py", _RULES)
-_OFFERS = ("daemon/node/services/offers.py", ("tests/unit/node/runner/hooks/test_services.py",))
+_OFFERS = ("daemon/node/services/registrations.py", ("tests/unit/node/runner/hooks/test_services.py",))
 _FOUND = ("tests/unit/server/endpoints/test_services.py",)
 _DRAFT = ("daemon/state/apply/draft.py", _FOUND)
 _TABLE = ("daemon/state/service_table.py", _FOUND)

@@ -2,7 +2,7 @@
 
 `python -m tests.system.agents.crowd FIRST COUNT BEATING KEY_FILE ADDRESS...` connects nodes FIRST to FIRST + COUNT to
 the first address, and to the next one when their server is gone. All enrol; those below the number BEATING also
-register and beat, as real nodes do (daemon/node/presence.py), in a node pool where no work is placed; the others only
+register and beat, as real nodes do (daemon/node/heartbeat.py), in a node pool where no work is placed; the others only
 keep their connection. A line with the seconds that it took is printed each time that all are there.
 """
 
@@ -23,17 +23,16 @@ from daemon.agent.keys import AgentKeys, enroller
 from daemon.agent.run import allow_files
 from daemon.aio.retry import backoff_s
 from daemon.aio.scope import Scope
+from daemon.api import catalog as api
 from daemon.model.errors import EncampError
 from daemon.model.node import Node, NodeResources
-from daemon.rpc import messages as m
-from daemon.rpc import methods
 from daemon.rpc.address import Address, parse_address
 from daemon.rpc.client import patience_s
 from daemon.rpc.dispatch import Dispatcher
 from daemon.rpc.keys import read_keys
-from daemon.rpc.limits import BEAT_S
-from daemon.rpc.link import Link
-from daemon.rpc.security import Credentials, public_key
+from daemon.rpc.timeouts import BEAT_S
+from daemon.rpc.transport.curve import Credentials, public_key
+from daemon.rpc.transport.link import Link
 
 POOL = "crowd"
 #: a busy server may let a newcomer wait.
@@ -104,10 +103,10 @@ class Crowd:
 
     async def _beat(self, link: Link, node: Node, number: int) -> None:
         if number not in self._registered:
-            await link.peer.call(methods.NODE_REGISTER, m.NodeRegisterRequest(node=node), timeout_s=CALL_S)
+            await link.peer.call(api.NODE_REGISTER, api.NodeRegisterRequest(node=node), timeout_s=CALL_S)
             self._registered.add(number)
-        beat = m.NodeHeartbeatRequest(node_id=node.id, secret_id=node.secret_id)
-        if (await link.peer.call(methods.NODE_HEARTBEAT, beat, timeout_s=CALL_S)).register_again:
+        beat = api.NodeHeartbeatRequest(node_id=node.id, secret_id=node.secret_id)
+        if (await link.peer.call(api.NODE_HEARTBEAT, beat, timeout_s=CALL_S)).register_again:
             self._registered.discard(number)
 
     def _note(self, change: int) -> None:

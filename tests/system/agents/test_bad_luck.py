@@ -11,11 +11,10 @@ from pathlib import Path
 import pytest
 
 from contrib.cluster.local import Member, end_relatives, relatives
+from daemon.api import catalog as api
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus
-from daemon.rpc import messages as m
-from daemon.rpc import methods
-from daemon.server.mass_loss import FEW
+from daemon.server.mass_loss.rules import FEW
 from tests.support.harness import wait_for
 from tests.support.hosts import Hosts, Place, hosts
 from tests.support.jobs import service
@@ -71,7 +70,7 @@ class Log:
 def reported(site: Hosts, job: str) -> list[Allocation]:
     """The allocations that run, as far as the leader knows."""
     leader = wait_for("a leader", site.leader, 30, site.told)
-    allocs = site.call(leader, methods.ALLOC_LIST, m.AllocListRequest(job=job)).allocations
+    allocs = site.call(leader, api.ALLOC_LIST, api.AllocListRequest(job=job)).allocations
     return [each for each in allocs if each.client_status == ClientStatus.RUNNING]
 
 

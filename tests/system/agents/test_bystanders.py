@@ -9,7 +9,7 @@ import time
 
 import pytest
 
-from daemon.rpc.limits import BEAT_S, EXPIRY_S, STAY_MAX_S
+from daemon.rpc.timeouts import BEAT_S, EXPIRY_S, STAY_MAX_S
 from tests.support.harness import wait_for
 from tests.support.hosts import hosts
 from tests.support.jobs import service

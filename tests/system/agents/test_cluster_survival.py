@@ -13,12 +13,11 @@ import psutil
 import pytest
 
 from contrib.cluster.local import LocalCluster, Member
+from daemon.api import catalog as api
 from daemon.model.errors import EncampError
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.policies import EphemeralDisk, LogRotation
 from daemon.model.resources import Resources
-from daemon.rpc import messages as m
-from daemon.rpc import methods
 from tests.support.harness import wait_for
 from tests.support.hosts import Client
 from tests.support.loopback import logs, loopback_cluster
@@ -95,10 +94,10 @@ class Story:
         new = 0 if stop else self._stamp
         try:
             if stop:
-                self.client.call(methods.JOB_DEREGISTER, m.JobDeregisterRequest(id=f"job-{number}"))
+                self.client.call(api.JOB_DEREGISTER, api.JobDeregisterRequest(id=f"job-{number}"))
             else:
-                request = m.JobRegisterRequest(job=job(number, new, self.marker))
-                self.client.call(methods.JOB_REGISTER, request)
+                request = api.JobRegisterRequest(job=job(number, new, self.marker))
+                self.client.call(api.JOB_REGISTER, request)
         except EncampError:
             self.allowed[number].add(new)
             self.unknown += 1

@@ -12,9 +12,8 @@ from pathlib import Path
 
 import pytest
 
+from daemon.api import catalog as api
 from daemon.model.errors import EncampError
-from daemon.rpc import messages as m
-from daemon.rpc import methods
 from tests.support.harness import ROOT, environment, wait_for
 from tests.support.hosts import DESK, Hosts, hosts
 from tests.support.meanwhile import Meanwhile
@@ -45,7 +44,7 @@ class Asking(Meanwhile):
     def step(self) -> None:
         began = time.monotonic()
         try:
-            self._site.call(self._server, methods.AGENT_SELF, m.Query())
+            self._site.call(self._server, api.AGENT_SELF, api.Query())
         except EncampError as error:
             print(f"the leader does not answer: {error}")
         self.longest_s = max(self.longest_s, time.monotonic() - began)

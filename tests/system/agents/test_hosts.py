@@ -11,11 +11,10 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from msgspec.structs import replace
 
+from daemon.api import catalog as api
 from daemon.model.enums import NodeStatus
 from daemon.model.errors import EncampError, Unavailable
-from daemon.rpc import messages as m
-from daemon.rpc import methods
-from daemon.rpc.limits import BEAT_S, EXPIRY_S
+from daemon.rpc.timeouts import BEAT_S, EXPIRY_S
 from tests.support.harness import wait_for
 from tests.support.hosts import Fewest, Hosts, Submitter, hosts, small_job
 from tests.support.jobs import service
@@ -76,7 +75,7 @@ def test_a_leader_that_is_cut_off_is_replaced_and_answers_nothing_old(site: Host
             site.jobs(leader, timeout_s=2)
         known = site.jobs(leader, stale=True)
         assert before in known and after not in known
-        members = site.call(leader, methods.SERVER_MEMBERS, m.MembersRequest(allow_stale=True))
+        members = site.call(leader, api.SERVER_MEMBERS, api.MembersRequest(allow_stale=True))
         assert members.last_contact_ns > 0
         site.net.heal()
         wait_for("the old leader to follow", lambda: after in site.jobs(leader, stale=True), 30, site.told)
@@ -110,7 +109,7 @@ def test_servers_lose_each_other_and_no_node_goes_down(site: Hosts, lost_is_lead
 
     def ready() -> int:
         try:
-            nodes = site.call(third, methods.NODE_LIST, m.Query()).nodes
+            nodes = site.call(third, api.NODE_LIST, api.Query()).nodes
         except EncampError:
             return len(site.cluster.nodes)  # an election
         return sum(node.status == NodeStatus.READY for node in nodes)
@@ -131,19 +130,19 @@ def test_a_write_whose_answer_is_lost_does_not_undo_a_later_one(site: Hosts) -> 
     leader = wait_for("a leader", site.leader)
     asked = site.followers()[0]
 
-    def version(mark: str) -> m.JobRegisterRequest:
-        return m.JobRegisterRequest(job=replace(small_job("late"), meta={"mark": mark}))
+    def version(mark: str) -> api.JobRegisterRequest:
+        return api.JobRegisterRequest(job=replace(small_job("late"), meta={"mark": mark}))
 
     def newest() -> str:
-        job = site.call(leader, methods.JOB_GET, m.IdQuery(id="late")).job
+        job = site.call(leader, api.JOB_GET, api.IdQuery(id="late")).job
         return str(job.meta["mark"])
 
-    site.call(leader, methods.JOB_REGISTER, version("before"))
+    site.call(leader, api.JOB_REGISTER, version("before"))
     site.net.cut_one_way(site.address(leader), site.address(asked))
     with ThreadPoolExecutor(1) as pool:
-        first = pool.submit(site.call, asked, methods.JOB_REGISTER, version("A"), 30.0)
+        first = pool.submit(site.call, asked, api.JOB_REGISTER, version("A"), 30.0)
         wait_for("A to be written", lambda: newest() == "A")
-        site.call(leader, methods.JOB_REGISTER, version("B"))
+        site.call(leader, api.JOB_REGISTER, version("B"))
         # long enough that the server asked gives its leader up, and sends A again
         wait_for("the silence", lambda: first.done() or site.log_of(asked).get("leader") == "", 30, site.told)
         site.net.heal()
@@ -175,7 +174,7 @@ def test_one_server_left_refuses_writes_and_tells_what_it_knows(site: Hosts) -> 
         site.cluster.servers[name].signal(signal.SIGSTOP)
     with pytest.raises(Unavailable, match="no leader: .*2 of the 3 servers must be up"):
         site.submit(left, timeout_s=20)
-    answer = site.call(left, methods.JOB_LIST, m.JobListRequest(allow_stale=True, prefix=before))
+    answer = site.call(left, api.JOB_LIST, api.JobListRequest(allow_stale=True, prefix=before))
     assert [job.id for job in answer.jobs] == [before]
     assert not answer.known_leader and answer.last_contact_ns > 0
 
@@ -299,13 +298,13 @@ def test_nodes_whose_server_dies_move_to_another(site: Hosts) -> None:
 
         def is_reached(id_: str = node.id) -> bool:
             try:
-                return bool(site.call(left, methods.NODE_STATS, m.IdQuery(id=id_)))
+                return bool(site.call(left, api.NODE_STATS, api.IdQuery(id=id_)))
             except EncampError:
                 return False
 
         wait_for(f"{name} to be reached by way of another server", is_reached, 30, site.told)
         assert site.server_of(name) != dead
-        seen = site.call(left, methods.NODE_GET, m.IdQuery(id=node.id)).node
+        seen = site.call(left, api.NODE_GET, api.IdQuery(id=node.id)).node
         assert seen.status == NodeStatus.READY
     print(f"{len(moving)} nodes moved to another server in {time.monotonic() - began:.1f} s")
 

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from daemon.rpc.blocking import Connection
-from daemon.rpc.calls.agent import EVENT_STREAM, EventStreamRequest
-from daemon.rpc.calls.views import VIEW_STREAM, ViewRequest, ViewSpec
+from daemon.api.agent import EVENT_STREAM, EventStreamRequest
+from daemon.api.views import VIEW_STREAM, ViewRequest, ViewSpec
+from daemon.rpc.sync_client import Connection
 from daemon.server.views.tables import TABLES
 from tests.support.harness import Agent, wait_for
 

@@ -11,6 +11,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from daemon.api.disks import Position
 from daemon.fetch.order import OUT
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.errors import EncampError
@@ -26,7 +27,6 @@ from daemon.node.disk.prepare import TaskDirs, move_sticky, prepare, remove, tea
 from daemon.node.disk.volumes import show
 from daemon.node.serve.logs import LogReader
 from daemon.node.templates import files
-from daemon.rpc.calls.disks import Position
 from plugins import mounts
 from plugins.driver import Capabilities, DriverError, Mount
 from plugins.folder import Folder

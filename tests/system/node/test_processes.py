@@ -13,16 +13,16 @@ from pathlib import Path
 
 import pytest
 
+from daemon.api.alloc_files import ExecInput, ExecOutput, ExecRequest, LogsRequest
+from daemon.api.allocs import AllocRestartRequest, AllocSignalRequest
+from daemon.api.base import IdQuery
 from daemon.model.base import decode, encode
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.job import DispatchPayload
 from daemon.model.payload import pack_payload
 from daemon.model.policies import LogRotation, RestartPolicy
 from daemon.model.tasks import EventType
-from daemon.node.runner import task_hand
-from daemon.rpc.calls.allocs import AllocRestartRequest, AllocSignalRequest
-from daemon.rpc.calls.base import IdQuery
-from daemon.rpc.calls.streams import ExecInput, ExecOutput, ExecRequest, LogsRequest
+from daemon.node.runner import task_runner
 from plugins.mounts import unmount_below
 from plugins.supervisor import launch
 from tests import ROOT
@@ -252,7 +252,7 @@ async def test_agent_and_supervisor_killed_together_leave_no_second_process(data
 
 
 async def test_a_task_that_ended_while_the_agent_was_away_ended_then(data_dir, monkeypatch):
-    monkeypatch.setattr(task_hand, "_MISSED_NS", 0)
+    monkeypatch.setattr(task_runner, "_MISSED_NS", 0)
     marker = f"marker-{data_dir.name}-{os.getpid()}"
     server = Server()
     once = RestartPolicy(attempts=0)

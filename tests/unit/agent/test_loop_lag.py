@@ -6,7 +6,7 @@ import asyncio
 import gc
 import time
 
-from daemon.agent.pulse import WINDOW_S, Peak, Pulse
+from daemon.agent.loop_lag import WINDOW_S, LoopLag, Peak
 from tests.support.clusterkit import until
 
 
@@ -23,7 +23,7 @@ def test_a_peak_is_remembered_for_one_to_two_minutes() -> None:
 
 async def test_what_blocks_the_loop_is_seen() -> None:
     beats = []
-    pulse = Pulse(lambda: beats.append(time.monotonic()))
+    pulse = LoopLag(lambda: beats.append(time.monotonic()))
     task = asyncio.create_task(pulse.run())
     await until("a beat", lambda: beats)
     busy_until = time.monotonic() + 0.6

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import msgspec
 
-from daemon.agent.blank import HIDDEN, blank_plugins
 from daemon.agent.keys import AgentKeys, load_keys
+from daemon.agent.redact import HIDDEN, blank_plugins
 from daemon.agent.reload import accept, pending
 from daemon.cli.commands.keygen import CLUSTER, NODE, key_files
 from daemon.config.settings import AgentConfig, ClientSettings, LogSettings, ServerSettings

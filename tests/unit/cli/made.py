@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import Any
 
+from daemon.api.job_list import JobStub
 from daemon.model.alloc import Allocation, AllocHealth
 from daemon.model.enums import TaskStateName
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.policies import UpdateStrategy
 from daemon.model.tasks import TaskEvent, TaskState
-from daemon.rpc.calls.job_list import JobStub
 
 S = 1_000_000_000
 #: 2026-01-02 03:04:05 UTC.

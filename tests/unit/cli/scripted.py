@@ -7,13 +7,13 @@ import threading
 from collections.abc import Awaitable, Callable
 from typing import Any
 
+from daemon.api.catalog import OPERATIONS
+from daemon.api.operation import Operation
 from daemon.model.errors import NotFound
 from daemon.rpc.address import Address
 from daemon.rpc.dispatch import Caller, Dispatcher
-from daemon.rpc.listener import Listener
-from daemon.rpc.method import Method
-from daemon.rpc.methods import METHODS
 from daemon.rpc.stream import Stream
+from daemon.rpc.transport.listener import Listener
 
 Answer = Callable[[Any], Any]
 StreamAnswer = Callable[[Any, Stream], Awaitable[None]]
@@ -32,13 +32,13 @@ class ScriptedAgent:
         self._ready = threading.Event()
         self._thread = threading.Thread(target=self._run, name="scripted agent", daemon=True)
 
-    def on(self, method: Method[Any, Any], answer: Any) -> None:
+    def on(self, method: Operation[Any, Any], answer: Any) -> None:
         self._answers[method.name] = answer if callable(answer) else lambda _: answer
 
-    def on_stream(self, method: Method[Any, Any], answer: StreamAnswer) -> None:
+    def on_stream(self, method: Operation[Any, Any], answer: StreamAnswer) -> None:
         self._streams[method.name] = answer
 
-    def called(self, method: Method[Any, Any]) -> list[Any]:
+    def called(self, method: Operation[Any, Any]) -> list[Any]:
         return [request for name, request in self.calls if name == method.name]
 
     def start(self) -> None:
@@ -56,7 +56,7 @@ class ScriptedAgent:
 
     async def _serve(self) -> None:
         dispatcher = Dispatcher()
-        for method in METHODS.values():
+        for method in OPERATIONS.values():
             if method.stream:
                 dispatcher.serve_stream(method, self._stream_of(method.name))
             else:

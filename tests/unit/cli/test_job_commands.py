@@ -10,6 +10,7 @@ from typing import Any
 import msgspec
 import pytest
 
+from daemon.api import catalog as api
 from daemon.model.deployment import Deployment, GroupDeployment
 from daemon.model.enums import DeploymentStatus
 from daemon.model.errors import Conflict, InvalidInput, Unavailable
@@ -18,8 +19,6 @@ from daemon.model.launch import Launches, Run
 from daemon.model.metrics import AllocMetric
 from daemon.model.plan import GroupAnnotation
 from daemon.model.policies import PeriodicConfig
-from daemon.rpc import messages as m
-from daemon.rpc import methods
 from tests.support.newer import newer
 from tests.unit.cli.conftest import Encamp
 from tests.unit.cli.made import ALLOC_2, EVAL, failed, make_alloc, make_eval, make_job, make_stub, running
@@ -74,17 +73,15 @@ def serve_run(
     agent: ScriptedAgent, *, type: str = "service", allocs: Any = (), evaluation: Any = None
 ) -> None:
     """An agent that takes a job and shows `allocs`, a list or an iterator of lists."""
+    agent.on(api.JOB_REGISTER, api.JobRegisterResponse(eval_id=EVAL, job_modify_index=7, warnings=("soft",)))
+    agent.on(api.EVAL_GET, api.EvalResponse(evaluation=evaluation or make_eval()))
     agent.on(
-        methods.JOB_REGISTER, m.JobRegisterResponse(eval_id=EVAL, job_modify_index=7, warnings=("soft",))
+        api.JOB_GET,
+        api.JobResponse(job=make_job(type=type, status="dead" if type == "batch" else "running")),
     )
-    agent.on(methods.EVAL_GET, m.EvalResponse(evaluation=evaluation or make_eval()))
-    agent.on(
-        methods.JOB_GET,
-        m.JobResponse(job=make_job(type=type, status="dead" if type == "batch" else "running")),
-    )
-    agent.on(methods.JOB_DEPLOYMENTS, m.DeploymentListResponse())
+    agent.on(api.JOB_DEPLOYMENTS, api.DeploymentListResponse())
     steps = iter(allocs) if hasattr(allocs, "__next__") else itertools.repeat(allocs)
-    agent.on(methods.ALLOC_LIST, lambda _: m.AllocListResponse(allocations=tuple(next(steps))))
+    agent.on(api.ALLOC_LIST, lambda _: api.AllocListResponse(allocations=tuple(next(steps))))
 
 
 def test_run_follows_until_healthy(agent: ScriptedAgent, encamp: Encamp, job_file: Path) -> None:
@@ -97,7 +94,7 @@ def test_run_follows_until_healthy(agent: ScriptedAgent, encamp: Encamp, job_fil
     assert '"pending" -> "running"' in result.out
     assert 'Job "web" is up: 1 running, its allocation is healthy' in result.out
     assert "Warning: soft" in result.err
-    (request,) = agent.called(methods.JOB_REGISTER)
+    (request,) = agent.called(api.JOB_REGISTER)
     assert request.job.task_groups[0].name == "front"
     assert request.submission.variables == {"count": "1"} and 'job "web"' in request.submission.source
     assert not request.enforce_index
@@ -125,7 +122,7 @@ def test_run_ends_at_canaries_or_goes_on_behind_them(
     row = Deployment(id=ALLOC_2, job_id="web", task_groups={"front": group}, status_description="under way")
     over = msgspec.structs.replace(row, status=DeploymentStatus.SUCCESSFUL)
     steps = itertools.chain([row], itertools.repeat(over if promoted else row))
-    agent.on(methods.JOB_DEPLOYMENTS, lambda _: m.DeploymentListResponse(deployments=(next(steps),)))
+    agent.on(api.JOB_DEPLOYMENTS, lambda _: api.DeploymentListResponse(deployments=(next(steps),)))
     result = encamp("run", "-until", until, str(job_file))
     assert result.code == 0 and words in result.out
     assert "running: under way" in result.out
@@ -143,7 +140,7 @@ def test_run_exits_1_when_its_rollout_fails(agent: ScriptedAgent, encamp: Encamp
     running_row = msgspec.structs.replace(row, status=DeploymentStatus.RUNNING, status_description="")
     steps = itertools.chain([running_row, running_row], itertools.repeat(row))
     newer = Deployment(id=EVAL, job_id="web", job_version=1)
-    agent.on(methods.JOB_DEPLOYMENTS, lambda _: m.DeploymentListResponse(deployments=(newer, next(steps))))
+    agent.on(api.JOB_DEPLOYMENTS, lambda _: api.DeploymentListResponse(deployments=(newer, next(steps))))
     result = encamp("run", str(job_file))
     assert result.code == 1 and "rolled back to version 3" in result.out
     assert "the deployment of version 0 failed" in result.out and result.out.count("rolled back") == 1
@@ -181,7 +178,7 @@ def test_run_says_that_the_job_goes_on_when_its_server_does_not(
     def gone(_: Any) -> Any:
         raise Unavailable("no server can be reached")
 
-    agent.on(methods.EVAL_GET, gone)
+    agent.on(api.EVAL_GET, gone)
     monkeypatch.setattr("daemon.cli.following.follow.PATIENCE_S", 0.0)
     monkeypatch.setattr("daemon.cli.following.follow.POLL_S", 0.01)
     done = encamp("job", "run", str(job_file))
@@ -194,7 +191,7 @@ def test_detach_returns_at_once(agent: ScriptedAgent, encamp: Encamp, job_file: 
     result = encamp("run", "-detach", str(job_file))
     assert result.code == 0
     assert result.out.splitlines() == ["Job registration successful", f"Evaluation ID: {EVAL}"]
-    assert agent.called(methods.EVAL_GET) == []
+    assert agent.called(api.EVAL_GET) == []
 
 
 @pytest.mark.parametrize(
@@ -232,7 +229,7 @@ def test_json_output_is_json_alone_on_stdout(agent: ScriptedAgent, encamp: Encam
 def test_check_index_is_sent(agent: ScriptedAgent, encamp: Encamp, job_file: Path) -> None:
     serve_run(agent)
     assert encamp("run", "-detach", "-check-index", "0", str(job_file)).code == 0
-    (request,) = agent.called(methods.JOB_REGISTER)
+    (request,) = agent.called(api.JOB_REGISTER)
     assert request.enforce_index and request.job_modify_index == 0
 
 
@@ -240,7 +237,7 @@ def test_a_conflict_is_explained(agent: ScriptedAgent, encamp: Encamp, job_file:
     def refuse(_: Any) -> Any:
         raise Conflict("job web has modify index 9, not 3; plan it again")
 
-    agent.on(methods.JOB_REGISTER, refuse)
+    agent.on(api.JOB_REGISTER, refuse)
     result = encamp("run", "-check-index", "3", str(job_file))
     assert result.code == 1 and "modify index 9, not 3" in result.err
 
@@ -300,8 +297,8 @@ def test_plan(
     code: int,
 ) -> None:
     agent.on(
-        methods.JOB_PLAN,
-        m.JobPlanResponse(
+        api.JOB_PLAN,
+        api.JobPlanResponse(
             annotations={"front": annotation}, failed_tg_allocs=failed_groups, job_modify_index=12
         ),
     )
@@ -316,16 +313,16 @@ def test_plan_error_is_255(agent: ScriptedAgent, encamp: Encamp, job_file: Path)
     def refuse(_: Any) -> Any:
         raise InvalidInput("no such datacenter")
 
-    agent.on(methods.JOB_PLAN, refuse)
+    agent.on(api.JOB_PLAN, refuse)
     assert encamp("plan", str(job_file)).code == 255
 
 
 def test_status_lists_and_shows_one(agent: ScriptedAgent, encamp: Encamp) -> None:
-    agent.on(methods.JOB_LIST, m.JobListResponse(jobs=(make_stub(),)))
-    agent.on(methods.JOB_GET, m.JobResponse(job=make_job(), summary={"front": m.GroupSummary(running=1)}))
-    agent.on(methods.ALLOC_LIST, m.AllocListResponse(allocations=(running(),)))
-    agent.on(methods.EVAL_LIST, m.EvalListResponse(evaluations=(make_eval(),)))
-    agent.on(methods.JOB_LATEST_DEPLOYMENT, m.DeploymentResponse(deployment=ROLLOUT))
+    agent.on(api.JOB_LIST, api.JobListResponse(jobs=(make_stub(),)))
+    agent.on(api.JOB_GET, api.JobResponse(job=make_job(), summary={"front": api.GroupSummary(running=1)}))
+    agent.on(api.ALLOC_LIST, api.AllocListResponse(allocations=(running(),)))
+    agent.on(api.EVAL_LIST, api.EvalListResponse(evaluations=(make_eval(),)))
+    agent.on(api.JOB_LATEST_DEPLOYMENT, api.DeploymentResponse(deployment=ROLLOUT))
     assert "web  service" in encamp("status").out
     assert json.loads(encamp("status", "-json").out)[0]["ID"] == "web"
     one = encamp("status", "-evals", "we")
@@ -339,12 +336,12 @@ def test_status_lists_and_shows_one(agent: ScriptedAgent, encamp: Encamp) -> Non
 
 def test_status_shows_what_is_missing(agent: ScriptedAgent, encamp: Encamp) -> None:
     blocked = make_eval(status="blocked", failed_tg_allocs={"front": METRIC})
-    agent.on(methods.JOB_LIST, m.JobListResponse(jobs=(make_stub(),)))
-    agent.on(methods.JOB_GET, m.JobResponse(job=make_job()))
-    agent.on(methods.ALLOC_LIST, m.AllocListResponse())
-    agent.on(methods.EVAL_LIST, m.EvalListResponse(evaluations=(blocked,)))
-    agent.on(methods.JOB_LATEST_DEPLOYMENT, m.DeploymentResponse())
-    agent.on(methods.EVAL_GET, m.EvalResponse(evaluation=blocked))
+    agent.on(api.JOB_LIST, api.JobListResponse(jobs=(make_stub(),)))
+    agent.on(api.JOB_GET, api.JobResponse(job=make_job()))
+    agent.on(api.ALLOC_LIST, api.AllocListResponse())
+    agent.on(api.EVAL_LIST, api.EvalListResponse(evaluations=(blocked,)))
+    agent.on(api.JOB_LATEST_DEPLOYMENT, api.DeploymentResponse())
+    agent.on(api.EVAL_GET, api.EvalResponse(evaluation=blocked))
     out = encamp("status", "web").out
     assert "Placement Failure" in out and "encamp job why web" in out and "No allocations placed" in out
 
@@ -353,33 +350,33 @@ def test_lists_are_read_page_by_page(agent: ScriptedAgent, encamp: Encamp) -> No
     def page(request: Any) -> Any:
         assert request.per_page > 0
         if not request.next_token:
-            return m.JobListResponse(jobs=(make_stub(id="a"),), next_token="b")
-        return m.JobListResponse(jobs=(make_stub(id="b"),))
+            return api.JobListResponse(jobs=(make_stub(id="a"),), next_token="b")
+        return api.JobListResponse(jobs=(make_stub(id="b"),))
 
-    agent.on(methods.JOB_LIST, page)
+    agent.on(api.JOB_LIST, page)
     assert [row.split()[0] for row in encamp("status").out.splitlines()[1:]] == ["a", "b"]
 
 
 def test_namespace_and_region_go_with_every_request(agent: ScriptedAgent, encamp: Encamp) -> None:
-    agent.on(methods.JOB_LIST, m.JobListResponse())
+    agent.on(api.JOB_LIST, api.JobListResponse())
     encamp("status", "-namespace", "*", "-region", "west")
-    (request,) = agent.called(methods.JOB_LIST)
+    (request,) = agent.called(api.JOB_LIST)
     assert (request.namespace, request.region) == ("*", "west")
 
 
 def test_ambiguous_and_unknown_jobs(agent: ScriptedAgent, encamp: Encamp) -> None:
-    agent.on(methods.JOB_LIST, m.JobListResponse(jobs=(make_stub(id="web-1"), make_stub(id="web-2"))))
+    agent.on(api.JOB_LIST, api.JobListResponse(jobs=(make_stub(id="web-1"), make_stub(id="web-2"))))
     result = encamp("why", "web")
     assert result.code == 1 and result.out == ""
     assert "web-1" in result.err and "web-2" in result.err
-    agent.on(methods.JOB_LIST, m.JobListResponse())
+    agent.on(api.JOB_LIST, api.JobListResponse())
     unknown = encamp("why", "web")
     assert unknown.code == 1 and "encamp job status" in unknown.err
 
 
 def test_why(agent: ScriptedAgent, encamp: Encamp) -> None:
-    agent.on(methods.JOB_LIST, m.JobListResponse(jobs=(make_stub(), make_stub(id="web-2"))))
-    agent.on(methods.JOB_WHY, m.JobWhyResponse(id="web", status="pending", headline="no node is ready"))
+    agent.on(api.JOB_LIST, api.JobListResponse(jobs=(make_stub(), make_stub(id="web-2"))))
+    agent.on(api.JOB_WHY, api.JobWhyResponse(id="web", status="pending", headline="no node is ready"))
     assert encamp("why", "web").out == 'Job "web": no node is ready\n'
     assert json.loads(encamp("why", "-json", "web").out)["Ok"] is False
 
@@ -387,13 +384,13 @@ def test_why(agent: ScriptedAgent, encamp: Encamp) -> None:
 def test_stop_waits_until_nothing_runs(agent: ScriptedAgent, encamp: Encamp) -> None:
     stopping = running(desired_status="stop")
     steps = itertools.chain([[stopping]] * 3, itertools.repeat([make_alloc(client_status="complete")]))
-    agent.on(methods.JOB_LIST, m.JobListResponse(jobs=(make_stub(),)))
+    agent.on(api.JOB_LIST, api.JobListResponse(jobs=(make_stub(),)))
     serve_run(agent, allocs=steps)
-    agent.on(methods.JOB_DEREGISTER, m.EvalIdResponse(eval_id=EVAL))
+    agent.on(api.JOB_DEREGISTER, api.EvalIdResponse(eval_id=EVAL))
     result = encamp("stop", "-purge", "web")
     assert result.code == 0, result
     assert 'Job "web" has stopped' in result.out
-    first, last = agent.called(methods.JOB_DEREGISTER)
+    first, last = agent.called(api.JOB_DEREGISTER)
     assert not first.purge and not first.no_shutdown_delay
     assert last.purge, "only when nothing runs any more"
 
@@ -402,49 +399,49 @@ def test_a_job_that_does_not_stop_is_not_purged(
     agent: ScriptedAgent, encamp: Encamp, monkeypatch: Any
 ) -> None:
     monkeypatch.setattr("daemon.cli.following.follow.stop_limit_s", lambda _: 0.3)
-    agent.on(methods.JOB_LIST, m.JobListResponse(jobs=(make_stub(),)))
+    agent.on(api.JOB_LIST, api.JobListResponse(jobs=(make_stub(),)))
     serve_run(agent, allocs=itertools.repeat([running(desired_status="stop")]))
-    agent.on(methods.JOB_DEREGISTER, m.EvalIdResponse(eval_id=EVAL))
+    agent.on(api.JOB_DEREGISTER, api.EvalIdResponse(eval_id=EVAL))
     result = encamp("stop", "-purge", "web")
     assert result.code == 1 and "is not purged" in result.err
-    assert [request.purge for request in agent.called(methods.JOB_DEREGISTER)] == [False]
+    assert [request.purge for request in agent.called(api.JOB_DEREGISTER)] == [False]
 
 
 def test_stop_waits_beyond_its_limit_while_allocations_go_on_ending(agent, encamp, monkeypatch):
     # each round of waiting then ends after its first look at the allocations
     monkeypatch.setattr("daemon.cli.following.follow.stop_limit_s", lambda _: -1.0)
-    agent.on(methods.JOB_LIST, m.JobListResponse(jobs=(make_stub(),)))
+    agent.on(api.JOB_LIST, api.JobListResponse(jobs=(make_stub(),)))
     steps = [[running(id=f"{n:08}", desired_status="stop") for n in range(left)] for left in range(9, 0, -1)]
     serve_run(agent, allocs=itertools.chain(steps, itertools.repeat([make_alloc(client_status="complete")])))
-    agent.on(methods.JOB_DEREGISTER, m.EvalIdResponse(eval_id=EVAL))
+    agent.on(api.JOB_DEREGISTER, api.EvalIdResponse(eval_id=EVAL))
     result = encamp("stop", "web")
     assert result.code == 0 and 'Job "web" has stopped' in result.out
 
 
 def test_stop_without_waiting_purges_at_once(agent: ScriptedAgent, encamp: Encamp) -> None:
-    agent.on(methods.JOB_LIST, m.JobListResponse(jobs=(make_stub(),)))
+    agent.on(api.JOB_LIST, api.JobListResponse(jobs=(make_stub(),)))
     serve_run(agent, allocs=itertools.repeat([running()]))
-    agent.on(methods.JOB_DEREGISTER, m.EvalIdResponse(eval_id=EVAL))
+    agent.on(api.JOB_DEREGISTER, api.EvalIdResponse(eval_id=EVAL))
     assert encamp("stop", "-purge", "-detach", "web").code == 0
-    assert [request.purge for request in agent.called(methods.JOB_DEREGISTER)] == [True]
+    assert [request.purge for request in agent.called(api.JOB_DEREGISTER)] == [True]
 
 
 def test_stop_never_guesses(agent: ScriptedAgent, encamp: Encamp) -> None:
-    agent.on(methods.JOB_LIST, m.JobListResponse(jobs=(make_stub(),)))
+    agent.on(api.JOB_LIST, api.JobListResponse(jobs=(make_stub(),)))
     result = encamp("stop", "we")
     assert result.code == 1 and "-yes" in result.err
-    assert agent.called(methods.JOB_DEREGISTER) == []
+    assert agent.called(api.JOB_DEREGISTER) == []
 
 
 def test_restart_waits_for_each_batch(agent: ScriptedAgent, encamp: Encamp) -> None:
     done: set[str] = set()
-    agent.on(methods.JOB_LIST, m.JobListResponse(jobs=(make_stub(),)))
-    agent.on(methods.ALLOC_RESTART, lambda request: (done.add(request.id), m.Empty())[1])
-    agent.on(methods.JOB_GET, m.JobResponse(job=make_job()))
+    agent.on(api.JOB_LIST, api.JobListResponse(jobs=(make_stub(),)))
+    agent.on(api.ALLOC_RESTART, lambda request: (done.add(request.id), api.Empty())[1])
+    agent.on(api.JOB_GET, api.JobResponse(job=make_job()))
     ids = ("8a1f0000-a", "8a1f0000-b", "8a1f0000-c")
     agent.on(
-        methods.ALLOC_LIST,
-        lambda _: m.AllocListResponse(
+        api.ALLOC_LIST,
+        lambda _: api.AllocListResponse(
             allocations=tuple(
                 running(id=id_, name=f"web.front[{n}]", restarts=int(id_ in done))
                 for n, id_ in enumerate(ids)
@@ -454,23 +451,23 @@ def test_restart_waits_for_each_batch(agent: ScriptedAgent, encamp: Encamp) -> N
     result = encamp("job", "restart", "-batch-size", "2", "web")
     assert result.code == 0, result
     assert "Batch 1 of 2: 2 allocations" in result.out and "3 allocations restarted" in result.out
-    assert [request.id for request in agent.called(methods.ALLOC_RESTART)] == list(ids)
+    assert [request.id for request in agent.called(api.ALLOC_RESTART)] == list(ids)
 
 
 def test_restart_says_what_does_not_come_back(agent: ScriptedAgent, encamp: Encamp) -> None:
-    agent.on(methods.JOB_LIST, m.JobListResponse(jobs=(make_stub(),)))
-    agent.on(methods.ALLOC_LIST, m.AllocListResponse(allocations=(running(),)))
-    agent.on(methods.JOB_GET, m.JobResponse(job=make_job()))
-    agent.on(methods.ALLOC_RESTART, m.Empty())
+    agent.on(api.JOB_LIST, api.JobListResponse(jobs=(make_stub(),)))
+    agent.on(api.ALLOC_LIST, api.AllocListResponse(allocations=(running(),)))
+    agent.on(api.JOB_GET, api.JobResponse(job=make_job()))
+    agent.on(api.ALLOC_RESTART, api.Empty())
     result = encamp("job", "restart", "-timeout", "200ms", "web")
     assert result.code == 1 and "8a1f0000" in result.err
 
 
 def test_inspect_and_history(agent: ScriptedAgent, encamp: Encamp) -> None:
-    agent.on(methods.JOB_LIST, m.JobListResponse(jobs=(make_stub(),)))
-    agent.on(methods.JOB_GET, m.JobResponse(job=make_job(version=1)))
-    agent.on(methods.JOB_VERSIONS, m.JobVersionsResponse(versions=(make_job(version=1), make_job())))
-    agent.on(methods.JOB_SOURCE, m.JobSourceResponse(submission=JobSource(source='job "web" {}')))
+    agent.on(api.JOB_LIST, api.JobListResponse(jobs=(make_stub(),)))
+    agent.on(api.JOB_GET, api.JobResponse(job=make_job(version=1)))
+    agent.on(api.JOB_VERSIONS, api.JobVersionsResponse(versions=(make_job(version=1), make_job())))
+    agent.on(api.JOB_SOURCE, api.JobSourceResponse(submission=JobSource(source='job "web" {}')))
     assert json.loads(encamp("inspect", "web").out)["Job"]["Version"] == 1
     assert json.loads(encamp("inspect", "-version", "0", "web").out)["Job"]["Version"] == 0
     assert "keep: 1, 0" in encamp("inspect", "-version", "9", "web").err
@@ -483,18 +480,18 @@ def test_inspect_and_history(agent: ScriptedAgent, encamp: Encamp) -> None:
 
 
 def test_eval_forces_and_follows(agent: ScriptedAgent, encamp: Encamp) -> None:
-    agent.on(methods.JOB_LIST, m.JobListResponse(jobs=(make_stub(),)))
-    agent.on(methods.JOB_EVALUATE, m.EvalIdResponse(eval_id=EVAL))
+    agent.on(api.JOB_LIST, api.JobListResponse(jobs=(make_stub(),)))
+    agent.on(api.JOB_EVALUATE, api.EvalIdResponse(eval_id=EVAL))
     serve_run(agent, evaluation=make_eval(failed_tg_allocs={"front": METRIC}))
     assert encamp("job", "eval", "-force-reschedule", "web").code == 2
-    assert agent.called(methods.JOB_EVALUATE)[0].force_reschedule
+    assert agent.called(api.JOB_EVALUATE)[0].force_reschedule
     assert encamp("job", "eval", "-detach", "web").out == f"Evaluation ID: {EVAL}\n"
 
 
 def test_dispatch_sends_payload_and_meta(agent: ScriptedAgent, encamp: Encamp, tmp_path: Path) -> None:
-    agent.on(methods.JOB_LIST, m.JobListResponse(jobs=(make_stub(id="encode"),)))
+    agent.on(api.JOB_LIST, api.JobListResponse(jobs=(make_stub(id="encode"),)))
     agent.on(
-        methods.JOB_DISPATCH, m.JobDispatchResponse(dispatched_job_id="encode/dispatch-1-ab", eval_id=EVAL)
+        api.JOB_DISPATCH, api.JobDispatchResponse(dispatched_job_id="encode/dispatch-1-ab", eval_id=EVAL)
     )
     payload = tmp_path / "video.json"
     payload.write_bytes(b"{}")
@@ -502,15 +499,15 @@ def test_dispatch_sends_payload_and_meta(agent: ScriptedAgent, encamp: Encamp, t
         "job", "dispatch", "-detach", "-meta", "size=large", "-priority", "70", "encode", str(payload)
     )
     assert done.code == 0 and "encode/dispatch-1-ab" in done.out
-    [request] = agent.called(methods.JOB_DISPATCH)
+    [request] = agent.called(api.JOB_DISPATCH)
     assert (request.payload, request.meta, request.priority) == (b"{}", {"size": "large"}, 70)
     assert encamp("job", "dispatch", "-meta", "nonsense", "encode").code == 1
     assert encamp("job", "dispatch", "encode", str(tmp_path / "absent")).code == 1
 
 
 def test_a_periodic_job_is_launched_by_force(agent: ScriptedAgent, encamp: Encamp) -> None:
-    agent.on(methods.JOB_LIST, m.JobListResponse(jobs=(make_stub(id="nightly"),)))
-    agent.on(methods.PERIODIC_FORCE, m.PeriodicForceResponse(job_id="nightly/periodic-1", eval_id=EVAL))
+    agent.on(api.JOB_LIST, api.JobListResponse(jobs=(make_stub(id="nightly"),)))
+    agent.on(api.PERIODIC_FORCE, api.PeriodicForceResponse(job_id="nightly/periodic-1", eval_id=EVAL))
     done = encamp("job", "periodic", "force", "-detach", "nightly")
     assert done.code == 0 and "nightly/periodic-1" in done.out
 
@@ -522,16 +519,16 @@ def test_status_of_a_periodic_job_shows_its_launches(agent: ScriptedAgent, encam
         Run(launch_ns=10**18, outcome="skipped", reason="the last launch still runs"),
     )
     row = Launches(namespace="default", job_id="nightly", runs=runs)
-    agent.on(methods.JOB_LIST, m.JobListResponse(jobs=(make_stub(id="nightly"),)))
+    agent.on(api.JOB_LIST, api.JobListResponse(jobs=(make_stub(id="nightly"),)))
     agent.on(
-        methods.JOB_GET,
-        m.JobResponse(
-            job=job, launches=row, next_launch_ns=3 * 10**18, children=m.JobChildren(running=1, dead=4)
+        api.JOB_GET,
+        api.JobResponse(
+            job=job, launches=row, next_launch_ns=3 * 10**18, children=api.JobChildren(running=1, dead=4)
         ),
     )
-    agent.on(methods.ALLOC_LIST, m.AllocListResponse())
-    agent.on(methods.EVAL_LIST, m.EvalListResponse())
-    agent.on(methods.JOB_LATEST_DEPLOYMENT, m.DeploymentResponse())
+    agent.on(api.ALLOC_LIST, api.AllocListResponse())
+    agent.on(api.EVAL_LIST, api.EvalListResponse())
+    agent.on(api.JOB_LATEST_DEPLOYMENT, api.DeploymentResponse())
     out = encamp("job", "status", "nightly").out
     assert "Next Periodic Launch = 2065-01-24T05:20:00Z (in" in out
     assert "0 pending, 1 running, 4 dead" in out
@@ -542,9 +539,9 @@ def test_status_of_a_periodic_job_shows_its_launches(agent: ScriptedAgent, encam
 def test_a_busy_leader_is_asked_again_and_other_refusals_are_not(
     agent: ScriptedAgent, encamp: Encamp, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    agent.on(methods.JOB_LIST, m.JobListResponse(jobs=(make_stub(),)))
+    agent.on(api.JOB_LIST, api.JobListResponse(jobs=(make_stub(),)))
     answers = iter(
-        [Unavailable("busy: too much", retry_after_s=0.01, busy=True), m.EvalIdResponse(eval_id=EVAL)]
+        [Unavailable("busy: too much", retry_after_s=0.01, busy=True), api.EvalIdResponse(eval_id=EVAL)]
     )
 
     def answer(_: Any) -> Any:
@@ -553,7 +550,7 @@ def test_a_busy_leader_is_asked_again_and_other_refusals_are_not(
             raise found
         return found
 
-    agent.on(methods.JOB_EVALUATE, answer)
+    agent.on(api.JOB_EVALUATE, answer)
     done = encamp("job", "eval", "-detach", "web")
     assert done.code == 0 and "busy: too much" in done.err
     answers = iter([Unavailable("the connection was lost", retry_after_s=0.01)])
@@ -568,7 +565,7 @@ def test_a_block_that_the_servers_do_not_know_is_not_sent(
 ) -> None:
     """An older server would drop it and run the rest."""
     serve_run(agent, allocs=[running(healthy=True)])
-    agent.on(methods.SERVER_MEMBERS, m.MembersResponse(feature_level=1))
+    agent.on(api.SERVER_MEMBERS, api.MembersResponse(feature_level=1))
     path = tmp_path / "web.hcl"
     path.write_text(
         (JOB_FILE % "service").replace('driver = "raw_exec"', 'driver = "raw_exec"\n kill_signal = "SIGINT"')
@@ -576,8 +573,8 @@ def test_a_block_that_the_servers_do_not_know_is_not_sent(
     with newer(Task, "kill_signal", 2):
         refused = encamp("job", "run", "-detach", str(path))
         assert refused.code == 1 and "kill_signal was not sent" in refused.err, refused
-        assert not agent.called(methods.JOB_REGISTER)
-        agent.on(methods.SERVER_MEMBERS, m.MembersResponse(feature_level=2))
+        assert not agent.called(api.JOB_REGISTER)
+        agent.on(api.SERVER_MEMBERS, api.MembersResponse(feature_level=2))
         assert encamp("job", "run", "-detach", str(path)).code == 0
-        [sent] = agent.called(methods.JOB_REGISTER)
+        [sent] = agent.called(api.JOB_REGISTER)
         assert sent.job.task_groups[0].tasks[0].kill_signal == "SIGINT"

@@ -8,12 +8,11 @@ from pathlib import Path
 
 import pytest
 
+from daemon.api import catalog as api
 from daemon.model.key import EnrolledKey, KeyRole
-from daemon.rpc import messages as m
-from daemon.rpc import methods
 from daemon.rpc.cluster_key import derive
 from daemon.rpc.keys import parse_keys, read_keys
-from daemon.rpc.security import operator_credentials, public_key
+from daemon.rpc.transport.curve import operator_credentials, public_key
 from tests.unit.cli.conftest import Encamp
 from tests.unit.cli.scripted import ScriptedAgent
 
@@ -70,27 +69,27 @@ def test_the_list_of_keys(encamp: Encamp, agent: ScriptedAgent) -> None:
     gone = EnrolledKey(
         id="cd" * 32, role=KeyRole.OPERATOR, name="alice", enrolled_at_ns=now, revoked_at_ns=now
     )
-    agent.on(methods.KEY_LIST, m.KeyListResponse(keys=(node, gone)))
+    agent.on(api.KEY_LIST, api.KeyListResponse(keys=(node, gone)))
     lines = encamp("operator", "keys", "list").out.splitlines()
     assert [line.split()[:2] for line in lines[1:]] == [["abababab", "node"], ["cdcdcdcd", "operator"]]
     assert [line.split()[-1] for line in lines] == ["Status", "valid", "revoked"] and "\x1b" not in lines[1]
     assert json.loads(encamp("operator", "keys", "list", "-json").out)[1]["Name"] == "alice"
-    agent.on(methods.KEY_LIST, m.KeyListResponse())
+    agent.on(api.KEY_LIST, api.KeyListResponse())
     assert "own machine only" in encamp("operator", "keys", "list").out
 
 
 def test_revoking_and_creating(encamp: Encamp, agent: ScriptedAgent, tmp_path: Path) -> None:
     gone = EnrolledKey(id="cd" * 32, role=KeyRole.NODE, name="n1", revoked_at_ns=1)
-    agent.on(methods.KEY_REVOKE, m.KeyRevokeResponse(key=gone))
+    agent.on(api.KEY_REVOKE, api.KeyRevokeResponse(key=gone))
     assert encamp("operator", "keys", "revoke", "cdcd").out == "Revoked the key cdcdcdcd of n1\n"
-    agent.on(methods.KEY_ADD, m.KeyAddResponse(servers=("ef" * 32,)))
+    agent.on(api.KEY_ADD, api.KeyAddResponse(servers=("ef" * 32,)))
     path = tmp_path / "alice.key"
     assert encamp("operator", "keys", "create", "alice", str(path)).code == 0
     credentials = operator_credentials(str(path))
-    [asked] = agent.called(methods.KEY_ADD)
+    [asked] = agent.called(api.KEY_ADD)
     assert (
         (asked.name, asked.key) == ("alice", credentials.public) == ("alice", public_key(credentials.secret))
     )
     assert credentials.servers == ("ef" * 32,)
     assert encamp("operator", "keys", "create", "alice", str(path)).code == 1
-    assert len(agent.called(methods.KEY_ADD)) == 1
+    assert len(agent.called(api.KEY_ADD)) == 1

@@ -12,10 +12,9 @@ from contextlib import contextmanager, suppress
 import psutil
 import pytest
 
+from daemon.api import catalog as api
 from daemon.cli import lock_guard
 from daemon.model.errors import Conflict
-from daemon.rpc import messages as m
-from daemon.rpc import methods
 from tests.support.harness import wait_for
 
 #: a step in the foreground, and one that has left its session and its parent. Each writes its pid.
@@ -38,10 +37,10 @@ class Holder:
 
     def __init__(self, agent, folder, script, **options):
         self.folder, self.steps, self.at_release = folder, [], None
-        agent.on(methods.SERVER_MEMBERS, m.MembersResponse(feature_level=2))
-        agent.on(methods.VARIABLE_ACQUIRE, m.Empty(index=1))
-        agent.on(methods.VARIABLE_RENEW, m.Empty(index=1))
-        agent.on(methods.VARIABLE_RELEASE, self._release)
+        agent.on(api.SERVER_MEMBERS, api.MembersResponse(feature_level=2))
+        agent.on(api.VARIABLE_ACQUIRE, api.Empty(index=1))
+        agent.on(api.VARIABLE_RENEW, api.Empty(index=1))
+        agent.on(api.VARIABLE_RELEASE, self._release)
         words = ["var", "lock", "-address", agent.address, "-ttl", options.pop("ttl", "1h"), "a", script]
         self.process = subprocess.Popen(
             [sys.executable, "-c", "from daemon.cli.main import main; raise SystemExit(main())", *words],
@@ -53,7 +52,7 @@ class Holder:
 
     def _release(self, _):
         self.at_release = self.running()
-        return m.Empty(index=2)
+        return api.Empty(index=2)
 
     def find(self, *names):
         for path in (self.folder / name for name in names):
@@ -104,7 +103,7 @@ def test_a_lost_lock_ends_all_processes(agent, tmp_path):
         raise Conflict("locked by somebody else now")
 
     with holding(agent, tmp_path, ttl="6s") as holder:
-        agent.on(methods.VARIABLE_RENEW, taken)
+        agent.on(api.VARIABLE_RENEW, taken)
         code, output = holder.ended()
         assert code == 1 and "the command was stopped" in output and not holder.running()
 

@@ -9,13 +9,12 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from daemon.api import catalog as api
 from daemon.consensus.snapshot_file import FileWriter
 from daemon.model.autopilot import AutopilotConfig
 from daemon.model.base import NS_PER_S, encode
 from daemon.model.errors import NotFound
 from daemon.model.server import ServerHealth
-from daemon.rpc import messages as m
-from daemon.rpc import methods
 from daemon.rpc.stream import Stream
 from daemon.state.commands import JobRegister
 from daemon.state.state import State
@@ -37,12 +36,12 @@ SERVERS = tuple(
 
 @pytest.fixture
 def servers(agent: ScriptedAgent) -> ScriptedAgent:
-    agent.on(methods.SERVER_MEMBERS, m.MembersResponse(region="global", servers=SERVERS))
-    agent.on(methods.SERVER_HEALTH, m.HealthResponse(healthy=False, failure_tolerance=0, servers=SERVERS))
-    agent.on(methods.AUTOPILOT_GET_CONFIG, m.AutopilotConfigResponse(config=AutopilotConfig(modify_index=7)))
-    agent.on(methods.AUTOPILOT_SET_CONFIG, lambda r: m.AutopilotConfigResponse(config=r.config))
-    agent.on(methods.RAFT_REMOVE_PEER, m.PeerResponse(server=SERVERS[1]))
-    agent.on(methods.RAFT_TRANSFER, m.PeerResponse(server=SERVERS[1]))
+    agent.on(api.SERVER_MEMBERS, api.MembersResponse(region="global", servers=SERVERS))
+    agent.on(api.SERVER_HEALTH, api.HealthResponse(healthy=False, failure_tolerance=0, servers=SERVERS))
+    agent.on(api.AUTOPILOT_GET_CONFIG, api.AutopilotConfigResponse(config=AutopilotConfig(modify_index=7)))
+    agent.on(api.AUTOPILOT_SET_CONFIG, lambda r: api.AutopilotConfigResponse(config=r.config))
+    agent.on(api.RAFT_REMOVE_PEER, api.PeerResponse(server=SERVERS[1]))
+    agent.on(api.RAFT_TRANSFER, api.PeerResponse(server=SERVERS[1]))
     return agent
 
 
@@ -62,16 +61,16 @@ def test_tables_fit_and_name_the_servers(servers: ScriptedAgent, encamp: Encamp,
 
 def test_a_stale_answer_is_asked_for(servers: ScriptedAgent, encamp: Encamp) -> None:
     encamp("operator", "raft", "list-peers", "-stale")
-    assert servers.called(methods.SERVER_MEMBERS)[0].allow_stale
+    assert servers.called(api.SERVER_MEMBERS)[0].allow_stale
 
 
 def test_removing_and_handing_over(servers: ScriptedAgent, encamp: Encamp) -> None:
     assert "Removed server server-2.example" in encamp("operator", "raft", "remove-peer", "server-2").out
     assert encamp("operator", "raft", "remove-peer", "-peer-id", IDS[1]).code == 0
-    assert [request.id for request in servers.called(methods.RAFT_REMOVE_PEER)] == ["server-2", IDS[1]]
+    assert [request.id for request in servers.called(api.RAFT_REMOVE_PEER)] == ["server-2", IDS[1]]
     assert "name the server" in encamp("operator", "raft", "remove-peer").err
     assert "leads now" in encamp("operator", "raft", "transfer-leadership").out
-    servers.on(methods.RAFT_REMOVE_PEER, lambda _: (_ for _ in ()).throw(NotFound("no such server")))
+    servers.on(api.RAFT_REMOVE_PEER, lambda _: (_ for _ in ()).throw(NotFound("no such server")))
     assert encamp("operator", "raft", "remove-peer", "x").code == 1
 
 
@@ -81,7 +80,7 @@ def test_settings_are_changed_one_by_one(servers: ScriptedAgent, encamp: Encamp)
         "-cleanup-dead-servers=false",
     )  # fmt: skip
     assert result.code == 0 and "200ms" in result.out
-    (request,) = servers.called(methods.AUTOPILOT_SET_CONFIG)
+    (request,) = servers.called(api.AUTOPILOT_SET_CONFIG)
     expected = AutopilotConfig(
         min_quorum=5, last_contact_threshold_ns=NS_PER_S // 5, cleanup_dead_servers=False, modify_index=7
     )
@@ -108,10 +107,10 @@ def test_a_state_is_saved_inspected_and_restored(
     async def take(request: Any, stream: Stream) -> None:
         while (piece := await stream.recv()) is not None:
             came_in.append(piece)
-        await stream.send(encode(m.SnapshotRestored(index=99)))
+        await stream.send(encode(api.SnapshotRestored(index=99)))
 
-    agent.on_stream(methods.SNAPSHOT_SAVE, send)
-    agent.on_stream(methods.SNAPSHOT_RESTORE, take)
+    agent.on_stream(api.SNAPSHOT_SAVE, send)
+    agent.on_stream(api.SNAPSHOT_RESTORE, take)
     file = tmp_path / "backup.snap"
     result = encamp("operator", "snapshot", "save", str(file))
     assert result.code == 0 and "State at index 7 written to" in result.out
@@ -133,7 +132,7 @@ def test_a_broken_save_leaves_no_file_and_a_broken_file_is_not_sent(
     async def send(request: Any, stream: Stream) -> None:
         await stream.send(pieces[0])
 
-    agent.on_stream(methods.SNAPSHOT_SAVE, send)
+    agent.on_stream(api.SNAPSHOT_SAVE, send)
     file = tmp_path / "backup.snap"
     result = encamp("operator", "snapshot", "save", str(file))
     assert result.code == 1 and "before its end mark" in result.err and not list(tmp_path.iterdir())
@@ -147,20 +146,20 @@ def test_a_broken_save_leaves_no_file_and_a_broken_file_is_not_sent(
         for command in (("inspect",), ("restore", "-yes")):
             result = encamp("operator", "snapshot", *command, str(file))
             assert result.code == 1 and result.err.startswith("Error"), result
-    assert not agent.called(methods.SNAPSHOT_RESTORE)
+    assert not agent.called(api.SNAPSHOT_RESTORE)
 
 
 def test_going_on_alone_says_what_is_lost_and_wants_to_be_told(agent: ScriptedAgent, encamp: Encamp) -> None:
-    def answer(request: Any) -> m.RecoverResponse:
-        return m.RecoverResponse(
+    def answer(request: Any) -> api.RecoverResponse:
+        return api.RecoverResponse(
             index=7, cluster_id="new" if request.confirmed else "old", time_ns=10**18, servers=SERVERS
         )
 
-    agent.on(methods.OPERATOR_RECOVER, answer)
+    agent.on(api.OPERATOR_RECOVER, answer)
     result = encamp("operator", "recover")
     assert result.code == 1 and "say -yes" in result.err
     assert "server-2.example" in result.out and "acknowledged since is lost" in result.out
-    assert [request.confirmed for request in agent.called(methods.OPERATOR_RECOVER)] == [False]
+    assert [request.confirmed for request in agent.called(api.OPERATOR_RECOVER)] == [False]
     result = encamp("operator", "recover", "-yes")
     assert result.code == 0 and "leads the cluster new alone" in result.out
     assert json.loads(encamp("operator", "recover", "-yes", "-json").out)["ClusterID"] == "new"

@@ -7,11 +7,10 @@ from typing import Any
 
 import pytest
 
+from daemon.api import catalog as api
 from daemon.model.errors import NotFound
 from daemon.model.job import TaskGroup
 from daemon.model.service import Check, Health, Service, ServiceInstance
-from daemon.rpc import messages as m
-from daemon.rpc import methods
 from tests.unit.cli.conftest import Encamp
 from tests.unit.cli.made import ALLOC, NODE, make_job, running
 from tests.unit.cli.scripted import ScriptedAgent
@@ -32,18 +31,18 @@ INSTANCE = ServiceInstance(
 
 @pytest.fixture
 def with_web(agent: ScriptedAgent) -> ScriptedAgent:
-    stub = m.ServiceStub(
+    stub = api.ServiceStub(
         service_name="web", namespace="default", tags=("a", "b"), instances={"passing": 2, "failing": 1}
     )
     agent.on(
-        methods.SERVICE_LIST,
-        lambda request: m.ServiceListResponse(
+        api.SERVICE_LIST,
+        lambda request: api.ServiceListResponse(
             services=(stub,) if stub.service_name.startswith(request.prefix) else ()
         ),
     )
     agent.on(
-        methods.SERVICE_GET,
-        lambda request: m.ServiceGetResponse(instances=(INSTANCE,) if request.name == "web" else ()),
+        api.SERVICE_GET,
+        lambda request: api.ServiceGetResponse(instances=(INSTANCE,) if request.name == "web" else ()),
     )
     return agent
 
@@ -73,14 +72,14 @@ def test_a_service_that_does_not_exist_is_not_another_one(
 
 
 def test_an_instance_is_deleted_once(with_web: ScriptedAgent, encamp: Encamp) -> None:
-    with_web.on(methods.SERVICE_DELETE, m.Empty())
+    with_web.on(api.SERVICE_DELETE, api.Empty())
     assert encamp("service", "delete", "web", "one").code == 0
-    assert with_web.called(methods.SERVICE_DELETE)[0].id == "one"
+    assert with_web.called(api.SERVICE_DELETE)[0].id == "one"
 
     def gone(_: Any) -> None:
         raise NotFound("there is no instance")
 
-    with_web.on(methods.SERVICE_DELETE, gone)
+    with_web.on(api.SERVICE_DELETE, gone)
     assert encamp("service", "delete", "web", "one").code == 1
 
 
@@ -88,10 +87,10 @@ def test_the_status_of_an_allocation_has_a_table_of_its_checks(agent: ScriptedAg
     check = Check(name="alive", type="tcp", interval_ns=10**9, timeout_ns=10**9)
     service = Service(name="web", port_label="http", checks=(check,))
     group = TaskGroup(name="front", tasks=make_job().task_groups[0].tasks, services=(service,))
-    agent.on(methods.ALLOC_LIST, m.AllocListResponse(allocations=(running(),)))
-    agent.on(methods.ALLOC_GET, m.AllocResponse(allocation=running(), job=make_job(task_groups=(group,))))
-    result = m.CheckResult(id="x", status="failure", output="refused\n", service="web", check="alive")
-    agent.on(methods.ALLOC_CHECKS, m.AllocChecksResponse(checks={"x": result}))
+    agent.on(api.ALLOC_LIST, api.AllocListResponse(allocations=(running(),)))
+    agent.on(api.ALLOC_GET, api.AllocResponse(allocation=running(), job=make_job(task_groups=(group,))))
+    result = api.CheckResult(id="x", status="failure", output="refused\n", service="web", check="alive")
+    agent.on(api.ALLOC_CHECKS, api.AllocChecksResponse(checks={"x": result}))
     for command in ("status", "checks"):
         out = encamp("alloc", command, "8a1f").out
         assert "web      (group)  alive  healthiness  failure  refused" in out

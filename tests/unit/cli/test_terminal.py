@@ -18,9 +18,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+from daemon.api import catalog as api
 from daemon.model.base import decode, encode
-from daemon.rpc import messages as m
-from daemon.rpc import methods
 from daemon.rpc.stream import Stream
 from tests.unit.cli.made import EVAL, make_eval, make_job, make_stub, running
 from tests.unit.cli.scripted import ScriptedAgent
@@ -80,35 +79,35 @@ def _own_terminal() -> None:
 
 
 def serve_alloc(agent: ScriptedAgent) -> None:
-    agent.on(methods.ALLOC_LIST, m.AllocListResponse(allocations=(running(),)))
-    agent.on(methods.ALLOC_GET, m.AllocResponse(allocation=running(), job=make_job()))
-    agent.on(methods.JOB_LIST, m.JobListResponse(jobs=(make_stub(),)))
+    agent.on(api.ALLOC_LIST, api.AllocListResponse(allocations=(running(),)))
+    agent.on(api.ALLOC_GET, api.AllocResponse(allocation=running(), job=make_job()))
+    agent.on(api.JOB_LIST, api.JobListResponse(jobs=(make_stub(),)))
 
 
-def shell(notes: list[m.ExecInput]) -> Callable[[Any, Stream], Any]:
+def shell(notes: list[api.ExecInput]) -> Callable[[Any, Stream], Any]:
     """A pretended shell: echoes what it gets, ends with code 7 on Ctrl-D."""
 
     async def serve(request: Any, stream: Stream) -> None:
         assert request.tty
-        await stream.send(encode(m.ExecOutput(stdout=b"$ ")))
+        await stream.send(encode(api.ExecOutput(stdout=b"$ ")))
         while (data := await stream.recv()) is not None:
-            frame = decode(data, m.ExecInput)
+            frame = decode(data, api.ExecInput)
             notes.append(frame)
             if frame.rows:
-                await stream.send(encode(m.ExecOutput(stdout=b"[%dx%d]" % (frame.rows, frame.columns))))
+                await stream.send(encode(api.ExecOutput(stdout=b"[%dx%d]" % (frame.rows, frame.columns))))
             if b"\x04" in frame.stdin:
-                await stream.send(encode(m.ExecOutput(exited=True, exit_code=7)))
+                await stream.send(encode(api.ExecOutput(exited=True, exit_code=7)))
                 return
             if frame.stdin:
-                await stream.send(encode(m.ExecOutput(stdout=b"<" + frame.stdin.hex().encode() + b">")))
+                await stream.send(encode(api.ExecOutput(stdout=b"<" + frame.stdin.hex().encode() + b">")))
 
     return serve
 
 
 def test_a_session_with_a_terminal(agent: ScriptedAgent) -> None:
     serve_alloc(agent)
-    notes: list[m.ExecInput] = []
-    agent.on_stream(methods.ALLOC_EXEC, shell(notes))
+    notes: list[api.ExecInput] = []
+    agent.on_stream(api.ALLOC_EXEC, shell(notes))
     terminal = Terminal("alloc", "exec", "8a1f", "/bin/sh")
     terminal.wait_for(b"[24x80]")
     terminal.type(b"l")
@@ -125,10 +124,10 @@ def test_the_escape_leaves_a_session_that_hangs(agent: ScriptedAgent) -> None:
     serve_alloc(agent)
 
     async def hang(request: Any, stream: Stream) -> None:
-        await stream.send(encode(m.ExecOutput(stdout=b"hello")))
+        await stream.send(encode(api.ExecOutput(stdout=b"hello")))
         await asyncio.Event().wait()
 
-    agent.on_stream(methods.ALLOC_EXEC, hang)
+    agent.on_stream(api.ALLOC_EXEC, hang)
     terminal = Terminal("exec", "8a1f", "/bin/sh")
     terminal.wait_for(b"hello")
     terminal.type(b"~.")
@@ -137,7 +136,7 @@ def test_the_escape_leaves_a_session_that_hangs(agent: ScriptedAgent) -> None:
 
 def test_sigterm_restores_the_terminal(agent: ScriptedAgent) -> None:
     serve_alloc(agent)
-    agent.on_stream(methods.ALLOC_EXEC, shell([]))
+    agent.on_stream(api.ALLOC_EXEC, shell([]))
     terminal = Terminal("exec", "8a1f", "/bin/sh")
     terminal.wait_for(b"[24x80]")
     terminal.process.send_signal(signal.SIGTERM)
@@ -145,7 +144,7 @@ def test_sigterm_restores_the_terminal(agent: ScriptedAgent) -> None:
 
 
 def test_a_table_on_a_terminal_is_coloured(agent: ScriptedAgent) -> None:
-    agent.on(methods.JOB_LIST, m.JobListResponse(jobs=(make_stub(health="healthy"),)))
+    agent.on(api.JOB_LIST, api.JobListResponse(jobs=(make_stub(health="healthy"),)))
     terminal = Terminal("status")
     terminal.wait_for(b"\x1b[32mrunning\x1b[0m")
     assert terminal.end() == 0
@@ -158,14 +157,14 @@ def test_stdin_is_passed_on_without_a_terminal(agent: ScriptedAgent) -> None:
         assert not request.tty
         total = 0
         while (data := await stream.recv()) is not None:
-            frame = decode(data, m.ExecInput)
+            frame = decode(data, api.ExecInput)
             if frame.close:
                 break
             total += len(frame.stdin)
-            await stream.send(encode(m.ExecOutput(stdout=frame.stdin)))
-        await stream.send(encode(m.ExecOutput(exited=True, exit_code=total % 256)))
+            await stream.send(encode(api.ExecOutput(stdout=frame.stdin)))
+        await stream.send(encode(api.ExecOutput(exited=True, exit_code=total % 256)))
 
-    agent.on_stream(methods.ALLOC_EXEC, cat)
+    agent.on_stream(api.ALLOC_EXEC, cat)
     data = os.urandom(300_000)
     done = subprocess.run([*COMMAND, "exec", "8a1f", "cat"], input=data, capture_output=True, timeout=LIMIT_S)
     assert done.stdout == data
@@ -179,7 +178,7 @@ def test_ctrl_c_while_following_is_clean(agent: ScriptedAgent) -> None:
         await stream.send(b"begun\n")
         await asyncio.Event().wait()
 
-    agent.on_stream(methods.FS_LOGS, forever)
+    agent.on_stream(api.FS_LOGS, forever)
     process = subprocess.Popen(
         [*COMMAND, "logs", "-f", "8a1f"], stdout=subprocess.PIPE, stderr=subprocess.PIPE
     )
@@ -194,8 +193,8 @@ def test_ctrl_c_while_following_is_clean(agent: ScriptedAgent) -> None:
 
 def test_ctrl_c_leaves_the_job_submitted(agent: ScriptedAgent, tmp_path: Path) -> None:
     serve_alloc(agent)
-    agent.on(methods.JOB_REGISTER, m.JobRegisterResponse(eval_id=EVAL))
-    agent.on(methods.EVAL_GET, m.EvalResponse(evaluation=make_eval(status="pending")))
+    agent.on(api.JOB_REGISTER, api.JobRegisterResponse(eval_id=EVAL))
+    agent.on(api.EVAL_GET, api.EvalResponse(evaluation=make_eval(status="pending")))
     file = tmp_path / "web.hcl"
     file.write_text(
         'job "web" {\n group "g" {\n task "t" {\n driver = "raw_exec"\n config { command = "/bin/true" }\n }\n }\n}\n'
@@ -216,7 +215,7 @@ def test_a_reader_that_leaves_is_no_error(agent: ScriptedAgent) -> None:
         while True:
             await stream.send(b"line\n" * 1000)
 
-    agent.on_stream(methods.FS_LOGS, endless)
+    agent.on_stream(api.FS_LOGS, endless)
     command = " ".join([*COMMAND, "logs", "8a1f"])
     script = f"set -o pipefail; {command} | head -n 1; exit ${{PIPESTATUS[0]}}"
     done = subprocess.run(["/bin/bash", "-c", script], capture_output=True, timeout=LIMIT_S)

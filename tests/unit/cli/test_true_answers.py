@@ -8,6 +8,8 @@ import json
 import pytest
 from msgspec.structs import replace
 
+from daemon.api import catalog as api
+from daemon.api.allocs import CheckResult
 from daemon.cli import node_stream
 from daemon.cli.following.checks import CheckWatch
 from daemon.cli.following.judge import HealthJudge
@@ -21,10 +23,7 @@ from daemon.model.policies import PeriodicConfig
 from daemon.model.service import Check, Service
 from daemon.model.summary import GroupSummary
 from daemon.model.tasks import START_FAILURES, TaskEvent, TaskState
-from daemon.node.runner import words
-from daemon.rpc import messages as m
-from daemon.rpc import methods
-from daemon.rpc.calls.allocs import CheckResult
+from daemon.node.runner import task_events
 from tests.unit.cli.made import ALLOC, ALLOC_3, NOW_NS, make_alloc, make_job, make_stub, running
 
 GREEN = "\x1b[32m"
@@ -51,7 +50,7 @@ def test_with_an_older_server_the_list_has_its_old_columns():
 def test_a_failure_before_the_start_is_reported_when_it_first_occurs(kind):
     def after(restarts):
         failure = TaskEvent(type=kind, time_ns=NOW_NS, display_message="a:1:4: no key\n  {{ x }}\n     ^")
-        events = (failure, words.restarting(NOW_NS, 0, "Restart within policy"))
+        events = (failure, task_events.restarting(NOW_NS, 0, "Restart within policy"))
         return make_alloc(task_states={"t": TaskState(restarts=restarts, events=events)})
 
     watch = AllocWatch()
@@ -67,7 +66,7 @@ def test_a_failure_before_the_start_is_reported_when_it_first_occurs(kind):
 
 def test_an_unhealthy_canary_is_reported_with_its_reason_and_the_deadline():
     reason = 'Not healthy within healthy_deadline: the check of service "api" fails: HTTP status 500'
-    state = replace(running().task_states["server"], events=(words.unhealthy(NOW_NS, reason),))
+    state = replace(running().task_states["server"], events=(task_events.unhealthy(NOW_NS, reason),))
     canary = running(False, task_states={"server": state}, client_description="Tasks are running")
     lines, _ = HealthJudge(make_job(), 0, 0.0).step(0.0, [canary], ruled={"front": NOW_NS})
     assert lines[1].text.strip() == reason and "until 2026-01-02T03:04:05Z" in lines[2].text
@@ -89,7 +88,7 @@ def test_a_failing_check_is_reported_once_and_before_the_deadline():
 
 
 def test_the_plan_of_a_new_job_lists_its_fields_only_on_request():
-    answer = m.JobPlanResponse(diff=diff_jobs(None, make_job()))
+    answer = api.JobPlanResponse(diff=diff_jobs(None, make_job()))
     assert [line.split()[1] for line in plan(answer, "f")[:3]] == ["Job:", "Task", "Task:"]
     assert "KillTimeout" not in str(plan(answer, "f")) and "KillTimeout" in str(
         plan(answer, "f", verbose=True)
@@ -97,17 +96,17 @@ def test_the_plan_of_a_new_job_lists_its_fields_only_on_request():
 
 
 def serve_job(agent, job, allocations=()):
-    agent.on(methods.JOB_LIST, m.JobListResponse(jobs=(make_stub(),)))
-    agent.on(methods.JOB_GET, m.JobResponse(job=job, health="idle"))
-    agent.on(methods.ALLOC_LIST, m.AllocListResponse(allocations=allocations))
-    agent.on(methods.EVAL_LIST, m.EvalListResponse())
-    agent.on(methods.JOB_LATEST_DEPLOYMENT, m.DeploymentResponse())
+    agent.on(api.JOB_LIST, api.JobListResponse(jobs=(make_stub(),)))
+    agent.on(api.JOB_GET, api.JobResponse(job=job, health="idle"))
+    agent.on(api.ALLOC_LIST, api.AllocListResponse(allocations=allocations))
+    agent.on(api.EVAL_LIST, api.EvalListResponse())
+    agent.on(api.JOB_LATEST_DEPLOYMENT, api.DeploymentResponse())
 
 
 def test_the_source_of_a_scaled_job_comes_with_a_note(agent, encamp):
     serve_job(agent, make_job())
     source = JobSource(source="job {}\n", written_counts={"front": 3})
-    agent.on(methods.JOB_SOURCE, m.JobSourceResponse(submission=source))
+    agent.on(api.JOB_SOURCE, api.JobSourceResponse(submission=source))
     result = encamp("job", "inspect", "-hcl", "web")
     assert result.out == "job {}\n" and 'Group "front" was scaled' in result.err
 
@@ -126,7 +125,7 @@ def serve_logs(agent, is_connected):
         await stream.send(b"hello\n")
 
     serve_job(agent, make_job(), (running(), running(id=ALLOC_3)))
-    agent.on_stream(methods.FS_LOGS, logs)
+    agent.on_stream(api.FS_LOGS, logs)
 
 
 @pytest.mark.parametrize("options", [(), ("-n", "5")])

@@ -10,12 +10,11 @@ from types import SimpleNamespace
 
 import pytest
 
+from daemon.api import catalog as api
 from daemon.cli import variable_file
 from daemon.model.errors import Conflict, DeadlineExceeded, InvalidInput, NotFound, Unavailable
 from daemon.model.server import ServerHealth
 from daemon.model.variable import RootKey, Variable, VariableLock, VariableStub
-from daemon.rpc import messages as m
-from daemon.rpc import methods
 from tests.unit.cli.conftest import Encamp
 from tests.unit.cli.scripted import ScriptedAgent
 
@@ -25,13 +24,13 @@ HELD = Variable(path="app/db", items={"user": "app", "pass-word": 'a"${b}'}, job
 @pytest.fixture
 def cluster(agent: ScriptedAgent) -> ScriptedAgent:
     agent.on(
-        methods.VARIABLE_GET,
-        lambda request: m.VariableGetResponse(variable=HELD if request.path == HELD.path else None),
+        api.VARIABLE_GET,
+        lambda request: api.VariableGetResponse(variable=HELD if request.path == HELD.path else None),
     )
-    agent.on(methods.VARIABLE_PUT, m.Empty(index=8))
-    agent.on(methods.SERVER_MEMBERS, m.MembersResponse(feature_level=2))
-    for method in (methods.VARIABLE_ACQUIRE, methods.VARIABLE_RELEASE, methods.VARIABLE_RENEW):
-        agent.on(method, m.Empty(index=9))
+    agent.on(api.VARIABLE_PUT, api.Empty(index=8))
+    agent.on(api.SERVER_MEMBERS, api.MembersResponse(feature_level=2))
+    for method in (api.VARIABLE_ACQUIRE, api.VARIABLE_RELEASE, api.VARIABLE_RENEW):
+        agent.on(method, api.Empty(index=9))
     return agent
 
 
@@ -40,9 +39,9 @@ def typed(monkeypatch: pytest.MonkeyPatch, text: str | bytes) -> None:
     monkeypatch.setattr(sys, "stdin", SimpleNamespace(buffer=io.BytesIO(data), isatty=lambda: False))
 
 
-def sent(cluster: ScriptedAgent) -> m.VariablePutRequest:
-    request = cluster.called(methods.VARIABLE_PUT)[-1]
-    assert isinstance(request, m.VariablePutRequest)
+def sent(cluster: ScriptedAgent) -> api.VariablePutRequest:
+    request = cluster.called(api.VARIABLE_PUT)[-1]
+    assert isinstance(request, api.VariablePutRequest)
     return request
 
 
@@ -120,7 +119,7 @@ def test_files_that_are_no_variable(
     file = tmp_path / "spec"
     file.write_bytes(text if isinstance(text, bytes) else text.encode())
     done = encamp("var", "put", f"@{file}")
-    assert done.code == 1 and words in done.err and not cluster.called(methods.VARIABLE_PUT)
+    assert done.code == 1 and words in done.err and not cluster.called(api.VARIABLE_PUT)
 
 
 def test_one_value_is_printed_alone(cluster: ScriptedAgent, encamp: Encamp) -> None:
@@ -133,7 +132,7 @@ def test_one_value_is_printed_alone(cluster: ScriptedAgent, encamp: Encamp) -> N
 
 def test_lists_are_json_for_programs(cluster: ScriptedAgent, encamp: Encamp) -> None:
     rows = (VariableStub(path="a", lock=VariableLock()), VariableStub(path="b"))
-    cluster.on(methods.VARIABLE_LIST, m.VariableListResponse(variables=rows))
+    cluster.on(api.VARIABLE_LIST, api.VariableListResponse(variables=rows))
     assert [row["Path"] for row in json.loads(encamp("var", "list").out)] == ["a", "b"]
     assert encamp("var", "list", "-out", "terse").out == "a\nb\n"
     assert "held" in encamp("var", "list", "-out", "table").out
@@ -141,8 +140,8 @@ def test_lists_are_json_for_programs(cluster: ScriptedAgent, encamp: Encamp) -> 
 
 def test_the_keys_are_listed_with_their_use(cluster: ScriptedAgent, encamp: Encamp) -> None:
     keys = (RootKey(id="new"), RootKey(id="old"))
-    cluster.on(methods.ROOT_KEY_LIST, m.RootKeyListResponse(keys=keys, variables={"old": 3}))
-    cluster.on(methods.ROOT_KEY_ROTATE, m.Empty(index=1))
+    cluster.on(api.ROOT_KEY_LIST, api.RootKeyListResponse(keys=keys, variables={"old": 3}))
+    cluster.on(api.ROOT_KEY_ROTATE, api.Empty(index=1))
     _, new, old = encamp("operator", "root", "keyring", "list").out.splitlines()
     assert new.split()[:2] == ["new", "active"] and old.split()[::3] == ["old", "3"]
     assert encamp("operator", "root", "keyring", "rotate", "-now").code == 0
@@ -151,13 +150,13 @@ def test_the_keys_are_listed_with_their_use(cluster: ScriptedAgent, encamp: Enca
 def test_a_command_runs_while_it_holds_the_lock(cluster: ScriptedAgent, encamp: Encamp) -> None:
     done = encamp("var", "lock", "a", "echo $((1 + 1)); exit 7")
     assert (done.code, done.out) == (1, "2\n") and "exit code 7" in done.err
-    (taken,) = cluster.called(methods.VARIABLE_ACQUIRE)
-    assert cluster.called(methods.VARIABLE_RELEASE)[0].lock_id == taken.lock.id
+    (taken,) = cluster.called(api.VARIABLE_ACQUIRE)
+    assert cluster.called(api.VARIABLE_RELEASE)[0].lock_id == taken.lock.id
     assert encamp("var", "lock", "-shell=false", "a", "echo", "$HOME").out == "$HOME\n"
 
 
 def test_a_lock_that_somebody_holds_is_waited_for(cluster: ScriptedAgent, encamp: Encamp) -> None:
-    answers = [Conflict("locked"), m.Empty(index=1)]
+    answers = [Conflict("locked"), api.Empty(index=1)]
 
     def acquire(_: object) -> object:
         answer = answers.pop(0)
@@ -165,8 +164,8 @@ def test_a_lock_that_somebody_holds_is_waited_for(cluster: ScriptedAgent, encamp
             raise answer
         return answer
 
-    cluster.on(methods.VARIABLE_ACQUIRE, acquire)
-    cluster.on(methods.VARIABLE_LIST, m.VariableListResponse(index=5))
+    cluster.on(api.VARIABLE_ACQUIRE, acquire)
+    cluster.on(api.VARIABLE_LIST, api.VariableListResponse(index=5))
     done = encamp("var", "lock", "a", "echo mine")
     assert done.out == "mine\n" and "waiting" in done.err
 
@@ -179,8 +178,8 @@ def test_a_command_is_stopped_when_its_lock_is_lost(
         raise error
 
     monkeypatch.setattr("daemon.cli.commands.var_lock._PARTS", 100)
-    cluster.on(methods.VARIABLE_RENEW, renew)
-    cluster.on(methods.VARIABLE_RELEASE, lambda _: (_ for _ in ()).throw(NotFound("not held")))
+    cluster.on(api.VARIABLE_RENEW, renew)
+    cluster.on(api.VARIABLE_RELEASE, lambda _: (_ for _ in ()).throw(NotFound("not held")))
     done = encamp("var", "lock", "-max-retry", "0", "a", "exec sleep 60")
     assert done.code == 1 and str(error.args[0] if error.args else error) in done.err
 
@@ -200,23 +199,23 @@ def in_turn(*answers):
 @pytest.mark.parametrize("error", [Unavailable("no leader", retry_after_s=1), DeadlineExceeded("no answer")])
 def test_waiting_for_a_lock_outlasts_a_time_without_a_leader(cluster, encamp, monkeypatch, error):
     monkeypatch.setattr("daemon.cli.commands.var_lock._RETRY_S", 0)
-    cluster.on(methods.VARIABLE_ACQUIRE, in_turn(Conflict("locked"), error, m.Empty(index=1)))
-    cluster.on(methods.VARIABLE_LIST, fails(error))
+    cluster.on(api.VARIABLE_ACQUIRE, in_turn(Conflict("locked"), error, api.Empty(index=1)))
+    cluster.on(api.VARIABLE_LIST, fails(error))
     assert encamp("var", "lock", "a", "echo mine").out == "mine\n"
 
 
 def test_a_lock_whose_answer_was_lost_is_recognized_as_our_own(cluster, encamp, monkeypatch):
     monkeypatch.setattr("daemon.cli.commands.var_lock._RETRY_S", 0)
-    cluster.on(methods.VARIABLE_ACQUIRE, in_turn(DeadlineExceeded("no answer"), Conflict("locked")))
+    cluster.on(api.VARIABLE_ACQUIRE, in_turn(DeadlineExceeded("no answer"), Conflict("locked")))
     assert encamp("var", "lock", "a", "echo mine").out == "mine\n"
 
 
 def test_a_release_that_fails_hides_nothing(cluster, encamp, monkeypatch):
-    cluster.on(methods.VARIABLE_RELEASE, fails(DeadlineExceeded("no answer to the release")))
+    cluster.on(api.VARIABLE_RELEASE, fails(DeadlineExceeded("no answer to the release")))
     done = encamp("var", "lock", "a", "true")
     assert done.code == 0 and "expires by itself" in done.err
     monkeypatch.setattr("daemon.cli.commands.var_lock._PARTS", 100)
-    cluster.on(methods.VARIABLE_RENEW, fails(DeadlineExceeded("no answer")))
+    cluster.on(api.VARIABLE_RENEW, fails(DeadlineExceeded("no answer")))
     done = encamp("var", "lock", "-max-retry", "0", "a", "exec sleep 60")
     assert done.code == 1 and "the lock is lost, and the command was stopped" in done.err
 
@@ -224,9 +223,7 @@ def test_a_release_that_fails_hides_nothing(cluster, encamp, monkeypatch):
 def test_a_command_that_does_not_exist_is_named(cluster, encamp):
     done = encamp("var", "lock", "-shell=false", "a", "no-such-program")
     assert (
-        done.code == 1
-        and "cannot run 'no-such-program'" in done.err
-        and cluster.called(methods.VARIABLE_RELEASE)
+        done.code == 1 and "cannot run 'no-such-program'" in done.err and cluster.called(api.VARIABLE_RELEASE)
     )
 
 
@@ -234,8 +231,8 @@ def test_a_server_that_is_too_old_for_variables_is_named(cluster, encamp):
     servers = tuple(
         ServerHealth(id=name, version=version) for name, version in (("a", "0.10.0"), ("b", "0.1.0"))
     )
-    cluster.on(methods.SERVER_MEMBERS, m.MembersResponse(servers=servers))
-    cluster.on(methods.VARIABLE_GET, fails(NotFound("no such RPC method: 'Variables.Read'")))
+    cluster.on(api.SERVER_MEMBERS, api.MembersResponse(servers=servers))
+    cluster.on(api.VARIABLE_GET, fails(NotFound("no such RPC method: 'Variables.Read'")))
     done = encamp("var", "get", "a")
     assert done.code == 1 and "finish the upgrade of server b (version 0.1.0) first" in done.err
 

@@ -6,6 +6,10 @@ from datetime import UTC
 
 import pytest
 
+from daemon.api.allocs import TaskUsage
+from daemon.api.devices import DeviceFigure, DeviceUsage
+from daemon.api.jobs import GroupWhy, JobPlanResponse, JobResponse, JobWhyResponse
+from daemon.api.nodes import HostStatsResponse, NodeResponse, NodeStub
 from daemon.cli.restart_plan import batches, restarted
 from daemon.cli.views import allocs, devices, evals, jobs, nodes
 from daemon.cli.views.metrics import score_lines
@@ -27,10 +31,6 @@ from daemon.model.resources import (
 )
 from daemon.model.summary import GroupSummary
 from daemon.model.tasks import TaskEvent, TaskState
-from daemon.rpc.calls.allocs import TaskUsage
-from daemon.rpc.calls.devices import DeviceFigure, DeviceUsage
-from daemon.rpc.calls.jobs import GroupWhy, JobPlanResponse, JobResponse, JobWhyResponse
-from daemon.rpc.calls.nodes import HostStatsResponse, NodeResponse, NodeStub
 from tests.unit.cli.made import (
     ALLOC_2,
     EVAL,

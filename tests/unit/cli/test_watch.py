@@ -7,13 +7,13 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
+from daemon.api.allocs import ALLOC_LIST, AllocListResponse, EvalResponse
 from daemon.cli import console
 from daemon.cli.following.watch import LINES_MAX, AllocWatch, EvalWatch
 from daemon.cli.session import Session
 from daemon.cli.settings import Settings
 from daemon.model.metrics import AllocMetric, NearestMiss
 from daemon.model.tasks import TaskEvent
-from daemon.rpc.calls.allocs import ALLOC_LIST, AllocListResponse, EvalResponse
 from tests.unit.cli.made import EVAL, NOW_NS, S, crashing, make_alloc, make_eval, running
 
 

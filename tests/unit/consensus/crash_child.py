@@ -12,8 +12,8 @@ import sys
 from pathlib import Path
 from typing import Any
 
+from daemon.consensus.log import Log
 from daemon.consensus.options import LogOptions
-from daemon.consensus.shell import Log
 from daemon.consensus.sqlite_store import SqliteStore
 from daemon.model.job import Job
 from daemon.state.changes import Changes

@@ -6,13 +6,13 @@ import asyncio
 
 import pytest
 
+from daemon.consensus.log import Log
 from daemon.consensus.logstore import StoreFull
 from daemon.consensus.memory_store import MemoryStore
 from daemon.consensus.options import LogOptions
 from daemon.consensus.port import Entry, EntryKind, HardState, Ready, SnapshotMark
 from daemon.consensus.raft.members import ChangeKind, MemberChange
 from daemon.consensus.raft.messages import decode_message, encode_message
-from daemon.consensus.shell import Log
 from daemon.consensus.sqlite_store import SqliteStore
 from daemon.consensus.writing import merged
 from daemon.model.errors import EncampError, NotLeader, Unavailable

@@ -17,7 +17,7 @@ from daemon.consensus import sqlite_schema
 from daemon.consensus.logstore import StoreBroken, StoreCorrupt, StoreFull
 from daemon.consensus.port import Entry, EntryKind, HardState, SnapshotMark
 from daemon.consensus.sqlite_store import SqliteStore
-from plugins import room
+from plugins import disk_full
 
 
 def entries(first, count, size=300):
@@ -270,7 +270,7 @@ def test_a_failed_write_is_final(tmp_path):
 @contextmanager
 def quota(monkeypatch, size):
     """A limit on file size stands for one on what a user may have: SQLite tells neither from a broken disk."""
-    monkeypatch.setattr(room, "NO_ROOM", (*room.NO_ROOM, errno.EFBIG))
+    monkeypatch.setattr(disk_full, "NO_ROOM", (*disk_full.NO_ROOM, errno.EFBIG))
     before = resource.getrlimit(resource.RLIMIT_FSIZE)
     resource.setrlimit(resource.RLIMIT_FSIZE, (size, before[1]))
     try:

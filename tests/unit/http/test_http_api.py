@@ -18,19 +18,18 @@ from starlette.responses import PlainTextResponse
 from uvicorn.server import ServerState
 
 from daemon.agent.endpoints import AgentEndpoints
-from daemon.agent.http_door import HttpDoor
+from daemon.agent.http_listener import HttpListener
 from daemon.agent.http_setup import HttpSetup, is_plain_host
 from daemon.agent.logs import MonitorHandler
 from daemon.agent.metrics import gather
+from daemon.api import catalog as api
 from daemon.config.settings import AgentConfig, HttpSettings, Ports, TelemetrySettings
 from daemon.http import shape
 from daemon.http.__main__ import Connection
 from daemon.model.errors import InvalidInput
 from daemon.model.service import Health, Service, ServiceInstance
-from daemon.rpc import messages as m
-from daemon.rpc import methods
 from daemon.rpc.address import Address
-from daemon.rpc.listener import Listener
+from daemon.rpc.transport.listener import Listener
 from daemon.server.config import ServerConfig
 from tests.support.serverkit import Kit, make_job
 from tests.unit.server.endpoints.test_services import instance, new_node, offer
@@ -68,13 +67,13 @@ async def site(tmp_path):
         return [gather.figure("encamp_info", 1, "1", "global", "dc1")]
 
     def describe():
-        return m.AgentSelfResponse(server=True, stats=kit.server.stats())
+        return api.AgentSelfResponse(server=True, stats=kit.server.stats())
 
     AgentEndpoints(describe, figures, MonitorHandler()).register_in(kit.dispatcher)
     listener = Listener(kit.dispatcher)
     await listener.start(Address("ipc", str(tmp_path / "agent.sock")))
     config = AgentConfig(ports=Ports(http=0), telemetry=TelemetrySettings(prometheus_metrics=True))
-    door = HttpDoor(config)
+    door = HttpListener(config)
     door.open(str(tmp_path / "agent.sock"))
     yield Site(kit, door)
     await door.close()
@@ -138,7 +137,7 @@ async def test_the_agent_says_how_it_is(site):
 
 async def test_programs_find_the_keys_that_check_tokens(site):
     assert await site.read("/.well-known/jwks.json") == {"keys": []}
-    await site.kit.call(methods.VARIABLE_PUT, m.VariablePutRequest(path="a", items={"k": "v"}))
+    await site.kit.call(api.VARIABLE_PUT, api.VariablePutRequest(path="a", items={"k": "v"}))
     (key,) = (await site.read("/.well-known/jwks.json"))["keys"]
     assert (key["kty"], key["alg"], key["use"], key["e"]) == ("RSA", "RS256", "sig", "AQAB")
     assert key["kid"] == site.kit.server.context.state.variables.root_keys[0].id
@@ -158,7 +157,7 @@ async def test_what_it_does_not_answer(site):
 
 
 async def test_a_process_that_dies_is_replaced(site, monkeypatch):
-    monkeypatch.setattr("daemon.agent.http_door._AGAIN_S", 0.0)
+    monkeypatch.setattr("daemon.agent.http_listener._AGAIN_S", 0.0)
     assert site.door._process is None, "nobody has asked yet"
     await site.read("/v1/services")
     os.kill(site.door._process.pid, signal.SIGKILL)
@@ -173,7 +172,7 @@ async def test_a_process_that_dies_is_replaced(site, monkeypatch):
 
 
 async def test_a_process_that_could_not_be_started_is_started_later(site, monkeypatch):
-    monkeypatch.setattr("daemon.agent.http_door._AGAIN_S", 0.0)
+    monkeypatch.setattr("daemon.agent.http_listener._AGAIN_S", 0.0)
     start = asyncio.create_subprocess_exec
 
     async def fail_once(*words, **options):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from daemon.jobspec.sources import SourceError, read_source
+from daemon.jobspec.artifact_source import SourceError, read_source
 from daemon.jobspec.validate import validate_job
 from daemon.model.artifact import Artifact
 from tests.support.nodekit import make_job, make_task

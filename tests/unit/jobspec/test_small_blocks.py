@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from daemon.api.jobs import JobResponse
 from daemon.cli.views.jobs import job_pairs
 from daemon.jobspec.diagnostics import render
 from daemon.jobspec.diff import diff_jobs
@@ -14,8 +15,7 @@ from daemon.model.job import Task
 from daemon.model.levels import newest
 from daemon.model.resources import AllocatedPort
 from daemon.node.env.interpolate import Interpolator, NodeFacts
-from daemon.node.services.offers import port_in_task
-from daemon.rpc.calls.jobs import JobResponse
+from daemon.node.services.registrations import port_in_task
 from daemon.scheduler.reconcile.updates import is_destructive
 from tests.support.fleetkit import MiniWorld, make_node
 

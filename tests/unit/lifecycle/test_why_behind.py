@@ -5,8 +5,8 @@ from __future__ import annotations
 from daemon.cli.views.why import why as lines
 from daemon.model.enums import ClientStatus, DeploymentStatus
 from daemon.model.tasks import EventType
-from daemon.server.collect import Ages, collectable
-from daemon.server.why import why
+from daemon.server.gc.rules import Ages, collectable
+from daemon.server.why.job import why
 from tests.support.fleetkit import SECOND
 from tests.support.lifecyclekit import Cluster, service
 

@@ -9,10 +9,10 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.aio.scope import Scope
+from daemon.api.nodes import NODE_REGISTER, NodeHeartbeatResponse
 from daemon.model.errors import Conflict, DeadlineExceeded, Unavailable
 from daemon.model.node import DriverInfo, Node, NodeResources
-from daemon.node.presence import Presence
-from daemon.rpc.calls.nodes import NODE_REGISTER, NodeHeartbeatResponse
+from daemon.node.heartbeat import Heartbeat
 from plugins.kit import eventually
 from tests.support.nodekit import Server, make_agent, make_job
 
@@ -47,7 +47,7 @@ async def test_a_registration_whose_answer_is_lost_may_have_been_heard() -> None
         node = replace(node, drivers=drivers)
         presence.changed()
 
-    presence = Presence(servers, lambda: node, on_answer=lambda _: None, ready=asyncio.Event())
+    presence = Heartbeat(servers, lambda: node, on_answer=lambda _: None, ready=asyncio.Event())
     async with Scope("test") as scope:
         scope.spawn(presence.run(), "presence")
         await eventually(lambda: servers.known == node, "it is registered")
@@ -62,7 +62,7 @@ async def test_a_registration_whose_answer_is_lost_may_have_been_heard() -> None
 async def test_who_is_refused_for_long_ends_its_tasks_says_nothing_and_stays_away(
     data_dir, monkeypatch
 ) -> None:
-    monkeypatch.setattr("daemon.node.presence.TWIN_S", 0.5)
+    monkeypatch.setattr("daemon.node.heartbeat.TWIN_S", 0.5)
     server = Server()
     agent = make_agent(data_dir, server)
     await agent.start()
@@ -87,7 +87,7 @@ async def test_a_node_that_reports_less_often_is_not_silent_in_between() -> None
     """Otherwise it would end its tasks by stop_on_client_after between two heartbeats."""
     node = Node(id="n1", secret_id="s", name="n1", datacenter="dc1", node_resources=NodeResources())
     servers = Servers()
-    presence = Presence(servers, lambda: node, on_answer=lambda _: None, ready=(ready := asyncio.Event()))
+    presence = Heartbeat(servers, lambda: node, on_answer=lambda _: None, ready=(ready := asyncio.Event()))
     async with Scope("test") as scope:
         servers.interval_ns = 60 * 10**9
         scope.spawn(presence.run(), "presence")
@@ -104,7 +104,7 @@ async def test_busy_servers_are_asked_hardly_more_often_than_they_want(interval_
             spans.append(timeout_s)
             return await super().call(method, request, timeout_s=timeout_s)
 
-    class Impatient(Presence):
+    class Impatient(Heartbeat):
         async def _wait(self, wait_s: float) -> None:
             spans[-1] += wait_s
             servers.lose_answers = True

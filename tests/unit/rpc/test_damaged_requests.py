@@ -8,12 +8,12 @@ import msgspec
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from daemon.api.access import Role
+from daemon.api.catalog import OPERATIONS
 from daemon.model.base import decode, encode
 from daemon.model.errors import EncampError, InvalidInput, PeerFault
-from daemon.rpc.access import Role
 from daemon.rpc.dispatch import Caller, Dispatcher
 from daemon.rpc.frames import Header, Kind, decode_failure, encode_header, frames_of
-from daemon.rpc.methods import METHODS
 from daemon.rpc.peer import CALLS_MAX, Peer
 
 #: what is put into the required fields of a request.
@@ -36,7 +36,7 @@ def sample(type_: Any) -> Any:
 #: (type, its bytes) of each method's request and answer.
 SAMPLES = [
     (type_, encode(sample(type_)))
-    for method in METHODS.values()
+    for method in OPERATIONS.values()
     for type_ in (method.request, method.response)
 ]
 
@@ -92,7 +92,7 @@ FRAMES = st.tuples(
         kind=st.integers(0, 9),
         from_initiator=st.booleans(),
         call_id=st.integers(-1, 12),
-        method=st.sampled_from([*METHODS, "", "No.Such"]),
+        method=st.sampled_from([*OPERATIONS, "", "No.Such"]),
         number=st.integers(-(2**31), 2**63 - 1),
     ),
     st.sampled_from([b"", b"\x80", b"x", b"\xc1" * 9]),

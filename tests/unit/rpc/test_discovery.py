@@ -7,14 +7,13 @@ from contextlib import suppress
 
 import pytest
 
+from daemon.api import catalog as api
 from daemon.model.errors import Unavailable
-from daemon.rpc import messages as m
-from daemon.rpc import methods
 from daemon.rpc.address import parse_address
 from daemon.rpc.client import Client
+from daemon.rpc.discovery import Discovery
 from daemon.rpc.dispatch import Dispatcher
-from daemon.rpc.listener import Listener
-from daemon.rpc.whereabouts import Whereabouts
+from daemon.rpc.transport.listener import Listener
 
 
 class Dns:
@@ -33,7 +32,7 @@ def found(addresses):
 
 async def test_configured_servers_come_first_and_nobody_comes_twice():
     dns = Dns(servers=("10.0.0.1:4647", "10.0.0.2:4647"))
-    places = Whereabouts(["servers", "10.0.0.3"], random_=random.Random(1), resolve=dns.resolve)
+    places = Discovery(["servers", "10.0.0.3"], random_=random.Random(1), resolve=dns.resolve)
     places.hear(["10.0.0.9:4647", "10.0.0.2:4647", "ftp://nonsense"])
     order = found(await places.look())
     assert sorted(order[:3]) == ["10.0.0.1:4647", "10.0.0.2:4647", "10.0.0.3:4647"]
@@ -45,14 +44,14 @@ async def test_configured_servers_come_first_and_nobody_comes_twice():
 async def test_each_agent_begins_with_another_server():
     names = [f"10.0.0.{n}" for n in range(1, 4)]
     firsts = {
-        found(await Whereabouts(names, random_=random.Random(seed), resolve=Dns().resolve).look())[0]
+        found(await Discovery(names, random_=random.Random(seed), resolve=Dns().resolve).look())[0]
         for seed in range(20)
     }
     assert len(firsts) == 3
 
 
 def test_only_a_new_configuration_counts_as_one():
-    places = Whereabouts(["a:1"])
+    places = Discovery(["a:1"])
     assert not places.configure(("a:1",)) and places.configure(("b:1",))
     assert found(places.configured) == ["b:1"]
 
@@ -61,14 +60,14 @@ async def test_a_client_looks_again_when_nobody_answers():
     dispatcher = Dispatcher()
 
     async def leader(request, caller):
-        return m.LeaderResponse(leader="here")
+        return api.LeaderResponse(leader="here")
 
-    dispatcher.serve(methods.STATUS_LEADER, leader)
+    dispatcher.serve(api.STATUS_LEADER, leader)
     listener = Listener(dispatcher)
     await listener.start(parse_address("tcp://127.0.0.1:0"))
     # where the name led before, nobody listens
     dns = Dns(servers=("127.0.0.1:1",))
-    places = Whereabouts(["servers"], resolve=dns.resolve)
+    places = Discovery(["servers"], resolve=dns.resolve)
     looks = 0
 
     async def look():
@@ -80,7 +79,7 @@ async def test_a_client_looks_again_when_nobody_answers():
 
     client = Client(parse_address("127.0.0.1:1"), look=look, ready_s=20)
     await client.start()
-    assert (await client.call(methods.STATUS_LEADER, m.Query(), timeout_s=20)).leader == "here"
+    assert (await client.call(api.STATUS_LEADER, api.Query(), timeout_s=20)).leader == "here"
     assert looks == 3, "and not while the connection stands"
     await client.close()
     await listener.close()
@@ -91,12 +90,12 @@ async def test_a_server_that_was_left_is_not_the_next_one_again():
         raise Unavailable("no leader", no_leader=True)
 
     async def leader(request, caller):
-        return m.LeaderResponse(leader="here")
+        return api.LeaderResponse(leader="here")
 
     listeners = []
     for answer in (lost, leader):
         dispatcher = Dispatcher()
-        dispatcher.serve(methods.STATUS_LEADER, answer)
+        dispatcher.serve(api.STATUS_LEADER, answer)
         listeners.append(Listener(dispatcher))
         await listeners[-1].start(parse_address("tcp://127.0.0.1:0"))
     bad, good = (parse_address(each.address) for each in listeners)
@@ -108,11 +107,11 @@ async def test_a_server_that_was_left_is_not_the_next_one_again():
     client = Client(bad, look=look, ready_s=20)
     await client.start()
     with pytest.raises(Unavailable, match="no leader"):
-        await client.call(methods.STATUS_LEADER, m.Query(), timeout_s=20)
+        await client.call(api.STATUS_LEADER, api.Query(), timeout_s=20)
     # this call begins before the connection is closed
     with suppress(Unavailable):
-        await client.call(methods.STATUS_LEADER, m.Query(), timeout_s=20)
-    assert (await client.call(methods.STATUS_LEADER, m.Query(), timeout_s=20)).leader == "here"
+        await client.call(api.STATUS_LEADER, api.Query(), timeout_s=20)
+    assert (await client.call(api.STATUS_LEADER, api.Query(), timeout_s=20)).leader == "here"
     await client.close()
     for listener in listeners:
         await listener.close()

@@ -9,17 +9,17 @@ import pytest
 from daemon.model.errors import Unavailable
 from daemon.rpc.address import Address
 from daemon.rpc.dispatch import Dispatcher
-from daemon.rpc.link import Link
-from daemon.rpc.stay import Stay
+from daemon.rpc.failover import Failover
+from daemon.rpc.transport.link import Link
 
 
 def test_without_any_leader_a_client_changes_servers_less_and_less_often():
-    stay = Stay()
+    stay = Failover()
     assert [second for second in range(100) if stay.refused(second)] == [0, 1, 3, 7, 15, 31, 61, 91]
 
 
 def test_a_client_that_was_served_leaves_the_next_lost_server_at_once():
-    stay = Stay()
+    stay = Failover()
     for second in range(100):
         stay.refused(second)
     stay.served()
@@ -27,7 +27,7 @@ def test_a_client_that_was_served_leaves_the_next_lost_server_at_once():
 
 
 def test_only_two_late_answers_in_a_row_are_a_reason_to_leave():
-    stay = Stay()
+    stay = Failover()
     assert not stay.unanswered(0)
     stay.served()
     assert [stay.unanswered(second) for second in (3, 6, 9, 12)] == [False, True, False, True]
@@ -35,7 +35,7 @@ def test_only_two_late_answers_in_a_row_are_a_reason_to_leave():
 
 async def test_the_time_for_a_slow_handshake_is_not_spent_on_a_machine_that_is_off(monkeypatch):
     """A socket whose queue is full ignores connections, as such a machine does."""
-    monkeypatch.setattr("daemon.rpc.link._TCP_CONNECT_MS", 100)
+    monkeypatch.setattr("daemon.rpc.transport.link._TCP_CONNECT_MS", 100)
     with (
         socket.create_server(("127.0.0.1", 0), backlog=0) as full,
         socket.create_connection(full.getsockname()),

@@ -8,13 +8,13 @@ from pathlib import Path
 
 import pytest
 
+from daemon.api.access import For, Role, check_node, check_role, whom_for
+from daemon.api.catalog import OPERATIONS
+from daemon.api.keys import KEY_ENROL
+from daemon.api.nodes import NODE_DRAIN, NODE_GET
 from daemon.model.errors import InvalidInput, PermissionDenied
-from daemon.rpc.access import For, Role, check_node, check_role, whom_for
-from daemon.rpc.calls.keys import KEY_ENROL
-from daemon.rpc.calls.nodes import NODE_DRAIN, NODE_GET
 from daemon.rpc.cluster_key import derive
 from daemon.rpc.keys import Keys, Kind, join_proof, key_text, parse_keys, read_keys, write_private
-from daemon.rpc.methods import METHODS
 
 KEY = bytes(range(32))
 
@@ -121,7 +121,7 @@ def test_a_proof_is_of_one_key_and_one_node() -> None:
 
 
 def test_the_table_of_access() -> None:
-    for method in METHODS.values():
+    for method in OPERATIONS.values():
         allowed = set()
         for role in Role:
             try:
@@ -140,11 +140,11 @@ def test_the_table_of_access() -> None:
         looks = whom_for(method) is For.COMMANDS and not (method.write or method.full_access)
         reader = {Role.READER} if looks else set()
         assert allowed == expected[whom_for(method)] | node | reader, method.name
-    assert [method for method in METHODS.values() if whom_for(method) is For.ANYBODY] == [KEY_ENROL]
+    assert [method for method in OPERATIONS.values() if whom_for(method) is For.ANYBODY] == [KEY_ENROL]
 
 
 def test_a_node_may_ask_about_itself_and_drain_itself_and_no_other() -> None:
-    own = [method for method in METHODS.values() if method.own_node]
+    own = [method for method in OPERATIONS.values() if method.own_node]
     assert own == [NODE_GET, NODE_DRAIN]
     for method, name in ((NODE_GET, "id"), (NODE_DRAIN, "node_id")):
         check_node(method, method.request(**{name: "n1"}), "n1")
@@ -154,15 +154,15 @@ def test_a_node_may_ask_about_itself_and_drain_itself_and_no_other() -> None:
 
 
 def test_every_request_of_a_node_names_its_node() -> None:
-    for method in METHODS.values():
+    for method in OPERATIONS.values():
         if method.node_only:
             fields = method.request.__struct_fields__
             assert "node_id" in fields or "node" in fields, method.name
 
 
 def test_a_key_that_may_only_read_sees_which_variables_there_are_and_not_what_they_hold() -> None:
-    check_role(METHODS["Variables.List"], Role.READER)
+    check_role(OPERATIONS["Variables.List"], Role.READER)
     # templates write the values into files
     for name in ("Variables.Read", "FileSystem.Stream"):
         with pytest.raises(PermissionDenied, match="may only read"):
-            check_role(METHODS[name], Role.READER)
+            check_role(OPERATIONS[name], Role.READER)

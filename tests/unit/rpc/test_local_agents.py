@@ -14,10 +14,10 @@ from daemon.agent.socket_claim import WellKnownName
 from daemon.cli import connect
 from daemon.cli.settings import Settings
 from daemon.model.errors import Unavailable
-from daemon.rpc import blocking
+from daemon.rpc import sync_client
 from daemon.rpc.address import Address
-from daemon.rpc.agents import others
-from daemon.rpc.blocking import Connection
+from daemon.rpc.local_agents import others
+from daemon.rpc.sync_client import Connection
 
 
 @pytest.fixture
@@ -49,8 +49,8 @@ def test_when_the_first_one_has_gone_the_error_names_the_other(
     first, second = WellKnownName(one, link), WellKnownName(two, link)
     assert first.claim() and not second.claim()
     first.release()
-    monkeypatch.setattr(blocking, "default_socket", lambda _environment: link)
-    monkeypatch.setattr(blocking, "candidates", lambda *_: [Address("ipc", str(link))])
+    monkeypatch.setattr(sync_client, "default_socket", lambda _environment: link)
+    monkeypatch.setattr(sync_client, "candidates", lambda *_: [Address("ipc", str(link))])
     with pytest.raises(Unavailable, match=f"-address ipc://{two}"):
         Connection.open(timeout_s=0.2, environment={})
 

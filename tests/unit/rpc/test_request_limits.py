@@ -8,32 +8,32 @@ import gc
 import pytest
 
 from daemon.aio.futures import fail
+from daemon.api import catalog as api
 from daemon.model.errors import InvalidInput, NotFound, NotLeader
-from daemon.rpc import messages as m
 from daemon.rpc.address import Address, parse_address
-from daemon.rpc.blocking import Connection
 from daemon.rpc.client import Client
 from daemon.rpc.dispatch import Dispatcher
 from daemon.rpc.frames import MESSAGE_BYTES_MAX
-from daemon.rpc.listener import Listener
+from daemon.rpc.sync_client import Connection
+from daemon.rpc.transport.listener import Listener
 
 
 async def test_a_request_above_the_limit_is_refused_before_it_is_sent():
     listener = Listener(Dispatcher())
     address = await listener.start(Address("tcp", "127.0.0.1:0"))
-    huge = m.VariablePutRequest(path="a", items={"k": MESSAGE_BYTES_MAX * "x"})
+    huge = api.VariablePutRequest(path="a", items={"k": MESSAGE_BYTES_MAX * "x"})
     client = Client(parse_address(address))
     await client.start()
 
     def call():
         with Connection.open(address, environment={}) as connection:
-            connection.call(m.VARIABLE_PUT, huge)
+            connection.call(api.VARIABLE_PUT, huge)
 
-    for asking in (client.call(m.VARIABLE_PUT, huge), asyncio.to_thread(call)):
+    for asking in (client.call(api.VARIABLE_PUT, huge), asyncio.to_thread(call)):
         with pytest.raises(InvalidInput, match="was not sent: it has 64 MiB"):
             await asking
     with pytest.raises(NotFound, match="does not serve"):
-        await client.call(m.VARIABLE_LIST, m.Query())
+        await client.call(api.VARIABLE_LIST, api.Query())
     await client.close()
     await listener.close()
 

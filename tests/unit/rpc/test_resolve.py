@@ -7,7 +7,7 @@ import socket
 
 import pytest
 
-from daemon.rpc.names import resolve, resolve_all
+from daemon.rpc.discovery import resolve, resolve_all
 
 
 @pytest.mark.parametrize(

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from daemon.api import catalog as api
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.errors import Unavailable
 from daemon.model.policies import ParameterizedConfig
-from daemon.rpc import messages as m
-from daemon.rpc import methods
 from daemon.server.admission import Admission, Limits, Load
 from daemon.server.config import ServerConfig
 from tests.support.serverkit import Kit, make_job
@@ -40,7 +39,7 @@ async def test_dispatched_jobs_run_max_running_at_once_and_say_so(kit: Kit) -> N
     parent = make_job("encode", type=JobType.BATCH, parameterized_job=ParameterizedConfig(), max_running=1)
     await kit.run(parent)
     answers = [
-        await kit.call(methods.JOB_DISPATCH, m.JobDispatchRequest(job_id="encode", idempotency_token=str(n)))
+        await kit.call(api.JOB_DISPATCH, api.JobDispatchRequest(job_id="encode", idempotency_token=str(n)))
         for n in range(3)
     ]
     first, second, third = (answer.dispatched_job_id for answer in answers)

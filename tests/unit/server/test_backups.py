@@ -10,11 +10,10 @@ from zlib import crc32
 import msgspec
 import pytest
 
+from daemon.api import catalog as api
 from daemon.consensus.snapshot_file import read_file
 from daemon.model.base import decode, encode
 from daemon.model.errors import EncampError, InvalidInput, Unavailable
-from daemon.rpc import messages as m
-from daemon.rpc import methods
 from daemon.server.backups import due_in_s, name_of, newest_index, superfluous
 from daemon.server.config import BackupConfig
 from daemon.server.variables.sealing import KEY_BYTES, WrappingKeys
@@ -35,26 +34,26 @@ async def network() -> AsyncIterator[Network]:
 
 async def save(host: Host, **fields: bool) -> list[bytes]:
     pieces = []
-    request = m.SnapshotSaveRequest(**fields)
-    async with host.stream(methods.SNAPSHOT_SAVE, request) as stream:
+    request = api.SnapshotSaveRequest(**fields)
+    async with host.stream(api.SNAPSHOT_SAVE, request) as stream:
         while (piece := await stream.recv()) is not None:
             pieces.append(piece)
     return pieces
 
 
 async def restore(host: Host, pieces: Sequence[bytes]) -> int:
-    request = m.SnapshotRestoreRequest()
-    async with host.stream(methods.SNAPSHOT_RESTORE, request) as stream:
+    request = api.SnapshotRestoreRequest()
+    async with host.stream(api.SNAPSHOT_RESTORE, request) as stream:
         for piece in pieces:
             await stream.send(piece)
         stream.end()
         answer = await stream.recv()
         assert answer is not None
-        return decode(answer, m.SnapshotRestored).index
+        return decode(answer, api.SnapshotRestored).index
 
 
 async def run_job(host: Host, name: str) -> None:
-    await host.call(methods.JOB_REGISTER, m.JobRegisterRequest(job=make_job(name)))
+    await host.call(api.JOB_REGISTER, api.JobRegisterRequest(job=make_job(name)))
 
 
 def jobs(host: Host) -> set[str]:
@@ -82,7 +81,7 @@ async def test_a_backup_takes_the_place_of_the_state_on_every_server(network: Ne
     hosts = await network.three()
     leader = await network.leader()
     node = make_node("n1")
-    await leader.call(methods.NODE_REGISTER, m.NodeRegisterRequest(node=node))
+    await leader.call(api.NODE_REGISTER, api.NodeRegisterRequest(node=node))
     await run_job(leader, "old")
     alloc_id = await placed(leader, "old")
     follower = next(host for host in hosts if host is not leader)
@@ -91,8 +90,8 @@ async def test_a_backup_takes_the_place_of_the_state_on_every_server(network: Ne
     await placed(leader, "new")
     before = leader.server.context.state.index
     # somebody waits for news of a job that the backup has in an older version than is known
-    query = m.IdQuery(id="old", min_query_index=before, max_query_time_ns=20 * 10**9)
-    waiting = asyncio.create_task(leader.call(methods.JOB_GET, query))
+    query = api.IdQuery(id="old", min_query_index=before, max_query_time_ns=20 * 10**9)
+    waiting = asyncio.create_task(leader.call(api.JOB_GET, query))
     index = await restore(follower, pieces)
     assert index > before
     assert (await waiting).index >= index
@@ -114,7 +113,7 @@ async def test_variables_open_where_the_cluster_key_is_the_same_and_else_nothing
     hosts = await network.three()
     await network.leader()
     await until("the level", lambda: hosts[0].server.context.state.feature_level == SCHEMA)
-    await hosts[0].call(methods.VARIABLE_PUT, m.VariablePutRequest(path="db", items={"password": "s3cret"}))
+    await hosts[0].call(api.VARIABLE_PUT, api.VariablePutRequest(path="db", items={"password": "s3cret"}))
     pieces = await save(hosts[1])
     for key in (network.wrapping_keys, WrappingKeys((b"x" * KEY_BYTES,))):
         other = Network()
@@ -131,7 +130,7 @@ async def test_variables_open_where_the_cluster_key_is_the_same_and_else_nothing
                 assert jobs(bare) == {"own"}
                 continue
             await restore(bare, pieces)
-            found = await bare.call(methods.VARIABLE_GET, m.VariableGetRequest(path="db"))
+            found = await bare.call(api.VARIABLE_GET, api.VariableGetRequest(path="db"))
             assert found.variable.items == {"password": "s3cret"}
             await until("the restored state", lambda bare=bare: jobs(bare) == set())
         finally:

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
+from daemon.api.allocs import AllocResponse
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
 from daemon.model.job import Job, VersionTag
 from daemon.model.tasks import TaskEvent, TaskState
-from daemon.rpc.calls.allocs import AllocResponse
 from daemon.server.clock import Clock, resume
-from daemon.server.daytime import shown
+from daemon.server.wall_time.convert import shown
 from daemon.state.calendar import STEPS_KEPT, Calendar, Step
 from daemon.state.commands.clock import CalendarStep
 from daemon.state.commands.cluster import FeatureLevelSet, Noop

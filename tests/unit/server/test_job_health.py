@@ -7,6 +7,8 @@ import time
 import pytest
 from msgspec.structs import replace
 
+from daemon.api import catalog as api
+from daemon.api.views import ViewSpec
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import ClientStatus, JobType, TaskStateName
 from daemon.model.errors import NotFound
@@ -15,10 +17,7 @@ from daemon.model.policies import ParameterizedConfig, ReschedulePolicy, UpdateS
 from daemon.model.resources import Resources
 from daemon.model.service import Health, ServiceInstance
 from daemon.model.tasks import EventType, TaskEvent, TaskState
-from daemon.node.runner import words
-from daemon.rpc import messages as m
-from daemon.rpc import methods
-from daemon.rpc.calls.views import ViewSpec
+from daemon.node.runner import task_events
 from daemon.server.views.overview import Counts
 from daemon.server.views.tables import TABLES
 from daemon.state.allocs.task_packing import mentions_restart, pack_states
@@ -39,11 +38,11 @@ def result_of(steps):
 
 async def health(kit):
     state, now_ns = kit.server.context.state, kit.server.context.clock.now_ns()
-    [stub] = (await kit.call(methods.JOB_LIST, m.JobListRequest())).jobs
+    [stub] = (await kit.call(api.JOB_LIST, api.JobListRequest())).jobs
     [row] = TABLES["jobs"].read(state, ViewSpec(), None, now_ns)
     assert result_of(Counts(state).read(now_ns)).jobs == {stub.health: 1}
     assert row[TABLES["jobs"].columns.index("status")] == stub.health
-    assert (await kit.call(methods.JOB_GET, m.IdQuery(id="web"))).health == stub.health
+    assert (await kit.call(api.JOB_GET, api.IdQuery(id="web"))).health == stub.health
     assert (await kit.why("web")).health == stub.health
     return stub.health
 
@@ -74,7 +73,7 @@ async def test_from_the_placement_to_the_stop(kit):
     assert await health(kit) == "healthy"
     await kit.report(node, kit.live("web")[0], ClientStatus.FAILED)
     assert await health(kit) == "failed"
-    await kit.call(methods.JOB_DEREGISTER, m.JobDeregisterRequest(id="web"))
+    await kit.call(api.JOB_DEREGISTER, api.JobDeregisterRequest(id="web"))
     assert await health(kit) == "stopped"
 
 
@@ -105,7 +104,11 @@ async def test_a_group_that_does_not_fit_degrades_its_job_until_it_is_removed(ki
 
 
 def restarting(now_ns):
-    events = (words.received(now_ns), words.started(now_ns), words.restarting(now_ns, 0, "x"))
+    events = (
+        task_events.received(now_ns),
+        task_events.started(now_ns),
+        task_events.restarting(now_ns, 0, "x"),
+    )
     return TaskState(restarts=1, last_restart_ns=now_ns, started_at_ns=now_ns, events=events)
 
 
@@ -147,7 +150,9 @@ async def test_failing_checks_count(kit):
 async def test_a_failed_first_deployment_is_reported_although_its_tasks_run(kit):
     node = await kit.node()
     await kit.run_and_settle(make_job(group={"reschedule_policy": NEVER}))
-    late = words.unhealthy(1, "Not healthy within healthy_deadline: 't' is starting: Missing: variable a/b")
+    late = task_events.unhealthy(
+        1, "Not healthy within healthy_deadline: 't' is starting: Missing: variable a/b"
+    )
     await kit.report(node, kit.live("web")[0], ClientStatus.RUNNING, healthy=False, event=late)
     await kit.until("the failure", lambda: not kit.server.context.state.active_deployments())
     answer = await kit.why("web")
@@ -171,7 +176,7 @@ async def test_a_revert_is_reported_with_its_cause_until_the_next_version(kit):
     headline = (await kit.why("web")).headline
     assert headline.startswith("the deployment of version 1 failed, and the job was reverted to version 0")
     assert "task 't': a:1:4: no key)" in headline and await health(kit) == "reverted"
-    assert (await kit.call(methods.JOB_GET, m.IdQuery(id="web"))).health_description == headline
+    assert (await kit.call(api.JOB_GET, api.IdQuery(id="web"))).health_description == headline
     await deployed(kit, node, make_job(group=group, priority=60))
     assert await health(kit) == "healthy"
 
@@ -189,23 +194,21 @@ async def test_the_place_of_an_error_keeps_its_lines_in_job_why(kit):
 
 async def test_the_source_outlives_scaling_and_a_stop(kit):
     async def source():
-        return (await kit.call(methods.JOB_SOURCE, m.JobSourceRequest(id="web"))).submission
+        return (await kit.call(api.JOB_SOURCE, api.JobSourceRequest(id="web"))).submission
 
     job, text = make_job(count=2, type=JobType.BATCH), JobSource(source="job {}", variables={"a": "b"})
-    await kit.call(methods.JOB_REGISTER, m.JobRegisterRequest(job=job, submission=text))
+    await kit.call(api.JOB_REGISTER, api.JobRegisterRequest(job=job, submission=text))
     # more often than versions are kept
     for count in (*range(3, 12), 2, 5):
-        await kit.call(methods.JOB_SCALE, m.JobScaleRequest(job_id="web", count=count))
+        await kit.call(api.JOB_SCALE, api.JobScaleRequest(job_id="web", count=count))
         assert await source() == replace(text, written_counts={"g": 2} if count != 2 else {})
-    changed = m.JobRegisterRequest(job=replace(job, priority=60), submission=text, preserve_counts=True)
-    await kit.call(methods.JOB_REGISTER, changed)
-    await kit.call(methods.JOB_DEREGISTER, m.JobDeregisterRequest(id="web"))
+    changed = api.JobRegisterRequest(job=replace(job, priority=60), submission=text, preserve_counts=True)
+    await kit.call(api.JOB_REGISTER, changed)
+    await kit.call(api.JOB_DEREGISTER, api.JobDeregisterRequest(id="web"))
     assert await source() == replace(text, written_counts={"g": 2})
 
 
-@pytest.mark.parametrize(
-    "method", [methods.JOB_LIST, methods.ALLOC_LIST, methods.EVAL_LIST, methods.DEPLOYMENT_LIST]
-)
+@pytest.mark.parametrize("method", [api.JOB_LIST, api.ALLOC_LIST, api.EVAL_LIST, api.DEPLOYMENT_LIST])
 async def test_a_list_of_a_misspelt_namespace_is_an_error(kit, method):
     with pytest.raises(NotFound, match="there is no namespace 'prdo'; there are: default"):
         await kit.call(method, method.request(namespace="prdo"))

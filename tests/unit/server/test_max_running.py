@@ -7,12 +7,11 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from daemon.api import catalog as api
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.errors import Unavailable
 from daemon.model.job import Job
 from daemon.model.policies import ParameterizedConfig, ReschedulePolicy
-from daemon.rpc import messages as m
-from daemon.rpc import methods
 from daemon.server.admission import Limits
 from daemon.server.config import ServerConfig
 from tests.support.serverkit import Kit, make_job
@@ -24,8 +23,8 @@ def parent(max_running: int) -> Job:
 
 
 async def dispatched(kit: Kit, count: int) -> list[str]:
-    request = m.JobDispatchRequest(job_id="encode")
-    return [(await kit.call(methods.JOB_DISPATCH, request)).dispatched_job_id for _ in range(count)]
+    request = api.JobDispatchRequest(job_id="encode")
+    return [(await kit.call(api.JOB_DISPATCH, request)).dispatched_job_id for _ in range(count)]
 
 
 def placed(kit: Kit, children: list[str]) -> list[str]:
@@ -55,8 +54,8 @@ async def test_only_so_many_launches_run_and_the_others_say_why(kit: Kit) -> Non
     await kit.report(node, alloc, ClientStatus.COMPLETE)
     await kit.until("the third to be placed", lambda: placed(kit, children) == children[1:3])
     # stopping one that waits frees nothing, stopping one that runs does
-    await kit.call(methods.JOB_DEREGISTER, m.JobDeregisterRequest(id=children[3]))
-    await kit.call(methods.JOB_DEREGISTER, m.JobDeregisterRequest(id=children[1]))
+    await kit.call(api.JOB_DEREGISTER, api.JobDeregisterRequest(id=children[3]))
+    await kit.call(api.JOB_DEREGISTER, api.JobDeregisterRequest(id=children[1]))
     await kit.until("the fifth to be placed", lambda: children[4] in placed(kit, children))
     assert kit.allocs(children[3]) == []
 
@@ -129,6 +128,6 @@ async def test_a_busy_leader_says_when_to_come_back() -> None:
         with pytest.raises(Unavailable, match="the job was not accepted"):
             await kit.run(make_job("web"))
         # stopping is let in
-        await kit.call(methods.JOB_DEREGISTER, m.JobDeregisterRequest(id=next(iter(children.ids))))
+        await kit.call(api.JOB_DEREGISTER, api.JobDeregisterRequest(id=next(iter(children.ids))))
     finally:
         await kit.close()

@@ -12,6 +12,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from daemon.api import catalog as api
 from daemon.evaluation.messages import Work
 from daemon.evaluation.pool import WorkerHandle
 from daemon.model.base import decode
@@ -20,23 +21,19 @@ from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDeni
 from daemon.model.plan import EvalInput
 from daemon.model.policies import ReschedulePolicy, UpdateStrategy
 from daemon.model.resources import Network, Port, Resources
-from daemon.rpc import messages as m
-from daemon.rpc import methods
-from daemon.server.collect import Ages
 from daemon.server.config import ServerConfig
+from daemon.server.gc.rules import Ages
 from daemon.state.state import State
 from tests.support.serverkit import Kit, cancelled, make_job
 
 
 async def test_a_job_is_placed_and_its_node_is_told(kit: Kit) -> None:
     node = await kit.node()
-    answer = await kit.call(
-        methods.NODE_ALLOCS, m.NodeAllocsRequest(node_id=node.id, secret_id=node.secret_id)
-    )
+    answer = await kit.call(api.NODE_ALLOCS, api.NodeAllocsRequest(node_id=node.id, secret_id=node.secret_id))
     waiting = asyncio.ensure_future(
         kit.call(
-            methods.NODE_ALLOCS,
-            m.NodeAllocsRequest(node_id=node.id, secret_id=node.secret_id, min_query_index=answer.index),
+            api.NODE_ALLOCS,
+            api.NodeAllocsRequest(node_id=node.id, secret_id=node.secret_id, min_query_index=answer.index),
         )
     )
     registered = await kit.run(make_job(count=3))
@@ -45,8 +42,8 @@ async def test_a_job_is_placed_and_its_node_is_told(kit: Kit) -> None:
     news = await asyncio.wait_for(waiting, 10)
     assert len(news.allocs) == 3 and news.index > answer.index
     fetched = await kit.call(
-        methods.NODE_FETCH,
-        m.FetchAllocsRequest(node_id=node.id, secret_id=node.secret_id, alloc_ids=tuple(news.allocs)),
+        api.NODE_FETCH,
+        api.FetchAllocsRequest(node_id=node.id, secret_id=node.secret_id, alloc_ids=tuple(news.allocs)),
     )
     assert sorted(a.name for a in fetched.allocations) == ["web.g[0]", "web.g[1]", "web.g[2]"]
     assert [job.id for job in fetched.jobs] == ["web"]
@@ -55,20 +52,20 @@ async def test_a_job_is_placed_and_its_node_is_told(kit: Kit) -> None:
 async def test_a_nodes_own_report_does_not_wake_it(kit: Kit) -> None:
     node = await kit.node()
     await kit.run_and_settle(make_job())
-    query = m.NodeAllocsRequest(node_id=node.id, secret_id=node.secret_id)
-    index = (await kit.call(methods.NODE_ALLOCS, query)).index
+    query = api.NodeAllocsRequest(node_id=node.id, secret_id=node.secret_id)
+    index = (await kit.call(api.NODE_ALLOCS, query)).index
     await kit.report(node, kit.live("web")[0], ClientStatus.RUNNING)
-    assert (await kit.call(methods.NODE_ALLOCS, query)).index == index
+    assert (await kit.call(api.NODE_ALLOCS, query)).index == index
 
 
 async def test_a_wrong_secret_is_refused(kit: Kit) -> None:
     node = await kit.node()
     with pytest.raises(PermissionDenied):
-        await kit.call(methods.NODE_HEARTBEAT, m.NodeHeartbeatRequest(node_id=node.id, secret_id="other"))
+        await kit.call(api.NODE_HEARTBEAT, api.NodeHeartbeatRequest(node_id=node.id, secret_id="other"))
     with pytest.raises(PermissionDenied):
         stolen = msgspec.structs.replace(node, secret_id="other")
-        await kit.call(methods.NODE_REGISTER, m.NodeRegisterRequest(node=stolen))
-    shown = await kit.call(methods.NODE_GET, m.IdQuery(id=node.id))
+        await kit.call(api.NODE_REGISTER, api.NodeRegisterRequest(node=stolen))
+    shown = await kit.call(api.NODE_GET, api.IdQuery(id=node.id))
     assert shown.node.secret_id == ""
 
 
@@ -187,8 +184,8 @@ async def test_a_batch_job_runs_once(kit: Kit) -> None:
 async def test_the_check_index_guards_a_job(kit: Kit) -> None:
     await kit.run(make_job())
     with pytest.raises(Conflict, match="job already exists"):
-        request = m.JobRegisterRequest(job=make_job(), enforce_index=True, job_modify_index=0)
-        await kit.call(methods.JOB_REGISTER, request)
+        request = api.JobRegisterRequest(job=make_job(), enforce_index=True, job_modify_index=0)
+        await kit.call(api.JOB_REGISTER, request)
 
 
 async def test_a_bad_job_is_refused_whole_with_all_its_faults(kit: Kit) -> None:
@@ -197,7 +194,7 @@ async def test_a_bad_job_is_refused_whole_with_all_its_faults(kit: Kit) -> None:
         await kit.run(bad)
     assert len(caught.value.details["problems"]) >= 3
     with pytest.raises(NotFound):
-        await kit.call(methods.JOB_GET, m.IdQuery(id="web"))
+        await kit.call(api.JOB_GET, api.IdQuery(id="web"))
 
 
 async def test_the_type_of_a_job_cannot_change(kit: Kit) -> None:
@@ -209,15 +206,15 @@ async def test_the_type_of_a_job_cannot_change(kit: Kit) -> None:
 async def test_a_dry_run_writes_nothing_and_says_what_would_happen(kit: Kit) -> None:
     await kit.node()
     index = kit.server.context.state.index
-    plan = await kit.call(methods.JOB_PLAN, m.JobPlanRequest(job=make_job(count=2)))
+    plan = await kit.call(api.JOB_PLAN, api.JobPlanRequest(job=make_job(count=2)))
     assert plan.annotations["g"].place == 2
     assert plan.diff is not None and plan.diff.type == "Added"
     assert kit.server.context.state.index == index
     await kit.run_and_settle(make_job(count=2))
-    same = await kit.call(methods.JOB_PLAN, m.JobPlanRequest(job=make_job(count=2)))
+    same = await kit.call(api.JOB_PLAN, api.JobPlanRequest(job=make_job(count=2)))
     assert same.annotations["g"].ignore == 2 and same.annotations["g"].place == 0
     huge = make_job(task={"resources": Resources(cpu=100, memory_mb=99_999)})
-    failing = await kit.call(methods.JOB_PLAN, m.JobPlanRequest(job=huge))
+    failing = await kit.call(api.JOB_PLAN, api.JobPlanRequest(job=huge))
     assert "g" in failing.failed_tg_allocs
     assert any("memory" in line for line in failing.explanations["g"])
 
@@ -226,7 +223,7 @@ async def test_stopping_an_allocation_replaces_it(kit: Kit) -> None:
     await kit.node()
     await kit.run_and_settle(make_job())
     [alloc] = kit.live("web")
-    answer = await kit.call(methods.ALLOC_STOP, m.AllocStopRequest(id=alloc.id[:8]))
+    answer = await kit.call(api.ALLOC_STOP, api.AllocStopRequest(id=alloc.id[:8]))
     await kit.settled(answer.eval_id)
     [after] = kit.live("web")
     assert after.id != alloc.id and after.name == alloc.name
@@ -235,10 +232,10 @@ async def test_stopping_an_allocation_replaces_it(kit: Kit) -> None:
 async def test_purge_forgets_all_of_a_job(kit: Kit) -> None:
     node = await kit.node()
     await kit.run_and_settle(make_job())
-    stopped = await kit.call(methods.JOB_DEREGISTER, m.JobDeregisterRequest(id="web", purge=True))
+    stopped = await kit.call(api.JOB_DEREGISTER, api.JobDeregisterRequest(id="web", purge=True))
     assert stopped.eval_id
-    query = m.NodeAllocsRequest(node_id=node.id, secret_id=node.secret_id)
-    assert (await kit.call(methods.NODE_ALLOCS, query)).allocs == {}
+    query = api.NodeAllocsRequest(node_id=node.id, secret_id=node.secret_id)
+    assert (await kit.call(api.NODE_ALLOCS, query)).allocs == {}
     assert kit.allocs("web") == []
 
 
@@ -246,7 +243,7 @@ async def test_collection_forgets_what_is_over_and_keeps_the_rest(kit: Kit) -> N
     node = await kit.node()
     await kit.run_and_settle(make_job("gone"))
     await kit.run_and_settle(make_job("stays"))
-    stopped = await kit.call(methods.JOB_DEREGISTER, m.JobDeregisterRequest(id="gone"))
+    stopped = await kit.call(api.JOB_DEREGISTER, api.JobDeregisterRequest(id="gone"))
     await kit.settled(stopped.eval_id)
     [alloc] = kit.allocs("gone")
     assert alloc.desired_status == DesiredStatus.STOP
@@ -374,19 +371,19 @@ async def test_the_state_is_there_after_a_restart(tmp_path: Path) -> None:
 
 async def test_a_blocking_read_waits_for_its_object(kit: Kit) -> None:
     registered = await kit.run(make_job())
-    first = await kit.call(methods.JOB_GET, m.IdQuery(id="web"))
+    first = await kit.call(api.JOB_GET, api.IdQuery(id="web"))
     waiting = asyncio.ensure_future(
-        kit.call(methods.JOB_LIST, m.Query(min_query_index=first.index, max_query_time_ns=10_000_000_000))
+        kit.call(api.JOB_LIST, api.Query(min_query_index=first.index, max_query_time_ns=10_000_000_000))
     )
     await kit.settled(registered.eval_id)
     await kit.run(make_job("another"))
     answer = await asyncio.wait_for(waiting, 10)
     assert answer.index > first.index
     late = asyncio.ensure_future(
-        kit.call(methods.JOB_LIST, m.Query(min_query_index=10**9, max_query_time_ns=50_000_000))
+        kit.call(api.JOB_LIST, api.Query(min_query_index=10**9, max_query_time_ns=50_000_000))
     )
     assert (await asyncio.wait_for(late, 5)).index < 10**9
-    forever = asyncio.ensure_future(kit.call(methods.JOB_LIST, m.Query(min_query_index=10**9)))
+    forever = asyncio.ensure_future(kit.call(api.JOB_LIST, api.Query(min_query_index=10**9)))
     await cancelled(forever)
 
 
@@ -394,12 +391,12 @@ async def test_ids_by_prefix(kit: Kit) -> None:
     node = await kit.node()
     await kit.run_and_settle(make_job())
     [alloc] = kit.live("web")
-    assert (await kit.call(methods.ALLOC_GET, m.IdQuery(id=alloc.id[:6]))).allocation.id == alloc.id
-    assert (await kit.call(methods.NODE_GET, m.IdQuery(id=node.id[:8]))).node.id == node.id
+    assert (await kit.call(api.ALLOC_GET, api.IdQuery(id=alloc.id[:6]))).allocation.id == alloc.id
+    assert (await kit.call(api.NODE_GET, api.IdQuery(id=node.id[:8]))).node.id == node.id
     with pytest.raises(InvalidInput, match="too short"):
-        await kit.call(methods.ALLOC_GET, m.IdQuery(id=alloc.id[:1]))
+        await kit.call(api.ALLOC_GET, api.IdQuery(id=alloc.id[:1]))
     with pytest.raises(NotFound):
-        await kit.call(methods.ALLOC_GET, m.IdQuery(id="ffffffffff"))
+        await kit.call(api.ALLOC_GET, api.IdQuery(id="ffffffffff"))
 
 
 async def test_a_new_leader_knows_all_work_that_waits(kit: Kit) -> None:

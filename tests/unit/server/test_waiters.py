@@ -8,12 +8,11 @@ from typing import Any
 
 import pytest
 
+from daemon.api import catalog as api
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus
 from daemon.model.scheduler_config import SchedulerConfig
-from daemon.rpc import messages as m
-from daemon.rpc import methods
-from daemon.server.parked import Parked
+from daemon.server.waiters import Waiters
 from daemon.state.changes import Changes
 from tests.support.serverkit import Kit, cancelled, make_job
 
@@ -24,9 +23,9 @@ async def test_a_commit_wakes_no_query_that_it_does_not_concern(
     for job_id in ("web", "other"):
         await kit.run_and_settle(make_job(job_id))
     index = kit.server.context.state.index
-    asked = m.IdQuery(id="other", min_query_index=index)
-    about_others = [asyncio.create_task(kit.call(methods.JOB_GET, asked)) for _ in range(10)]
-    concerned = asyncio.create_task(kit.call(methods.JOB_GET, m.IdQuery(id="web", min_query_index=index)))
+    asked = api.IdQuery(id="other", min_query_index=index)
+    about_others = [asyncio.create_task(kit.call(api.JOB_GET, asked)) for _ in range(10)]
+    concerned = asyncio.create_task(kit.call(api.JOB_GET, api.IdQuery(id="web", min_query_index=index)))
     woken: list[str] = []
     real = kit.server.context.state.job
     await asyncio.sleep(0)
@@ -63,37 +62,39 @@ async def reported(kit: Kit, alloc: Allocation) -> None:
 
 
 async def forbidden(kit: Kit, alloc: Allocation) -> None:
-    request = m.NodeEligibilityRequest(node_id=alloc.node_id, eligibility="ineligible")
-    await kit.call(methods.NODE_ELIGIBILITY, request)
+    request = api.NodeEligibilityRequest(node_id=alloc.node_id, eligibility="ineligible")
+    await kit.call(api.NODE_ELIGIBILITY, request)
 
 
 async def scaled(kit: Kit, alloc: Allocation) -> None:
-    await kit.call(methods.JOB_SCALE, m.JobScaleRequest(job_id="web", group="g", message="only a note"))
+    await kit.call(api.JOB_SCALE, api.JobScaleRequest(job_id="web", group="g", message="only a note"))
 
 
 async def configured(kit: Kit, alloc: Allocation) -> None:
-    request = m.SchedulerConfigRequest(scheduler_config=SchedulerConfig(memory_oversubscription_enabled=True))
-    await kit.call(methods.SCHEDULER_SET_CONFIG, request)
+    request = api.SchedulerConfigRequest(
+        scheduler_config=SchedulerConfig(memory_oversubscription_enabled=True)
+    )
+    await kit.call(api.SCHEDULER_SET_CONFIG, request)
 
 
 @pytest.mark.parametrize(
     ("method", "query", "act"),
     [
-        (methods.JOB_LIST, lambda alloc: m.JobListRequest, changed),
-        (methods.JOB_GET, lambda alloc: {"id": "web"}, changed),
-        (methods.JOB_SCALE_STATUS, lambda alloc: {"id": "web"}, scaled),
-        (methods.EVAL_LIST, lambda alloc: m.EvalListRequest, changed),
-        (methods.ALLOC_LIST, lambda alloc: m.AllocListRequest, changed),
-        (methods.ALLOC_GET, lambda alloc: {"id": alloc.id}, reported),
-        (methods.NODE_LIST, lambda alloc: m.Query, forbidden),
-        (methods.NODE_GET, lambda alloc: {"id": alloc.node_id}, forbidden),
-        (methods.SCHEDULER_GET_CONFIG, lambda alloc: m.Query, configured),
+        (api.JOB_LIST, lambda alloc: api.JobListRequest, changed),
+        (api.JOB_GET, lambda alloc: {"id": "web"}, changed),
+        (api.JOB_SCALE_STATUS, lambda alloc: {"id": "web"}, scaled),
+        (api.EVAL_LIST, lambda alloc: api.EvalListRequest, changed),
+        (api.ALLOC_LIST, lambda alloc: api.AllocListRequest, changed),
+        (api.ALLOC_GET, lambda alloc: {"id": alloc.id}, reported),
+        (api.NODE_LIST, lambda alloc: api.Query, forbidden),
+        (api.NODE_GET, lambda alloc: {"id": alloc.node_id}, forbidden),
+        (api.SCHEDULER_GET_CONFIG, lambda alloc: api.Query, configured),
     ],
 )
 async def test_every_query_wakes_for_its_own_change(kit: Kit, method: Any, query: Any, act: Act) -> None:
     alloc = await prepared(kit)
     asked = query(alloc)
-    kind, fields = (m.IdQuery, asked) if isinstance(asked, dict) else (asked, {})
+    kind, fields = (api.IdQuery, asked) if isinstance(asked, dict) else (asked, {})
     before = await kit.call(method, kind(**fields))
     parked = asyncio.create_task(kit.call(method, kind(**fields, min_query_index=before.index)))
     await kit.until("it to be parked", lambda: kit.server.context.parked._waiting)
@@ -103,7 +104,7 @@ async def test_every_query_wakes_for_its_own_change(kit: Kit, method: Any, query
 
 
 async def test_a_new_state_wakes_everybody_and_time_does_at_last() -> None:
-    parked = Parked()
+    parked = Waiters()
     waits = [asyncio.create_task(parked.wait([topic], 60)) for topic in ("jobs", ("allocs", "a"))]
     await asyncio.sleep(0)
     parked.observe(Changes(5, 5, reset=True))

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from daemon.model.base import encode
 from daemon.model.enums import TaskStateName
 from daemon.model.tasks import TaskEvent, TaskState
-from daemon.node.runner import words
+from daemon.node.runner import task_events
 from daemon.state.allocs import task_packing
 from daemon.state.allocs.task_packing import pack_states, unpack_states
 
@@ -39,7 +39,11 @@ def test_any_states_come_back_whole(found):
 
 def test_a_running_task_takes_few_bytes():
     """Millions of them are kept; the words of the nodes are in the dictionary."""
-    said = (words.received(NOW_NS), words.setup(NOW_NS + 5_000_000), words.started(NOW_NS + 9_000_000))
+    said = (
+        task_events.received(NOW_NS),
+        task_events.setup(NOW_NS + 5_000_000),
+        task_events.started(NOW_NS + 9_000_000),
+    )
     state = TaskState(state=TaskStateName.RUNNING, started_at_ns=NOW_NS + 9_000_000, events=said)
     assert len(pack_states({"web": state})) < 50
 

@@ -9,10 +9,10 @@ from contextlib import asynccontextmanager
 import pytest
 from textual.widgets import TextArea
 
+from daemon.api.views import KnownServer
 from daemon.cli.settings import Settings
 from daemon.rpc.address import Address
-from daemon.rpc.calls.views import KnownServer
-from daemon.rpc.listener import Listener
+from daemon.rpc.transport.listener import Listener
 from daemon.server.config import ServerConfig
 from daemon.server.views.watching import Views
 from tests.support.serverkit import Kit, make_job

@@ -8,7 +8,7 @@ import os
 
 import pytest
 
-from daemon.jobspec.sources import read_source
+from daemon.jobspec.artifact_source import read_source
 from daemon.model.artifact import Artifact
 from daemon.node.artifacts.cache import Cache, key_of
 from plugins.folder import Folder

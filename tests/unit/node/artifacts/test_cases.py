@@ -14,7 +14,7 @@ import pytest
 
 from daemon.fetch.compression import zstd
 from daemon.model.artifact import Artifact
-from daemon.node.artifacts.hand import ArtifactTrouble
+from daemon.node.runner.hooks.artifacts import ArtifactTrouble
 from plugins.driver import Capabilities
 from tests.support.artifactkit import a_node, mode_of, tarball
 from tests.support.webkit import Answer, Web, git_server, repository, serving

@@ -15,9 +15,9 @@ import pytest
 
 from daemon.model.artifact import Artifact
 from daemon.model.errors import InvalidInput
-from daemon.node.artifacts.hand import ArtifactTrouble
 from daemon.node.artifacts.staging import Inspection, leaves
 from daemon.node.disk.command import make_executable
+from daemon.node.runner.hooks.artifacts import ArtifactTrouble
 from plugins.driver import Capabilities
 from plugins.folder import Folder
 from tests.support.artifactkit import EXEC, a_node, mode_of, tarball

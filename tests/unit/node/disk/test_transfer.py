@@ -9,12 +9,12 @@ import stat
 import pytest
 from msgspec.structs import replace
 
+from daemon.api.disks import DiskPage, DiskPiece, Position, ReadDiskRequest
 from daemon.model.errors import NotFound, Unavailable
 from daemon.model.policies import EphemeralDisk
 from daemon.node import migration
 from daemon.node.disk import transfer
 from daemon.node.disk.layout import AllocLayout
-from daemon.rpc.calls.disks import DiskPage, DiskPiece, Position, ReadDiskRequest
 from plugins import alloc_user
 from tests.support.nodekit import Server, make_agent, make_job, running, until
 

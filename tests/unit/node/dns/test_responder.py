@@ -17,12 +17,12 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
+from daemon.api.templates import Found, SourcesResponse
 from daemon.model.service import Health, ServiceInstance
 from daemon.model.template import Template
+from daemon.node.dns import lookup, responder, upstream
+from daemon.node.dns.zone import INSTANCES_MAX, BadQuery, Question
 from daemon.node.identity import Identity
-from daemon.node.names import lookup, responder, upstream
-from daemon.node.names.zone import INSTANCES_MAX, BadQuery, Question
-from daemon.rpc.calls.sources import Found, SourcesResponse
 from tests.support.nodekit import Server, running, until
 from tests.support.own_network import HERE, ask, needs_networks, neighbour, own_network, run
 from tests.system.node.test_bridge_networks import bridged, isolated, script, wait_for_output

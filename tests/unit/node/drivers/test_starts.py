@@ -13,7 +13,7 @@ from daemon.model.alloc import Allocation
 from daemon.model.policies import ReschedulePolicy
 from daemon.model.tasks import EventType, TaskState
 from daemon.node.drivers.starts import EndedAgent, StartMarks, Starts
-from daemon.node.runner import words
+from daemon.node.runner import task_events
 from daemon.scheduler.reconcile.reschedule import due_at_ns
 from tests import ROOT
 from tests.support.nodekit import until
@@ -106,7 +106,7 @@ async def test_a_power_cut_is_no_drivers_fault_and_a_second_end_is(tmp_path):
 
 def test_what_ended_an_agent_is_not_tried_on_the_next_node():
     def failed(**facts):
-        event = words.driver_failure(1, "no", **facts)
+        event = task_events.driver_failure(1, "no", **facts)
         assert event.type == EventType.DRIVER_FAILURE
         states = {"web": TaskState(failed=True, events=(event,))}
         return Allocation(

@@ -10,8 +10,8 @@ from daemon.model.policies import SECOND
 from daemon.model.service import Check, CheckRestart, Health
 from daemon.node.services import probe, prober
 from daemon.node.services.checks import Checks
-from daemon.node.services.offers import Watched
 from daemon.node.services.probes import Probe, Result
+from daemon.node.services.registrations import Watched
 
 GOOD, BAD = Result(good=True, code=200), Result(good=False, code=503, output="no database")
 PROBE = Probe(type="http", host="127.0.0.1", port=1, interval_s=2, timeout_s=1)

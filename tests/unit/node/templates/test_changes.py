@@ -16,9 +16,10 @@ from daemon.model.template import Identity, Secret
 from daemon.node.disk import memory
 from daemon.node.disk.layout import AllocLayout
 from daemon.node.runner import last_lines
-from daemon.node.templates import files, hand
-from daemon.node.templates.given import black_out
-from daemon.node.templates.identities import Identities
+from daemon.node.runner.hooks import templates as hand
+from daemon.node.runner.hooks.identity import IdentityHook
+from daemon.node.templates import files
+from daemon.node.templates.delivered import black_out
 from daemon.node.templates.render import _missing
 from tests.support.nodekit import make_job, make_task, running, until
 from tests.unit.node.runner.hooks.test_templates import VARIABLE, Sources, events, template
@@ -255,7 +256,7 @@ async def test_each_token_is_renewed_at_its_own_time(tmp_path):
         return {"short": "a", "long": "b"}
 
     def agent():
-        return Identities(AllocLayout(tmp_path, "id"), "web", sign, random.Random(1), lambda: now_ns)
+        return IdentityHook(AllocLayout(tmp_path, "id"), "web", sign, random.Random(1), lambda: now_ns)
 
     renew_ns = {}
     await agent().renew((short, long), None, renew_ns)

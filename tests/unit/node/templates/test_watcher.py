@@ -7,12 +7,12 @@ import asyncio
 import pytest
 
 from daemon.aio.signal import Signal
+from daemon.api.templates import Found, SourceKind, SourcesResponse
 from daemon.model.errors import Unavailable
 from daemon.model.variable import Variable
 from daemon.node.identity import Identity
-from daemon.node.templates import feed
-from daemon.node.templates.feed import Feed, Key, Reader
-from daemon.rpc.calls.sources import Found, SourceKind, SourcesResponse
+from daemon.node.templates import watcher
+from daemon.node.templates.watcher import Key, Reader, Watcher
 from tests.support.nodekit import until
 
 KINDS = (SourceKind.VARIABLE, SourceKind.VARIABLES)
@@ -45,7 +45,7 @@ class Servers:
 class Node:
     def __init__(self, kind):
         self.servers = Servers()
-        self.feed = Feed(Identity(node_id="n", secret_id="s"), self.servers, lambda: 0)
+        self.feed = Watcher(Identity(node_id="n", secret_id="s"), self.servers, lambda: 0)
         self.key = Key(kind, "default", "p", ("job",))
 
     def reader(self, alloc_id):
@@ -63,7 +63,7 @@ class Node:
 
 @pytest.fixture(params=KINDS)
 async def node(request, monkeypatch):
-    monkeypatch.setattr(feed, "_PAUSE_S", 0)
+    monkeypatch.setattr(watcher, "_PAUSE_S", 0)
     node = Node(request.param)
     running = asyncio.ensure_future(node.feed.run())
     yield node

@@ -21,10 +21,10 @@ from plugins.configblock import check, check_type, decode
 from plugins.docker_driver.config import DockerConfig
 from plugins.exec_driver.config import ExecConfig, ExecPluginConfig
 from plugins.hosts.calls import Description
-from plugins.hosts.chatter import Chatter
 from plugins.hosts.descriptions import descriptions, findings
 from plugins.hosts.driver import HostedDriver
 from plugins.hosts.hosts import Hosts
+from plugins.hosts.output import PluginOutput
 from plugins.hosts.schema import Schema, describe, type_of, unreadable
 from plugins.manager import PluginManager, installed_points
 from plugins.raw_exec.driver import RawExecDriver
@@ -182,7 +182,7 @@ async def test_a_flood_of_output_is_cut_short(caplog):
     stream = asyncio.StreamReader()
     stream.feed_data(b"".join(b"WARNING line %d\n" % number for number in range(500)) + b"x" * 5000)
     stream.feed_eof()
-    chatter = Chatter(QUIET)
+    chatter = PluginOutput(QUIET)
     with caplog.at_level(logging.INFO):
         await chatter.read(stream)
     assert caplog.messages[0] == "line 0" and len(caplog.messages) < 110

@@ -16,19 +16,19 @@ from pathlib import Path
 import pytest
 import zmq
 
+from daemon.api import catalog as api
+from daemon.api.access import Identity, Role
 from daemon.consensus.sockets import RaftSockets
 from daemon.model.errors import InvalidInput, PermissionDenied, Unavailable
-from daemon.rpc import doorstep, methods, silence
-from daemon.rpc import messages as m
-from daemon.rpc.access import Role, Standing
 from daemon.rpc.address import parse_address
-from daemon.rpc.blocking import Connection
 from daemon.rpc.client import Client
 from daemon.rpc.cluster_key import ClusterSecrets, derive, new_cluster_key, operator_keys
 from daemon.rpc.dispatch import Caller, Dispatcher
 from daemon.rpc.keys import Kind, key_text, write_private
-from daemon.rpc.listener import Judge, Listener
-from daemon.rpc.security import Credentials, Gate, connect, judge, operator_credentials, public_key
+from daemon.rpc.sync_client import Connection
+from daemon.rpc.transport import idle_timeout, preauth_limit
+from daemon.rpc.transport.curve import Credentials, Gate, connect, judge, operator_credentials, public_key
+from daemon.rpc.transport.listener import Judge, Listener
 
 ANY = parse_address("tcp://127.0.0.1:0")
 
@@ -45,15 +45,15 @@ class Server:
     def __init__(self, cluster: ClusterSecrets, judge: Judge | None = None) -> None:
         self.callers: list[Caller] = []
         dispatcher = Dispatcher()
-        dispatcher.serve(methods.STATUS_LEADER, self.leader)
-        dispatcher.serve(methods.AGENT_SELF, self.hang)
+        dispatcher.serve(api.STATUS_LEADER, self.leader)
+        dispatcher.serve(api.AGENT_SELF, self.hang)
         self.listener = Listener(dispatcher, credentials=cluster.credentials, judge=judge)
 
-    async def leader(self, request: m.Query, caller: Caller) -> m.LeaderResponse:
+    async def leader(self, request: api.Query, caller: Caller) -> api.LeaderResponse:
         self.callers.append(caller)
-        return m.LeaderResponse(leader=self.listener.address)
+        return api.LeaderResponse(leader=self.listener.address)
 
-    async def hang(self, request: m.Query, caller: Caller) -> m.AgentSelfResponse:
+    async def hang(self, request: api.Query, caller: Caller) -> api.AgentSelfResponse:
         await asyncio.Event().wait()
         raise AssertionError
 
@@ -87,7 +87,7 @@ def cluster() -> ClusterSecrets:
 
 
 async def ask(client: Client, timeout_s: float = 5) -> str:
-    return (await client.call(methods.STATUS_LEADER, m.Query(), timeout_s=timeout_s)).leader
+    return (await client.call(api.STATUS_LEADER, api.Query(), timeout_s=timeout_s)).leader
 
 
 async def test_servers_know_each_other_by_the_cluster_key(cluster: ClusterSecrets) -> None:
@@ -99,7 +99,7 @@ async def test_servers_know_each_other_by_the_cluster_key(cluster: ClusterSecret
 
 async def test_the_judge_decides_what_a_key_is(cluster: ClusterSecrets) -> None:
     node, other = pair(cluster), pair(cluster)
-    known = {node.public: Standing(Role.OPERATOR)}
+    known = {node.public: Identity(Role.OPERATOR)}
     async with serving(cluster, known.get) as server:
         async with calling(server, credentials=node) as client:
             await ask(client)
@@ -126,7 +126,7 @@ async def test_without_keys_nobody_gets_in(cluster: ClusterSecrets) -> None:
 
 async def test_a_key_that_is_taken_away_ends_the_connection(cluster: ClusterSecrets) -> None:
     node, other = pair(cluster), pair(cluster)
-    known = {key.public: Standing(Role.OPERATOR) for key in (node, other)}
+    known = {key.public: Identity(Role.OPERATOR) for key in (node, other)}
     async with serving(cluster, known.get) as server:
         async with (
             calling(server, credentials=node) as client,
@@ -134,8 +134,8 @@ async def test_a_key_that_is_taken_away_ends_the_connection(cluster: ClusterSecr
         ):
             await ask(client)
             await ask(bystander)
-            call = asyncio.ensure_future(client.call(methods.AGENT_SELF, m.Query(), timeout_s=60))
-            standing = asyncio.ensure_future(bystander.call(methods.AGENT_SELF, m.Query(), timeout_s=60))
+            call = asyncio.ensure_future(client.call(api.AGENT_SELF, api.Query(), timeout_s=60))
+            standing = asyncio.ensure_future(bystander.call(api.AGENT_SELF, api.Query(), timeout_s=60))
             await asyncio.sleep(0)
             del known[node.public]
             server.listener.review(frozenset({node.public}))
@@ -149,14 +149,14 @@ async def test_a_key_that_is_taken_away_ends_the_connection(cluster: ClusterSecr
 
 async def test_what_a_key_is_may_change_while_it_speaks(cluster: ClusterSecrets) -> None:
     node = pair(cluster)
-    known = {node.public: Standing(Role.STRANGER)}
+    known = {node.public: Identity(Role.STRANGER)}
     async with serving(cluster, known.get) as server, calling(server, credentials=node) as client:
         with pytest.raises(PermissionDenied, match="nobody knows this key"):
             await ask(client)
-        known[node.public] = Standing(Role.OPERATOR)
+        known[node.public] = Identity(Role.OPERATOR)
         server.listener.review()
         await ask(client)
-        known[node.public] = Standing(Role.NODE, "n1")
+        known[node.public] = Identity(Role.NODE, "n1")
         server.listener.review((node.public,))
         with pytest.raises(PermissionDenied, match="speaks for its node only"):
             await ask(client)
@@ -183,7 +183,7 @@ async def test_the_next_server_is_taken_when_one_dies(cluster: ClusterSecrets) -
         async with calling(one, two, "127.0.0.1:1", credentials=cluster.credentials) as client:
             first = await ask(client)
             dying, other = (one, two) if first == one.listener.address else (two, one)
-            call = asyncio.ensure_future(client.call(methods.AGENT_SELF, m.Query(), timeout_s=60))
+            call = asyncio.ensure_future(client.call(api.AGENT_SELF, api.Query(), timeout_s=60))
             await asyncio.sleep(0.01)
             await dying.listener.close()
             with pytest.raises(Unavailable):
@@ -197,7 +197,7 @@ async def test_a_handler_that_is_slow_to_end_keeps_nobody_from_the_next_server(
 ) -> None:
     begun, may_end = asyncio.Event(), asyncio.Event()
 
-    async def stubborn(request: m.Query, caller: Caller) -> m.LeaderResponse:
+    async def stubborn(request: api.Query, caller: Caller) -> api.LeaderResponse:
         begun.set()
         try:
             await asyncio.Event().wait()
@@ -206,7 +206,7 @@ async def test_a_handler_that_is_slow_to_end_keeps_nobody_from_the_next_server(
         raise AssertionError
 
     mine = Dispatcher()
-    mine.serve(methods.STATUS_LEADER, stubborn)
+    mine.serve(api.STATUS_LEADER, stubborn)
     async with serving(cluster) as one, serving(cluster) as two:
         addresses = [parse_address(server.listener.address) for server in (one, two)]
         client = Client(addresses, mine, credentials=cluster.credentials)
@@ -215,7 +215,7 @@ async def test_a_handler_that_is_slow_to_end_keeps_nobody_from_the_next_server(
         used = one if first == one.listener.address else two
         peer = used.listener.peer(used.callers[0].peer)
         assert peer is not None
-        back = asyncio.ensure_future(peer.call(methods.STATUS_LEADER, m.Query()))
+        back = asyncio.ensure_future(peer.call(api.STATUS_LEADER, api.Query()))
         await asyncio.wait_for(begun.wait(), 5)
         await used.listener.close()
         async with asyncio.timeout(10):
@@ -261,7 +261,7 @@ async def test_a_peer_that_leaves_is_noticed_and_its_calls_end(cluster: ClusterS
 async def test_a_chosen_routing_id_gives_nothing_of_anothers(cluster: ClusterSecrets) -> None:
     """A peer that claims the id of one that has left is judged by its own key."""
     node, thief = pair(cluster), pair(cluster)
-    known = {node.public: Standing(Role.OPERATOR), thief.public: Standing(Role.STRANGER)}
+    known = {node.public: Identity(Role.OPERATOR), thief.public: Identity(Role.STRANGER)}
     async with serving(cluster, known.get) as server:
         context, answers = zmq.Context(), []
         for credentials in (node, thief):
@@ -355,7 +355,7 @@ async def test_hostile_bytes_harm_no_one_else(cluster: ClusterSecrets) -> None:
 async def test_what_a_stranger_sends_harms_no_one(cluster: ClusterSecrets) -> None:
     """Behind the handshake: frames of any shape and number, headers that are nearly right."""
     stranger = pair(cluster)
-    known = {stranger.public: Standing(Role.STRANGER), cluster.credentials.public: Standing(Role.SERVER)}
+    known = {stranger.public: Identity(Role.STRANGER), cluster.credentials.public: Identity(Role.SERVER)}
     dice = random.Random(8)
     header = b"\x96\x01\xc3\x01\xadStatus.Leader\xcd\x13\x88\x01"
     async with (
@@ -388,10 +388,10 @@ def key_file(tmp_path: Path, cluster: ClusterSecrets) -> Iterator[Path]:
 async def test_commands_tell_a_wrong_key_from_nobody(cluster: ClusterSecrets, key_file: Path) -> None:
     def call(address: str, **more: object) -> str:
         with Connection.open(address, environment={}, **more) as connection:  # type: ignore[arg-type]
-            return connection.call(methods.STATUS_LEADER, m.Query()).leader
+            return connection.call(api.STATUS_LEADER, api.Query()).leader
 
     operator = public_key(operator_keys(cluster).operator[0])
-    async with serving(cluster, {operator: Standing(Role.OPERATOR)}.get) as server:
+    async with serving(cluster, {operator: Identity(Role.OPERATOR)}.get) as server:
         address = server.listener.address
         assert await asyncio.to_thread(call, address, key_file=str(key_file)) == address
         with pytest.raises(PermissionDenied, match="ENCAMP_KEY_FILE"):
@@ -446,32 +446,32 @@ async def test_a_friend_may_send_much_at_once(
     cluster: ClusterSecrets, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Its first message is larger than any handshake, and on its way while the doorstep is looked at."""
-    monkeypatch.setattr(doorstep, "LOOK_S", 0.001)
+    monkeypatch.setattr(preauth_limit, "LOOK_S", 0.001)
     async with serving(cluster) as server, calling(server, credentials=cluster.credentials) as client:
-        large = m.Query(prefix="x" * (48 << 20))
-        answer = await client.call(methods.STATUS_LEADER, large, timeout_s=30)
+        large = api.Query(prefix="x" * (48 << 20))
+        answer = await client.call(api.STATUS_LEADER, large, timeout_s=30)
         assert answer.leader == server.listener.address
 
 
 async def test_a_key_that_nobody_knows_sends_its_name_and_no_more(cluster: ClusterSecrets) -> None:
     node = pair(cluster)
     async with (
-        serving(cluster, lambda key: Standing(Role.STRANGER)) as server,
+        serving(cluster, lambda key: Identity(Role.STRANGER)) as server,
         calling(server, credentials=node) as client,
     ):
         with pytest.raises(PermissionDenied, match="is refused"):
             await ask(client)
         with pytest.raises(Unavailable, match="lost"):
-            await client.call(methods.STATUS_LEADER, m.Query(prefix="x" * 100_000), timeout_s=5)
+            await client.call(api.STATUS_LEADER, api.Query(prefix="x" * 100_000), timeout_s=5)
     assert not server.callers
 
 
 async def test_a_node_that_falls_silent_is_gone_and_comes_back(
     cluster: ClusterSecrets, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(silence, "SILENT_S", 0.3)
+    monkeypatch.setattr(idle_timeout, "SILENT_S", 0.3)
     node, operator = pair(cluster), pair(cluster)
-    known = {node.public: Standing(Role.NODE, "n1"), operator.public: Standing(Role.OPERATOR)}
+    known = {node.public: Identity(Role.NODE, "n1"), operator.public: Identity(Role.OPERATOR)}
     gone: list[str] = []
     async with serving(cluster, known.get) as server:
         server.listener.on_gone = lambda caller: gone.append(caller.node_id)
@@ -498,9 +498,9 @@ async def test_a_node_that_falls_silent_is_gone_and_comes_back(
 
 
 async def test_any_other_caller_that_falls_silent_is_gone_later(cluster, monkeypatch) -> None:
-    monkeypatch.setattr(silence, "IDLE_S", 0.3)
+    monkeypatch.setattr(idle_timeout, "IDLE_S", 0.3)
     operator, gone = pair(cluster), asyncio.Event()
-    async with serving(cluster, {operator.public: Standing(Role.OPERATOR)}.get) as server:
+    async with serving(cluster, {operator.public: Identity(Role.OPERATOR)}.get) as server:
         server.listener.on_gone = lambda caller: gone.set()
         async with calling(server, credentials=operator) as client:
             await ask(client)

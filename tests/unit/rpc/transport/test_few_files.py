@@ -13,26 +13,26 @@ from tests import ROOT
 CHILD = """
     import asyncio, os, resource, socket
 
-    from daemon.rpc import messages as m, methods
+    from daemon.api import catalog as api
     from daemon.rpc.address import parse_address
     from daemon.rpc.client import Client
     from daemon.rpc.dispatch import Dispatcher
-    from daemon.rpc.listener import Listener
+    from daemon.rpc.transport.listener import Listener
 
     async def leader(request, caller):
-        return m.LeaderResponse(leader="here")
+        return api.LeaderResponse(leader="here")
 
     async def ask(address):
         client = Client([parse_address(address)])
         await client.start()
         try:
-            return (await client.call(methods.STATUS_LEADER, m.Query(), timeout_s=10)).leader
+            return (await client.call(api.STATUS_LEADER, api.Query(), timeout_s=10)).leader
         finally:
             await client.close()
 
     async def main():
         dispatcher = Dispatcher()
-        dispatcher.serve(methods.STATUS_LEADER, leader)
+        dispatcher.serve(api.STATUS_LEADER, leader)
         listener = Listener(dispatcher)
         port = int((await listener.start(parse_address("tcp://127.0.0.1:0"))).rpartition(":")[2])
         crowd = await asyncio.create_subprocess_exec("python3", "-c", CROWD, str(port), stdout=-1, stdin=-1)

@@ -7,8 +7,8 @@ import asyncio
 import pytest
 import zmq
 
-from daemon.rpc import pump as pump_module
-from daemon.rpc.pump import Pump
+from daemon.rpc.transport import pump as pump_module
+from daemon.rpc.transport.pump import Pump
 
 
 class Sockets:

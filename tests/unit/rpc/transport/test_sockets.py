@@ -11,16 +11,15 @@ from pathlib import Path
 
 import pytest
 
+from daemon.api import catalog as api
 from daemon.model.errors import DeadlineExceeded, InvalidInput, NotFound, Unavailable
-from daemon.rpc import messages as m
-from daemon.rpc import methods
 from daemon.rpc.address import Address, candidates, parse_address
-from daemon.rpc.blocking import Connection
 from daemon.rpc.client import Client
 from daemon.rpc.dispatch import Caller, Dispatcher
 from daemon.rpc.frames import STREAM_CREDIT, Header, Kind
-from daemon.rpc.listener import Listener
 from daemon.rpc.stream import Stream
+from daemon.rpc.sync_client import Connection
+from daemon.rpc.transport.listener import Listener
 
 
 class World:
@@ -32,28 +31,28 @@ class World:
         self.sent = 0
         self.word = "here"
         dispatcher = Dispatcher()
-        dispatcher.serve(methods.STATUS_LEADER, self.leader)
-        dispatcher.serve(methods.JOB_GET, self.missing)
-        dispatcher.serve(methods.AGENT_SELF, self.hang)
-        dispatcher.serve_stream(methods.FS_LOGS, self.logs)
-        dispatcher.serve_stream(methods.ALLOC_EXEC, self.echo)
+        dispatcher.serve(api.STATUS_LEADER, self.leader)
+        dispatcher.serve(api.JOB_GET, self.missing)
+        dispatcher.serve(api.AGENT_SELF, self.hang)
+        dispatcher.serve_stream(api.FS_LOGS, self.logs)
+        dispatcher.serve_stream(api.ALLOC_EXEC, self.echo)
         self.listener = Listener(dispatcher)
 
-    async def leader(self, request: m.Query, caller: Caller) -> m.LeaderResponse:
+    async def leader(self, request: api.Query, caller: Caller) -> api.LeaderResponse:
         self.callers.append(caller)
-        return m.LeaderResponse(leader=self.word, index=7)
+        return api.LeaderResponse(leader=self.word, index=7)
 
-    async def missing(self, request: m.IdQuery, caller: Caller) -> m.JobResponse:
+    async def missing(self, request: api.IdQuery, caller: Caller) -> api.JobResponse:
         raise NotFound(f"no job {request.id!r}", id=request.id)
 
-    async def hang(self, request: m.Query, caller: Caller) -> m.AgentSelfResponse:
+    async def hang(self, request: api.Query, caller: Caller) -> api.AgentSelfResponse:
         try:
             await asyncio.Event().wait()
         finally:
             self.cancelled.set()
         raise AssertionError
 
-    async def logs(self, request: m.LogsRequest, stream: Stream, caller: Caller) -> None:
+    async def logs(self, request: api.LogsRequest, stream: Stream, caller: Caller) -> None:
         try:
             for number in range(request.offset):
                 await stream.send(b"%d" % number)
@@ -63,7 +62,7 @@ class World:
         finally:
             self.cancelled.set()
 
-    async def echo(self, request: m.ExecRequest, stream: Stream, caller: Caller) -> None:
+    async def echo(self, request: api.ExecRequest, stream: Stream, caller: Caller) -> None:
         while (data := await stream.recv()) is not None:
             await stream.send(data)
         stream.end()
@@ -86,37 +85,37 @@ async def client(world: World) -> AsyncIterator[Client]:
 
 
 async def test_a_call_is_answered(world: World, client: Client) -> None:
-    answer = await client.call(methods.STATUS_LEADER, m.Query())
+    answer = await client.call(api.STATUS_LEADER, api.Query())
     assert (answer.leader, answer.index) == ("here", 7)
     assert world.callers[0].transport == "tcp"
 
 
 async def test_an_error_arrives_as_its_class(client: Client) -> None:
     with pytest.raises(NotFound, match="no job 'x'") as caught:
-        await client.call(methods.JOB_GET, m.IdQuery(id="x"))
+        await client.call(api.JOB_GET, api.IdQuery(id="x"))
     assert caught.value.details == {"id": "x"}
 
 
 async def test_a_deadline_ends_the_call_on_both_sides(world: World, client: Client) -> None:
     with pytest.raises(DeadlineExceeded, match=r"Agent\.Self"):
-        await client.call(methods.AGENT_SELF, m.Query(), timeout_s=0.05)
+        await client.call(api.AGENT_SELF, api.Query(), timeout_s=0.05)
     await asyncio.wait_for(world.cancelled.wait(), 5)
 
 
 async def test_an_unserved_method_is_refused(client: Client) -> None:
     with pytest.raises(NotFound, match=r"does not serve Node\.List"):
-        await client.call(methods.NODE_LIST, m.Query())
+        await client.call(api.NODE_LIST, api.Query())
 
 
 async def test_a_thousand_calls_at_once(client: Client) -> None:
-    calls = [client.call(methods.STATUS_LEADER, m.Query(), timeout_s=30) for _ in range(1000)]
+    calls = [client.call(api.STATUS_LEADER, api.Query(), timeout_s=30) for _ in range(1000)]
     answers = await asyncio.gather(*calls)
     assert {answer.leader for answer in answers} == {"here"}
 
 
 async def test_a_slow_reader_slows_the_writer(world: World, client: Client) -> None:
-    request = m.LogsRequest(id="a", task="t", offset=500)
-    async with client.stream(methods.FS_LOGS, request) as stream:
+    request = api.LogsRequest(id="a", task="t", offset=500)
+    async with client.stream(api.FS_LOGS, request) as stream:
         first = await asyncio.wait_for(stream.recv(), 5)
         for _ in range(50):
             await asyncio.sleep(0.001)
@@ -155,22 +154,20 @@ async def test_a_large_answer_on_a_slow_line_is_no_silence(world: World) -> None
         client = Client(parse_address(f"tcp://127.0.0.1:{line.sockets[0].getsockname()[1]}"))
         await client.start()
         try:
-            answer = await client.call(methods.STATUS_LEADER, m.Query(), timeout_s=20)
+            answer = await client.call(api.STATUS_LEADER, api.Query(), timeout_s=20)
             assert answer.leader == world.word
         finally:
             await client.close()
 
 
 async def test_leaving_a_stream_cancels_its_handler(world: World, client: Client) -> None:
-    async with client.stream(
-        methods.FS_LOGS, m.LogsRequest(id="a", task="t", offset=1, follow=True)
-    ) as stream:
+    async with client.stream(api.FS_LOGS, api.LogsRequest(id="a", task="t", offset=1, follow=True)) as stream:
         assert await asyncio.wait_for(stream.recv(), 5) == b"0"
     await asyncio.wait_for(world.cancelled.wait(), 5)
 
 
 async def test_a_stream_goes_both_ways(client: Client) -> None:
-    async with client.stream(methods.ALLOC_EXEC, m.ExecRequest(id="a", task="t", command=("x",))) as stream:
+    async with client.stream(api.ALLOC_EXEC, api.ExecRequest(id="a", task="t", command=("x",))) as stream:
         got = []
         for number in range(200):
             await stream.send(b"%d" % number)
@@ -181,26 +178,26 @@ async def test_a_stream_goes_both_ways(client: Client) -> None:
 
 
 async def test_the_server_calls_its_caller_back(world: World) -> None:
-    async def stats(request: m.Query, caller: Caller) -> m.LeaderResponse:
-        return m.LeaderResponse(leader="the node")
+    async def stats(request: api.Query, caller: Caller) -> api.LeaderResponse:
+        return api.LeaderResponse(leader="the node")
 
     mine = Dispatcher()
-    mine.serve(methods.STATUS_LEADER, stats)
+    mine.serve(api.STATUS_LEADER, stats)
     client = Client(parse_address(world.listener.address), mine)
     await client.start()
     try:
-        await client.call(methods.STATUS_LEADER, m.Query())
+        await client.call(api.STATUS_LEADER, api.Query())
         peer = world.listener.peer(world.callers[0].peer)
         assert peer is not None
-        answer = await peer.call(methods.STATUS_LEADER, m.Query())
+        answer = await peer.call(api.STATUS_LEADER, api.Query())
         assert answer.leader == "the node"
     finally:
         await client.close()
 
 
 async def test_a_lost_server_fails_the_calls_in_flight(world: World, client: Client) -> None:
-    call = asyncio.ensure_future(client.call(methods.AGENT_SELF, m.Query(), timeout_s=60))
-    await client.call(methods.STATUS_LEADER, m.Query())
+    call = asyncio.ensure_future(client.call(api.AGENT_SELF, api.Query(), timeout_s=60))
+    await client.call(api.STATUS_LEADER, api.Query())
     await world.listener.close()
     with pytest.raises(Unavailable):
         await asyncio.wait_for(call, 10)
@@ -228,7 +225,7 @@ async def test_a_server_that_is_slow_to_accept_gets_more_time(monkeypatch: pytes
     client = Client(Address("tcp", f"127.0.0.1:{slow.sockets[0].getsockname()[1]}"), ready_s=10.0)
     await client.start()
     try:
-        assert (await client.call(methods.STATUS_LEADER, m.Query())).leader == "here"
+        assert (await client.call(api.STATUS_LEADER, api.Query())).leader == "here"
     finally:
         await client.close()
         slow.close()
@@ -238,7 +235,7 @@ async def test_a_server_that_is_slow_to_accept_gets_more_time(monkeypatch: pytes
 async def test_calls_that_come_while_a_listener_closes_are_turned_away_quietly(
     world: World, client: Client, caplog: pytest.LogCaptureFixture
 ) -> None:
-    calls = [asyncio.ensure_future(client.call(methods.STATUS_LEADER, m.Query())) for _ in range(2000)]
+    calls = [asyncio.ensure_future(client.call(api.STATUS_LEADER, api.Query())) for _ in range(2000)]
     await asyncio.wait(calls, return_when=asyncio.FIRST_COMPLETED)
     await world.listener.close()
     await client.close()
@@ -247,26 +244,26 @@ async def test_calls_that_come_while_a_listener_closes_are_turned_away_quietly(
 
 
 async def test_garbage_is_dropped(world: World, client: Client) -> None:
-    await client.call(methods.STATUS_LEADER, m.Query())
+    await client.call(api.STATUS_LEADER, api.Query())
     for parts in ([b"x", b"y"], [b""], [b"\xc1" * 100, b"", b"z"], [os.urandom(200), os.urandom(200)]):
         client._link._pumps[-1].send(parts)
-    assert (await client.call(methods.STATUS_LEADER, m.Query())).leader == "here"
+    assert (await client.call(api.STATUS_LEADER, api.Query())).leader == "here"
 
 
 async def test_the_blocking_client(world: World) -> None:
     def use() -> list[bytes]:
         with Connection.open(world.listener.address) as connection:
-            assert connection.call(methods.STATUS_LEADER, m.Query()).leader == "here"
+            assert connection.call(api.STATUS_LEADER, api.Query()).leader == "here"
             with pytest.raises(NotFound):
-                connection.call(methods.JOB_GET, m.IdQuery(id="x"))
+                connection.call(api.JOB_GET, api.IdQuery(id="x"))
             with pytest.raises(DeadlineExceeded):
-                connection.call(methods.AGENT_SELF, m.Query(), timeout_s=0.05)
+                connection.call(api.AGENT_SELF, api.Query(), timeout_s=0.05)
             frames = []
-            with connection.stream(methods.FS_LOGS, m.LogsRequest(id="a", task="t", offset=300)) as stream:
+            with connection.stream(api.FS_LOGS, api.LogsRequest(id="a", task="t", offset=300)) as stream:
                 while (data := stream.recv(10)) is not None:
                     frames.append(data)
             with connection.stream(
-                methods.ALLOC_EXEC, m.ExecRequest(id="a", task="t", command=("x",))
+                api.ALLOC_EXEC, api.ExecRequest(id="a", task="t", command=("x",))
             ) as stream:
                 stream.send(b"hello")
                 ready, fds = stream.poll([], 5)
@@ -295,7 +292,7 @@ async def test_an_ipc_socket_is_private_and_removed(tmp_path: Path) -> None:
     try:
         assert stat.S_IMODE(path.stat().st_mode) == 0o600
         with await asyncio.to_thread(Connection.open, f"ipc://{path}") as connection:
-            answer = await asyncio.to_thread(connection.call, methods.STATUS_LEADER, m.Query())
+            answer = await asyncio.to_thread(connection.call, api.STATUS_LEADER, api.Query())
         assert answer.leader == "here"
         assert world.callers[0].transport == "ipc"
     finally:
@@ -343,7 +340,7 @@ def test_the_order_in_which_an_agent_is_looked_for() -> None:
 
 
 async def test_an_overrun_of_credit_ends_the_connection(world: World, client: Client) -> None:
-    async with client.stream(methods.ALLOC_EXEC, m.ExecRequest(id="a", task="t", command=("x",))) as stream:
+    async with client.stream(api.ALLOC_EXEC, api.ExecRequest(id="a", task="t", command=("x",))) as stream:
         await stream.send(b"x")
         for _ in range(1000):
             client._link.peer._send(Header(Kind.DATA, True, stream._call_id), b"flood")

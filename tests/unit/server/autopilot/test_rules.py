@@ -6,11 +6,11 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from daemon.consensus.standing import Standing
+from daemon.consensus.peer_status import PeerStatus
 from daemon.model.autopilot import AutopilotConfig
 from daemon.model.base import NS_PER_S
 from daemon.model.server import ServerRecord
-from daemon.server.cluster.autopilot import (
+from daemon.server.autopilot.rules import (
     Autopilot,
     Forget,
     Promote,
@@ -46,9 +46,9 @@ class Servers:
     present: frozenset[str] = frozenset()
     left: frozenset[str] = frozenset()
 
-    def seen(self) -> list[Standing]:
+    def seen(self) -> list[PeerStatus]:
         return [
-            Standing(id_, "", each.is_voter, id_ == "a", each.silence_s, 1000 - each.lag, 1)
+            PeerStatus(id_, "", each.is_voter, id_ == "a", each.silence_s, 1000 - each.lag, 1)
             for id_, each in sorted(self.members.items())
         ]
 
@@ -193,7 +193,7 @@ def test_the_level_is_what_the_oldest_member_reads_whether_it_votes_or_not() -> 
 
 
 def test_a_member_that_has_not_said_what_it_reads_holds_the_level() -> None:
-    members = [Standing(id_, "", True, id_ == "a", 0.0, 10, 1) for id_ in "ab"]
+    members = [PeerStatus(id_, "", True, id_ == "a", 0.0, 10, 1) for id_ in "ab"]
     records = {"a": ServerRecord(id="a", feature_level=2)}
     assert Autopilot().look(Sight(0.0, members, records, 10, 1, AutopilotConfig())) is None
     records["b"] = ServerRecord(id="b", feature_level=2)
@@ -204,7 +204,7 @@ def test_records_of_who_is_no_member_are_forgotten_but_not_while_it_joins() -> N
     autopilot = Autopilot()
 
     def look(now_s: float) -> Step | None:
-        members = [Standing("a", "", True, True, 0.0, 10, 1)]
+        members = [PeerStatus("a", "", True, True, 0.0, 10, 1)]
         records = {"a": ServerRecord(id="a"), "b": ServerRecord(id="b")}
         return autopilot.look(Sight(now_s, members, records, 10, 1, AutopilotConfig()))
 

@@ -9,12 +9,11 @@ from collections.abc import AsyncIterator
 
 import pytest
 
+from daemon.api import catalog as api
+from daemon.api.access import Role
 from daemon.model.base import encode
 from daemon.model.errors import EncampError, Unavailable
 from daemon.model.key import EnrolledKey, KeyRole
-from daemon.rpc import messages as m
-from daemon.rpc import methods
-from daemon.rpc.access import Role
 from daemon.rpc.dispatch import Caller
 from daemon.state.commands.base import SCHEMA
 from daemon.state.commands.keys import KeyEnrol
@@ -30,7 +29,7 @@ async def network() -> AsyncIterator[Network]:
 
 
 async def node(host: Host, name: str = "n1") -> None:
-    await host.call(methods.NODE_REGISTER, m.NodeRegisterRequest(node=make_node(name)))
+    await host.call(api.NODE_REGISTER, api.NodeRegisterRequest(node=make_node(name)))
 
 
 async def placed(host: Host, job_id: str) -> int:
@@ -43,12 +42,12 @@ async def test_any_server_answers_any_request(network: Network) -> None:
     leader = await network.leader()
     for number, host in enumerate(hosts):
         await node(host, f"n{number}")
-        await host.call(methods.JOB_REGISTER, m.JobRegisterRequest(job=make_job(f"job-{number}")))
-        jobs = await host.call(methods.JOB_LIST, m.JobListRequest())
+        await host.call(api.JOB_REGISTER, api.JobRegisterRequest(job=make_job(f"job-{number}")))
+        jobs = await host.call(api.JOB_LIST, api.JobListRequest())
         assert [job.id for job in jobs.jobs] == [f"job-{n}" for n in range(number + 1)]
         assert await placed(host, f"job-{number}") == 1
     addresses = {
-        (await host.call(methods.STATUS_LEADER, m.Query())).leader for host in hosts if host is not leader
+        (await host.call(api.STATUS_LEADER, api.Query())).leader for host in hosts if host is not leader
     }
     assert addresses == {leader.name}
 
@@ -57,16 +56,16 @@ async def test_leadership_moves_and_work_goes_on(network: Network) -> None:
     hosts = await network.three()
     old = await network.leader()
     await node(old)
-    await old.call(methods.JOB_REGISTER, m.JobRegisterRequest(job=make_job("one")))
+    await old.call(api.JOB_REGISTER, api.JobRegisterRequest(job=make_job("one")))
     old.is_cut = True
     new = await network.leader(but=old)
     other = next(host for host in hosts if host not in (old, new))
-    await other.call(methods.JOB_REGISTER, m.JobRegisterRequest(job=make_job("two")))
+    await other.call(api.JOB_REGISTER, api.JobRegisterRequest(job=make_job("two")))
     assert await placed(other, "two") == 1
     # who is cut off does not answer as if nothing had happened, but tells what it knows when asked for that
     with pytest.raises(EncampError):
-        await asyncio.wait_for(old.call(methods.JOB_LIST, m.JobListRequest()), 20)
-    stale = await old.call(methods.JOB_LIST, m.JobListRequest(allow_stale=True))
+        await asyncio.wait_for(old.call(api.JOB_LIST, api.JobListRequest()), 20)
+    stale = await old.call(api.JOB_LIST, api.JobListRequest(allow_stale=True))
     assert [job.id for job in stale.jobs] == ["one"]
     assert not stale.known_leader and stale.last_contact_ns > 0
     old.is_cut = False
@@ -82,8 +81,8 @@ async def test_who_waits_for_a_frozen_leader_is_served_by_the_next(network: Netw
     state = other.server.context.state
     await until("all to know each other's version", lambda: state.feature_level == SCHEMA)
     old.is_cut = old.is_frozen = True
-    request = m.JobRegisterRequest(job=make_job("one"))
-    await asyncio.wait_for(other.call(methods.JOB_REGISTER, request), 8)
+    request = api.JobRegisterRequest(job=make_job("one"))
+    await asyncio.wait_for(other.call(api.JOB_REGISTER, request), 8)
 
 
 async def test_two_of_three_gone_is_no_leader(network: Network) -> None:
@@ -93,7 +92,7 @@ async def test_two_of_three_gone_is_no_leader(network: Network) -> None:
     for host in hosts:
         host.is_cut = host is not left
     with pytest.raises(Unavailable, match=r"no leader: .*2 of the 3 servers must be up"):
-        await left.call(methods.JOB_REGISTER, m.JobRegisterRequest(job=make_job("one")))
+        await left.call(api.JOB_REGISTER, api.JobRegisterRequest(job=make_job("one")))
 
 
 async def test_a_node_that_has_enrolled_gets_in_without_a_leader(network: Network) -> None:
@@ -105,11 +104,11 @@ async def test_a_node_that_has_enrolled_gets_in_without_a_leader(network: Networ
     await until("the key", lambda: left.server.context.state.keys.get(key.id))
     for host in hosts:
         host.is_cut = host is not left
-    request = encode(m.KeyEnrolRequest(key=key.id, node_id="n1"))
+    request = encode(api.KeyEnrolRequest(key=key.id, node_id="n1"))
     known = Caller(role=Role.NODE, key=key.id, node_id="n1")
-    await asyncio.wait_for(left.dispatcher.call(methods.KEY_ENROL.name, request, known), 5)
+    await asyncio.wait_for(left.dispatcher.call(api.KEY_ENROL.name, request, known), 5)
     with pytest.raises(Unavailable, match="no leader"):
-        await left.dispatcher.call(methods.KEY_ENROL.name, request, Caller(role=Role.STRANGER, key=key.id))
+        await left.dispatcher.call(api.KEY_ENROL.name, request, Caller(role=Role.STRANGER, key=key.id))
 
 
 async def test_a_server_that_was_away_gets_what_it_missed(network: Network) -> None:
@@ -117,7 +116,7 @@ async def test_a_server_that_was_away_gets_what_it_missed(network: Network) -> N
     leader = await network.leader()
     away = next(host for host in hosts if host is not leader)
     await away.server.close()
-    await leader.call(methods.JOB_REGISTER, m.JobRegisterRequest(job=make_job("one")))
+    await leader.call(api.JOB_REGISTER, api.JobRegisterRequest(job=make_job("one")))
     away.server = away._server()
     await away.start()
     await until("the job", lambda: away.server.context.state.job("default", "one"))
@@ -131,7 +130,7 @@ async def test_a_survivor_of_an_old_cluster_is_joined_and_none_founded_beside_it
 ) -> None:
     old = await network.host("a", bootstrap_expect=1)
     await network.leader()
-    await old.call(methods.JOB_REGISTER, m.JobRegisterRequest(job=make_job("one")))
+    await old.call(api.JOB_REGISTER, api.JobRegisterRequest(job=make_job("one")))
     names = ("a", "b", "c")
     new = [await network.host(name, retry_join=names, bootstrap_expect=3) for name in names[1:]]
     for host in new:
@@ -143,9 +142,9 @@ async def test_a_removed_server_stays_outside(network: Network) -> None:
     hosts = await network.three()
     leader = await network.leader()
     other = next(host for host in hosts if host is not leader)
-    request = m.ServerRegisterRequest(server=other.server.formation._record, cluster_id="another")
+    request = api.ServerRegisterRequest(server=other.server.formation._record, cluster_id="another")
     with pytest.raises(EncampError, match="is of cluster another"):
-        await leader.call(methods.SERVER_REGISTER, request)
+        await leader.call(api.SERVER_REGISTER, request)
 
 
 @pytest.mark.slow
@@ -159,7 +158,7 @@ async def test_workers_of_those_who_follow_evaluate_for_the_leader(network: Netw
     own = next(name for name in pool.workers if "/" not in name)
     os.kill(leader.server.workers.pid(own), signal.SIGSTOP)
     for number in range(8):
-        await leader.call(methods.JOB_REGISTER, m.JobRegisterRequest(job=make_job(f"job-{number}")))
+        await leader.call(api.JOB_REGISTER, api.JobRegisterRequest(job=make_job(f"job-{number}")))
     state = leader.server.context.state
     await until(
         "most to be placed",

@@ -8,8 +8,8 @@ import pytest
 
 from daemon.model.server import ServerRecord
 from daemon.server.cluster.directory import Directory
-from daemon.server.cluster.pool import Pool
-from daemon.server.cluster.presence import tags_of
+from daemon.server.cluster.gossip_pool import GossipPool
+from daemon.server.cluster.member import tags_of
 from daemon.server.config import ServerConfig
 from gossip import Member, Status
 
@@ -40,7 +40,7 @@ def server_at(name, place):
 
 def make_directory(*, gossips):
     """The directory of a server that heard of others in three ways."""
-    pool = Pool(None, None, None, ME, tuple, None)
+    pool = GossipPool(None, None, None, ME, tuple, None)
     if gossips:
         pool._gossip = Gossips(
             [(ME, Status.ALIVE), (server_at("moved", 3), Status.ALIVE), (server_at("dead", 3), Status.FAILED)]

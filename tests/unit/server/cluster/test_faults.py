@@ -10,11 +10,10 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
+from daemon.api import catalog as api
 from daemon.model.autopilot import AutopilotConfig
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import Conflict, EncampError, InvalidInput, Unavailable
-from daemon.rpc import messages as m
-from daemon.rpc import methods
 from tests.support.clusterkit import Host, Network, until
 from tests.support.serverkit import make_job
 
@@ -31,7 +30,7 @@ async def network() -> AsyncIterator[Network]:
 
 
 async def run_job(host: Host, name: str) -> None:
-    await host.call(methods.JOB_REGISTER, m.JobRegisterRequest(job=make_job(name)))
+    await host.call(api.JOB_REGISTER, api.JobRegisterRequest(job=make_job(name)))
 
 
 def jobs(host: Host) -> set[str]:
@@ -76,13 +75,13 @@ async def test_a_server_removed_while_it_was_away_is_told_and_returns_as_a_new_o
     old_id = away.id
     away.is_cut = True
     await until("it to count as failed", lambda: _silence_s(leader, away) > 5)
-    await leader.call(methods.RAFT_REMOVE_PEER, m.PeerRequest(id=away.id))
+    await leader.call(api.RAFT_REMOVE_PEER, api.PeerRequest(id=away.id))
     away.is_cut = False
     verdict = await until("it to be told", lambda: away.server.lookout.verdict)
     assert "was removed from its cluster" in verdict and "move its data_dir away" in verdict
     with pytest.raises(Unavailable, match="move its data_dir away"):
-        await away.call(methods.JOB_LIST, m.JobListRequest())
-    await leader.call(methods.AUTOPILOT_SET_CONFIG, m.AutopilotConfigRequest(config=QUICK))
+        await away.call(api.JOB_LIST, api.JobListRequest())
+    await leader.call(api.AUTOPILOT_SET_CONFIG, api.AutopilotConfigRequest(config=QUICK))
     await start_anew(away)
     assert away.id != old_id
     await until("its vote", lambda: away.id in voters(leader) and len(voters(leader)) == 3)
@@ -108,7 +107,7 @@ async def test_no_write_is_lost_when_leadership_is_handed_over_under_load(
     writers = [asyncio.create_task(write(number)) for number in range(6)]
     for _ in range(3):
         leader = await network.leader()
-        await leader.call(methods.RAFT_TRANSFER, m.PeerRequest())
+        await leader.call(api.RAFT_TRANSFER, api.PeerRequest())
     await asyncio.gather(*writers)
     assert len(taken) > 30
     for host in hosts:
@@ -135,7 +134,7 @@ async def test_a_server_that_cannot_read_an_entry_stops_there_and_says_what_to_d
     assert "not skipped" in str(fault) and "Start the version of encamp that wrote it" in str(fault)
     await run_job(leader, "two")
     assert jobs(old) == set()
-    stale = await old.call(methods.JOB_LIST, m.JobListRequest(allow_stale=True))
+    stale = await old.call(api.JOB_LIST, api.JobListRequest(allow_stale=True))
     assert stale.jobs == ()
     await old.restart()  # as the right version
     await until("what it missed", lambda: jobs(old) == {"one", "two"})
@@ -146,7 +145,7 @@ async def test_a_wiped_disk_is_a_new_server_and_the_old_one_makes_way(
 ) -> None:
     hosts = await network.three(tmp_path)
     leader = await network.leader()
-    await leader.call(methods.AUTOPILOT_SET_CONFIG, m.AutopilotConfigRequest(config=QUICK))
+    await leader.call(api.AUTOPILOT_SET_CONFIG, api.AutopilotConfigRequest(config=QUICK))
     await run_job(leader, "one")
     wiped = next(host for host in hosts if host is not leader)
     old_id = wiped.id
@@ -161,17 +160,17 @@ async def test_one_of_three_goes_on_alone_and_the_others_are_told(network: Netwo
     leader = await network.leader()
     await run_job(leader, "one")
     with pytest.raises(Conflict, match="nothing has to be recovered"):
-        await leader.call(methods.OPERATOR_RECOVER, m.RecoverRequest(confirmed=True))
+        await leader.call(api.OPERATOR_RECOVER, api.RecoverRequest(confirmed=True))
     left, *lost = (host for host in hosts if host is not leader)
     await until("the job", lambda: jobs(left) == {"one"})
     lost.append(leader)
     for host in lost:
         host.is_cut = True
     await until("the leader to be missed", lambda: left.log.silence_s > 3)
-    found = await left.call(methods.OPERATOR_RECOVER, m.RecoverRequest())
+    found = await left.call(api.OPERATOR_RECOVER, api.RecoverRequest())
     assert not found.replaces and left.log.cluster_id == leader.log.cluster_id
     assert {server.name for server in found.servers if server.status == "alive"} == {left.name}
-    done = await left.call(methods.OPERATOR_RECOVER, m.RecoverRequest(confirmed=True))
+    done = await left.call(api.OPERATOR_RECOVER, api.RecoverRequest(confirmed=True))
     assert done.replaces == leader.log.cluster_id != done.cluster_id
     await until("it to lead", lambda: left.leads)
     await run_job(left, "two")
@@ -179,7 +178,7 @@ async def test_one_of_three_goes_on_alone_and_the_others_are_told(network: Netwo
     lost[0].is_cut = False
     verdict = await until("it to be told", lambda: lost[0].server.lookout.verdict)
     assert f"has gone on as cluster {done.cluster_id}" in verdict
-    await left.call(methods.AUTOPILOT_SET_CONFIG, m.AutopilotConfigRequest(config=QUICK))
+    await left.call(api.AUTOPILOT_SET_CONFIG, api.AutopilotConfigRequest(config=QUICK))
     await start_anew(lost[0])
     await until("it to have all", lambda: jobs(lost[0]) == {"one", "two"})
     await until("its vote", lambda: voters(left) == {left.id, lost[0].id})
@@ -205,7 +204,7 @@ async def test_recovery_is_refused_where_another_server_knows_more(network: Netw
     await until("no leader", lambda: behind.log.silence_s > 3 and ahead.log.silence_s > 3)
     behind.is_cut = False
     with pytest.raises(Conflict, match=f"server {ahead.name} is alive and knows more"):
-        await behind.call(methods.OPERATOR_RECOVER, m.RecoverRequest(confirmed=True))
+        await behind.call(api.OPERATOR_RECOVER, api.RecoverRequest(confirmed=True))
 
 
 def _silence_s(leader: Host, other: Host) -> float:
@@ -216,13 +215,13 @@ async def test_a_request_waits_until_a_new_leader_has_its_services(network: Netw
     hosts = await network.three()
     old = await network.leader()
     await until("all to vote", lambda: all(len(voters(host)) == 3 for host in hosts))
-    await old.call(methods.VARIABLE_PUT, m.VariablePutRequest(path="first", items={"a": "b"}))
+    await old.call(api.VARIABLE_PUT, api.VariablePutRequest(path="first", items={"a": "b"}))
     others = [host for host in hosts if host is not old]
     async with others[0].server._turning, others[1].server._turning:
         old.is_cut = True
         new = await until("an election", lambda: next((host for host in others if host.log.is_leader), None))
-        request = m.VariablePutRequest(path="second", items={"a": "b"})
-        writing = asyncio.ensure_future(new.call(methods.VARIABLE_PUT, request))
+        request = api.VariablePutRequest(path="second", items={"a": "b"})
+        writing = asyncio.ensure_future(new.call(api.VARIABLE_PUT, request))
         done, _ = await asyncio.wait([writing], timeout=0.2)
         assert not done
     assert (await writing).index

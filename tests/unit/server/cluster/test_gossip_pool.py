@@ -8,8 +8,8 @@ from types import SimpleNamespace
 from daemon.aio.scope import Scope
 from daemon.aio.signal import Signal
 from daemon.model.server import ServerRecord
+from daemon.server.cluster.gossip_pool import GossipPool
 from daemon.server.cluster.peers import Peers
-from daemon.server.cluster.pool import Pool
 from tests.support.nodekit import until
 
 
@@ -44,7 +44,7 @@ class SlowGossip:
 async def test_what_changes_while_the_gossip_starts_is_told():
     log = SimpleNamespace(cluster_id="", is_leader=False, fault=None, changed=Signal())
     gossip = SlowGossip(log)
-    pool = Pool(gossip.make, log, Peers(None, None), ServerRecord(id="me"), "global", tuple)
+    pool = GossipPool(gossip.make, log, Peers(None, None), ServerRecord(id="me"), "global", tuple)
     async with Scope("test") as scope:
         scope.spawn(pool.run(), "pool")
         await until(lambda: gossip.tags.get("cluster") == "c1" and "leader" in gossip.tags)

@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.model.server import ServerRecord
-from daemon.server.cluster.presence import (
+from daemon.server.cluster.member import (
     health_of,
     objection,
     objection_across,

@@ -7,10 +7,9 @@ from collections.abc import AsyncIterator
 import pytest
 from msgspec.structs import replace
 
+from daemon.api import catalog as api
 from daemon.model.errors import Unavailable
 from daemon.model.job import Job, Task
-from daemon.rpc import messages as m
-from daemon.rpc import methods
 from tests.support.clusterkit import Network, until
 from tests.support.newer import newer
 from tests.support.serverkit import make_job
@@ -38,10 +37,10 @@ async def test_a_block_that_one_server_does_not_know_is_refused_by_all(network: 
         state = network.hosts[name].server.context.state
         await until("the servers", lambda state=state: len(state.servers()) == 3)
         with pytest.raises(Unavailable, match=r"kill_signal was not written.*finish the upgrade of server c"):
-            await network.hosts[name].call(methods.JOB_REGISTER, m.JobRegisterRequest(job=asking()))
+            await network.hosts[name].call(api.JOB_REGISTER, api.JobRegisterRequest(job=asking()))
         assert network.hosts[name].server.context.state.job("default", "web") is None
         # what everybody knows is taken meanwhile
-        await network.hosts[name].call(methods.JOB_REGISTER, m.JobRegisterRequest(job=make_job(name)))
+        await network.hosts[name].call(api.JOB_REGISTER, api.JobRegisterRequest(job=make_job(name)))
 
 
 async def test_it_is_taken_once_the_last_server_is_upgraded(network: Network) -> None:
@@ -55,7 +54,7 @@ async def test_it_is_taken_once_the_last_server_is_upgraded(network: Network) ->
         state = network.hosts[name].server.context.state
         await until("the level", lambda state=state: state.feature_level == 2)
     leader = await network.leader()
-    request = m.JobRegisterRequest(job=asking())
-    await network.hosts["a"].call(methods.JOB_REGISTER, request)
+    request = api.JobRegisterRequest(job=asking())
+    await network.hosts["a"].call(api.JOB_REGISTER, request)
     stored = await until("the job", lambda: leader.server.context.state.job("default", "web"))
     assert stored is not None and replace(stored.task_groups[0].tasks[0]).kill_signal == "SIGINT"

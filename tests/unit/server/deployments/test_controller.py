@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from daemon.api import catalog as api
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
 from daemon.model.deployment import Deployment
@@ -14,9 +15,7 @@ from daemon.model.errors import Conflict, InvalidInput, NotFound, Unavailable
 from daemon.model.job import Job
 from daemon.model.policies import ReschedulePolicy, UpdateStrategy
 from daemon.model.resources import Resources
-from daemon.rpc import messages as m
-from daemon.rpc import methods
-from daemon.server.deployments.watcher import ROUND_S
+from daemon.server.deployments.controller import ROUND_S
 from daemon.state.commands import DeploymentStatusUpdate
 from tests.support.serverkit import Kit, make_job
 
@@ -191,12 +190,12 @@ async def test_promoting_by_hand_lets_the_rest_roll(kit):
     await kit.run_and_settle(web(cpu=200, canary=1))
     row = latest(kit)
     with pytest.raises(InvalidInput, match="0 healthy canaries of 1"):
-        await kit.call(methods.DEPLOYMENT_PROMOTE, m.DeploymentPromoteRequest(deployment_id=row.id, all=True))
+        await kit.call(api.DEPLOYMENT_PROMOTE, api.DeploymentPromoteRequest(deployment_id=row.id, all=True))
     await kit.report(node, of_version(kit, 1)[0], ClientStatus.RUNNING, healthy=True)
     with pytest.raises(InvalidInput, match="which groups"):
-        await kit.call(methods.DEPLOYMENT_PROMOTE, m.DeploymentPromoteRequest(deployment_id=row.id))
-    request = m.DeploymentPromoteRequest(deployment_id=row.id[:8], groups=("g",))
-    answer = await kit.call(methods.DEPLOYMENT_PROMOTE, request)
+        await kit.call(api.DEPLOYMENT_PROMOTE, api.DeploymentPromoteRequest(deployment_id=row.id))
+    request = api.DeploymentPromoteRequest(deployment_id=row.id[:8], groups=("g",))
+    answer = await kit.call(api.DEPLOYMENT_PROMOTE, request)
     await kit.settled(answer.eval_id)
     await all_healthy(kit, node, 1, until=DeploymentStatus.SUCCESSFUL)
     assert {alloc.job_version for alloc in kit.live("web")} == {1}
@@ -206,12 +205,12 @@ async def test_a_paused_rollout_waits_and_begins_its_clock_anew(kit):
     await kit.node()
     await kit.run_and_settle(web(progress_deadline_ns=2 * NS_PER_S, healthy_deadline_ns=1))
     row = latest(kit)
-    await kit.call(methods.DEPLOYMENT_PAUSE, m.DeploymentPauseRequest(deployment_id=row.id, pause=True))
+    await kit.call(api.DEPLOYMENT_PAUSE, api.DeploymentPauseRequest(deployment_id=row.id, pause=True))
     with pytest.raises(Conflict, match="already paused"):
-        await kit.call(methods.DEPLOYMENT_PAUSE, m.DeploymentPauseRequest(deployment_id=row.id, pause=True))
+        await kit.call(api.DEPLOYMENT_PAUSE, api.DeploymentPauseRequest(deployment_id=row.id, pause=True))
     assert latest(kit).task_groups["g"].require_progress_by_ns == 0
-    resume = m.DeploymentPauseRequest(deployment_id=row.id, pause=False)
-    answer = await kit.call(methods.DEPLOYMENT_PAUSE, resume)
+    resume = api.DeploymentPauseRequest(deployment_id=row.id, pause=False)
+    answer = await kit.call(api.DEPLOYMENT_PAUSE, resume)
     assert answer.eval_id
     await reached(kit, DeploymentStatus.FAILED, 0)
 
@@ -222,19 +221,19 @@ async def test_failing_and_judging_by_hand(kit):
     await kit.run_and_settle(web(cpu=200, auto_revert=True, health_check="manual"))
     row = latest(kit)
     fresh = of_version(kit, 1)[0]
-    good = m.DeploymentHealthRequest(deployment_id=row.id, healthy_allocation_ids=(fresh.id,))
-    await kit.call(methods.DEPLOYMENT_HEALTH, good)
+    good = api.DeploymentHealthRequest(deployment_id=row.id, healthy_allocation_ids=(fresh.id,))
+    await kit.call(api.DEPLOYMENT_HEALTH, good)
     assert latest(kit).task_groups["g"].healthy_allocs == 1
-    answer = await kit.call(methods.DEPLOYMENT_FAIL, m.DeploymentFailRequest(deployment_id=row.id))
+    answer = await kit.call(api.DEPLOYMENT_FAIL, api.DeploymentFailRequest(deployment_id=row.id))
     assert answer.reverted_job_version == 0
     await kit.settled(answer.eval_id)
-    listed = await kit.call(methods.JOB_DEPLOYMENTS, m.IdQuery(id="web"))
+    listed = await kit.call(api.JOB_DEPLOYMENTS, api.IdQuery(id="web"))
     assert [each.job_version for each in listed.deployments] == [2, 1, 0]
-    newest = await kit.call(methods.JOB_LATEST_DEPLOYMENT, m.IdQuery(id="web"))
+    newest = await kit.call(api.JOB_LATEST_DEPLOYMENT, api.IdQuery(id="web"))
     assert newest.deployment.job_version == 2
-    mine = await kit.call(methods.DEPLOYMENT_ALLOCS, m.IdQuery(id=row.id))
+    mine = await kit.call(api.DEPLOYMENT_ALLOCS, api.IdQuery(id=row.id))
     assert fresh.id in [each.id for each in mine.allocations]
-    failed = await kit.call(methods.DEPLOYMENT_LIST, m.DeploymentListRequest(status="failed"))
+    failed = await kit.call(api.DEPLOYMENT_LIST, api.DeploymentListRequest(status="failed"))
     assert [each.id for each in failed.deployments] == [row.id]
 
 
@@ -247,12 +246,12 @@ async def test_a_revert_goes_back_without_canaries(kit):
     state = kit.server.context.state
     with pytest.raises(Conflict, match="enforcing version 7"):
         await kit.call(
-            methods.JOB_REVERT, m.JobRevertRequest(job_id="web", job_version=0, enforce_prior_version=7)
+            api.JOB_REVERT, api.JobRevertRequest(job_id="web", job_version=0, enforce_prior_version=7)
         )
     for version, error in ((2, InvalidInput), (9, NotFound)):
         with pytest.raises(error):
-            await kit.call(methods.JOB_REVERT, m.JobRevertRequest(job_id="web", job_version=version))
-    answer = await kit.call(methods.JOB_REVERT, m.JobRevertRequest(job_id="web", job_version=1))
+            await kit.call(api.JOB_REVERT, api.JobRevertRequest(job_id="web", job_version=version))
+    answer = await kit.call(api.JOB_REVERT, api.JobRevertRequest(job_id="web", job_version=1))
     assert answer.version == 3
     await kit.settled(answer.eval_id)
     assert state.job("default", "web").task_groups[0].tasks[0].resources.cpu == 200
@@ -263,9 +262,9 @@ async def test_a_revert_goes_back_without_canaries(kit):
 async def test_tags_keep_versions_and_jobs(kit):
     await kit.node()
     await kit.run_and_settle(web())
-    tagged = await kit.call(methods.JOB_TAG, m.JobTagRequest(job_id="web", name="good", description="d"))
+    tagged = await kit.call(api.JOB_TAG, api.JobTagRequest(job_id="web", name="good", description="d"))
     assert (tagged.version, tagged.tag.name) == (0, "good")
-    await kit.call(methods.JOB_STABLE, m.JobStableRequest(job_id="web", job_version=0))
+    await kit.call(api.JOB_STABLE, api.JobStableRequest(job_id="web", job_version=0))
     assert versions(kit) == [(0, True)]
-    gone = await kit.call(methods.JOB_TAG, m.JobTagRequest(job_id="web", name="good", unset=True))
+    gone = await kit.call(api.JOB_TAG, api.JobTagRequest(job_id="web", name="good", unset=True))
     assert gone.tag is None

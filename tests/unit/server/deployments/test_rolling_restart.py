@@ -5,14 +5,14 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
+from daemon.api.templates import NODE_TURN, TurnRequest
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus, TaskStateName
 from daemon.model.policies import SECOND, UpdateStrategy
 from daemon.model.service import Health, ServiceInstance
 from daemon.model.tasks import TaskState
-from daemon.rpc.calls.sources import NODE_TURN, TurnRequest
 from daemon.server.config import ServerConfig
-from daemon.server.turns import is_well, may_restart
+from daemon.server.deployments.rolling_restart import is_well, may_restart
 from tests.support.serverkit import Kit, make_job
 
 UPDATE = UpdateStrategy(max_parallel=2, min_healthy_time_ns=10 * SECOND)

@@ -9,15 +9,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from daemon.api import catalog as api
 from daemon.model.alloc import Allocation, AllocHealth, DesiredTransition
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import ClientStatus, DesiredStatus, Eligibility, JobType, NodeStatus
 from daemon.model.errors import Conflict, EncampError
 from daemon.model.node import DrainStrategy, Node
 from daemon.model.policies import EphemeralDisk, MigrateStrategy, UpdateStrategy
-from daemon.rpc import messages as m
-from daemon.rpc import methods
-from daemon.server.drains import END, MOVE, Step, step, to_move
+from daemon.server.drain.rules import END, MOVE, Step, step, to_move
 from daemon.state import commands as c
 from tests.support.serverkit import Kit, make_job
 from tests.support.state_factory import World, alloc, job
@@ -322,9 +321,9 @@ def test_a_draining_node_that_registers_again_goes_on_draining() -> None:
 # ---- a whole server ----
 
 
-async def drain(kit: Kit, node: Node, deadline_s: float = 3600, **how: Any) -> m.NodeDrainResponse:
-    spec = m.DrainSpec(deadline_ns=int(deadline_s * NS_PER_S), **how)
-    return await kit.call(methods.NODE_DRAIN, m.NodeDrainRequest(node_id=node.id, drain_spec=spec))
+async def drain(kit: Kit, node: Node, deadline_s: float = 3600, **how: Any) -> api.NodeDrainResponse:
+    spec = api.DrainSpec(deadline_ns=int(deadline_s * NS_PER_S), **how)
+    return await kit.call(api.NODE_DRAIN, api.NodeDrainRequest(node_id=node.id, drain_spec=spec))
 
 
 def stored(kit: Kit, node: Node) -> Node:
@@ -373,7 +372,7 @@ async def test_a_drain_moves_a_service_step_by_step_and_never_below_what_migrate
     with pytest.raises(EncampError, match="draining"):
         await drain(kit, third)
         await kit.call(
-            methods.NODE_ELIGIBILITY, m.NodeEligibilityRequest(node_id=third.id, eligibility="eligible")
+            api.NODE_ELIGIBILITY, api.NodeEligibilityRequest(node_id=third.id, eligibility="eligible")
         )
 
 
@@ -390,10 +389,8 @@ async def test_batch_work_that_a_drain_forces_out_is_not_run_again(kit: Kit) -> 
     await follow_orders(kit)
     ended = {one.id for one in kit.allocs("work")}
     assert len(ended) == 2
-    await kit.call(
-        methods.NODE_ELIGIBILITY, m.NodeEligibilityRequest(node_id=first.id, eligibility="eligible")
-    )
-    answer = await kit.call(methods.JOB_EVALUATE, m.JobEvaluateRequest(id="work"))
+    await kit.call(api.NODE_ELIGIBILITY, api.NodeEligibilityRequest(node_id=first.id, eligibility="eligible"))
+    answer = await kit.call(api.JOB_EVALUATE, api.JobEvaluateRequest(id="work"))
     await kit.settled(answer.eval_id)
     assert {one.id for one in kit.allocs("work")} == ended
 
@@ -403,12 +400,12 @@ async def test_a_drain_that_is_ended_leaves_what_was_not_moved(kit: Kit) -> None
     await kit.run_and_settle(make_job("web", count=2))
     await follow_orders(kit)
     with pytest.raises(EncampError, match="cannot be made eligible"):
-        spec = m.DrainSpec()
+        spec = api.DrainSpec()
         await kit.call(
-            methods.NODE_DRAIN, m.NodeDrainRequest(node_id=node.id, drain_spec=spec, mark_eligible=True)
+            api.NODE_DRAIN, api.NodeDrainRequest(node_id=node.id, drain_spec=spec, mark_eligible=True)
         )
     await drain(kit, node, ignore_system_jobs=True)
-    await kit.call(methods.NODE_DRAIN, m.NodeDrainRequest(node_id=node.id, mark_eligible=True))
+    await kit.call(api.NODE_DRAIN, api.NodeDrainRequest(node_id=node.id, mark_eligible=True))
     await kit.until("two that run", lambda: len(kit.live("web")) == 2)
     assert stored(kit, node).ready
 
@@ -420,9 +417,9 @@ async def test_what_a_drain_had_yet_to_move_stays_when_it_is_taken_back(kit: Kit
     before = {one.id for one in kit.live("web")}
     await drain(kit, node)
     await kit.until("a mark", lambda: any(one.desired_transition.migrate for one in kit.live("web")))
-    await kit.call(methods.NODE_DRAIN, m.NodeDrainRequest(node_id=node.id, mark_eligible=True))
+    await kit.call(api.NODE_DRAIN, api.NodeDrainRequest(node_id=node.id, mark_eligible=True))
     assert not any(one.desired_transition.migrate for one in kit.live("web"))
     await kit.node("n2")
-    answer = await kit.call(methods.JOB_EVALUATE, m.JobEvaluateRequest(id="web"))
+    answer = await kit.call(api.JOB_EVALUATE, api.JobEvaluateRequest(id="web"))
     await kit.settled(answer.eval_id)
     assert {one.id for one in kit.live("web")} == before

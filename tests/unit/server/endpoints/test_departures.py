@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 
+from daemon.api import catalog as api
+from daemon.api.access import Role
 from daemon.model.enums import NodeStatus
 from daemon.model.write import WriteId
-from daemon.rpc import limits, methods
-from daemon.rpc import messages as m
-from daemon.rpc.access import Role
+from daemon.rpc import timeouts
 from daemon.rpc.dispatch import Caller
 from tests.support.clusterkit import Host, Network, until
 from tests.support.serverkit import make_node
@@ -23,7 +23,7 @@ NODE = make_node("n1")
 @pytest.fixture
 async def network(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Network]:
     """Three servers which think that their nodes are very many: a heartbeat is due every 1000 s."""
-    monkeypatch.setattr(limits, "BEATS_PER_S", 0.001)
+    monkeypatch.setattr(timeouts, "BEATS_PER_S", 0.001)
     network = Network()
     await network.three()
     for host in network.hosts.values():
@@ -38,8 +38,8 @@ def caller(connection: int) -> Caller:
 
 async def beat(host: Host, number: int, connection: int) -> Any:
     last = WriteId(writer="agent", number=number)
-    request = m.NodeHeartbeatRequest(node_id=NODE.id, secret_id=NODE.secret_id, write_id=last)
-    return await host.call(methods.NODE_HEARTBEAT, request, caller(connection))
+    request = api.NodeHeartbeatRequest(node_id=NODE.id, secret_id=NODE.secret_id, write_id=last)
+    return await host.call(api.NODE_HEARTBEAT, request, caller(connection))
 
 
 async def test_a_node_that_leaves_is_down_after_the_expiry_of_a_small_cluster(network: Network) -> None:
@@ -47,7 +47,7 @@ async def test_a_node_that_leaves_is_down_after_the_expiry_of_a_small_cluster(ne
     follower = next(host for host in network.hosts.values() if host is not leader)
     numbers = count(1)
     for host in (follower, leader):
-        await host.call(methods.NODE_REGISTER, m.NodeRegisterRequest(node=NODE))
+        await host.call(api.NODE_REGISTER, api.NodeRegisterRequest(node=NODE))
         beats = leader.server.leader.heartbeats
         beats.expiry_s = 0.5
         answer = await beat(host, next(numbers), connection=7)
@@ -67,7 +67,7 @@ async def test_a_node_that_leaves_is_down_after_the_expiry_of_a_small_cluster(ne
 async def test_a_node_that_has_moved_to_another_server_has_not_left(network: Network) -> None:
     leader = await network.leader()
     former, present = (host for host in network.hosts.values() if host is not leader)
-    await former.call(methods.NODE_REGISTER, m.NodeRegisterRequest(node=NODE))
+    await former.call(api.NODE_REGISTER, api.NodeRegisterRequest(node=NODE))
     await beat(former, 1, connection=7)
     await beat(present, 2, connection=3)
     told: list[str] = []

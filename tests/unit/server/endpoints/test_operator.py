@@ -4,23 +4,22 @@ from __future__ import annotations
 
 import pytest
 
+from daemon.api import catalog as api
 from daemon.model.enums import EvalStatus, JobType
 from daemon.model.errors import Conflict, EncampError, InvalidInput, PermissionDenied
 from daemon.model.resources import Resources
 from daemon.model.scheduler_config import SPREAD, SchedulerConfig
 from daemon.model.scopes import Namespace, NodePool, PoolSchedulerConfig
-from daemon.rpc import messages as m
-from daemon.rpc import methods
 from daemon.state import commands as c
 from daemon.state.state import State
 from tests.support.serverkit import Kit, make_job
 from tests.support.state_factory import World
 
 
-async def set_config(kit: Kit, cas: int | None = None, **settings: object) -> m.SchedulerConfigResponse:
+async def set_config(kit: Kit, cas: int | None = None, **settings: object) -> api.SchedulerConfigResponse:
     config = SchedulerConfig(**settings)  # type: ignore[arg-type]
-    request = m.SchedulerConfigRequest(scheduler_config=config, cas=cas is not None, modify_index=cas or 0)
-    return await kit.call(methods.SCHEDULER_SET_CONFIG, request)
+    request = api.SchedulerConfigRequest(scheduler_config=config, cas=cas is not None, modify_index=cas or 0)
+    return await kit.call(api.SCHEDULER_SET_CONFIG, request)
 
 
 # ---- the state ----
@@ -89,7 +88,7 @@ async def test_two_operators_do_not_undo_each_others_settings(kit: Kit) -> None:
     assert first.updated and first.scheduler_config.modify_index > 0
     with pytest.raises(EncampError, match="somebody has changed them"):
         await set_config(kit, cas=0)
-    read = await kit.call(methods.SCHEDULER_GET_CONFIG, m.Query())
+    read = await kit.call(api.SCHEDULER_GET_CONFIG, api.Query())
     assert read.scheduler_config == first.scheduler_config
 
 
@@ -119,7 +118,7 @@ async def test_registration_can_be_closed_while_jobs_can_still_be_stopped(kit: K
     await set_config(kit, reject_job_registration=True)
     with pytest.raises(PermissionDenied, match="reject_job_registration"):
         await kit.run(make_job())
-    await kit.call(methods.JOB_DEREGISTER, m.JobDeregisterRequest(id="web"))
+    await kit.call(api.JOB_DEREGISTER, api.JobDeregisterRequest(id="web"))
 
 
 @pytest.mark.parametrize(("enabled", "granted"), [(True, 256), (False, 0)])

@@ -6,12 +6,11 @@ from typing import Any
 
 import pytest
 
+from daemon.api import catalog as api
 from daemon.model.deployment import Deployment
 from daemon.model.enums import JobType
 from daemon.model.errors import InvalidInput, NotFound
 from daemon.model.scaling import EVENTS_KEPT, ScalingPolicy
-from daemon.rpc import messages as m
-from daemon.rpc import methods
 from daemon.state import commands as c
 from daemon.state.state import State
 from tests.support.serverkit import Kit, make_job
@@ -96,8 +95,8 @@ async def test_scaling_places_and_stops_and_keeps_to_its_block(kit: Kit) -> None
     group = {"scaling": ScalingPolicy(min=1, max=4)}
     await kit.run_and_settle(make_job("work", type=JobType.BATCH, count=1, group=group))
 
-    async def scale(count: int) -> m.JobScaleResponse:
-        return await kit.call(methods.JOB_SCALE, m.JobScaleRequest(job_id="work", count=count))
+    async def scale(count: int) -> api.JobScaleResponse:
+        return await kit.call(api.JOB_SCALE, api.JobScaleRequest(job_id="work", count=count))
 
     answer = await scale(4)
     await kit.settled(answer.eval_id)
@@ -106,15 +105,15 @@ async def test_scaling_places_and_stops_and_keeps_to_its_block(kit: Kit) -> None
         await scale(5)
     await kit.settled((await scale(2)).eval_id)
     assert len(kit.live("work")) == 2
-    status = await kit.call(methods.JOB_SCALE_STATUS, m.IdQuery(id="work"))
+    status = await kit.call(api.JOB_SCALE_STATUS, api.IdQuery(id="work"))
     assert status.counts == {"g": 2} and [event.count for event in status.events["g"]] == [2, 4]
 
 
 async def test_registering_with_preserved_counts_keeps_what_was_scaled(kit: Kit) -> None:
     job = make_job("work", type=JobType.BATCH, count=1)
     await kit.run(job)
-    await kit.call(methods.JOB_SCALE, m.JobScaleRequest(job_id="work", count=3))
-    await kit.call(methods.JOB_REGISTER, m.JobRegisterRequest(job=job, preserve_counts=True))
+    await kit.call(api.JOB_SCALE, api.JobScaleRequest(job_id="work", count=3))
+    await kit.call(api.JOB_REGISTER, api.JobRegisterRequest(job=job, preserve_counts=True))
     stored = kit.server.context.state.job("default", "work")
     assert stored is not None and (stored.task_groups[0].count, stored.version) == (3, 1)
     await kit.run(job)

@@ -8,6 +8,7 @@ import time
 import pytest
 from msgspec.structs import replace
 
+from daemon.api import catalog as api
 from daemon.model.alloc import AllocHealth
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import ClientStatus
@@ -15,8 +16,6 @@ from daemon.model.errors import InvalidInput, NotFound
 from daemon.model.levels import ATTRIBUTE, LEVEL
 from daemon.model.policies import DisconnectStrategy
 from daemon.model.service import Health, Service, ServiceInstance
-from daemon.rpc import messages as m
-from daemon.rpc import methods
 from daemon.server.config import ServerConfig
 from daemon.state.state import State
 from tests.support.serverkit import Kit, make_job, make_node
@@ -41,17 +40,17 @@ async def new_node(kit):
 
 
 async def offer(kit, node, alloc, *instances, status=ClientStatus.RUNNING):
-    request = m.NodeUpdateAllocRequest(
+    request = api.NodeUpdateAllocRequest(
         node_id=node.id,
         secret_id=node.secret_id,
         updates=(replace(alloc, client_status=status),),
         services={alloc.id: instances},
     )
-    await kit.call(methods.NODE_UPDATE_ALLOC, request)
+    await kit.call(api.NODE_UPDATE_ALLOC, request)
 
 
 async def named(kit, name="web", **facts):
-    return (await kit.call(methods.SERVICE_GET, m.ServiceGetRequest(name=name, **facts))).instances
+    return (await kit.call(api.SERVICE_GET, api.ServiceGetRequest(name=name, **facts))).instances
 
 
 async def three(kit, count=3):
@@ -92,10 +91,10 @@ async def test_all_statuses_are_listed_and_programs_ask_for_those_that_work(kit)
     ):
         await offer(kit, node, alloc, instance(alloc, status=status, tags=(str(status),)))
     assert len(await named(kit)) == 3 and len(await named(kit, passing=True)) == 1
-    (row,) = (await kit.call(methods.SERVICE_LIST, m.Query())).services
+    (row,) = (await kit.call(api.SERVICE_LIST, api.Query())).services
     assert row.instances == {"passing": 1, "failing": 1, "pending": 1}
     assert row.tags == ("failing", "passing", "pending")
-    assert not (await kit.call(methods.SERVICE_LIST, m.Query(prefix="x"))).services
+    assert not (await kit.call(api.SERVICE_LIST, api.Query(prefix="x"))).services
 
 
 @pytest.mark.parametrize("end", ["complete", "failed", "lost", "collected"])
@@ -118,13 +117,13 @@ async def test_a_drain_takes_the_old_instance_away_before_the_new_one_may_start(
     next_node = await kit.node("n2", attributes={**make_node().attributes, ATTRIBUTE: str(LEVEL)})
     old = replace(old, deployment_status=AllocHealth(healthy=True, timestamp_ns=time.time_ns()))
     await offer(kit, old_node, old, instance(old))
-    drain = m.NodeDrainRequest(node_id=old_node.id, drain_spec=m.DrainSpec(deadline_ns=3600 * NS_PER_S))
-    await kit.call(methods.NODE_DRAIN, drain)
+    drain = api.NodeDrainRequest(node_id=old_node.id, drain_spec=api.DrainSpec(deadline_ns=3600 * NS_PER_S))
+    await kit.call(api.NODE_DRAIN, drain)
     new = await kit.until("the next", lambda: next((a for a in kit.allocs("web") if a.id != old.id), None))
 
     async def held():
-        request = m.NodeAllocsRequest(node_id=next_node.id, secret_id=next_node.secret_id)
-        return (await kit.call(methods.NODE_ALLOCS, request)).held
+        request = api.NodeAllocsRequest(node_id=next_node.id, secret_id=next_node.secret_id)
+        return (await kit.call(api.NODE_ALLOCS, request)).held
 
     # the node takes the instance away first, then waits for the delays of its group and tasks
     await offer(kit, old_node, old)
@@ -143,7 +142,7 @@ async def test_a_lost_node_takes_its_instances_along_in_the_entry_that_makes_the
     heartbeats.beat(lost_node.id, time.monotonic() - heartbeats.expiry_s - 1)
     heartbeats.beat(next_node.id, time.monotonic())
     new = await kit.until("the next", lambda: next((a for a in kit.allocs("web") if a.id != old.id), None))
-    answer = await kit.call(methods.SERVICE_GET, m.ServiceGetRequest(name="web"))
+    answer = await kit.call(api.SERVICE_GET, api.ServiceGetRequest(name="web"))
     assert (answer.instances, answer.index) == ((), new.create_index)
 
 
@@ -161,11 +160,11 @@ async def test_a_choice_is_the_same_for_each_client(kit):
 async def test_an_instance_is_removed_by_hand_once(kit):
     node = await three(kit, count=1)
     (found,) = await named(kit)
-    request = m.ServiceDeleteRequest(name="web", id=found.id)
-    await kit.call(methods.SERVICE_DELETE, request)
+    request = api.ServiceDeleteRequest(name="web", id=found.id)
+    await kit.call(api.SERVICE_DELETE, request)
     assert not await named(kit)
     with pytest.raises(NotFound, match="no instance"):
-        await kit.call(methods.SERVICE_DELETE, request)
+        await kit.call(api.SERVICE_DELETE, request)
     (alloc,) = kit.allocs("web")
     await offer(kit, node, alloc, status=ClientStatus.COMPLETE)
 
@@ -173,9 +172,9 @@ async def test_an_instance_is_removed_by_hand_once(kit):
 async def test_a_follower_of_one_service_is_woken_for_it_alone(kit):
     node = await three(kit, count=1)
     (alloc,) = kit.allocs("web")
-    index = (await kit.call(methods.SERVICE_GET, m.ServiceGetRequest(name="web"))).index
+    index = (await kit.call(api.SERVICE_GET, api.ServiceGetRequest(name="web"))).index
     waiting = asyncio.ensure_future(
-        kit.call(methods.SERVICE_GET, m.ServiceGetRequest(name="web", min_query_index=index))
+        kit.call(api.SERVICE_GET, api.ServiceGetRequest(name="web", min_query_index=index))
     )
     await offer(kit, node, alloc, instance(alloc), instance(alloc, name="other"))
     assert not (await asyncio.wait([waiting], timeout=0.1))[0]
@@ -219,12 +218,12 @@ async def test_instances_on_an_unreachable_node_are_not_offered_until_it_is_back
     await kit.run_and_settle(make_job("web", group=group))
     (alloc,) = kit.allocs("web")
     await offer(kit, node, alloc, instance(alloc))
-    index = (await kit.call(methods.SERVICE_GET, m.ServiceGetRequest(name="web"))).index
+    index = (await kit.call(api.SERVICE_GET, api.ServiceGetRequest(name="web"))).index
     waiting = asyncio.ensure_future(named(kit, min_query_index=index, max_query_time_ns=60 * NS_PER_S))
     heartbeats = kit.server.leader.heartbeats
     usual, heartbeats.expiry_s = heartbeats.expiry_s, 0.1
     assert await asyncio.wait_for(waiting, 30) == ()
-    assert not (await kit.call(methods.SERVICE_LIST, m.Query())).services
+    assert not (await kit.call(api.SERVICE_LIST, api.Query())).services
     await kit.until("unknown", lambda: kit.server.context.state.alloc(alloc.id).client_status == "unknown")
     heartbeats.expiry_s = usual
     await kit.beat(node)
@@ -245,9 +244,9 @@ async def test_dns_finds_a_service_in_every_spelling(kit):
     first, second = kit.allocs("web")
 
     async def found(name, any_case=True):
-        want = m.Want(kind=m.SourceKind.SERVICE, name=name, any_case=any_case)
-        request = m.SourcesRequest(node_id=node.id, secret_id=node.secret_id, wants=(want,))
-        (answer,) = (await kit.call(methods.NODE_SOURCES, request)).found
+        want = api.Want(kind=api.SourceKind.SERVICE, name=name, any_case=any_case)
+        request = api.SourcesRequest(node_id=node.id, secret_id=node.secret_id, wants=(want,))
+        (answer,) = (await kit.call(api.NODE_SOURCES, request)).found
         return answer.index, sorted(each.service_name for each in answer.instances)
 
     await offer(kit, node, first, instance(first, "Billing-API"))

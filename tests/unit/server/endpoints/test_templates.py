@@ -7,14 +7,13 @@ import asyncio
 import pytest
 from msgspec.structs import replace
 
+from daemon.api import catalog as api
+from daemon.api.templates import NODE_SOURCES, SourceKind, SourcesRequest, Want
 from daemon.model.enums import ClientStatus
 from daemon.model.errors import InvalidInput, PermissionDenied
 from daemon.model.levels import ATTRIBUTE, LEVEL
 from daemon.model.service import Service, ServiceInstance
 from daemon.model.template import Secret, Template
-from daemon.rpc import messages as m
-from daemon.rpc import methods
-from daemon.rpc.calls.sources import NODE_SOURCES, SourceKind, SourcesRequest, Want
 from daemon.server.config import ServerConfig
 from tests.support.serverkit import Kit, make_job, make_node
 
@@ -34,8 +33,8 @@ async def runs(kit, **facts):
 
 
 async def put(kit, path, jobs=(), namespace="", **items):
-    request = m.VariablePutRequest(path=path, items=items or {"k": path}, jobs=jobs, namespace=namespace)
-    await kit.call(methods.VARIABLE_PUT, request)
+    request = api.VariablePutRequest(path=path, items=items or {"k": path}, jobs=jobs, namespace=namespace)
+    await kit.call(api.VARIABLE_PUT, request)
 
 
 def asks(node, alloc, *names, kind=SourceKind.VARIABLE, wait_s=0, known=-1, **facts):
@@ -99,13 +98,13 @@ async def test_a_query_waits_for_news_of_what_it_asks_for(kit):
 async def test_services_come_with_their_instances_and_tags(kit):
     node, alloc = await runs(kit, group={"services": (Service(name="db"),)})
     row = ServiceInstance(id="one", service_name="db", address="10.0.0.1", port=5432, tags=("main",))
-    update = m.NodeUpdateAllocRequest(
+    update = api.NodeUpdateAllocRequest(
         node_id=node.id,
         secret_id=node.secret_id,
         updates=(replace(alloc, client_status=ClientStatus.RUNNING),),
         services={alloc.id: (row,)},
     )
-    await kit.call(methods.NODE_UPDATE_ALLOC, update)
+    await kit.call(api.NODE_UPDATE_ALLOC, update)
     (found,) = (await kit.call(NODE_SOURCES, asks(node, alloc, "db", kind=SourceKind.SERVICE))).found
     assert [(each.address, each.port) for each in found.instances] == [("10.0.0.1", 5432)]
     (found,) = (await kit.call(NODE_SOURCES, asks(node, alloc, "", kind=SourceKind.SERVICES))).found
@@ -117,7 +116,7 @@ async def test_an_allocation_that_is_told_to_stop_reads_until_its_tasks_have_end
     node, alloc = await runs(kit)
     await put(kit, "nomad/jobs/web")
     await kit.report(node, alloc, ClientStatus.RUNNING)
-    await kit.call(methods.JOB_DEREGISTER, m.JobDeregisterRequest(id="web"))
+    await kit.call(api.JOB_DEREGISTER, api.JobDeregisterRequest(id="web"))
     await kit.until("the stop", lambda: kit.server.context.state.alloc(alloc.id).server_terminal)
     assert await paths(kit, asks(node, alloc, "nomad/jobs/web")) == ["nomad/jobs/web"]
 
@@ -138,7 +137,7 @@ async def test_plan_and_run_name_the_variables_that_a_job_may_not_read(kit):
         "secrets": (Secret(name="s", provider="nomad", path="/app/token"),),
     }
     job = make_job("web", task=blocks)
-    planned = (await kit.call(methods.JOB_PLAN, m.JobPlanRequest(job=job))).warnings
+    planned = (await kit.call(api.JOB_PLAN, api.JobPlanRequest(job=job))).warnings
     assert planned == (await kit.run(job)).warnings
     assert sorted(each.partition("To allow it: ")[2] for each in planned) == [
         "encamp var get app/db | encamp var put -job api -job web -",

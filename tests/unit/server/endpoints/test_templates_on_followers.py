@@ -5,12 +5,9 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from daemon.model.levels import ATTRIBUTE, LEVEL
-from daemon.model.template import Identity
-from daemon.rpc import messages as m
-from daemon.rpc import methods
-from daemon.rpc.access import Role
-from daemon.rpc.calls.sources import (
+from daemon.api import catalog as api
+from daemon.api.access import Role
+from daemon.api.templates import (
     NODE_SOURCES,
     NODE_TOKENS,
     SourceKind,
@@ -18,7 +15,9 @@ from daemon.rpc.calls.sources import (
     TokensRequest,
     Want,
 )
-from daemon.rpc.calls.variables import VARIABLE_PUT, VariablePutRequest
+from daemon.api.variables import VARIABLE_PUT, VariablePutRequest
+from daemon.model.levels import ATTRIBUTE, LEVEL
+from daemon.model.template import Identity
 from daemon.rpc.dispatch import Caller
 from tests.support.clusterkit import Network, until
 from tests.support.serverkit import make_job, make_node
@@ -40,12 +39,12 @@ async def test_a_follower_signs_tokens_and_reads_variables_by_itself(network):
     node = replace(node, attributes={**node.attributes, ATTRIBUTE: str(LEVEL)})
     # nodes get no detour by way of a third server
     caller = Caller(role=Role.NODE, node_id=node.id, transport="tcp")
-    await near.call(methods.NODE_REGISTER, m.NodeRegisterRequest(node=node), caller)
+    await near.call(api.NODE_REGISTER, api.NodeRegisterRequest(node=node), caller)
     await near.call(
-        methods.NODE_HEARTBEAT, m.NodeHeartbeatRequest(node_id=node.id, secret_id=node.secret_id), caller
+        api.NODE_HEARTBEAT, api.NodeHeartbeatRequest(node_id=node.id, secret_id=node.secret_id), caller
     )
     job = make_job("web", task={"identities": (Identity(name="api", env=True),)})
-    await near.call(methods.JOB_REGISTER, m.JobRegisterRequest(job=job))
+    await near.call(api.JOB_REGISTER, api.JobRegisterRequest(job=job))
     state = leader.server.context.state
     (alloc,) = await until("the placement", lambda: list(state.allocs_by_node(node.id)))
     ask = TokensRequest(

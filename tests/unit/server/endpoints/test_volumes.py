@@ -11,6 +11,7 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.agent.agent import LocalServer
+from daemon.api import catalog as api
 from daemon.jobspec.diagnostics import render
 from daemon.jobspec.volume_file import read_volume
 from daemon.model.enums import JobType, NodeStatus
@@ -19,7 +20,6 @@ from daemon.model.job import VolumeMount, VolumeRequest
 from daemon.model.volume import SINGLE_WRITER, VolumeOutcome
 from daemon.node.agent import NodeAgent
 from daemon.node.volumes import manager, plugins
-from daemon.rpc import messages as m
 from daemon.state.commands import NodeStatusUpdate, VolumesPut
 from plugins.fingerprint.base import Fingerprinter, NodeResources, ProbeResult
 from plugins.mock_driver.driver import MockDriver
@@ -80,7 +80,7 @@ class Site:
         """The record, when the node has reported. `of`: the volume that is changed."""
         volume, found = read(f'name = "{name}"\n{text}' + (f'\nid = "{of.id}"' if of else ""), register)
         assert volume is not None, render(found)
-        await self.kit.call(m.VOLUME_PUT, m.VolumePutRequest(volume=volume, is_new=of is None))
+        await self.kit.call(api.VOLUME_PUT, api.VolumePutRequest(volume=volume, is_new=of is None))
         return await self.record(volume, lambda row: row.state != "pending")
 
     async def register(self, path, name="data"):
@@ -92,7 +92,7 @@ class Site:
         return await until(lambda: next(filter(condition, self.state.volumes.find(volume.id)), None))
 
     async def delete(self, volume, force=False):
-        await self.kit.call(m.VOLUME_DELETE, m.VolumeDeleteRequest(id=volume.id, force=force))
+        await self.kit.call(api.VOLUME_DELETE, api.VolumeDeleteRequest(id=volume.id, force=force))
         await until(lambda: not self.state.volumes.find(volume.id))
 
     async def run(self, job_id="web", count=1, type=JobType.SERVICE, env=None, **asked):
@@ -143,12 +143,12 @@ async def test_a_new_volume_is_pending_until_its_own_node_has_made_it(site):
     await site.agents[0].stop(kill_tasks=True)
     volume, _ = read('name = "data"')
     for _ in range(2):
-        await site.kit.call(m.VOLUME_PUT, m.VolumePutRequest(volume=volume, is_new=True))
+        await site.kit.call(api.VOLUME_PUT, api.VolumePutRequest(volume=volume, is_new=True))
     other = await site.kit.node()
     lie = VolumeOutcome(revision=1, host_path="/")
     await site.kit.call(
-        m.NODE_REPORT_VOLUME,
-        m.VolumeReportRequest(node_id=other.id, secret_id=other.secret_id, id=volume.id, outcome=lie),
+        api.NODE_REPORT_VOLUME,
+        api.VolumeReportRequest(node_id=other.id, secret_id=other.secret_id, id=volume.id, outcome=lie),
     )
     assert [each.state for each in site.state.volumes.all()] == ["pending"]
     await site.node("one")
@@ -163,9 +163,9 @@ async def test_a_name_is_refused_on_the_node_that_has_it_and_a_second_node_takes
     second = await site.node("two")
     assert (await site.put()).node_id == second.node_id != first.node_id
     with pytest.raises(InvalidInput, match="stands for 2 volumes"):
-        await site.kit.call(m.VOLUME_DELETE, m.VolumeDeleteRequest(id="data"))
+        await site.kit.call(api.VOLUME_DELETE, api.VolumeDeleteRequest(id="data"))
     with pytest.raises(NotFound):
-        await site.kit.call(m.VOLUME_DELETE, m.VolumeDeleteRequest(id=first.id[:2]))
+        await site.kit.call(api.VOLUME_DELETE, api.VolumeDeleteRequest(id=first.id[:2]))
 
 
 async def test_pool_plugin_and_constraints_choose_the_node(site):
@@ -221,7 +221,7 @@ def test_an_unknown_parameter_a_bad_mode_and_other_mistakes_are_refused_with_the
 async def test_the_server_checks_a_volume_itself(kit):
     with pytest.raises(InvalidInput, match="not the whole id"):
         await kit.call(
-            m.VOLUME_PUT, m.VolumePutRequest(volume=replace(read('name = "a"')[0], id=".."), is_new=True)
+            api.VOLUME_PUT, api.VolumePutRequest(volume=replace(read('name = "a"')[0], id=".."), is_new=True)
         )
 
 
@@ -269,9 +269,9 @@ async def test_a_volume_in_use_is_not_deleted_and_a_purge_frees_it_with_its_clai
     for force in (False, True):
         with pytest.raises(Conflict, match="is in use"):
             await site.delete(volume, force)
-    shown = await site.kit.call(m.VOLUME_GET, m.IdQuery(id="data"))
+    shown = await site.kit.call(api.VOLUME_GET, api.IdQuery(id="data"))
     assert [each.job_id for each in (*shown.allocations, *shown.claims)] == ["web", "web"]
-    await site.kit.call(m.JOB_DEREGISTER, m.JobDeregisterRequest(id="web", purge=True))
+    await site.kit.call(api.JOB_DEREGISTER, api.JobDeregisterRequest(id="web", purge=True))
     await until(lambda: not site.state.volumes.claims_on(volume) and not site.state.volumes.in_use(volume))
     await site.delete(volume)
     assert all(runner.done.is_set() for runner in site.agents[0].runners.values())
@@ -285,7 +285,7 @@ async def test_a_volume_of_a_lost_node_is_deleted_only_with_force_which_frees_it
     await site.put()
     await site.lose(site.agents[0])
     assert 'claimed sticky volume "data" is elsewhere' in await site.run(sticky=True, env={"A": "b"})
-    assert (await site.kit.call(m.VOLUME_GET, m.IdQuery(id=volume.id))).volume.state == "unavailable"
+    assert (await site.kit.call(api.VOLUME_GET, api.IdQuery(id=volume.id))).volume.state == "unavailable"
     with pytest.raises(Conflict, match="-force"):
         await site.delete(volume)
     await site.delete(volume, force=True)
@@ -340,7 +340,7 @@ async def test_what_a_plugin_fails_to_do_is_told_and_tried_again(site, monkeypat
     site.mood.write_text("")
     volume = await site.record(volume, lambda row: row.state == "ready")
     site.mood.write_text("exit 9")
-    await site.kit.call(m.VOLUME_DELETE, m.VolumeDeleteRequest(id=volume.id))
+    await site.kit.call(api.VOLUME_DELETE, api.VolumeDeleteRequest(id=volume.id))
     await site.record(volume, lambda row: row.state == "deleting" and "code 9" in row.state_description)
     site.mood.write_text("")
     await until(lambda: not site.state.volumes.all())
@@ -351,8 +351,8 @@ async def test_a_node_gets_the_disk_of_no_allocation_but_the_one_that_migrates_t
     own = await kit.node()
     await kit.run_and_settle(make_job())
     for node, why in ((await kit.node("n2"), "does not run"), (own, "does not ask")):
-        request = m.FetchDiskRequest(
+        request = api.FetchDiskRequest(
             node_id=node.id, secret_id=node.secret_id, alloc_id=kit.live("web")[0].id
         )
         with pytest.raises(PermissionDenied, match=why):
-            await kit.call(m.NODE_FETCH_DISK, request)
+            await kit.call(api.NODE_FETCH_DISK, request)

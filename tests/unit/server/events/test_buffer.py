@@ -7,8 +7,8 @@ import pytest
 from daemon.model.alloc import AllocBlock
 from daemon.model.enums import ClientStatus, TaskStateName
 from daemon.model.tasks import TaskState
-from daemon.server.events import Topics, events_of
-from daemon.server.ring import ChangeRing
+from daemon.server.events.buffer import ChangeBuffer
+from daemon.server.events.topics import Topics, events_of
 from daemon.state.allocs.task_packing import pack_states
 from daemon.state.changes import Changes
 from daemon.state.commands import AllocClientUpdate, ClientUpdate
@@ -22,33 +22,33 @@ def entry(index: int, rows: int) -> Changes:
     return changes
 
 
-def indexes(ring: ChangeRing) -> list[int]:
+def indexes(ring: ChangeBuffer) -> list[int]:
     return [changes.index for changes in ring.since(0)]
 
 
 def test_the_oldest_go_when_there_are_too_many_entries() -> None:
-    ring = ChangeRing(size=3, rows=100)
+    ring = ChangeBuffer(size=3, rows=100)
     for index in range(1, 6):
         ring.observe(entry(index, 1))
     assert indexes(ring) == [3, 4, 5]
 
 
 def test_the_oldest_go_when_there_are_too_many_rows() -> None:
-    ring = ChangeRing(size=100, rows=10)
+    ring = ChangeBuffer(size=100, rows=10)
     for index in range(1, 6):
         ring.observe(entry(index, 4))
     assert indexes(ring) == [4, 5]
 
 
 def test_the_newest_stays_however_large_it_is() -> None:
-    ring = ChangeRing(size=100, rows=10)
+    ring = ChangeBuffer(size=100, rows=10)
     ring.observe(entry(1, 4))
     ring.observe(entry(2, 50))
     assert indexes(ring) == [2]
 
 
 def test_a_reader_behind_what_has_left_is_told_and_others_are_not() -> None:
-    ring = ChangeRing(size=2, rows=100)
+    ring = ChangeBuffer(size=2, rows=100)
     for index in (1, 2, 5, 9):
         ring.observe(entry(index, 1))
     assert [ring.lost(index) for index in (0, 1, 2, 5, 9)] == [False, True, False, False, False]

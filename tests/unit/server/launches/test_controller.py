@@ -9,6 +9,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from daemon.api import catalog as api
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import ClientStatus, JobStatus, JobType
 from daemon.model.errors import EncampError, InvalidInput
@@ -16,12 +17,10 @@ from daemon.model.job import Job
 from daemon.model.launch import Launches
 from daemon.model.payload import PAYLOAD_BYTES_MAX, unpack_payload
 from daemon.model.policies import ParameterizedConfig, PeriodicConfig, ReschedulePolicy
-from daemon.rpc import messages as m
-from daemon.rpc import methods
 from daemon.server.clock import Clock
 from daemon.server.config import ServerConfig, ServerPorts
-from daemon.server.launcher import Launcher
-from daemon.server.periodic import due, next_ns
+from daemon.server.launches.controller import LaunchController
+from daemon.server.launches.periodic import due, next_ns
 from daemon.server.server import Server
 from tests.support.serverkit import Kit, make_job
 
@@ -99,7 +98,7 @@ async def test_a_periodic_job_is_launched_and_never_run_itself(timed: Kit, wall:
     node = await timed.node()
     answer = await timed.run(cron())
     assert answer.eval_id == ""
-    job = await timed.call(methods.JOB_GET, m.IdQuery(id="cron"))
+    job = await timed.call(api.JOB_GET, api.IdQuery(id="cron"))
     assert job.job.status == JobStatus.RUNNING
     assert job.next_launch_ns == (NOON + 30) * NS_PER_S
     assert (await timed.why("cron")).headline.endswith(
@@ -115,8 +114,8 @@ async def test_a_periodic_job_is_launched_and_never_run_itself(timed: Kit, wall:
     await timed.report(node, alloc, ClientStatus.RUNNING)
     await timed.report(node, alloc, ClientStatus.COMPLETE)
     await timed.until("the run to end", lambda: runs(timed) == [(child.id, "complete")])
-    shown = await timed.call(methods.JOB_GET, m.IdQuery(id="cron"))
-    assert shown.children == m.JobChildren(dead=1)
+    shown = await timed.call(api.JOB_GET, api.IdQuery(id="cron"))
+    assert shown.children == api.JobChildren(dead=1)
     assert shown.next_launch_ns == (NOON + 90) * NS_PER_S
 
 
@@ -145,7 +144,7 @@ async def test_overlap_is_checked_against_children_that_live(
     assert len(children(timed, "cron")) == (1 if prohibited else 2)
     assert [outcome for _, outcome in runs(timed)] == (["skipped", ""] if prohibited else ["", ""])
     # by hand it is launched in any case
-    forced = await timed.call(methods.PERIODIC_FORCE, m.PeriodicForceRequest(job_id="cron"))
+    forced = await timed.call(api.PERIODIC_FORCE, api.PeriodicForceRequest(job_id="cron"))
     assert forced.job_id in [job.id for job in children(timed, "cron")]
 
 
@@ -191,20 +190,20 @@ async def test_a_clock_that_steps_back_launches_nothing_twice(tmp_path: Path) ->
 
 async def test_forcing_twice_in_a_second_is_one_child(timed: Kit) -> None:
     await timed.run(cron(enabled=False))
-    one = await timed.call(methods.PERIODIC_FORCE, m.PeriodicForceRequest(job_id="cron"))
-    two = await timed.call(methods.PERIODIC_FORCE, m.PeriodicForceRequest(job_id="cron"))
+    one = await timed.call(api.PERIODIC_FORCE, api.PeriodicForceRequest(job_id="cron"))
+    two = await timed.call(api.PERIODIC_FORCE, api.PeriodicForceRequest(job_id="cron"))
     assert one.job_id == two.job_id
     assert (one.existing, two.existing) == (False, True)
     await timed.run(make_job("web"))
     with pytest.raises(InvalidInput, match="not periodic"):
-        await timed.call(methods.PERIODIC_FORCE, m.PeriodicForceRequest(job_id="web"))
+        await timed.call(api.PERIODIC_FORCE, api.PeriodicForceRequest(job_id="web"))
 
 
 async def test_stopping_a_periodic_job_stops_its_launches_only(timed: Kit, wall: Wall) -> None:
     await timed.node()
     await timed.run(cron())
     await ticked(timed, wall, 30)
-    answer = await timed.call(methods.JOB_DEREGISTER, m.JobDeregisterRequest(id="cron"))
+    answer = await timed.call(api.JOB_DEREGISTER, api.JobDeregisterRequest(id="cron"))
     assert answer.eval_id == ""
     wall.now_s += 300
     await timed.run(make_job("other"))
@@ -227,9 +226,9 @@ def encoder(**changes: object) -> Job:
     return make_job("encode", type=JobType.BATCH, parameterized_job=ParameterizedConfig(**config))  # type: ignore[arg-type]
 
 
-async def dispatch(kit: Kit, **fields: object) -> m.JobDispatchResponse:
-    request = m.JobDispatchRequest(**{"job_id": "encode", "meta": {"format": "mp4"}, **fields})  # type: ignore[arg-type]
-    return await kit.call(methods.JOB_DISPATCH, request)
+async def dispatch(kit: Kit, **fields: object) -> api.JobDispatchResponse:
+    request = api.JobDispatchRequest(**{"job_id": "encode", "meta": {"format": "mp4"}, **fields})  # type: ignore[arg-type]
+    return await kit.call(api.JOB_DISPATCH, request)
 
 
 async def test_a_dispatched_child_carries_payload_meta_and_priority(timed: Kit) -> None:
@@ -251,9 +250,9 @@ async def test_a_dispatched_child_carries_payload_meta_and_priority(timed: Kit) 
     assert len(child.payload) < 200
     assert await timed.settled(answer.eval_id)
     assert len(timed.live(child.id)) == 1
-    listed = await timed.call(methods.JOB_LIST, m.JobListRequest())
-    assert [(stub.id, stub.children) for stub in listed.jobs] == [("encode", m.JobChildren(running=1))]
-    listed = await timed.call(methods.JOB_LIST, m.JobListRequest(parent="encode"))
+    listed = await timed.call(api.JOB_LIST, api.JobListRequest())
+    assert [(stub.id, stub.children) for stub in listed.jobs] == [("encode", api.JobChildren(running=1))]
+    listed = await timed.call(api.JOB_LIST, api.JobListRequest(parent="encode"))
     assert [stub.id for stub in listed.jobs] == [child.id]
 
 
@@ -288,15 +287,15 @@ async def test_the_same_token_gives_the_same_child(timed: Kit) -> None:
     assert (two.existing, two.eval_id) == (True, one.eval_id)
     # a child that is over still answers, one that is forgotten does not
     child = one.dispatched_job_id
-    await timed.call(methods.JOB_DEREGISTER, m.JobDeregisterRequest(id=child))
+    await timed.call(api.JOB_DEREGISTER, api.JobDeregisterRequest(id=child))
     assert (await dispatch(timed, idempotency_token="once")).dispatched_job_id == child
-    await timed.call(methods.JOB_DEREGISTER, m.JobDeregisterRequest(id=child, purge=True))
+    await timed.call(api.JOB_DEREGISTER, api.JobDeregisterRequest(id=child, purge=True))
     assert (await dispatch(timed, idempotency_token="once")).dispatched_job_id != child
 
 
 async def test_a_stopped_parent_takes_no_dispatch(timed: Kit) -> None:
     await timed.run(encoder())
-    await timed.call(methods.JOB_DEREGISTER, m.JobDeregisterRequest(id="encode"))
+    await timed.call(api.JOB_DEREGISTER, api.JobDeregisterRequest(id="encode"))
     with pytest.raises(InvalidInput, match="stopped"):
         await dispatch(timed)
 
@@ -316,14 +315,12 @@ async def test_jobs_are_listed_in_order_page_by_page(timed: Kit) -> None:
     names = [f"job-{number:03d}" for number in range(40)]
     for name in reversed(names):
         await timed.run(make_job(name))
-    await timed.call(methods.JOB_DEREGISTER, m.JobDeregisterRequest(id="job-007", purge=True))
+    await timed.call(api.JOB_DEREGISTER, api.JobDeregisterRequest(id="job-007", purge=True))
     names.remove("job-007")
     found: list[str] = []
     token = ""
     while True:
-        page = await timed.call(
-            methods.JOB_LIST, m.JobListRequest(per_page=7, next_token=token, prefix="job-")
-        )
+        page = await timed.call(api.JOB_LIST, api.JobListRequest(per_page=7, next_token=token, prefix="job-"))
         found += [stub.id for stub in page.jobs]
         token = page.next_token
         if not token:
@@ -345,8 +342,8 @@ async def test_a_launch_stays_its_parents_and_nobody_else_can_make_one(timed: Ki
 async def test_a_tag_stays_with_the_version_that_has_it(timed: Kit) -> None:
     """A launch that inherited it would never be forgotten."""
     await timed.run(encoder())
-    await timed.call(methods.JOB_TAG, m.JobTagRequest(job_id="encode", name="golden"))
-    await timed.call(methods.JOB_DISPATCH, m.JobDispatchRequest(job_id="encode", meta={"format": "x"}))
+    await timed.call(api.JOB_TAG, api.JobTagRequest(job_id="encode", name="golden"))
+    await timed.call(api.JOB_DISPATCH, api.JobDispatchRequest(job_id="encode", meta={"format": "x"}))
     [child] = children(timed, "encode")
     assert child.version_tag is None
 
@@ -355,5 +352,5 @@ async def test_a_new_leader_warns_of_a_spec_with_two_readings(
     timed: Kit, caplog: pytest.LogCaptureFixture
 ) -> None:
     await timed.run(cron(spec="*/30 * * * * *"))
-    Launcher(timed.server.context)
+    LaunchController(timed.server.context)
     assert "job default/cron: the cron spec '*/30 * * * * *' has six fields" in caplog.text

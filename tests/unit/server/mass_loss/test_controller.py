@@ -8,13 +8,12 @@ from pathlib import Path
 
 import pytest
 
+from daemon.api import catalog as api
 from daemon.model.enums import ClientStatus, JobType, NodeStatus
 from daemon.model.errors import InvalidInput, Unavailable
 from daemon.model.node import Node
 from daemon.model.policies import Constraint
 from daemon.model.scheduler_config import SchedulerConfig
-from daemon.rpc import messages as m
-from daemon.rpc import methods
 from daemon.server.config import ServerConfig, ServerPorts
 from daemon.server.server import Server
 from daemon.state.state import State
@@ -64,7 +63,7 @@ class Rack:
 
     async def share(self, percent: int) -> None:
         config = SchedulerConfig(mass_loss_share_percent=percent)
-        await self.kit.call(methods.SCHEDULER_SET_CONFIG, m.SchedulerConfigRequest(scheduler_config=config))
+        await self.kit.call(api.SCHEDULER_SET_CONFIG, api.SchedulerConfigRequest(scheduler_config=config))
 
 
 @pytest.fixture
@@ -83,7 +82,7 @@ async def test_the_first_are_replaced_at_once_and_the_others_keep_their_work(rac
     await rack.kit.until("three replacements", lambda: rack.replaced() == 3)
     assert rack.held() == {"n4", "n5", "n6", "n7"}
     # whatever else is decided about the job replaces no more, and nothing is placed on a lost node
-    stop = await rack.kit.call(methods.ALLOC_STOP, m.AllocStopRequest(id=on(rack, "n10").id))
+    stop = await rack.kit.call(api.ALLOC_STOP, api.AllocStopRequest(id=on(rack, "n10").id))
     await rack.kit.settled(stop.eval_id)
     assert rack.replaced() == 3 and len(rack.kit.live("web")) == NODES
 
@@ -172,7 +171,7 @@ async def test_why_says_what_waits_and_an_evaluation_replaces_it(rack: Rack) -> 
     assert not answer.ok and (group.running, group.missing) == (6, 4)
     assert group.lines[0].startswith("6 of 10 run. The replacements of 4 wait until 2")
     assert "7 of 10 nodes vanished" in group.lines[0] and "`encamp job eval web`" in group.lines[0]
-    asked = await rack.kit.call(methods.JOB_EVALUATE, m.JobEvaluateRequest(id="web"))
+    asked = await rack.kit.call(api.JOB_EVALUATE, api.JobEvaluateRequest(id="web"))
     await rack.kit.settled(asked.eval_id)
     assert rack.replaced() == 7 and len(rack.held()) == 4
 
@@ -193,7 +192,7 @@ async def test_what_was_ending_on_a_held_node_has_ended(rack: Rack) -> None:
         l_target="${node.unique.name}", r_target="n7"),)))  # fmt: skip
     [alloc] = rack.kit.live("old")
     await rack.kit.report(rack.nodes[6], alloc, ClientStatus.RUNNING)
-    stop = await rack.kit.call(methods.JOB_DEREGISTER, m.JobDeregisterRequest(id="old"))
+    stop = await rack.kit.call(api.JOB_DEREGISTER, api.JobDeregisterRequest(id="old"))
     await rack.kit.settled(stop.eval_id)
     await rack.lose(7)
     state = rack.kit.server.context.state

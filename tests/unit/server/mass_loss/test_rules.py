@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import NodeStatus
 from daemon.model.node import Node
-from daemon.server.mass_loss import FEW, Losses, losses, pace, room, turns
+from daemon.server.mass_loss.rules import FEW, Losses, losses, pace, room, turns
 from tests.support.serverkit import make_node
 
 NOW = 10_000 * NS_PER_S

@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 from daemon.model.write import WriteId
-from daemon.rpc.limits import BEAT_S
-from daemon.server.twins import Twins, patience_s
+from daemon.rpc.timeouts import BEAT_S
+from daemon.server.nodes.duplicate_agents import DuplicateAgents, patience_s
 
 
 class Ears:
     """Beats by writers A, B, ... with numbers of their own, and a clock."""
 
     def __init__(self) -> None:
-        self.twins = Twins()
+        self.twins = DuplicateAgents()
         self.now_s = 100.0
         self.numbers: dict[str, int] = {}
 
@@ -44,7 +44,7 @@ def test_a_late_copy_of_an_earlier_life_refuses_nobody():
 
 
 def test_agents_that_do_not_sign_are_never_refused():
-    twins = Twins()
+    twins = DuplicateAgents()
     assert all(twins.may_speak("n", None, 1.0) for _ in range(3))
     # a server that passes their writes on signs each with a name of its own
     writes = [WriteId(writer=f"{n}", number=1, since=5) for n in (1, 2, 1, 3, 2, 4)]

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from daemon.rpc.limits import EXPIRY_S
-from daemon.server.heartbeat import Heartbeats
-from daemon.server.outages import Outages
+from daemon.rpc.timeouts import EXPIRY_S
+from daemon.server.nodes.grace import GracePeriod
+from daemon.server.nodes.heartbeat import Heartbeats
 
 
 def after(*leaderless):
-    outages = Outages(has_restarted=False)
+    outages = GracePeriod(has_restarted=False)
     outages.note(0, has_leader=True)
     for began, ended in leaderless:
         outages.note(began, has_leader=False)
@@ -33,7 +33,7 @@ def test_the_next_leader_grants_what_is_left():
 
 @pytest.mark.parametrize(("has_restarted", "grace"), [(True, 60), (False, 0)])
 def test_a_restart_counts_as_a_long_outage_and_a_new_cluster_as_none(has_restarted, grace):
-    outages = Outages(has_restarted=has_restarted)
+    outages = GracePeriod(has_restarted=has_restarted)
     outages.note(0, has_leader=False)
     outages.note(10, has_leader=True)
     assert outages.grace_s(10, 3) == grace

@@ -11,7 +11,7 @@ from daemon.model.alloc import Allocation, AllocBlock, u32_column
 from daemon.model.enums import ClientStatus, DesiredStatus, JobType
 from daemon.model.job import Job
 from daemon.model.resources import AllocatedResources
-from daemon.server.handover import Handover
+from daemon.server.nodes.handover import Handover
 from daemon.state.changes import Changes
 
 

@@ -6,8 +6,8 @@ import random
 
 import pytest
 
-from daemon.rpc.limits import BEAT_S, BEATS_PER_S, EXPIRY_S
-from daemon.server.heartbeat import Heartbeats
+from daemon.rpc.timeouts import BEAT_S, BEATS_PER_S, EXPIRY_S
+from daemon.server.nodes.heartbeat import Heartbeats
 
 #: seconds between two looks of the server at its table.
 TICK_S = 1.0

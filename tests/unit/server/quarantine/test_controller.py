@@ -8,13 +8,12 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
+from daemon.api import catalog as api
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.errors import EncampError
 from daemon.model.node import Node, NodeQuarantine
 from daemon.model.policies import Constraint, ParameterizedConfig, ReschedulePolicy
 from daemon.model.scheduler_config import ON, QuarantineConfig, SchedulerConfig
-from daemon.rpc import messages as m
-from daemon.rpc import methods
 from daemon.server.config import ServerConfig
 from daemon.state.commands import NodesQuarantine
 from tests.support.serverkit import Kit, make_job
@@ -24,7 +23,7 @@ NEVER = ReschedulePolicy(attempts=0, unlimited=False)
 
 async def switch(kit: Kit, **changes: object) -> None:
     config = SchedulerConfig(quarantine=QuarantineConfig(**changes))  # type: ignore[arg-type]
-    await kit.call(methods.SCHEDULER_SET_CONFIG, m.SchedulerConfigRequest(scheduler_config=config))
+    await kit.call(api.SCHEDULER_SET_CONFIG, api.SchedulerConfigRequest(scheduler_config=config))
 
 
 def stored(kit: Kit, node: Node) -> Node:
@@ -60,11 +59,11 @@ async def test_a_node_where_several_jobs_fail_takes_no_new_work_until_an_operato
     assert "3 allocations of 3 jobs failed there" in node.quarantine.reason
     assert not node.ready and node.status == "ready" and node.scheduling_eligibility == "eligible"
     assert node.events[-1].subsystem == "Quarantine" and "bad-1 1x" in node.events[-1].message
-    [stub] = [n for n in (await kit.call(methods.NODE_LIST, m.Query())).nodes if n.id == bad.id]
+    [stub] = [n for n in (await kit.call(api.NODE_LIST, api.Query())).nodes if n.id == bad.id]
     assert "3 jobs" in stub.quarantine
     await kit.run_and_settle(make_job("web", count=6))
     assert bad.id not in {alloc.node_id for alloc in kit.live("web")} and len(kit.live("web")) == 6
-    await kit.call(methods.NODE_ELIGIBILITY, m.NodeEligibilityRequest(node_id=bad.id, eligibility="eligible"))
+    await kit.call(api.NODE_ELIGIBILITY, api.NodeEligibilityRequest(node_id=bad.id, eligibility="eligible"))
     node = stored(kit, bad)
     assert node.quarantine is None and node.ready and node.pardoned_at_ns
     assert node.events[-1].message == "Quarantine ended by an operator"
@@ -96,7 +95,7 @@ async def test_a_job_that_waits_for_the_node_is_told_why_and_is_tried_again_at_i
     assert "1 quarantined" in said and "3 jobs failed there" in said
     assert "it is quarantined" in said and "making it eligible" in said
     assert f"`encamp node eligibility -enable {bad.id[:8]}` ends that" in said
-    await kit.call(methods.NODE_ELIGIBILITY, m.NodeEligibilityRequest(node_id=bad.id, eligibility="eligible"))
+    await kit.call(api.NODE_ELIGIBILITY, api.NodeEligibilityRequest(node_id=bad.id, eligibility="eligible"))
     await kit.until("the job to be placed", lambda: kit.live("web"))
 
 
@@ -145,10 +144,10 @@ async def test_what_runs_there_goes_on_and_the_node_cannot_say_otherwise(kit: Ki
         await kit.report(bad, alloc, ClientStatus.RUNNING)
     await fail_jobs(kit, bad)
     await kit.until("the quarantine", lambda: stored(kit, bad).quarantined)
-    answer = await kit.call(methods.JOB_EVALUATE, m.JobEvaluateRequest(id="web"))
+    answer = await kit.call(api.JOB_EVALUATE, api.JobEvaluateRequest(id="web"))
     await kit.settled(answer.eval_id)
     assert len(kit.live("web")) == 2
-    await kit.call(methods.NODE_REGISTER, m.NodeRegisterRequest(node=replace(bad, quarantine=None)))
+    await kit.call(api.NODE_REGISTER, api.NodeRegisterRequest(node=replace(bad, quarantine=None)))
     assert stored(kit, bad).quarantined
 
 
@@ -163,7 +162,7 @@ async def test_a_job_that_failed_on_a_node_goes_elsewhere_though_packing_would_b
     [alloc] = kit.live("work")
     assert alloc.node_id == full.id
     await kit.report(full, alloc, ClientStatus.FAILED, exit_code=1)
-    await kit.call(methods.JOB_DEREGISTER, m.JobDeregisterRequest(id="work", purge=True))
+    await kit.call(api.JOB_DEREGISTER, api.JobDeregisterRequest(id="work", purge=True))
     await kit.run_and_settle(make_job("work", type=JobType.BATCH))
     [alloc] = kit.live("work")
     assert alloc.node_id == other.id
@@ -186,7 +185,7 @@ async def test_a_new_leader_reads_the_failures_from_the_state(tmp_path: Path) ->
         await kit.node("n3")
         await kit.until("the quarantine", lambda: stored(kit, bad).quarantined)
         await kit.call(
-            methods.NODE_ELIGIBILITY, m.NodeEligibilityRequest(node_id=bad.id, eligibility="eligible")
+            api.NODE_ELIGIBILITY, api.NodeEligibilityRequest(node_id=bad.id, eligibility="eligible")
         )
     finally:
         await kit.close()
@@ -202,9 +201,7 @@ async def test_a_mark_that_was_decided_before_an_operators_word_is_dropped(kit: 
     mark = {node.id: NodeQuarantine(reason="r")}
     now = time.time_ns()
     await kit.server.propose(NodesQuarantine(time_ns=now, marks=mark))
-    await kit.call(
-        methods.NODE_ELIGIBILITY, m.NodeEligibilityRequest(node_id=node.id, eligibility="eligible")
-    )
+    await kit.call(api.NODE_ELIGIBILITY, api.NodeEligibilityRequest(node_id=node.id, eligibility="eligible"))
     changes = await kit.server.propose(NodesQuarantine(time_ns=now, marks={**mark, "nobody": None}))
     assert stored(kit, node).quarantine is None
     assert "operator" in changes.dropped[node.id] and "no such node" in changes.dropped["nobody"]
@@ -215,7 +212,7 @@ async def test_what_fails_when_it_is_stopped_counts_for_nothing(kit: Kit) -> Non
     await kit.run_and_settle(make_job("web"))
     [alloc] = kit.live("web")
     await kit.report(node, alloc, ClientStatus.RUNNING)
-    stop = await kit.call(methods.JOB_DEREGISTER, m.JobDeregisterRequest(id="web"))
+    stop = await kit.call(api.JOB_DEREGISTER, api.JobDeregisterRequest(id="web"))
     await kit.settled(stop.eval_id)
     await kit.report(node, alloc, ClientStatus.FAILED, exit_code=137)
     await kit.report(node, alloc, ClientStatus.FAILED, exit_code=137)
@@ -234,7 +231,7 @@ async def test_launched_jobs_count_as_their_parent_and_a_report_counts_once(kit:
         )
     )
     for _ in range(3):
-        answer = await kit.call(methods.JOB_DISPATCH, m.JobDispatchRequest(job_id="encode"))
+        answer = await kit.call(api.JOB_DISPATCH, api.JobDispatchRequest(job_id="encode"))
         await kit.settled(answer.eval_id)
         [alloc] = kit.live(answer.dispatched_job_id)
         await kit.report(node, alloc, ClientStatus.FAILED, exit_code=1)
@@ -260,7 +257,7 @@ async def test_launched_jobs_count_as_their_parent_and_a_report_counts_once(kit:
 async def test_settings_that_make_no_sense_are_refused(kit: Kit, bad: QuarantineConfig) -> None:
     with pytest.raises(EncampError, match="quarantine|half-life"):
         await kit.call(
-            methods.SCHEDULER_SET_CONFIG,
-            m.SchedulerConfigRequest(scheduler_config=SchedulerConfig(quarantine=bad)),
+            api.SCHEDULER_SET_CONFIG,
+            api.SchedulerConfigRequest(scheduler_config=SchedulerConfig(quarantine=bad)),
         )
     assert kit.server.context.state.scheduler_config.quarantine == QuarantineConfig()

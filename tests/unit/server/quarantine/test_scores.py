@@ -13,8 +13,8 @@ from daemon.model.base import NS_PER_S
 from daemon.model.enums import Eligibility, NodeStatus
 from daemon.model.node import DrainStrategy, Node, NodeQuarantine
 from daemon.model.scheduler_config import OBSERVE, OFF, ON, QuarantineConfig
-from daemon.server.failures import FADED, FailureScores
-from daemon.server.quarantines import room, step
+from daemon.server.quarantine.rules import room, step
+from daemon.server.quarantine.scores import FADED, FailureScores
 
 HALF = 1800 * NS_PER_S
 T0 = 10**18

@@ -8,16 +8,15 @@ from typing import Any
 
 import pytest
 
+from daemon.api import catalog as api
+from daemon.api.access import Role
 from daemon.model.errors import DeadlineExceeded, PermissionDenied, Unavailable
-from daemon.rpc import messages as m
-from daemon.rpc import methods
-from daemon.rpc.access import Role
 from daemon.rpc.dispatch import Caller
-from daemon.server.cluster import beats
+from daemon.server.routing import heartbeat_batch
 from tests.support.clusterkit import Host, Network
 from tests.support.serverkit import make_node
 
-TOGETHER, ALONE = methods.NODE_BEATS.name, methods.NODE_HEARTBEAT.name
+TOGETHER, ALONE = api.NODE_BEATS.name, api.NODE_HEARTBEAT.name
 
 
 @pytest.fixture
@@ -38,13 +37,13 @@ async def servers(network: Network) -> tuple[Host, Host]:
 async def beat(host: Host, name: str, secret: str = "", timeout_s: float = 10.0) -> Any:
     node = make_node(name)
     caller = Caller(transport="tcp", role=Role.NODE, node_id=node.id)
-    request = m.NodeHeartbeatRequest(node_id=node.id, secret_id=secret or node.secret_id)
-    return await host.call(methods.NODE_HEARTBEAT, request, caller, timeout_s)
+    request = api.NodeHeartbeatRequest(node_id=node.id, secret_id=secret or node.secret_id)
+    return await host.call(api.NODE_HEARTBEAT, request, caller, timeout_s)
 
 
 async def register(host: Host, *names: str) -> None:
     for name in names:
-        await host.call(methods.NODE_REGISTER, m.NodeRegisterRequest(node=make_node(name)))
+        await host.call(api.NODE_REGISTER, api.NodeRegisterRequest(node=make_node(name)))
 
 
 def received(leader: Host) -> list[str]:
@@ -118,7 +117,7 @@ async def test_when_the_leader_dies_with_them_they_reach_the_next_one(network: N
 async def test_only_so_many_wait(network: Network, monkeypatch: pytest.MonkeyPatch) -> None:
     leader, follower = await servers(network)
     await register(leader, "n1", "n2", "n3")
-    monkeypatch.setattr(beats, "WAITING_MAX", 2)
+    monkeypatch.setattr(heartbeat_batch, "WAITING_MAX", 2)
     answers = await asyncio.gather(*(beat(follower, f"n{n}") for n in (1, 2, 3)), return_exceptions=True)
     refused = [answer for answer in answers if isinstance(answer, Unavailable)]
     assert len(refused) == 1 and "too many heartbeats" in refused[0].message

@@ -9,6 +9,8 @@ from collections.abc import AsyncIterator
 import pytest
 from msgspec.structs import replace
 
+from daemon.api import catalog as api
+from daemon.api.access import Role
 from daemon.jobspec.volume_file import read_volume
 from daemon.model.autopilot import AutopilotConfig
 from daemon.model.deployment import Deployment
@@ -20,11 +22,8 @@ from daemon.model.service import ServiceInstance
 from daemon.model.variable import VariableLock
 from daemon.model.volume import MKDIR, plugin_attribute
 from daemon.model.write import WriteId
-from daemon.rpc import messages as m
-from daemon.rpc import methods
-from daemon.rpc.access import Role
 from daemon.rpc.dispatch import Caller
-from daemon.rpc.limits import NODE_BEAT_CALL_S
+from daemon.rpc.timeouts import NODE_BEAT_CALL_S
 from tests.support.clusterkit import Host, Network, until
 from tests.support.serverkit import Kit, make_job, make_node
 
@@ -36,8 +35,8 @@ async def network() -> AsyncIterator[Network]:
     await network.close()
 
 
-def marked(mark: str) -> m.JobRegisterRequest:
-    return m.JobRegisterRequest(job=replace(make_job("web"), meta={"mark": mark}))
+def marked(mark: str) -> api.JobRegisterRequest:
+    return api.JobRegisterRequest(job=replace(make_job("web"), meta={"mark": mark}))
 
 
 def mark(host: Host) -> str:
@@ -55,10 +54,10 @@ async def test_a_write_whose_answer_was_lost_does_not_undo_a_later_one(
     follower = next(host for host in hosts if host is not leader)
     await until("the level", lambda: follower.server.context.state.feature_level >= 2)
     network.cut.add((leader.name, follower.name))
-    first = asyncio.create_task(follower.call(methods.JOB_REGISTER, marked("A")))
+    first = asyncio.create_task(follower.call(api.JOB_REGISTER, marked("A")))
     await until("A to be written", lambda: mark(leader) == "A")
     assert not first.done()
-    later = await leader.call(methods.JOB_REGISTER, marked("B"))
+    later = await leader.call(api.JOB_REGISTER, marked("B"))
     await until("the link to heal", lambda: first.done() or follower.log.silence_s > heals_after_s)
     network.cut.clear()
     answer = await asyncio.wait_for(first, 20)
@@ -74,15 +73,15 @@ async def test_a_node_hears_in_time_that_its_server_has_lost_the_leader(network:
     lost, other = (host for host in hosts if host is not leader)
     node = make_node("n1")
     caller = Caller(role=Role.NODE, node_id=node.id, transport="tcp")
-    await lost.call(methods.NODE_REGISTER, m.NodeRegisterRequest(node=node), caller)
-    beat = m.NodeHeartbeatRequest(node_id=node.id, secret_id=node.secret_id)
+    await lost.call(api.NODE_REGISTER, api.NodeRegisterRequest(node=node), caller)
+    beat = api.NodeHeartbeatRequest(node_id=node.id, secret_id=node.secret_id)
     network.cut |= {(leader.name, lost.name), (lost.name, leader.name)}
     loop = asyncio.get_running_loop()
 
     async def fails() -> bool:
         began = loop.time()
         try:
-            await lost.call(methods.NODE_HEARTBEAT, beat, caller, timeout_s=NODE_BEAT_CALL_S)
+            await lost.call(api.NODE_HEARTBEAT, beat, caller, timeout_s=NODE_BEAT_CALL_S)
         except Unavailable as error:
             assert error.details.get("no_leader")
             assert loop.time() - began < NODE_BEAT_CALL_S
@@ -92,12 +91,12 @@ async def test_a_node_hears_in_time_that_its_server_has_lost_the_leader(network:
     # the first beat may still be taken, or wait for an election; from then on the answer is clear
     while not await fails():
         pass
-    await other.call(methods.NODE_HEARTBEAT, beat, caller)
+    await other.call(api.NODE_HEARTBEAT, beat, caller)
     # what it is to run would be old there, too
     await until("the silence", lambda: lost.log.silence_s > 4)
     with pytest.raises(Unavailable, match="no leader"):
         await lost.call(
-            methods.NODE_ALLOCS, m.NodeAllocsRequest(node_id=node.id, secret_id=node.secret_id), caller
+            api.NODE_ALLOCS, api.NodeAllocsRequest(node_id=node.id, secret_id=node.secret_id), caller
         )
 
 
@@ -107,14 +106,14 @@ async def test_who_cannot_go_elsewhere_is_served_by_way_of_another_server(networ
     leader = await network.leader()
     lost = next(host for host in hosts if host is not leader)
     node = make_node("n1")
-    await lost.call(methods.NODE_REGISTER, m.NodeRegisterRequest(node=node))
+    await lost.call(api.NODE_REGISTER, api.NodeRegisterRequest(node=node))
     network.cut |= {(leader.name, lost.name), (lost.name, leader.name)}
     await until("the silence", lambda: lost.log.silence_s > 4)
-    beat = m.NodeHeartbeatRequest(node_id=node.id, secret_id=node.secret_id)
+    beat = api.NodeHeartbeatRequest(node_id=node.id, secret_id=node.secret_id)
 
     async def beats() -> bool:
         try:
-            answer = await lost.call(methods.NODE_HEARTBEAT, beat, timeout_s=NODE_BEAT_CALL_S)
+            answer = await lost.call(api.NODE_HEARTBEAT, beat, timeout_s=NODE_BEAT_CALL_S)
         except Unavailable:
             return False  # a busy machine may take longer; a node tries again, too
         assert not answer.register_again
@@ -122,18 +121,18 @@ async def test_who_cannot_go_elsewhere_is_served_by_way_of_another_server(networ
 
     while not await beats():
         pass
-    await lost.call(methods.JOB_REGISTER, marked("A"))
+    await lost.call(api.JOB_REGISTER, marked("A"))
     assert mark(leader) == "A" and mark(lost) == ""
     await until("the placement", lambda: list(leader.server.context.state.allocs_by_node(node.id)))
     # the server between them may be behind the leader
     known = leader.server.context.state.index
-    wanted = m.NodeAllocsRequest(node_id=node.id, secret_id=node.secret_id, known_index=known)
-    assert (await lost.call(methods.NODE_ALLOCS, wanted)).allocs
+    wanted = api.NodeAllocsRequest(node_id=node.id, secret_id=node.secret_id, known_index=known)
+    assert (await lost.call(api.NODE_ALLOCS, wanted)).allocs
     # nobody helps when all are lost
     for host in hosts:
         host.is_cut = host is not lost
     with pytest.raises(Unavailable, match="no leader"):
-        await lost.call(methods.JOB_REGISTER, marked("B"))
+        await lost.call(api.JOB_REGISTER, marked("B"))
 
 
 async def test_while_servers_of_two_versions_work_together_no_entry_bears_an_identity(
@@ -145,7 +144,7 @@ async def test_while_servers_of_two_versions_work_together_no_entry_bears_an_ide
         await network.host(name, level=1 if name == "c" else 2, retry_join=names, bootstrap_expect=3)
     leader = await network.leader()
     for host in network.hosts.values():
-        await host.call(methods.JOB_REGISTER, marked(host.name))
+        await host.call(api.JOB_REGISTER, marked(host.name))
     assert leader.server.context.state.feature_level == 1
     assert len(leader.server.context.state.writes.rows) == 0
 
@@ -153,7 +152,7 @@ async def test_while_servers_of_two_versions_work_together_no_entry_bears_an_ide
 # ---- every method --------------------------------------------------------------------------------------------
 
 
-async def requests(kit: Kit) -> dict[str, m.Write]:
+async def requests(kit: Kit) -> dict[str, api.Write]:
     """A request for each write that takes effect once, against a server with all that they need."""
     node = await kit.node("n1", attributes={plugin_attribute(MKDIR): "1"})
     volume, _ = read_volume(b'name = "data"', "data.hcl", new_id=str(uuid.uuid4()), register=False)
@@ -163,58 +162,60 @@ async def requests(kit: Kit) -> dict[str, m.Write]:
     alloc = kit.live("web")[0]
     offered = ServiceInstance(id="one", service_name="shop")
     await kit.call(
-        methods.NODE_UPDATE_ALLOC,
-        m.NodeUpdateAllocRequest(
+        api.NODE_UPDATE_ALLOC,
+        api.NodeUpdateAllocRequest(
             node_id=node.id, secret_id=node.secret_id, updates=(alloc,), services={alloc.id: (offered,)}
         ),
     )
     await kit.run_and_settle(make_job("other", type="batch"))
     await kit.run(make_job("form", type="batch", parameterized_job=ParameterizedConfig()))
     await kit.run(make_job("clock", type="batch", periodic=PeriodicConfig(specs=("0 0 1 1 *",))))
-    await kit.call(methods.VARIABLE_PUT, m.VariablePutRequest(path="b", items={"k": "v"}))
+    await kit.call(api.VARIABLE_PUT, api.VariablePutRequest(path="b", items={"k": "v"}))
     (old_key,) = (key.id for key in kit.server.context.state.variables.root_keys)
-    await kit.call(methods.ROOT_KEY_ROTATE, m.RootKeyRotateRequest())
+    await kit.call(api.ROOT_KEY_ROTATE, api.RootKeyRotateRequest())
     variables = kit.server.context.state.variables
     await kit.until("the new key", lambda: variables.get("default", "b").key_id != old_key)
     rollout = kit.server.context.state.latest_deployment("default", "web")
     assert isinstance(rollout, Deployment)
     return {
-        "Node.Register": m.NodeRegisterRequest(node=replace(node, meta={"a": "b"})),
-        "Node.UpdateAlloc": m.NodeUpdateAllocRequest(
+        "Node.Register": api.NodeRegisterRequest(node=replace(node, meta={"a": "b"})),
+        "Node.UpdateAlloc": api.NodeUpdateAllocRequest(
             node_id=node.id,
             secret_id=node.secret_id,
             updates=(replace(alloc, client_status="running"),),
             services={alloc.id: (offered,)},
         ),
-        "Service.Delete": m.ServiceDeleteRequest(name="shop", id="one"),
-        "Variables.Apply": m.VariablePutRequest(path="a", items={"k": "v"}),
-        "Variables.AcquireLock": m.VariableAcquireRequest(path="a", lock=VariableLock(id="me")),
-        "Variables.ReleaseLock": m.VariableReleaseRequest(path="a", lock_id="me"),
-        "Variables.Delete": m.VariableDeleteRequest(path="a"),
-        "HostVolume.Put": m.VolumePutRequest(volume=volume, is_new=True),
-        "HostVolume.Delete": m.VolumeDeleteRequest(id="data", force=True),
-        "Keyring.Rotate": m.RootKeyRotateRequest(),
-        "Keyring.Delete": m.RootKeyRemoveRequest(id=old_key),
-        "Node.UpdateEligibility": m.NodeEligibilityRequest(node_id=node.id, eligibility="ineligible"),
-        "Job.Evaluate": m.JobEvaluateRequest(id="web"),
-        "Job.Register": m.JobRegisterRequest(job=make_job("new")),
-        "Job.Dispatch": m.JobDispatchRequest(job_id="form"),
-        "Periodic.Force": m.PeriodicForceRequest(job_id="clock"),
-        "Job.Scale": m.JobScaleRequest(job_id="other", count=3),
-        "Job.Stable": m.JobStableRequest(job_id="other", job_version=0),
-        "Job.TagVersion": m.JobTagRequest(job_id="other", name="good"),
-        "Alloc.Stop": m.AllocStopRequest(id=alloc.id),
-        "Deployment.Pause": m.DeploymentPauseRequest(deployment_id=rollout.id, pause=True),
-        "Deployment.SetAllocHealth": m.DeploymentHealthRequest(
+        "Service.Delete": api.ServiceDeleteRequest(name="shop", id="one"),
+        "Variables.Apply": api.VariablePutRequest(path="a", items={"k": "v"}),
+        "Variables.AcquireLock": api.VariableAcquireRequest(path="a", lock=VariableLock(id="me")),
+        "Variables.ReleaseLock": api.VariableReleaseRequest(path="a", lock_id="me"),
+        "Variables.Delete": api.VariableDeleteRequest(path="a"),
+        "HostVolume.Put": api.VolumePutRequest(volume=volume, is_new=True),
+        "HostVolume.Delete": api.VolumeDeleteRequest(id="data", force=True),
+        "Keyring.Rotate": api.RootKeyRotateRequest(),
+        "Keyring.Delete": api.RootKeyRemoveRequest(id=old_key),
+        "Node.UpdateEligibility": api.NodeEligibilityRequest(node_id=node.id, eligibility="ineligible"),
+        "Job.Evaluate": api.JobEvaluateRequest(id="web"),
+        "Job.Register": api.JobRegisterRequest(job=make_job("new")),
+        "Job.Dispatch": api.JobDispatchRequest(job_id="form"),
+        "Periodic.Force": api.PeriodicForceRequest(job_id="clock"),
+        "Job.Scale": api.JobScaleRequest(job_id="other", count=3),
+        "Job.Stable": api.JobStableRequest(job_id="other", job_version=0),
+        "Job.TagVersion": api.JobTagRequest(job_id="other", name="good"),
+        "Alloc.Stop": api.AllocStopRequest(id=alloc.id),
+        "Deployment.Pause": api.DeploymentPauseRequest(deployment_id=rollout.id, pause=True),
+        "Deployment.SetAllocHealth": api.DeploymentHealthRequest(
             deployment_id=rollout.id, healthy_allocation_ids=rollout.task_groups["g"].placed_canaries[:1]
         ),
-        "Deployment.Promote": m.DeploymentPromoteRequest(deployment_id=rollout.id, all=True),
-        "Deployment.Fail": m.DeploymentFailRequest(deployment_id=rollout.id),
-        "Job.Revert": m.JobRevertRequest(job_id="other", job_version=0),
-        "Job.Deregister": m.JobDeregisterRequest(id="other", purge=True),
-        "Node.UpdateDrain": m.NodeDrainRequest(node_id=node.id, drain_spec=m.DrainSpec(deadline_ns=10**10)),
-        "Operator.SchedulerSetConfiguration": m.SchedulerConfigRequest(scheduler_config=SchedulerConfig()),
-        "Operator.AutopilotSetConfiguration": m.AutopilotConfigRequest(config=AutopilotConfig()),
+        "Deployment.Promote": api.DeploymentPromoteRequest(deployment_id=rollout.id, all=True),
+        "Deployment.Fail": api.DeploymentFailRequest(deployment_id=rollout.id),
+        "Job.Revert": api.JobRevertRequest(job_id="other", job_version=0),
+        "Job.Deregister": api.JobDeregisterRequest(id="other", purge=True),
+        "Node.UpdateDrain": api.NodeDrainRequest(
+            node_id=node.id, drain_spec=api.DrainSpec(deadline_ns=10**10)
+        ),
+        "Operator.SchedulerSetConfiguration": api.SchedulerConfigRequest(scheduler_config=SchedulerConfig()),
+        "Operator.AutopilotSetConfiguration": api.AutopilotConfigRequest(config=AutopilotConfig()),
     }
 
 
@@ -222,7 +223,7 @@ async def test_each_write_gets_its_first_answer_when_it_comes_twice() -> None:
     kit = await Kit().start()
     try:
         asked = await requests(kit)
-        methods_ = {name: method for name, method in methods.METHODS.items() if method.write and method.once}
+        methods_ = {name: method for name, method in api.OPERATIONS.items() if method.write and method.once}
         methods_ = {name: method for name, method in methods_.items() if method.target == "server"}
         # a sign of life is written only when the node was away; a backup comes in parts that know each other
         assert set(asked) == set(methods_) - {"Node.UpdateStatus", "Operator.SnapshotRestore"}

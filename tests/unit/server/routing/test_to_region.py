@@ -10,16 +10,15 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from daemon.api import catalog as api
+from daemon.api.access import Role
 from daemon.model.errors import Conflict, NotFound, PermissionDenied, Unavailable
-from daemon.rpc import messages as m
-from daemon.rpc import methods
-from daemon.rpc.access import Role
 from daemon.rpc.cluster_key import derive, new_cluster_key
 from daemon.rpc.dispatch import Caller
-from daemon.rpc.limits import LOST_S
-from daemon.rpc.security import public_key
-from daemon.server.cluster.founding import Wait, next_step
-from daemon.server.cluster.presence import Presence
+from daemon.rpc.timeouts import LOST_S
+from daemon.rpc.transport.curve import public_key
+from daemon.server.cluster.bootstrap_rules import Wait, next_step
+from daemon.server.cluster.member import MemberInfo
 from gossip import Status
 from tests.support.clusterkit import Host, Network, until
 from tests.support.serverkit import make_job
@@ -33,9 +32,9 @@ class Gossip:
         self._own = own
 
     @property
-    def others(self) -> tuple[Presence, ...]:
+    def others(self) -> tuple[MemberInfo, ...]:
         return tuple(
-            Presence(
+            MemberInfo(
                 each.server.directory.record(each.log),
                 each.log.cluster_id,
                 Status.FAILED if each.is_cut else Status.ALIVE,
@@ -75,22 +74,22 @@ def jobs(host: Host) -> set[str]:
 
 async def test_a_request_reaches_its_region_from_any_server(network: Network) -> None:
     here, there = network.hosts["g1"], network.hosts["w1"]
-    await here.call(methods.JOB_REGISTER, m.JobRegisterRequest(job=make_job("by-flag"), region="west"))
-    await here.call(methods.JOB_REGISTER, m.JobRegisterRequest(job=make_job("by-file", region="west")))
-    await here.call(methods.JOB_REGISTER, m.JobRegisterRequest(job=make_job("own")))
-    await there.call(methods.JOB_REGISTER, m.JobRegisterRequest(job=make_job("back"), region="global"))
+    await here.call(api.JOB_REGISTER, api.JobRegisterRequest(job=make_job("by-flag"), region="west"))
+    await here.call(api.JOB_REGISTER, api.JobRegisterRequest(job=make_job("by-file", region="west")))
+    await here.call(api.JOB_REGISTER, api.JobRegisterRequest(job=make_job("own")))
+    await there.call(api.JOB_REGISTER, api.JobRegisterRequest(job=make_job("back"), region="global"))
     await until("both jobs", lambda: jobs(there) == {"by-flag", "by-file"})
     assert jobs(here) == {"own", "back"}
-    listed = await here.call(methods.JOB_LIST, m.JobListRequest(region="west"))
+    listed = await here.call(api.JOB_LIST, api.JobListRequest(region="west"))
     assert {job.id for job in listed.jobs} == {"by-flag", "by-file"}
     with pytest.raises(NotFound, match="by-flag"):
-        await here.call(methods.JOB_GET, m.IdQuery(id="by-flag"))
+        await here.call(api.JOB_GET, api.IdQuery(id="by-flag"))
 
 
 async def test_a_stream_comes_from_its_region(network: Network) -> None:
     here = network.hosts["g1"]
-    await here.call(methods.JOB_REGISTER, m.JobRegisterRequest(job=make_job("far"), region="west"))
-    async with here.stream(methods.EVENT_STREAM, m.EventStreamRequest(region="west", index=1)) as stream:
+    await here.call(api.JOB_REGISTER, api.JobRegisterRequest(job=make_job("far"), region="west"))
+    async with here.stream(api.EVENT_STREAM, api.EventStreamRequest(region="west", index=1)) as stream:
         seen = b""
         while b"far" not in seen:
             frame = await stream.recv()
@@ -101,9 +100,9 @@ async def test_a_stream_comes_from_its_region(network: Network) -> None:
 async def test_a_region_that_does_not_exist_is_refused_by_name(network: Network) -> None:
     here = network.hosts["g1"]
     with pytest.raises(NotFound, match="no region 'east'; this server knows: global, west"):
-        await here.call(methods.JOB_LIST, m.JobListRequest(region="east"))
+        await here.call(api.JOB_LIST, api.JobListRequest(region="east"))
     with pytest.raises(NotFound, match="no region 'east'"):
-        async with here.stream(methods.EVENT_STREAM, m.EventStreamRequest(region="east")) as stream:
+        async with here.stream(api.EVENT_STREAM, api.EventStreamRequest(region="east")) as stream:
             await stream.recv()
 
 
@@ -113,7 +112,7 @@ async def test_the_default_region_is_any_region() -> None:
     alone = await network.host("a", region="paris")
     try:
         await until("a leader", lambda: alone.leads)
-        await alone.call(methods.JOB_REGISTER, m.JobRegisterRequest(job=make_job("j"), region="global"))
+        await alone.call(api.JOB_REGISTER, api.JobRegisterRequest(job=make_job("j"), region="global"))
         assert jobs(alone) == {"j"}
     finally:
         await network.close()
@@ -127,12 +126,12 @@ async def test_a_region_goes_on_when_another_is_gone(network: Network) -> None:
     await until("the loss of their leader", lambda: there[1].log.silence_s > LOST_S)
     # the other server of that region cannot write alone, and says so
     with pytest.raises(Unavailable, match="region 'west' does not answer: w2: no leader"):
-        await here.call(methods.JOB_REGISTER, m.JobRegisterRequest(job=make_job("x"), region="west"))
+        await here.call(api.JOB_REGISTER, api.JobRegisterRequest(job=make_job("x"), region="west"))
     there[1].is_cut = True
     with pytest.raises(Unavailable, match="all of its servers have failed"):
-        await here.call(methods.JOB_LIST, m.JobListRequest(region="west"))
-    await here.call(methods.JOB_REGISTER, m.JobRegisterRequest(job=make_job("own")))
-    listed = await here.call(m.REGION_LIST, m.Query())
+        await here.call(api.JOB_LIST, api.JobListRequest(region="west"))
+    await here.call(api.JOB_REGISTER, api.JobRegisterRequest(job=make_job("own")))
+    listed = await here.call(api.REGION_LIST, api.Query())
     assert [(each.name, each.servers, each.alive) for each in listed.regions] == [
         ("global", 1, 1),
         ("west", 2, 0),
@@ -140,7 +139,7 @@ async def test_a_region_goes_on_when_another_is_gone(network: Network) -> None:
     for host in there:
         host.is_cut = False
     await until("their leader", lambda: there[1].log.silence_s < LOST_S)
-    await here.call(methods.JOB_REGISTER, m.JobRegisterRequest(job=make_job("x"), region="west"))
+    await here.call(api.JOB_REGISTER, api.JobRegisterRequest(job=make_job("x"), region="west"))
     assert "x" in jobs(there[0])
 
 
@@ -148,8 +147,8 @@ async def test_a_server_that_has_left_is_not_missed(network: Network) -> None:
     here = network.hosts["g1"]
     [alive] = here.server.regions.servers()
     here.server.regions._wan = SimpleNamespace(others=(alive, alive._replace(status=Status.LEFT)))
-    listed = await here.call(m.REGION_LIST, m.Query())
-    assert listed.regions[1] == m.Region(name="west", servers=1, alive=1)
+    listed = await here.call(api.REGION_LIST, api.Query())
+    assert listed.regions[1] == api.Region(name="west", servers=1, alive=1)
 
 
 async def test_two_clusters_of_one_name_are_not_mixed_up(network: Network) -> None:
@@ -158,15 +157,15 @@ async def test_two_clusters_of_one_name_are_not_mixed_up(network: Network) -> No
     with pytest.raises(
         Conflict, match=r"two clusters are named region 'west', those of w1 \(w1\) and w2 \(w2\)"
     ):
-        await network.hosts["g1"].call(methods.JOB_LIST, m.JobListRequest(region="west"))
+        await network.hosts["g1"].call(api.JOB_LIST, api.JobListRequest(region="west"))
 
 
 async def test_members_of_all_regions_are_listed(network: Network) -> None:
     here = network.hosts["g1"]
-    own = await here.call(methods.SERVER_MEMBERS, m.MembersRequest())
+    own = await here.call(api.SERVER_MEMBERS, api.MembersRequest())
     assert [server.name for server in own.servers] == ["g1"]
     (await add(network, "w2", "west", retry_join=("w1",), bootstrap_expect=0)).is_cut = True
-    found = await here.call(methods.SERVER_MEMBERS, m.MembersRequest(wan=True))
+    found = await here.call(api.SERVER_MEMBERS, api.MembersRequest(wan=True))
     assert [(each.name, each.region, each.status) for each in found.servers] == [
         ("g1", "", "alive"),
         ("w1", "west", "alive"),
@@ -182,23 +181,23 @@ async def test_each_region_judges_a_key_by_itself(network: Network) -> None:
     here, there = network.hosts["g1"], network.hosts["w1"]
     [common] = network.secrets.operators  # type: ignore[attr-defined]
     alice = public_key(secrets.token_bytes(32))
-    await here.call(methods.KEY_ADD, m.KeyAddRequest(key=alice, name="alice"))
-    request = m.JobListRequest(region="west")
-    await here.call(methods.JOB_LIST, request, operator(common))
+    await here.call(api.KEY_ADD, api.KeyAddRequest(key=alice, name="alice"))
+    request = api.JobListRequest(region="west")
+    await here.call(api.JOB_LIST, request, operator(common))
     with pytest.raises(PermissionDenied, match="region 'west' does not know the key .* 'global' accepts"):
-        await here.call(methods.JOB_LIST, request, operator(alice))
-    await here.call(methods.KEY_ADD, m.KeyAddRequest(key=alice, name="alice", region="west"))
+        await here.call(api.JOB_LIST, request, operator(alice))
+    await here.call(api.KEY_ADD, api.KeyAddRequest(key=alice, name="alice", region="west"))
     await until(
         "all servers to know it",
         lambda: all(host.log.state.keys.get(alice) for host in network.hosts.values()),
     )
-    await here.call(methods.JOB_LIST, request, operator(alice))
-    await there.call(methods.KEY_REVOKE, m.KeyRevokeRequest(id=alice))
+    await here.call(api.JOB_LIST, request, operator(alice))
+    await there.call(api.KEY_REVOKE, api.KeyRevokeRequest(id=alice))
     await until(
         "its end", lambda: all(host.server.keyring.standing(alice) is None for host in network.hosts.values())
     )
     with pytest.raises(PermissionDenied, match="revoked in region 'west'"):
-        await here.call(methods.JOB_LIST, request, operator(alice))
+        await here.call(api.JOB_LIST, request, operator(alice))
 
 
 async def test_a_key_that_one_region_revokes_is_refused_in_all(network: Network) -> None:
@@ -206,25 +205,25 @@ async def test_a_key_that_one_region_revokes_is_refused_in_all(network: Network)
     known, unknown = (public_key(secrets.token_bytes(32)) for _ in range(2))
     for key, regions in ((known, ("", "west")), (unknown, ("west",))):
         for region in regions:
-            await here.call(methods.KEY_ADD, m.KeyAddRequest(key=key, name="bob", region=region))
-        await there.call(methods.KEY_REVOKE, m.KeyRevokeRequest(id=key))
+            await here.call(api.KEY_ADD, api.KeyAddRequest(key=key, name="bob", region=region))
+        await there.call(api.KEY_REVOKE, api.KeyRevokeRequest(id=key))
     keyring = here.server.keyring
     await until("both to be refused", lambda: keyring.standing(known) is keyring.standing(unknown) is None)
     with pytest.raises(PermissionDenied, match="was revoked"):
-        await here.call(methods.KEY_ADD, m.KeyAddRequest(key=unknown, name="bob"))
+        await here.call(api.KEY_ADD, api.KeyAddRequest(key=unknown, name="bob"))
 
 
 async def test_only_servers_pass_requests_on(network: Network) -> None:
-    request = m.RegionRequest(region="west", method=methods.JOB_LIST.name, body=b"")
+    request = api.RegionRequest(region="west", method=api.JOB_LIST.name, body=b"")
     for role in (Role.OPERATOR, Role.NODE, Role.STRANGER):
         with pytest.raises(PermissionDenied):
-            await network.hosts["w1"].call(m.REGION_ASK, request, Caller(role=role, key="ab" * 32))
+            await network.hosts["w1"].call(api.REGION_ASK, request, Caller(role=role, key="ab" * 32))
 
 
 def test_a_new_server_does_not_join_another_region() -> None:
-    def status(id_: str, region: str, cluster: str = "") -> m.ServerStatusResponse:
+    def status(id_: str, region: str, cluster: str = "") -> api.ServerStatusResponse:
         server = SimpleNamespace(id=id_, name=f"server-{id_}")
-        return m.ServerStatusResponse(server=server, region=region, cluster_id=cluster)  # type: ignore[arg-type]
+        return api.ServerStatusResponse(server=server, region=region, cluster_id=cluster)  # type: ignore[arg-type]
 
     step = next_step(status("1", "west"), {"10.0.0.2:4647": status("2", "global", "c")})
     assert isinstance(step, Wait) and "server-2 is of region 'global', and this one of 'west'" in step.reason
@@ -237,19 +236,19 @@ async def test_a_region_is_renamed_one_server_after_the_other() -> None:
     try:
         hosts = await network.three()
         await (await network.leader()).call(
-            methods.JOB_REGISTER, m.JobRegisterRequest(job=make_job("old", region="global"))
+            api.JOB_REGISTER, api.JobRegisterRequest(job=make_job("old", region="global"))
         )
         for host in hosts:
             await host.restart(region="paris")
             leader = await network.leader()
             # by either name, from either side, and without one
             for region in ("", "global"):
-                request = m.JobRegisterRequest(job=make_job(f"{host.name}{region}"), region=region)
-                await leader.call(methods.JOB_REGISTER, request)
-                await host.call(methods.JOB_REGISTER, replace(request, job=make_job(f"{host.name}{region}2")))
-        found = await hosts[0].call(methods.JOB_LIST, m.JobListRequest(region="paris"))
+                request = api.JobRegisterRequest(job=make_job(f"{host.name}{region}"), region=region)
+                await leader.call(api.JOB_REGISTER, request)
+                await host.call(api.JOB_REGISTER, replace(request, job=make_job(f"{host.name}{region}2")))
+        found = await hosts[0].call(api.JOB_LIST, api.JobListRequest(region="paris"))
         assert len(found.jobs) == 13
-        members = await hosts[0].call(methods.SERVER_MEMBERS, m.MembersRequest())
+        members = await hosts[0].call(api.SERVER_MEMBERS, api.MembersRequest())
         assert members.region == "paris" and len(members.servers) == 3
     finally:
         await network.close()

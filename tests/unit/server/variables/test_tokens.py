@@ -11,15 +11,14 @@ from cryptography.hazmat.primitives.asymmetric import padding, rsa
 from cryptography.hazmat.primitives.hashes import SHA256
 from msgspec.structs import replace
 
+from daemon.api import catalog as api
+from daemon.api.templates import NODE_TOKENS, TokensRequest
 from daemon.model.enums import ClientStatus
 from daemon.model.errors import Conflict, NotFound, PermissionDenied
 from daemon.model.levels import ATTRIBUTE, LEVEL
 from daemon.model.template import Identity
-from daemon.rpc import messages as m
-from daemon.rpc import methods
-from daemon.rpc.calls.sources import NODE_TOKENS, TokensRequest
 from daemon.server.config import ServerConfig
-from daemon.server.variables.keeper import AGE_NS, PUBLISH_NS
+from daemon.server.variables.key_rotation import AGE_NS, PUBLISH_NS
 from daemon.server.variables.tokens import jwks
 from tests.support.serverkit import Kit, make_job, make_node
 
@@ -60,7 +59,7 @@ async def tokens(kit, node, alloc, task="t"):
 
 
 async def public_keys(kit):
-    return jwks((await kit.call(methods.ROOT_KEY_LIST, m.Query())).keys)
+    return jwks((await kit.call(api.ROOT_KEY_LIST, api.Query())).keys)
 
 
 async def test_a_token_says_which_task_speaks_and_can_be_checked_with_the_public_keys(kit):
@@ -89,14 +88,14 @@ async def test_only_the_node_that_runs_the_task_gets_tokens(kit):
 async def test_tokens_outlive_the_rotation_of_keys_until_the_old_key_is_removed(kit):
     node, alloc = await runs(kit, VAULT)
     old = (await tokens(kit, node, alloc))["vault"]
-    await kit.call(methods.ROOT_KEY_ROTATE, m.RootKeyRotateRequest())
+    await kit.call(api.ROOT_KEY_ROTATE, api.RootKeyRotateRequest())
     new = (await tokens(kit, node, alloc))["vault"]
     keys = await public_keys(kit)
     assert read(old, keys) and read(new, keys) and len(keys["keys"]) == 2
     first, second = (each["kid"] for each in keys["keys"])
     with pytest.raises(Conflict, match="in use"):
-        await kit.call(methods.ROOT_KEY_REMOVE, m.RootKeyRemoveRequest(id=first))
-    await kit.call(methods.ROOT_KEY_REMOVE, m.RootKeyRemoveRequest(id=second))
+        await kit.call(api.ROOT_KEY_REMOVE, api.RootKeyRemoveRequest(id=first))
+    await kit.call(api.ROOT_KEY_REMOVE, api.RootKeyRemoveRequest(id=second))
     with pytest.raises(KeyError):
         read(old, await public_keys(kit))
 
@@ -105,7 +104,7 @@ async def test_the_state_holds_no_key_that_signs(kit):
     node, alloc = await runs(kit, VAULT)
     await tokens(kit, node, alloc)
     (key,) = kit.server.context.state.variables.root_keys
-    assert key.signing and not (await kit.call(methods.ROOT_KEY_LIST, m.Query())).keys[0].signing
+    assert key.signing and not (await kit.call(api.ROOT_KEY_LIST, api.Query())).keys[0].signing
     # PKCS #8 in DER begins with a sequence and the number of the algorithm
     assert b"\x2a\x86\x48\x86\xf7\x0d\x01\x01\x01" not in b"".join(
         kit.server.context.state.snapshot().pieces()

@@ -7,11 +7,10 @@ import asyncio
 import pytest
 from msgspec.structs import replace
 
+from daemon.api import catalog as api
 from daemon.model.base import NS_PER_S, encode
 from daemon.model.errors import Conflict, InvalidInput, NotFound, Unavailable
 from daemon.model.variable import VariableLock
-from daemon.rpc import messages as m
-from daemon.rpc import methods
 from daemon.server.config import ServerConfig
 from daemon.server.variables import locks, sealing
 from daemon.server.variables.sealing import WrappingKeys
@@ -28,17 +27,17 @@ async def kit():
 
 
 async def put(kit, path="app/db", check_index=-1, **items):
-    request = m.VariablePutRequest(path=path, items=items or {"password": SECRET}, check_index=check_index)
-    return (await kit.call(methods.VARIABLE_PUT, request)).index
+    request = api.VariablePutRequest(path=path, items=items or {"password": SECRET}, check_index=check_index)
+    return (await kit.call(api.VARIABLE_PUT, request)).index
 
 
 async def get(kit, path="app/db", **facts):
-    return (await kit.call(methods.VARIABLE_GET, m.VariableGetRequest(path=path, **facts))).variable
+    return (await kit.call(api.VARIABLE_GET, api.VariableGetRequest(path=path, **facts))).variable
 
 
 async def lock(kit, holder="me", path="app/db", ttl_s=10, delay_s=1):
     held = VariableLock(id=holder, ttl_ns=int(ttl_s * NS_PER_S), lock_delay_ns=int(delay_s * NS_PER_S))
-    return await kit.call(methods.VARIABLE_ACQUIRE, m.VariableAcquireRequest(path=path, lock=held))
+    return await kit.call(api.VARIABLE_ACQUIRE, api.VariableAcquireRequest(path=path, lock=held))
 
 
 async def test_a_write_replaces_all_items(kit):
@@ -91,22 +90,22 @@ async def test_a_variable_has_at_most_65536_bytes(kit):
     with pytest.raises(InvalidInput, match="65536"):
         await put(kit, k="x" * 65536)
     with pytest.raises(InvalidInput, match="at least one item"):
-        await kit.call(methods.VARIABLE_PUT, m.VariablePutRequest(path="a"))
+        await kit.call(api.VARIABLE_PUT, api.VariablePutRequest(path="a"))
 
 
 async def test_a_removed_variable_is_gone_and_an_unknown_one_is_no_error(kit):
     index = await put(kit)
     with pytest.raises(Conflict):
-        await kit.call(methods.VARIABLE_DELETE, m.VariableDeleteRequest(path="app/db", check_index=index + 5))
+        await kit.call(api.VARIABLE_DELETE, api.VariableDeleteRequest(path="app/db", check_index=index + 5))
     for _ in range(2):
-        await kit.call(methods.VARIABLE_DELETE, m.VariableDeleteRequest(path="app/db"))
+        await kit.call(api.VARIABLE_DELETE, api.VariableDeleteRequest(path="app/db"))
     assert await get(kit) is None
 
 
 async def test_a_list_has_no_items_and_ends_where_its_prefix_does(kit):
     for path in ("b", "app/z", "app/a"):
         await put(kit, path)
-    answer = await kit.call(methods.VARIABLE_LIST, m.Query(prefix="app/"))
+    answer = await kit.call(api.VARIABLE_LIST, api.Query(prefix="app/"))
     assert [each.path for each in answer.variables] == ["app/a", "app/z"]
     assert SECRET.encode() not in encode(answer)
 
@@ -114,17 +113,17 @@ async def test_a_list_has_no_items_and_ends_where_its_prefix_does(kit):
 async def test_who_follows_a_variable_hears_of_its_changes_and_its_end(kit):
     index = await put(kit)
     waiting = asyncio.ensure_future(
-        kit.call(methods.VARIABLE_GET, m.VariableGetRequest(path="app/db", min_query_index=index))
+        kit.call(api.VARIABLE_GET, api.VariableGetRequest(path="app/db", min_query_index=index))
     )
     await put(kit, "other")
     assert not waiting.done()
     index = await put(kit, k="new")
     assert (await waiting).variable.items == {"k": "new"}
     waiting = asyncio.ensure_future(
-        kit.call(methods.VARIABLE_GET, m.VariableGetRequest(path="app/db", min_query_index=index))
+        kit.call(api.VARIABLE_GET, api.VariableGetRequest(path="app/db", min_query_index=index))
     )
     await asyncio.sleep(0)
-    await kit.call(methods.VARIABLE_DELETE, m.VariableDeleteRequest(path="app/db"))
+    await kit.call(api.VARIABLE_DELETE, api.VariableDeleteRequest(path="app/db"))
     assert (await waiting).variable is None
 
 
@@ -139,13 +138,11 @@ async def test_only_the_holder_of_the_lock_can_change_a_variable(kit):
     for attempt in (
         put(kit, k="stolen"),
         lock(kit, "you"),
-        kit.call(methods.VARIABLE_DELETE, m.VariableDeleteRequest(path="app/db")),
+        kit.call(api.VARIABLE_DELETE, api.VariableDeleteRequest(path="app/db")),
     ):
         with pytest.raises(Conflict, match="locked"):
             await attempt
-    await kit.call(
-        methods.VARIABLE_PUT, m.VariablePutRequest(path="app/db", items={"k": "mine"}, lock_id="me")
-    )
+    await kit.call(api.VARIABLE_PUT, api.VariablePutRequest(path="app/db", items={"k": "mine"}, lock_id="me"))
     found = await get(kit)
     assert found.items == {"k": "mine"} and found.lock.ttl_ns == 10 * NS_PER_S
 
@@ -154,8 +151,8 @@ async def test_a_lock_is_renewed_and_released_by_its_holder_alone(kit):
     await lock(kit)
     assert (await get(kit)).items == {}
     for method, request, error in (
-        (methods.VARIABLE_RENEW, m.VariableRenewRequest, Conflict),
-        (methods.VARIABLE_RELEASE, m.VariableReleaseRequest, NotFound),
+        (api.VARIABLE_RENEW, api.VariableRenewRequest, Conflict),
+        (api.VARIABLE_RELEASE, api.VariableReleaseRequest, NotFound),
     ):
         with pytest.raises(error):
             await kit.call(method, request(path="app/db", lock_id="you"))
@@ -163,7 +160,7 @@ async def test_a_lock_is_renewed_and_released_by_its_holder_alone(kit):
             await kit.call(method, request(path="app/db", lock_id=""))
         await kit.call(method, request(path="app/db", lock_id="me"))
     with pytest.raises(NotFound):
-        await kit.call(methods.VARIABLE_RELEASE, m.VariableReleaseRequest(path="app/db", lock_id="me"))
+        await kit.call(api.VARIABLE_RELEASE, api.VariableReleaseRequest(path="app/db", lock_id="me"))
     await lock(kit, "you")
 
 
@@ -182,7 +179,7 @@ async def test_a_lock_that_is_not_renewed_ends_after_twice_its_ttl_and_its_delay
     ((_, end_s),) = table._ends.values()
     assert 20.5 <= end_s - start <= 21
     monkeypatch.setattr(clock, "mono_s", lambda: start + 20)
-    await kit.call(methods.VARIABLE_RENEW, m.VariableRenewRequest(path="app/db", lock_id="me"))
+    await kit.call(api.VARIABLE_RENEW, api.VariableRenewRequest(path="app/db", lock_id="me"))
     ((_, end_s),) = table._ends.values()
     assert end_s == start + 41
     monkeypatch.setattr(clock, "mono_s", lambda: start + 42)
@@ -222,12 +219,12 @@ async def test_one_value_cannot_take_the_place_of_another(kit):
 
 async def test_a_new_root_key_encrypts_all_variables(kit):
     index = await put(kit)
-    before = await kit.call(methods.ROOT_KEY_LIST, m.Query())
+    before = await kit.call(api.ROOT_KEY_LIST, api.Query())
     data = kit.server.context.state.variables.get("default", "app/db").data
-    await kit.call(methods.ROOT_KEY_ROTATE, m.RootKeyRotateRequest())
+    await kit.call(api.ROOT_KEY_ROTATE, api.RootKeyRotateRequest())
     variables = kit.server.context.state.variables
     await kit.until("the variable", lambda: variables.get("default", "app/db").key_id != before.keys[0].id)
-    after = await kit.call(methods.ROOT_KEY_LIST, m.Query())
+    after = await kit.call(api.ROOT_KEY_LIST, api.Query())
     assert [key.id for key in after.keys[1:]] == [before.keys[0].id], "it stays for tokens that it has signed"
     assert after.variables == {after.keys[0].id: 1}
     found = await get(kit)

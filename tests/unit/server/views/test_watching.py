@@ -7,12 +7,11 @@ from contextlib import asynccontextmanager
 
 import pytest
 
+from daemon.api import catalog as api
+from daemon.api.views import ViewFrame, ViewRequest, ViewSpec
 from daemon.model.base import decode, encode
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.policies import ReschedulePolicy
-from daemon.rpc import messages as m
-from daemon.rpc import methods
-from daemon.rpc.calls.views import ViewFrame, ViewRequest, ViewSpec
 from tests.support.clusterkit import Host, MemoryConnection, Network
 from tests.support.serverkit import Kit, make_job, make_node
 
@@ -57,7 +56,7 @@ async def screen(kit, **spec):
     host.dispatcher = kit.dispatcher
     network.hosts["a"] = host
     async with MemoryConnection(host, "a").stream(
-        methods.VIEW_STREAM, ViewRequest(spec=ViewSpec(**spec))
+        api.VIEW_STREAM, ViewRequest(spec=ViewSpec(**spec))
     ) as stream:
         yield Screen(stream)
 
@@ -120,9 +119,9 @@ async def test_a_follower_shows_the_same():
     try:
         hosts = await network.three()
         leader = await network.leader()
-        await leader.call(methods.NODE_REGISTER, m.NodeRegisterRequest(node=make_node()))
+        await leader.call(api.NODE_REGISTER, api.NodeRegisterRequest(node=make_node()))
         follower = next(host for host in hosts if host is not leader)
-        async with follower.stream(methods.VIEW_STREAM, ViewRequest(spec=ViewSpec(table="nodes"))) as stream:
+        async with follower.stream(api.VIEW_STREAM, ViewRequest(spec=ViewSpec(table="nodes"))) as stream:
             frame = await Screen(stream).until(lambda frame: frame.rows and frame.leader)
             assert (frame.server, frame.leader) == (follower.config.name, leader.name)
     finally:

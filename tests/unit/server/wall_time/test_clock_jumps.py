@@ -9,12 +9,11 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from daemon.api import catalog as api
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import ClientStatus, DeploymentStatus, JobType
 from daemon.model.job import Job
 from daemon.model.policies import ReschedulePolicy, UpdateStrategy
-from daemon.rpc import messages as m
-from daemon.rpc import methods
 from daemon.server.clock import TICK_S, Clock
 from daemon.server.config import ServerConfig, ServerPorts
 from daemon.server.server import Server
@@ -65,7 +64,7 @@ async def host(tmp_path: Path) -> AsyncIterator[Host]:
 
 
 async def due_in_s(host: Host) -> float:
-    answer = await host.kit.call(methods.JOB_GET, m.IdQuery(id="cron"))
+    answer = await host.kit.call(api.JOB_GET, api.IdQuery(id="cron"))
     return answer.next_launch_ns / NS_PER_S - host.time.wall_s()
 
 
@@ -104,11 +103,11 @@ async def test_a_server_that_was_ten_days_ahead_before_its_restart(tmp_path: Pat
     await host.start()
     try:
         await until_due_soon(host)
-        await host.kit.call(methods.JOB_DEREGISTER, m.JobDeregisterRequest(id="cron", purge=True))
+        await host.kit.call(api.JOB_DEREGISTER, api.JobDeregisterRequest(id="cron", purge=True))
         await host.kit.run(cron(spec="*/10 * * * * * *"))
         assert 0 <= await due_in_s(host) <= 10
         await host.kit.run(make_job("web"))
-        shown = await host.kit.call(methods.JOB_GET, m.IdQuery(id="web"))
+        shown = await host.kit.call(api.JOB_GET, api.IdQuery(id="web"))
         assert abs(shown.job.submit_time_ns / NS_PER_S - host.time.wall_s()) < 5
     finally:
         await host.kit.close()
@@ -172,10 +171,10 @@ async def test_a_night_without_servers_takes_no_time_from_anybody_and_people_rea
     await until_failed(host, "quick")
     slow = host.kit.server.context.state.latest_deployment("default", "slow")
     assert slow is not None and slow.status == DeploymentStatus.RUNNING
-    shown = await host.kit.call(methods.JOB_GET, m.IdQuery(id="slow"))
+    shown = await host.kit.call(api.JOB_GET, api.IdQuery(id="slow"))
     assert abs(shown.job.submit_time_ns / NS_PER_S - before) < 5
     answer = await host.kit.run(make_job("new"))
-    found = await host.kit.call(methods.EVAL_GET, m.IdQuery(id=answer.eval_id))
+    found = await host.kit.call(api.EVAL_GET, api.IdQuery(id=answer.eval_id))
     assert abs(found.evaluation.create_time_ns / NS_PER_S - host.time.wall_s()) < 5
 
 
@@ -214,13 +213,13 @@ async def test_a_nodes_clock_has_no_say_in_when_its_work_is_replaced(host: Host,
         lambda: [each for each in state.evals_by_job("default", "web") if each.wait_until_ns],
     )
     assert 20 < (waiting.wait_until_ns - kit.server.context.clock.now_ns()) / NS_PER_S <= 30
-    shown = await kit.call(methods.ALLOC_GET, m.IdQuery(id=alloc.id))
+    shown = await kit.call(api.ALLOC_GET, api.IdQuery(id=alloc.id))
     assert abs(shown.allocation.task_states["t"].finished_at_ns / NS_PER_S - host.time.wall_s()) < 5
 
 
 async def test_root_keys_grow_old_by_the_time_that_passes(host: Host) -> None:
     """Tokens are worth nothing without the key that has signed them, so a wrong clock must not remove it."""
-    await host.kit.call(methods.VARIABLE_PUT, m.VariablePutRequest(path="a", items={"k": "v"}))
+    await host.kit.call(api.VARIABLE_PUT, api.VariablePutRequest(path="a", items={"k": "v"}))
     keeper, variables = host.kit.server.leader.keeper, host.kit.server.context.state.variables
 
     async def keys_after_a_pass() -> list[str]:
@@ -246,6 +245,6 @@ async def test_people_read_the_time_of_day_at_which_a_root_key_was_made(host: Ho
     await host.start()
     state = host.kit.server.context.state
     await host.kit.until("the calendar", lambda: state.calendar.steps)
-    await host.kit.call(methods.VARIABLE_PUT, m.VariablePutRequest(path="a", items={"k": "v"}))
-    (key,) = (await host.kit.call(methods.ROOT_KEY_LIST, m.Query())).keys
+    await host.kit.call(api.VARIABLE_PUT, api.VariablePutRequest(path="a", items={"k": "v"}))
+    (key,) = (await host.kit.call(api.ROOT_KEY_LIST, api.Query())).keys
     assert abs(key.create_time_ns / NS_PER_S - host.time.wall_s()) < 60

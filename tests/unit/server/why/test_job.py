@@ -7,6 +7,7 @@ import time
 import msgspec
 import pytest
 
+from daemon.api import catalog as api
 from daemon.model.enums import ClientStatus, Eligibility, JobType
 from daemon.model.job import VolumeMount, VolumeRequest
 from daemon.model.node import DriverInfo, HostVolume, NodeResources
@@ -14,9 +15,7 @@ from daemon.model.policies import Constraint, ReschedulePolicy, UpdateStrategy
 from daemon.model.resources import Network, Port, Resources
 from daemon.model.scopes import NodePool
 from daemon.model.tasks import EventType, TaskEvent, TaskState
-from daemon.rpc import messages as m
-from daemon.rpc import methods
-from daemon.server.collect import Ages
+from daemon.server.gc.rules import Ages
 from daemon.state.commands import NodePoolUpsert
 from tests.support.serverkit import Kit, make_job, make_node
 
@@ -119,8 +118,8 @@ async def test_a_volume_that_is_read_only(kit: Kit) -> None:
 
 async def test_the_only_node_is_ineligible(kit: Kit) -> None:
     node = await kit.node()
-    request = m.NodeEligibilityRequest(node_id=node.id, eligibility=Eligibility.INELIGIBLE.value)
-    await kit.call(methods.NODE_ELIGIBILITY, request)
+    request = api.NodeEligibilityRequest(node_id=node.id, eligibility=Eligibility.INELIGIBLE.value)
+    await kit.call(api.NODE_ELIGIBILITY, request)
     await kit.run_and_settle(make_job())
     assert "ineligible" in await words(kit)
 
@@ -166,7 +165,7 @@ async def test_all_is_well(kit: Kit) -> None:
 async def test_a_stopped_job(kit: Kit) -> None:
     await kit.node()
     await kit.run_and_settle(make_job())
-    stopped = await kit.call(methods.JOB_DEREGISTER, m.JobDeregisterRequest(id="web"))
+    stopped = await kit.call(api.JOB_DEREGISTER, api.JobDeregisterRequest(id="web"))
     await kit.settled(stopped.eval_id)
     assert "stopped" in await words(kit)
 
@@ -196,7 +195,7 @@ async def test_a_failed_rollout_places_nothing_more(kit: Kit) -> None:
     node = await kit.node()
     await kit.run_and_settle(make_job(group={"update": UpdateStrategy()}))
     [rollout] = kit.server.context.state.deployments()
-    await kit.call(methods.DEPLOYMENT_FAIL, m.DeploymentFailRequest(deployment_id=rollout.id))
+    await kit.call(api.DEPLOYMENT_FAIL, api.DeploymentFailRequest(deployment_id=rollout.id))
     [alloc] = kit.live("web")
     await kit.report(node, alloc, ClientStatus.FAILED)
     said = await kit.until("the allocation to be over", lambda: not kit.live("web")) and await words(kit)
@@ -252,6 +251,6 @@ async def test_the_task_that_failed_is_blamed_and_not_one_that_was_stopped_for_i
     update = msgspec.structs.replace(
         kit.live("web")[0], client_status=ClientStatus.FAILED, task_states=states
     )
-    request = m.NodeUpdateAllocRequest(node_id=node.id, secret_id=node.secret_id, updates=(update,))
-    await kit.call(methods.NODE_UPDATE_ALLOC, request)
+    request = api.NodeUpdateAllocRequest(node_id=node.id, secret_id=node.secret_id, updates=(update,))
+    await kit.call(api.NODE_UPDATE_ALLOC, request)
     assert "failed: task 't': Terminated: Exit Code: 3" in await words(kit)

@@ -9,6 +9,7 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.aio.signal import Signal
+from daemon.api.templates import Found, SourceKind, SourcesResponse, TokensResponse, TurnResponse
 from daemon.model.errors import InvalidInput
 from daemon.model.policies import SECOND, RestartPolicy
 from daemon.model.service import Health, ServiceInstance
@@ -16,7 +17,6 @@ from daemon.model.template import ChangeScript, Identity, Quiet, Template
 from daemon.model.variable import Variable
 from daemon.node.disk.layout import AllocLayout
 from daemon.node.templates.files import parts_of
-from daemon.rpc.calls.sources import Found, SourceKind, SourcesResponse, TokensResponse, TurnResponse
 from tests.support.nodekit import Server, make_job, make_task, running, until
 
 SOON = Quiet(min_ns=SECOND // 50, max_ns=SECOND)
@@ -218,7 +218,7 @@ async def test_a_template_with_an_error_fails_the_task_with_the_place(tmp_path):
 async def test_tokens_come_as_files_and_variables_and_are_renewed_after_half_their_time(
     tmp_path, monkeypatch
 ):
-    monkeypatch.setattr("daemon.node.templates.identities._SOONEST_S", 0.01)
+    monkeypatch.setattr("daemon.node.runner.hooks.identity._SOONEST_S", 0.01)
     server = Sources()
     identities = (
         Identity(env=True, aud=("a",)),

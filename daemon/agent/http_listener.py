@@ -1,0 +1,139 @@
+"""Listens for HTTP requests, and starts the process that answers them when the first one comes.
+
+Theory: most agents are never asked over HTTP, so they pay for a socket only. The process (daemon.http) has an event
+loop of its own: thousands of programs that follow services do not delay the agent's heartbeats. If it ends by itself,
+the next request starts another.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import socket
+import sys
+from contextlib import suppress
+
+import msgspec
+
+from daemon.agent.http_setup import HttpSetup
+from daemon.aio.scope import Scope
+from daemon.config.settings import AgentConfig
+from daemon.model.errors import Unavailable
+
+log = logging.getLogger("encamp.http")
+
+#: time until another process may start after one has ended by itself, and for the end of one.
+_AGAIN_S = 5.0
+_END_S = 5.0
+
+
+class HttpListener:
+    """Owned by the agent."""
+
+    def __init__(self, config: AgentConfig) -> None:
+        self._config = config
+        self._sockets: list[socket.socket] = []
+        self._agent = ""
+        self._process: asyncio.subprocess.Process | None = None
+        self._scope = Scope("http", on_failure=self._failed)
+        #: port of the API; 0: it is not served.
+        self.port = 0
+
+    def open(self, agent: str) -> None:
+        """Listen. `agent`: path of the agent's ipc socket.
+
+        Raises: Unavailable, when the metrics cannot be served where the configuration wants them.
+        """
+        self._agent = agent
+        http, metrics, port = self._config.http, self._config.telemetry, self._config.ports.http
+        address = self._config.http_address
+        if http.enabled:
+            try:
+                self.port = self._listen(address, port)
+                log.info("HTTP is answered at http://%s:%d", address, self.port)
+            except OSError as error:
+                why = f"{address}:{port}: {error.strerror}"
+                log.info("HTTP is not answered: %s; another agent may use it: set ports.http", why)
+        if metrics.prometheus_metrics:
+            shared = self.port and address in (metrics.address, "0.0.0.0")
+            try:
+                at = self.port if shared else self._listen(metrics.address, port)
+            except OSError as error:
+                raise Unavailable(
+                    f"cannot serve metrics at {metrics.address}:{port}: {error.strerror}; another agent (or Nomad, "
+                    "whose HTTP port is 4646 too) may use it: set telemetry.address or ports.http in the agent's "
+                    "configuration"
+                ) from error
+            log.info("metrics are served at http://%s:%d/v1/metrics", metrics.address, at)
+        self._wait()
+
+    def _listen(self, address: str, port: int) -> int:
+        family = socket.AF_INET6 if ":" in address else socket.AF_INET
+        listening = socket.create_server((address, port), family=family, backlog=1024)
+        listening.setblocking(False)
+        self._sockets.append(listening)
+        return int(listening.getsockname()[1])
+
+    def _wait(self) -> None:
+        """Start a process as soon as somebody connects."""
+        for each in self._sockets:
+            asyncio.get_running_loop().add_reader(each, self._wake)
+
+    def _wake(self) -> None:
+        self._stop_waiting()
+        self._scope.spawn(self._serve(), "process")
+
+    def _stop_waiting(self) -> None:
+        for each in self._sockets:
+            asyncio.get_running_loop().remove_reader(each)
+
+    async def _serve(self) -> None:
+        try:
+            code = await self._run()
+        except OSError as error:
+            log.error("the process that answers HTTP was not started, and is tried again: %s", error)
+        else:
+            log.error(
+                "the process that answers HTTP has ended with %d; the next request starts another", code
+            )
+        await asyncio.sleep(_AGAIN_S)
+        self._wait()
+
+    async def _run(self) -> int:
+        """Run one process to its end. Returns its exit code. Raises: OSError."""
+        config = self._config
+        numbers = tuple(each.fileno() for each in self._sockets)
+        setup = HttpSetup(
+            agent=self._agent,
+            sockets=numbers,
+            address=config.http_address,
+            networks=config.http.networks,
+            serves_metrics=config.telemetry.prometheus_metrics,
+        )
+        process = self._process = await asyncio.create_subprocess_exec(
+            *(sys.executable, "-P", "-m", "daemon.http"), stdin=asyncio.subprocess.PIPE, pass_fds=numbers
+        )
+        assert process.stdin is not None
+        process.stdin.write(msgspec.json.encode(setup) + b"\n")
+        return await process.wait()
+
+    @staticmethod
+    def _failed(task: str, error: BaseException) -> None:
+        log.critical("HTTP is not answered any more: %s", error, exc_info=error)
+
+    async def close(self) -> None:
+        """End the process and stop listening. Idempotent."""
+        self._stop_waiting()
+        await self._scope.close()
+        process, self._process = self._process, None
+        if process is not None and process.returncode is None:
+            assert process.stdin is not None
+            process.stdin.close()
+            try:
+                await asyncio.wait_for(process.wait(), _END_S)
+            except TimeoutError:
+                with suppress(ProcessLookupError):
+                    process.kill()
+                await process.wait()
+        while self._sockets:
+            self._sockets.pop().close()

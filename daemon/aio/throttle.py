@@ -1,0 +1,66 @@
+"""Throttle: a burst of requests starts in small groups, so that other work can run between them.
+
+Theory: asyncio runs everything that is ready before it checks clocks and sockets again. If a thousand requests arrived
+together, the loop would stall for a long time; a leader would be silent and lose its followers. Therefore requests
+start only during the first TURN_S of each iteration of the loop. Later ones wait in a queue, and are admitted in groups
+that grow while the groups are quick. However long other work takes, a group gets half a turn. Otherwise a busy server
+would only read requests and their cancellations, and answer none.
+
+Not here: a limit of how many requests run at the same time. A request that has started runs to its end.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+
+#: seconds that one iteration of the loop may take.
+TURN_S = 0.02
+#: the most waiting requests that are admitted together.
+GROUP_MAX = 256
+
+
+class Throttle:
+    """One for all work of a loop that comes from outside."""
+
+    def __init__(self) -> None:
+        self._waiting: deque[asyncio.Future[None]] = deque()
+        self._group = 1
+        #: start of this iteration of the loop. It is not measured while no request starts or waits.
+        self._since_s = 0.0
+        self._is_watched = False
+        #: when the first one of the last group started; None: none has.
+        self._group_since_s: float | None = None
+
+    async def take(self) -> None:
+        """Return when the calling task may start."""
+        loop = asyncio.get_running_loop()
+        now_s = loop.time()
+        if not self._is_watched:
+            self._is_watched, self._since_s = True, now_s
+            loop.call_soon(self._next, loop)
+        if self._waiting or now_s - self._since_s >= TURN_S:
+            turn = loop.create_future()
+            self._waiting.append(turn)
+            await turn
+            if self._group_since_s is None:
+                self._group_since_s = loop.time()
+
+    def _next(self, loop: asyncio.AbstractEventLoop) -> None:
+        """Runs once in each iteration of the loop, while requests start or wait."""
+        now_s = loop.time()
+        took_s, self._since_s = now_s - self._since_s, now_s
+        own_s = took_s if self._group_since_s is None else now_s - self._group_since_s
+        self._group_since_s = None
+        if not self._waiting:
+            self._is_watched, self._group = False, 1
+            return
+        growth = TURN_S / max(min(took_s, 2 * own_s), TURN_S / 2)
+        left = self._group = max(1, min(GROUP_MAX, int(self._group * growth)))
+        while left and self._waiting:
+            turn = self._waiting.popleft()
+            # one whose caller has given up takes nobody's place
+            if not turn.done():
+                turn.set_result(None)
+                left -= 1
+        loop.call_soon(self._next, loop)

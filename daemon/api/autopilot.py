@@ -1,0 +1,91 @@
+"""Messages of operators about the servers themselves. Pure."""
+
+from __future__ import annotations
+
+from daemon.api.base import Answer, Query, Write
+from daemon.api.operation import operation
+from daemon.model.autopilot import AutopilotConfig
+from daemon.model.server import ServerHealth
+
+
+class MembersResponse(Answer, frozen=True, kw_only=True):
+    """The servers of the cluster, as the answering server sees them."""
+
+    cluster_id: str = ""
+    region: str = ""
+    #: the newest schema of log entries that all servers can read.
+    feature_level: int = 1
+    servers: tuple[ServerHealth, ...] = ()
+
+
+class HealthResponse(Answer, frozen=True, kw_only=True):
+    """What the autopilot finds. `failure_tolerance`: how many more voters may fail before the cluster loses its
+    leader."""
+
+    healthy: bool = False
+    failure_tolerance: int = 0
+    servers: tuple[ServerHealth, ...] = ()
+
+
+class AutopilotConfigRequest(Write, frozen=True, kw_only=True):
+    """Replace the autopilot's settings. `cas`: only if `modify_index` is still their index (0: they were never set)."""
+
+    config: AutopilotConfig
+    cas: bool = False
+    modify_index: int = 0
+
+
+class AutopilotConfigResponse(Answer, frozen=True, kw_only=True):
+    """The settings."""
+
+    config: AutopilotConfig
+
+
+class PeerRequest(Write, frozen=True, kw_only=True):
+    """Act on one server, named by its id, a unique prefix of the id, or its name. "": the leader chooses one."""
+
+    id: str = ""
+
+
+class PeerResponse(Answer, frozen=True, kw_only=True):
+    """The server that was chosen, and its health."""
+
+    server: ServerHealth
+
+
+class RecoverRequest(Write, frozen=True, kw_only=True):
+    """Let the server that is asked continue alone. Without `confirmed` it only reports what would be lost."""
+
+    confirmed: bool = False
+
+
+class RecoverResponse(Answer, frozen=True, kw_only=True):
+    """The state of the servers. `replaces`: the cluster that was given up, "" when nothing was done."""
+
+    cluster_id: str
+    replaces: str = ""
+    #: time of the last change that this server knows.
+    time_ns: int = 0
+    servers: tuple[ServerHealth, ...] = ()
+
+
+class MembersRequest(Query, frozen=True, kw_only=True):
+    """Ask for the servers of the cluster. `wan`: and for those of all other regions."""
+
+    wan: bool = False
+
+
+SERVER_MEMBERS = operation("Status.Members", MembersRequest, MembersResponse)
+SERVER_HEALTH = operation("Operator.ServerHealth", Query, HealthResponse, stale_ok=False)
+AUTOPILOT_GET_CONFIG = operation("Operator.AutopilotGetConfiguration", Query, AutopilotConfigResponse)
+AUTOPILOT_SET_CONFIG = operation(
+    "Operator.AutopilotSetConfiguration",
+    AutopilotConfigRequest,
+    AutopilotConfigResponse,
+    write=True,
+)
+RAFT_REMOVE_PEER = operation("Operator.RaftRemovePeerByID", PeerRequest, PeerResponse, write=True, once=False)
+RAFT_TRANSFER = operation(
+    "Operator.TransferLeadershipToPeer", PeerRequest, PeerResponse, write=True, once=False
+)
+OPERATOR_RECOVER = operation("Operator.Recover", RecoverRequest, RecoverResponse, target="agent", write=True)

@@ -1,0 +1,28 @@
+"""All operations and their messages in one module, for code that needs many subjects: servers, nodes, tests.
+
+`OPERATIONS` has them by name. Commands import the module of their subject instead, so that they start sooner.
+"""
+
+from daemon.api.agent import *
+from daemon.api.alloc_files import *
+from daemon.api.allocs import *
+from daemon.api.autopilot import *
+from daemon.api.base import *
+from daemon.api.cluster import *
+from daemon.api.deployments import *
+from daemon.api.devices import *
+from daemon.api.disks import *
+from daemon.api.gossip import *
+from daemon.api.job_list import *
+from daemon.api.jobs import *
+from daemon.api.keys import *
+from daemon.api.nodes import *
+from daemon.api.operation import OPERATIONS as OPERATIONS
+from daemon.api.operator import *
+from daemon.api.regions import *
+from daemon.api.services import *
+from daemon.api.snapshots import *
+from daemon.api.templates import *
+from daemon.api.variables import *
+from daemon.api.views import *
+from daemon.api.volumes import *

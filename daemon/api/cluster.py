@@ -1,0 +1,109 @@
+"""Messages between servers, and about them. Pure."""
+
+from __future__ import annotations
+
+from daemon.api.base import Answer, Empty, Query, Write
+from daemon.api.operation import operation
+from daemon.model.base import Wire
+from daemon.model.server import ServerRecord
+
+
+class ServerStatusResponse(Answer, frozen=True, kw_only=True):
+    """What a server tells a server that may want to join it."""
+
+    server: ServerRecord
+    #: "": the server does not belong to a cluster yet.
+    cluster_id: str = ""
+    #: how many servers it waits for before a cluster is founded.
+    bootstrap_expect: int = 0
+    #: ids of the first servers of its cluster, and the first entry of their logs; set only when it founded that
+    #: cluster.
+    founders: tuple[str, ...] = ()
+    beginning: bytes = b""
+    #: `host:port` at which it gossips with its region; "" while it does not.
+    gossip_address: str = ""
+    #: the same for the gossip of all regions.
+    gossip_wan_address: str = ""
+    #: "": the server is too old to say it.
+    region: str = ""
+
+
+class PledgeRequest(Write, frozen=True, kw_only=True):
+    """Ask a server to promise that it will be one of the first servers of the founder's cluster, and of no other
+    cluster."""
+
+    founder: str
+
+
+class PledgeResponse(Answer, frozen=True, kw_only=True):
+    """Whether the server promises. If not, `promised_to` names the founder that has its promise already."""
+
+    granted: bool = False
+    promised_to: str = ""
+
+
+class ServerRegisterRequest(Write, frozen=True, kw_only=True):
+    """A server tells its cluster what it is and where it listens. A new server becomes a member by this."""
+
+    server: ServerRecord
+    cluster_id: str
+    #: the server has never been a member.
+    is_new: bool = False
+
+
+class ServerRegisterResponse(Answer, frozen=True, kw_only=True):
+    """All servers that the cluster knows. A new server must be able to answer them before it has any state."""
+
+    servers: tuple[ServerRecord, ...] = ()
+
+
+class RaftSnapshotRequest(Wire, frozen=True, kw_only=True):
+    """Announces a snapshot, which follows as data. `head` is the message of the consensus layer."""
+
+    head: bytes
+
+
+class RelayRequest(Wire, frozen=True, kw_only=True):
+    """A request that the calling server received from its own caller, unchanged."""
+
+    method: str
+    body: bytes
+    timeout_s: float
+
+
+class RelayResponse(Wire, frozen=True, kw_only=True):
+    """The answer to the relayed request."""
+
+    body: bytes
+
+
+class WorkerLendRequest(Wire, frozen=True, kw_only=True):
+    """Lend an evaluation worker of a follower to the leader. Work and results travel as data."""
+
+    name: str
+
+
+class ServerStatusRequest(Query, frozen=True, kw_only=True):
+    """Ask a server for its identity."""
+
+
+SERVER_STATUS = operation(
+    "Server.Status", ServerStatusRequest, ServerStatusResponse, target="agent", server_only=True
+)
+SERVER_PLEDGE = operation("Server.Pledge", PledgeRequest, PledgeResponse, target="agent", server_only=True)
+SERVER_REGISTER = operation(
+    "Server.Register",
+    ServerRegisterRequest,
+    ServerRegisterResponse,
+    write=True,
+    once=False,
+    repeatable=True,
+    server_only=True,
+)
+RAFT_SNAPSHOT = operation(
+    "Raft.Snapshot", RaftSnapshotRequest, Empty, target="agent", stream=True, server_only=True
+)
+SERVER_RELAY = operation("Server.Relay", RelayRequest, RelayResponse, target="agent", server_only=True)
+WORKER_LEND = operation(
+    "Worker.Lend", WorkerLendRequest, Empty, target="agent", stream=True, server_only=True
+)

@@ -1,0 +1,84 @@
+"""Messages about the gossip between servers. The server that is asked carries them out. Pure."""
+
+from __future__ import annotations
+
+from daemon.api.base import Answer, Write
+from daemon.api.operation import operation
+
+
+class ServerJoinRequest(Write, frozen=True, kw_only=True):
+    """Make this server find others, at these addresses of their RPC. `wan`: servers of other regions."""
+
+    addresses: tuple[str, ...]
+    wan: bool = False
+
+
+class ServerJoinResponse(Answer, frozen=True, kw_only=True):
+    """The addresses at which there is a server now, and why there is none at others."""
+
+    joined: tuple[str, ...] = ()
+    failures: dict[str, str] = {}
+
+
+class ForceLeaveRequest(Write, frozen=True, kw_only=True):
+    """Declare that a failed server does not return. `id`: its id or name. `wan`: it is of another region."""
+
+    id: str
+    wan: bool = False
+
+
+class ForceLeaveResponse(Answer, frozen=True, kw_only=True):
+    """The server."""
+
+    id: str = ""
+    name: str = ""
+
+
+class GossipKeyringRequest(Write, frozen=True, kw_only=True):
+    """One step of a key rotation on all servers: `list`, `install`, `use` or `remove`. `key` is base64 text. `wan`: the
+    keys of the gossip between regions."""
+
+    step: str = "list"
+    key: str = ""
+    wan: bool = False
+
+    def __repr__(self) -> str:
+        """Without the secret."""
+        return f"GossipKeyringRequest({self.step})"
+
+
+class GossipKeyringResponse(Answer, frozen=True, kw_only=True):
+    """The fingerprints of all keys, with the number of servers that accept each, and that encrypt with it."""
+
+    servers: int = 0
+    keys: dict[str, int] = {}
+    primary_keys: dict[str, int] = {}
+
+
+SERVER_JOIN = operation(
+    "Server.Join",
+    ServerJoinRequest,
+    ServerJoinResponse,
+    target="agent",
+    write=True,
+    once=False,
+    repeatable=True,
+)
+SERVER_FORCE_LEAVE = operation(
+    "Server.ForceLeave",
+    ForceLeaveRequest,
+    ForceLeaveResponse,
+    target="agent",
+    write=True,
+    once=False,
+    repeatable=True,
+)
+GOSSIP_KEYRING = operation(
+    "Gossip.Keyring",
+    GossipKeyringRequest,
+    GossipKeyringResponse,
+    target="agent",
+    write=True,
+    once=False,
+    repeatable=True,
+)

@@ -1,0 +1,64 @@
+"""The list of jobs. Pure.
+
+Theory: `job status` is the most frequent command. This module is separate so that it loads no other messages about
+jobs.
+"""
+
+from __future__ import annotations
+
+from daemon.api.base import Answer, Query
+from daemon.api.operation import operation
+from daemon.model.base import Wire
+from daemon.model.summary import GroupSummary
+
+
+class JobListRequest(Query, frozen=True, kw_only=True):
+    """Jobs by prefix. Jobs with a parent are left out, unless the caller asks for all (`children`) or for those of one
+    `parent`."""
+
+    children: bool = False
+    parent: str = ""
+
+
+class JobChildren(Wire, frozen=True, kw_only=True):
+    """How many children of a periodic or parameterized job the state still has, by status."""
+
+    pending: int = 0
+    running: int = 0
+    dead: int = 0
+
+
+class JobStub(Wire, frozen=True, kw_only=True):
+    """A job in a list."""
+
+    id: str
+    name: str
+    namespace: str
+    type: str
+    priority: int
+    status: str
+    status_description: str = ""
+    stop: bool = False
+    parent_id: str = ""
+    node_pool: str = "default"
+    datacenters: tuple[str, ...] = ()
+    version: int = 0
+    submit_time_ns: int = 0
+    create_index: int = 0
+    modify_index: int = 0
+    job_modify_index: int = 0
+    job_summary: dict[str, GroupSummary] = {}
+    periodic: bool = False
+    parameterized_job: bool = False
+    children: JobChildren | None = None
+    #: a value of JobHealth; "" from a server that does not know it. A string, so that later values can be read.
+    health: str = ""
+
+
+class JobListResponse(Answer, frozen=True, kw_only=True):
+    """Jobs in the order of (namespace, id)."""
+
+    jobs: tuple[JobStub, ...] = ()
+
+
+JOB_LIST = operation("Job.List", JobListRequest, JobListResponse)

@@ -1,0 +1,228 @@
+"""Messages about jobs. Pure."""
+
+from __future__ import annotations
+
+from daemon.api.base import Answer, EvalIdResponse, IdQuery, Query, Write
+from daemon.api.job_list import JobChildren
+from daemon.api.operation import operation
+from daemon.jobspec.difftypes import JobDiff
+from daemon.model.base import Wire
+from daemon.model.job import Job, JobSource
+from daemon.model.launch import Launches
+from daemon.model.metrics import AllocMetric
+from daemon.model.plan import GroupAnnotation
+from daemon.model.scaling import ScalingEvent
+from daemon.model.summary import GroupSummary
+
+
+class JobRegisterRequest(Write, frozen=True, kw_only=True):
+    """Create or change a job."""
+
+    job: Job
+    submission: JobSource | None = None
+    enforce_index: bool = False
+    job_modify_index: int = 0
+    eval_priority: int = 0
+    #: keep the current counts of the groups.
+    preserve_counts: bool = False
+
+
+class JobRegisterResponse(Answer, frozen=True, kw_only=True):
+    """`eval_id` is the evaluation to follow."""
+
+    eval_id: str = ""
+    eval_create_index: int = 0
+    job_modify_index: int = 0
+    version: int = 0
+    warnings: tuple[str, ...] = ()
+
+
+class JobValidateRequest(Write, frozen=True, kw_only=True):
+    """Check a job in the same way as Register."""
+
+    job: Job
+
+
+class JobValidateResponse(Answer, frozen=True, kw_only=True):
+    """The job would be accepted when `validation_errors` is empty."""
+
+    validation_errors: tuple[str, ...] = ()
+    warnings: tuple[str, ...] = ()
+
+
+class JobPlanRequest(Write, frozen=True, kw_only=True):
+    """Dry run of Register."""
+
+    job: Job
+    diff: bool = True
+
+
+class JobPlanResponse(Answer, frozen=True, kw_only=True):
+    """The changes of the job, and what the scheduler would do."""
+
+    diff: JobDiff | None = None
+    annotations: dict[str, GroupAnnotation] = {}
+    failed_tg_allocs: dict[str, AllocMetric] = {}
+    explanations: dict[str, tuple[str, ...]] = {}
+    job_modify_index: int = 0
+    warnings: tuple[str, ...] = ()
+    next_periodic_launch_ns: int = 0
+
+
+class JobResponse(Answer, frozen=True, kw_only=True):
+    """One job with the summary of its groups. A periodic or parameterized job also has its launches and children."""
+
+    job: Job
+    summary: dict[str, GroupSummary] = {}
+    launches: Launches | None = None
+    next_launch_ns: int = 0
+    children: JobChildren | None = None
+    #: as in JobStub.
+    health: str = ""
+    #: why the job was reverted automatically, if it was.
+    health_description: str = ""
+
+
+class JobVersionsResponse(Answer, frozen=True, kw_only=True):
+    """Newest first. `diffs[i]` is the change from `versions[i + 1]` to `versions[i]`."""
+
+    versions: tuple[Job, ...] = ()
+    diffs: tuple[JobDiff, ...] = ()
+
+
+class JobSourceRequest(Query, frozen=True, kw_only=True):
+    """Ask for the source text of one version (-1: the latest)."""
+
+    id: str
+    version: int = -1
+
+
+class JobSourceResponse(Answer, frozen=True, kw_only=True):
+    """The source text as the user submitted it."""
+
+    submission: JobSource
+    version: int = 0
+
+
+class JobDeregisterRequest(Write, frozen=True, kw_only=True):
+    """Stop a job. `purge` also removes it from the state."""
+
+    id: str
+    purge: bool = False
+    eval_priority: int = 0
+    no_shutdown_delay: bool = False
+
+
+class JobEvaluateRequest(Write, frozen=True, kw_only=True):
+    """Create a new evaluation. `force_reschedule` replaces failed allocations now."""
+
+    id: str
+    force_reschedule: bool = False
+
+
+class JobScaleRequest(Write, frozen=True, kw_only=True):
+    """Change the count of a group ("": the only group). Without `count` the message is only recorded."""
+
+    job_id: str
+    group: str = ""
+    count: int | None = None
+    message: str = ""
+    error: bool = False
+    meta: dict[str, str] = {}
+
+
+class JobScaleResponse(Answer, frozen=True, kw_only=True):
+    """`eval_id` is empty when nothing was changed."""
+
+    eval_id: str = ""
+    eval_create_index: int = 0
+    job_modify_index: int = 0
+    version: int = 0
+
+
+class JobScaleStatusResponse(Answer, frozen=True, kw_only=True):
+    """Counts of the groups, and their last scaling events, newest first."""
+
+    job_id: str
+    namespace: str
+    counts: dict[str, int] = {}
+    events: dict[str, tuple[ScalingEvent, ...]] = {}
+
+
+class JobDispatchRequest(Write, frozen=True, kw_only=True):
+    """Launch a parameterized job. A repeated `idempotency_token` returns the same child for as long as the state has
+    that child."""
+
+    job_id: str
+    payload: bytes = b""
+    meta: dict[str, str] = {}
+    id_prefix_template: str = ""
+    idempotency_token: str = ""
+    priority: int = 0
+
+
+class JobDispatchResponse(Answer, frozen=True, kw_only=True):
+    """`eval_id` is empty when the child is itself periodic. `existing`: an earlier dispatch with this token created the
+    child."""
+
+    dispatched_job_id: str
+    eval_id: str = ""
+    eval_create_index: int = 0
+    job_create_index: int = 0
+    existing: bool = False
+
+
+class PeriodicForceRequest(Write, frozen=True, kw_only=True):
+    """Launch a periodic job now, regardless of its schedule and of `prohibit_overlap`."""
+
+    job_id: str
+
+
+class PeriodicForceResponse(Answer, frozen=True, kw_only=True):
+    """The child. `existing`: another launch in the same second had created it already."""
+
+    job_id: str
+    eval_id: str = ""
+    eval_create_index: int = 0
+    existing: bool = False
+
+
+class GroupWhy(Wire, frozen=True, kw_only=True):
+    """Why a group does not run as requested. `lines` are plain sentences, the most important first."""
+
+    group: str
+    desired: int = 0
+    running: int = 0
+    missing: int = 0
+    #: of `running`: those that run in addition to the desired ones until they are promoted.
+    canaries: int = 0
+    lines: tuple[str, ...] = ()
+    metric: AllocMetric | None = None
+
+
+class JobWhyResponse(Answer, frozen=True, kw_only=True):
+    """The answer of `job why`. `ok`: everything that the job asks for is running."""
+
+    id: str
+    status: str
+    ok: bool = False
+    headline: str = ""
+    groups: tuple[GroupWhy, ...] = ()
+    blocked_eval: str = ""
+    #: as in JobStub.
+    health: str = ""
+
+
+JOB_REGISTER = operation("Job.Register", JobRegisterRequest, JobRegisterResponse, write=True)
+JOB_VALIDATE = operation("Job.Validate", JobValidateRequest, JobValidateResponse)
+JOB_PLAN = operation("Job.Plan", JobPlanRequest, JobPlanResponse, stale_ok=False)
+JOB_GET = operation("Job.GetJob", IdQuery, JobResponse)
+JOB_VERSIONS = operation("Job.GetJobVersions", IdQuery, JobVersionsResponse)
+JOB_SOURCE = operation("Job.GetJobSubmission", JobSourceRequest, JobSourceResponse)
+JOB_DEREGISTER = operation("Job.Deregister", JobDeregisterRequest, EvalIdResponse, write=True)
+JOB_EVALUATE = operation("Job.Evaluate", JobEvaluateRequest, EvalIdResponse, write=True)
+JOB_DISPATCH = operation("Job.Dispatch", JobDispatchRequest, JobDispatchResponse, write=True)
+PERIODIC_FORCE = operation("Periodic.Force", PeriodicForceRequest, PeriodicForceResponse, write=True)
+JOB_SCALE = operation("Job.Scale", JobScaleRequest, JobScaleResponse, write=True)
+JOB_SCALE_STATUS = operation("Job.ScaleStatus", IdQuery, JobScaleStatusResponse)
+JOB_WHY = operation("Job.Why", IdQuery, JobWhyResponse)

@@ -1,0 +1,58 @@
+"""Messages about keys. Pure."""
+
+from __future__ import annotations
+
+from typing import ClassVar
+
+from daemon.api.base import Answer, Empty, Query, Write
+from daemon.api.operation import operation
+from daemon.model.key import EnrolledKey
+
+
+class KeyEnrolRequest(Write, frozen=True, kw_only=True):
+    """A node enrols its key. Each proof is made with one join key, and is valid for this key and this node only."""
+
+    key: str
+    node_id: str
+    name: str = ""
+    proofs: tuple[bytes, ...] = ()
+
+
+class KeyAddRequest(Write, frozen=True, kw_only=True):
+    """Enrol the key of another operator."""
+
+    newer: ClassVar[dict[str, int]] = {"read_only": 2}
+
+    key: str
+    name: str
+    read_only: bool = False
+
+
+class KeyAddResponse(Answer, frozen=True, kw_only=True):
+    """The public keys by which the new operator recognises the servers."""
+
+    servers: tuple[str, ...]
+
+
+class KeyListResponse(Answer, frozen=True, kw_only=True):
+    """All keys of nodes and operators, including revoked ones."""
+
+    keys: tuple[EnrolledKey, ...] = ()
+
+
+class KeyRevokeRequest(Write, frozen=True, kw_only=True):
+    """Revoke a key. `id` is the id of the key, a prefix of it, or the id of the node that uses the key."""
+
+    id: str
+
+
+class KeyRevokeResponse(Answer, frozen=True, kw_only=True):
+    """The key after the change."""
+
+    key: EnrolledKey
+
+
+KEY_ENROL = operation("Key.Enrol", KeyEnrolRequest, Empty, write=True, once=False, repeatable=True)
+KEY_ADD = operation("Key.Add", KeyAddRequest, KeyAddResponse, write=True, once=False)
+KEY_LIST = operation("Key.List", Query, KeyListResponse)
+KEY_REVOKE = operation("Key.Revoke", KeyRevokeRequest, KeyRevokeResponse, write=True, once=False)

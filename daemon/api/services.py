@@ -1,0 +1,52 @@
+"""Messages about services. Pure."""
+
+from __future__ import annotations
+
+from daemon.api.base import Answer, Empty, Query, Write
+from daemon.api.operation import operation
+from daemon.model.base import Wire
+from daemon.model.service import ServiceInstance
+
+
+class ServiceStub(Wire, frozen=True, kw_only=True):
+    """A service in a list, with the tags of all its instances."""
+
+    service_name: str
+    namespace: str
+    tags: tuple[str, ...] = ()
+    #: instances by status; "" is the status of those without checks.
+    instances: dict[str, int] = {}
+
+
+class ServiceListResponse(Answer, frozen=True, kw_only=True):
+    """Services in the order of their namespaces and names."""
+
+    services: tuple[ServiceStub, ...] = ()
+
+
+class ServiceGetRequest(Query, frozen=True, kw_only=True):
+    """Read the instances of one service. `choose`: `NUMBER|KEY`, the same few instances for each client that has this
+    key."""
+
+    name: str
+    choose: str = ""
+    #: only those whose checks pass, and those without checks.
+    passing: bool = False
+
+
+class ServiceGetResponse(Answer, frozen=True, kw_only=True):
+    """Instances in the order of their ids; none when the service is unknown."""
+
+    instances: tuple[ServiceInstance, ...] = ()
+
+
+class ServiceDeleteRequest(Write, frozen=True, kw_only=True):
+    """Remove one instance by hand."""
+
+    name: str
+    id: str
+
+
+SERVICE_LIST = operation("Service.List", Query, ServiceListResponse)
+SERVICE_GET = operation("Service.Get", ServiceGetRequest, ServiceGetResponse)
+SERVICE_DELETE = operation("Service.Delete", ServiceDeleteRequest, Empty, write=True)

@@ -1,0 +1,109 @@
+"""Messages about what a node's templates read: variables and services. Pure."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+
+from daemon.api.base import Answer, Query
+from daemon.api.operation import operation
+from daemon.model.base import Wire
+from daemon.model.service import ServiceInstance
+from daemon.model.variable import Variable
+
+
+class SourceKind(StrEnum):
+    """What is read."""
+
+    #: the instances of one service.
+    SERVICE = "service"
+    #: all services, with their tags.
+    SERVICES = "services"
+    VARIABLE = "variable"
+    #: all variables whose paths begin with the name, and that the task may read.
+    VARIABLES = "variables"
+
+
+class Want(Wire, frozen=True, kw_only=True):
+    """One thing that a task reads, and what its node knows of it."""
+
+    kind: SourceKind
+    name: str = ""
+    namespace: str = "default"
+    #: whose rights count for variables.
+    alloc_id: str = ""
+    task: str = ""
+    #: the index of the last answer; -1: there was none.
+    known_index: int = -1
+    #: a service's name is compared without case, as in DNS. Servers before level 3 ignore this.
+    any_case: bool = False
+
+
+class Found(Wire, frozen=True, kw_only=True):
+    """What is there now. `at`: the position of the want in the request."""
+
+    at: int
+    index: int
+    instances: tuple[ServiceInstance, ...] = ()
+    tags: dict[str, tuple[str, ...]] = {}
+    variables: tuple[Variable, ...] = ()
+    #: the variable exists, and the task may not read it.
+    is_refused: bool = False
+
+
+class SourcesRequest(Query, frozen=True, kw_only=True):
+    """Ask for what has changed of these. The query blocks until something has.
+
+    `state_index`: of the servers' state that the node knows of. A server waits until it knows as much.
+    """
+
+    node_id: str
+    secret_id: str
+    state_index: int = 0
+    wants: tuple[Want, ...]
+
+
+class SourcesResponse(Answer, frozen=True, kw_only=True):
+    """What is newer than the node knows."""
+
+    found: tuple[Found, ...] = ()
+
+
+class TokensRequest(Query, frozen=True, kw_only=True):
+    """Ask for new tokens for the identities of a task. `state_index`: as in `SourcesRequest`."""
+
+    node_id: str
+    secret_id: str
+    state_index: int = 0
+    alloc_id: str
+    task: str
+
+
+class TokensResponse(Answer, frozen=True, kw_only=True):
+    """Identity -> token."""
+
+    tokens: dict[str, str] = {}
+
+    def __repr__(self) -> str:
+        """Without the tokens."""
+        return f"TokensResponse({', '.join(self.tokens)})"
+
+
+NODE_TOKENS = operation("Node.SignIdentities", TokensRequest, TokensResponse, node_only=True)
+
+
+class TurnRequest(Query, frozen=True, kw_only=True):
+    """Ask whether an allocation may restart for new files. The query waits for a yes."""
+
+    node_id: str
+    secret_id: str
+    alloc_id: str
+
+
+class TurnResponse(Answer, frozen=True, kw_only=True):
+    """False: not yet; ask again."""
+
+    may_restart: bool = False
+
+
+NODE_TURN = operation("Node.TakeTurn", TurnRequest, TurnResponse, node_only=True, stale_ok=False)
+NODE_SOURCES = operation("Node.ReadSources", SourcesRequest, SourcesResponse, node_only=True)

@@ -1,0 +1,55 @@
+"""Messages about dynamic host volumes. Pure."""
+
+from __future__ import annotations
+
+from daemon.api.base import Answer, Empty, IdQuery, Query, Write
+from daemon.api.operation import operation
+from daemon.model.alloc import Allocation
+from daemon.model.volume import DynamicVolume, VolumeClaim, VolumeOutcome
+
+
+class VolumePutRequest(Write, frozen=True, kw_only=True):
+    """Create, register or change a volume. `is_new`: the caller has made up its id."""
+
+    volume: DynamicVolume
+    is_new: bool = False
+
+
+class VolumeDeleteRequest(Write, frozen=True, kw_only=True):
+    """Delete a volume. `force`: only forget it, and leave its data on the node."""
+
+    id: str
+    force: bool = False
+
+
+class VolumeListResponse(Answer, frozen=True, kw_only=True):
+    """Volumes by namespace, name and node."""
+
+    volumes: tuple[DynamicVolume, ...] = ()
+
+
+class VolumeResponse(Answer, frozen=True, kw_only=True):
+    """One volume, with the allocations that use it and the claims of sticky groups."""
+
+    volume: DynamicVolume
+    allocations: tuple[Allocation, ...] = ()
+    claims: tuple[VolumeClaim, ...] = ()
+
+
+class VolumeReportRequest(Write, frozen=True, kw_only=True):
+    """A node tells what came of a volume."""
+
+    node_id: str
+    secret_id: str
+    id: str
+    outcome: VolumeOutcome
+
+
+VOLUME_PUT = operation("HostVolume.Put", VolumePutRequest, Empty, write=True)
+VOLUME_DELETE = operation("HostVolume.Delete", VolumeDeleteRequest, Empty, write=True)
+VOLUME_LIST = operation("HostVolume.List", Query, VolumeListResponse)
+VOLUME_GET = operation("HostVolume.Get", IdQuery, VolumeResponse)
+#: a late copy does no harm: the node reports again whenever the record differs from what it knows.
+NODE_REPORT_VOLUME = operation(
+    "Node.ReportVolume", VolumeReportRequest, Empty, write=True, once=False, repeatable=True, node_only=True
+)

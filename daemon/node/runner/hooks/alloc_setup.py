@@ -1,0 +1,119 @@
+"""Makes and removes what the tasks of an allocation share: directories, the data of its predecessor, the network."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable
+
+from daemon.aio.scope import Scope
+from daemon.node.disk.layout import AllocLayout
+from daemon.node.disk.prepare import TaskDirs
+from daemon.node.network.networks import AllocNetwork
+from daemon.node.network.programs import NetworkProblem
+from daemon.node.runner import inputs as i
+from daemon.node.runner import task_events
+from daemon.node.runner.deps import RunnerDeps
+from daemon.node.runner.taskconfig import NodeView, Placed, task_user
+from daemon.node.services.registrations import texts_of
+from plugins.driver import Capabilities
+
+log = logging.getLogger("encamp.node")
+
+
+class AllocSetupHook:
+    """Owned by the allocation's runner."""
+
+    def __init__(self, layout: AllocLayout, deps: RunnerDeps, feed: Callable[[i.AllocInput], None]) -> None:
+        self._layout = layout
+        self._deps = deps
+        self._feed = feed
+        self._waiting = Scope("predecessor")
+        #: why only a part of the predecessor's data is here; the tasks must not start on it.
+        self._failure: OSError | None = None
+
+    def must_wait(self, placed: Placed) -> bool:
+        """Whether other allocations must end, or data must arrive, before this one is prepared."""
+        return bool(self._deps.predecessors(placed)) or self._migrates(placed)
+
+    def _migrates(self, placed: Placed) -> bool:
+        previous = placed.alloc.previous_allocation
+        return placed.group.ephemeral_disk.migrate and bool(previous) and not self._deps.holds(previous)
+
+    def wait(self, placed: Placed) -> None:
+        """Tell the runner when that is over."""
+        self._waiting.spawn(self._wait(placed), placed.alloc.id)
+
+    async def _wait(self, placed: Placed) -> None:
+        def tell(message: str) -> None:
+            note = i.Note(event=task_events.disk_note(self._deps.now_ns(), message))
+            for task in placed.group.tasks:
+                self._feed(i.ForTask(task=task.name, input=note))
+
+        for done in self._deps.predecessors(placed):
+            await done.wait()
+        if self._migrates(placed):
+            try:
+                await self._deps.fetch_disk(placed, self._layout.incoming, tell)
+            except OSError as error:
+                self._failure = error
+        self._feed(i.PredecessorDone())
+
+    async def prepare(self, placed: Placed, *, again: bool) -> AllocNetwork | None:
+        """Make what is missing. Returns the allocation's own network. Raises: OSError, LookupError, NetworkProblem."""
+        if self._failure is not None:
+            raise self._failure
+        node = self._deps.view()
+        await asyncio.to_thread(self._prepare_disk, placed, self._task_dirs(placed, node), again)
+        if not placed.group.has_own_network:
+            return None
+        return await self._deps.networks.attach(
+            placed.alloc, placed.job, placed.group, lambda: texts_of(placed, None, node)
+        )
+
+    def _task_dirs(self, placed: Placed, node: NodeView) -> tuple[TaskDirs, ...]:
+        found = []
+        for task in placed.group.tasks:
+            driver = self._deps.drivers.held(task.driver)
+            capabilities = driver.capabilities if driver is not None else Capabilities()
+            found.append(
+                TaskDirs(
+                    name=task.name,
+                    user=task_user(placed, task, layout=self._layout, node=node, capabilities=capabilities),
+                    isolated=capabilities.fs_isolation != "none",
+                    secrets_mb=task.resources.secrets_mb,
+                    has_volumes=bool(task.volume_mounts),
+                )
+            )
+        return tuple(found)
+
+    def _prepare_disk(self, placed: Placed, dirs: tuple[TaskDirs, ...], again: bool) -> None:
+        disk, wanted, previous = (
+            self._deps.disk,
+            placed.group.ephemeral_disk,
+            placed.alloc.previous_allocation,
+        )
+        disk.prepare(self._layout, dirs)
+        if not again and previous and (wanted.sticky or wanted.migrate):
+            for source in (AllocLayout(self._deps.alloc_dir, previous), self._layout.incoming):
+                disk.move_sticky(source, self._layout, tuple(each.name for each in dirs))
+            disk.remove(self._layout.incoming)
+
+    async def tear_down(self, placed: Placed) -> None:
+        """Remove mounts, the network, and data that was on its way. Failures are logged."""
+        await self.close()
+        try:
+            await asyncio.to_thread(self._deps.disk.tear_down, self._layout)
+            if placed.group.ephemeral_disk.migrate:
+                await asyncio.to_thread(self._deps.disk.remove, self._layout.incoming)
+        except OSError as error:
+            log.error("allocation %s: its directory cannot be cleared: %s", placed.alloc.id, error)
+        if placed.group.has_own_network:
+            try:
+                await self._deps.networks.detach(placed.alloc.id)
+            except (OSError, NetworkProblem) as error:
+                log.error("allocation %s: its network cannot be removed: %s", placed.alloc.id, error)
+
+    async def close(self) -> None:
+        """Stop waiting. Idempotent."""
+        await self._waiting.close()

@@ -1,0 +1,380 @@
+"""Executes the effects of a task's core on the driver, in order, and returns the answers to the core.
+
+Theory: one worker executes one effect after the other, so that a new attempt never starts while the last one is being
+destroyed. Only an Abort overtakes other effects: it cancels the launch in progress. A second asyncio task waits for the
+end of the current attempt. If a driver cannot do something now (its engine is down), the worker retries for ever, with
+backoff. The allocation keeps its resources until the node knows that nothing is left of it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import random
+import time
+from collections.abc import Callable, Mapping
+
+from daemon.aio.retry import backoff_s
+from daemon.aio.scope import Scope
+from daemon.model.errors import EncampError, NotFound
+from daemon.model.resources import AllocatedTask
+from daemon.model.tasks import TaskEvent
+from daemon.node.disk.layout import AllocLayout
+from daemon.node.drivers.remote import RemoteDriver
+from daemon.node.drivers.starts import EndedAgent
+from daemon.node.runner import inputs as i
+from daemon.node.runner import last_lines, task_events
+from daemon.node.runner.deps import RunnerDeps
+from daemon.node.runner.effects import Abort, Destroy, Launch, Recover, StopTask, TaskEffect
+from daemon.node.runner.hooks.artifacts import ArtifactHook, ArtifactTrouble
+from daemon.node.runner.hooks.templates import TemplateHook
+from daemon.node.runner.preparation import Preparation
+from daemon.node.runner.taskconfig import Placed, build, environment_of, task_id
+from daemon.node.serve.logs import Place
+from daemon.node.templates.render import TemplateTrouble
+from plugins.driver import ConfigError, DriverError, ExitResult, TaskNotFound
+
+log = logging.getLogger("encamp.node")
+
+_RETRY_FIRST_S = 0.2
+_RETRY_MAX_S = 15.0
+#: if an attempt ended longer ago than this, the agent was away at that time.
+_MISSED_NS = 1_000_000_000
+#: the most effects in the queue. The core never has more than a few in progress.
+_QUEUE_MAX = 64
+
+
+class TaskRunner:
+    """Owned by the allocation's runner. Its asyncio tasks run in the runner's scope."""
+
+    def __init__(
+        self,
+        name: str,
+        *,
+        placed: Callable[[], Placed],
+        layout: AllocLayout,
+        deps: RunnerDeps,
+        feed: Callable[[i.TaskInput], None],
+        feed_alloc: Callable[[i.AllocInput], None],
+        scope: Scope,
+    ) -> None:
+        self._name = name
+        self._placed = placed
+        self._layout = layout
+        self._deps = deps
+        self._feed = feed
+        self._scope = scope
+        self._queue: asyncio.Queue[TaskEffect] = asyncio.Queue(_QUEUE_MAX)
+        self._launch: asyncio.Task[None] | None = None
+        self._waiter: asyncio.Task[None] | None = None
+        #: end of the standard error log when the attempt started; None: the whole log may belong to the attempt.
+        self._wrote: Place | None = None
+        #: the attempt whose launch has been answered.
+        self._answered = 0
+        self._templates = TemplateHook(
+            name, placed=placed, layout=layout, deps=deps, feed=feed_alloc, scope=scope
+        )
+        artifacts = ArtifactHook(name, placed=placed, layout=layout, deps=deps, note=self._event)
+        self._preparation = Preparation(
+            name, placed=placed, layout=layout, node=deps.view, artifacts=artifacts, templates=self._templates
+        )
+        scope.spawn(self._work(), f"{name}/hand")
+
+    def do(self, effect: TaskEffect) -> None:
+        """Execute this effect after all earlier ones."""
+        if isinstance(effect, Abort) and self._launch is not None:
+            self._launch.cancel()
+        self._queue.put_nowait(effect)
+
+    def refuse(self, effect: Launch, why: str) -> None:
+        """Answer a launch with a failure, without trying it. An Abort that follows then needs no answer."""
+        self._answered = effect.attempt
+        self._feed(self._failed(effect.attempt, why, recoverable=True, setup=True))
+
+    def driver(self) -> RemoteDriver:
+        """The task's driver, whatever its health. Raises DriverError when the node does not have it (any more)."""
+        name = self._placed().task(self._name).driver
+        driver = self._deps.drivers.held(name)
+        if driver is None:
+            raise DriverError(f"this node has no driver {name!r} (any more)")
+        return driver
+
+    @property
+    def rendered_env(self) -> Mapping[str, str]:
+        """The variables that its templates have set at the task's last start."""
+        return self._templates.env
+
+    def action(self, name: str) -> list[str]:
+        """The command of one of the task's actions. Raises: NotFound."""
+        task = self._placed().task(self._name)
+        found = next((each for each in task.actions if each.name == name), None)
+        if found is None:
+            known = ", ".join(sorted(each.name for each in task.actions)) or "none"
+            raise NotFound(f"task {self._name!r} has no action {name!r}; it has: {known}")
+        capabilities, node = self.driver().capabilities, self._deps.view()
+        rendered = self._templates.rendered
+        _, names = environment_of(
+            self._placed(),
+            task,
+            layout=self._layout,
+            node=node,
+            capabilities=capabilities,
+            secrets=rendered.secrets,
+        )
+        names = names.with_env(rendered.env)
+        return [names.text(word) for word in (found.command, *found.args)]
+
+    def id_of(self, attempt: int) -> str:
+        """The driver's id of an attempt."""
+        return task_id(self._placed().alloc.id, self._name, attempt)
+
+    async def _work(self) -> None:
+        while True:
+            effect = await self._queue.get()
+            match effect:
+                case Launch():
+                    self._launch = self._scope.spawn(self._start(effect), f"{self._name}/launch")
+                    await asyncio.wait([self._launch])
+                    self._launch = None
+                case Abort():
+                    if self._answered != effect.attempt:
+                        await self._destroy(effect.attempt)
+                        self._feed(i.Aborted(attempt=effect.attempt))
+                case Recover():
+                    await self._recover(effect)
+                case StopTask():
+                    await self._stop(effect)
+                case Destroy():
+                    await self._destroy(effect.attempt)
+                    self._feed(i.Destroyed(attempt=effect.attempt))
+                case _:
+                    raise TypeError(f"no hand for {type(effect).__name__}")
+
+    def close(self) -> None:
+        """The allocation is over."""
+        self._templates.close()
+
+    # launch
+
+    async def _start(self, effect: Launch) -> None:
+        attempt = effect.attempt
+        try:
+            answer = await self._try_start(attempt)
+        except asyncio.CancelledError:
+            raise
+        except Exception as error:
+            # a bug in the driver or in encamp must not leave the task waiting for ever
+            log.exception("start of task %s failed", self.id_of(attempt))
+            answer = self._failed(attempt, f"unexpected {type(error).__name__}: {error}")
+        self._answered = attempt
+        if isinstance(answer, i.Launched):
+            self._wait_for_end(attempt)
+            self._templates.follow(self.driver(), self.id_of(attempt), is_new=True)
+        self._feed(answer)
+
+    async def _try_start(self, attempt: int) -> i.Launched | i.LaunchFailed:
+        placed = self._placed()
+        try:
+            driver = self._deps.drivers.get(placed.task(self._name).driver)
+        except DriverError as error:
+            return self._failed(attempt, error.message, recoverable=error.recoverable)
+        try:
+            given = placed.alloc.allocated_resources.tasks.get(self._name, AllocatedTask())
+            devices = await self._deps.devices.reserve(given.devices)
+            volumes = await self._deps.volumes.of(placed.alloc, placed.group)
+            rendered = await self._preparation.run(driver.capabilities)
+            config = await asyncio.to_thread(
+                build,
+                placed,
+                self._name,
+                attempt,
+                layout=self._layout,
+                node=self._deps.view(),
+                capabilities=driver.capabilities,
+                rendered=rendered,
+                devices=devices,
+                volumes=volumes,
+            )
+        except ArtifactTrouble as error:
+            return self._failed(
+                attempt, str(error), recoverable=not error.is_final, setup=True, download=True
+            )
+        except TemplateTrouble as error:
+            return self._failed(attempt, str(error), recoverable=not error.is_final, setup=True)
+        except (OSError, EncampError, DriverError) as error:
+            may_pass = isinstance(error, OSError) or (isinstance(error, DriverError) and error.recoverable)
+            return self._failed(attempt, str(error), recoverable=may_pass, setup=True)
+        # output of earlier attempts does not belong to this one
+        self._wrote = (
+            await asyncio.to_thread(last_lines.end, self._layout.root, self._name) if attempt > 1 else None
+        )
+        try:
+            return i.Launched(attempt=attempt, handle=await driver.start(config))
+        except DriverError as error:
+            ended = isinstance(error, EndedAgent)
+            return self._failed(attempt, error.message, recoverable=error.recoverable, ended_agent=ended)
+        except ConfigError as error:
+            return self._failed(attempt, f"the task's config is wrong: {error}")
+        except TimeoutError as error:
+            return self._failed(attempt, f"the start took too long: {error}", recoverable=True)
+        except EncampError as error:
+            return self._failed(attempt, error.message, recoverable=True)
+
+    def _failed(
+        self,
+        attempt: int,
+        message: str,
+        *,
+        recoverable: bool = False,
+        setup: bool = False,
+        download: bool = False,
+        ended_agent: bool = False,
+    ) -> i.LaunchFailed:
+        return i.LaunchFailed(
+            attempt=attempt,
+            message=self._templates.redact(message),
+            recoverable=recoverable,
+            setup=setup,
+            download=download,
+            ended_agent=ended_agent,
+            jitter=self._deps.random_.random(),
+        )
+
+    # end
+
+    def _wait_for_end(self, attempt: int, *, rebooted: bool = False) -> None:
+        self._end_wait()
+        self._waiter = self._scope.spawn(self._watch(attempt, rebooted), f"{self._name}/wait")
+
+    def _end_wait(self) -> None:
+        self._templates.rest()
+        if self._waiter is not None:
+            self._waiter.cancel()
+            self._waiter = None
+
+    async def _watch(self, attempt: int, rebooted: bool) -> None:
+        tries = 0
+        while True:
+            try:
+                result = await self.driver().wait(self.id_of(attempt))
+                break
+            except TaskNotFound as error:
+                result = ExitResult(error=f"exit status unknown: {error.message}")
+                break
+            except Exception as error:
+                tries += 1
+                await self._again(f"waiting for the end of {self.id_of(attempt)}", error, tries)
+        ago_ns = time.monotonic_ns() - result.ended_mono_ns if result.ended_mono_ns else 0
+        ended_ns = self._deps.now_ns() - ago_ns if ago_ns > _MISSED_NS else 0
+        stderr = "" if result.successful else await self._last_lines()
+        self._feed(
+            i.Exited(
+                attempt=attempt,
+                result=result,
+                ended_ns=ended_ns,
+                stderr=stderr,
+                rebooted=rebooted,
+                jitter=self._deps.random_.random(),
+            )
+        )
+
+    async def _last_lines(self) -> str:
+        """The last lines that the attempt wrote to standard error; "" when its job does not allow to report them,
+        or when its secrets could not be blacked out."""
+        if not self._placed().task(self._name).log_config.quote or not self._templates.knows_secrets:
+            return ""
+        redact = self._templates.redact if self._templates.has_secrets else None
+        try:
+            return await asyncio.to_thread(
+                last_lines.read, self._layout.root, self._name, self._wrote, redact
+            )
+        except (OSError, EncampError) as error:
+            log.warning("task %s: its standard error cannot be read: %s", self._name, error)
+            return ""
+
+    async def _recover(self, effect: Recover) -> None:
+        attempt = effect.attempt
+        self._answered = attempt
+        tries = 0
+        while True:
+            try:
+                await self.driver().recover(effect.handle)
+                break
+            except (DriverError, TimeoutError, EncampError) as error:
+                if isinstance(error, DriverError) and not error.recoverable and self._is_final(error):
+                    self._lost(attempt, error.message)
+                    return
+                tries += 1
+                if tries == 1:
+                    self._note(f"The driver cannot take the task back yet: {error}")
+                await self._again(f"taking {self.id_of(attempt)} back", error, tries)
+            except Exception as error:
+                log.exception("recovering task %s failed", self.id_of(attempt))
+                self._lost(attempt, f"unexpected {type(error).__name__}: {error}")
+                return
+        self._feed(i.Recovered(attempt=attempt))
+        self._wait_for_end(attempt, rebooted=self._deps.rebooted)
+        self._templates.follow(self.driver(), self.id_of(attempt), is_new=False)
+
+    def _is_final(self, error: DriverError) -> bool:
+        """Whether the driver's answer is reliable. It is not while the driver cannot work (no supervisor, no
+        engine)."""
+        name = self._placed().task(self._name).driver
+        info = self._deps.drivers.infos.get(name)
+        has_driver = self._deps.drivers.held(name) is not None
+        return isinstance(error, TaskNotFound) or not has_driver or (info is not None and info.healthy)
+
+    def _lost(self, attempt: int, why: str) -> None:
+        rebooted = self._deps.rebooted
+        message = (
+            task_events.REBOOTED
+            if rebooted
+            else f"exit status unknown: the task was gone when the agent came back ({why})"
+        )
+        self._feed(
+            i.Lost(attempt=attempt, message=message, rebooted=rebooted, jitter=self._deps.random_.random())
+        )
+
+    async def _stop(self, effect: StopTask) -> None:
+        timeout_s = effect.timeout_ns / 1e9
+        tries = 0
+        while self._waiter is not None and not self._waiter.done():
+            try:
+                await self.driver().stop(self.id_of(effect.attempt), effect.signal, timeout_s)
+                return
+            except Exception as error:
+                tries += 1
+                if tries == 1:
+                    self._note(f"The driver could not stop the task and tries again: {error}")
+                await self._again(f"stopping {self.id_of(effect.attempt)}", error, tries)
+
+    async def _destroy(self, attempt: int) -> None:
+        self._end_wait()
+        tries = 0
+        while True:
+            try:
+                await self.driver().destroy(self.id_of(attempt))
+                return
+            except TaskNotFound:
+                return
+            except Exception as error:
+                if self._deps.drivers.held(self._placed().task(self._name).driver) is None:
+                    log.error("task %s: %s; what it left cannot be removed", self.id_of(attempt), error)
+                    return
+                tries += 1
+                if tries == 1:
+                    self._note(f"The driver could not remove what the task left and tries again: {error}")
+                await self._again(f"removing {self.id_of(attempt)}", error, tries)
+
+    def _note(self, text: str) -> None:
+        self._event(task_events.driver_note(self._deps.now_ns(), text))
+
+    def _event(self, event: TaskEvent) -> None:
+        self._feed(i.Note(event=event))
+
+    async def _again(self, what: str, error: BaseException, tries: int) -> None:
+        wait_s = backoff_s(
+            tries, first_s=_RETRY_FIRST_S, max_s=_RETRY_MAX_S, random_=self._deps.random_ or random.Random()
+        )
+        log.warning("%s failed (try %d): %s; again in %.1f s", what, tries, error, wait_s)
+        await asyncio.sleep(wait_s)

@@ -1,0 +1,357 @@
+"""The calling side for the command line: blocking, without asyncio, quick to import.
+
+Theory: `Connection.open` makes sure that an agent answers. After that, `call` and `stream` work with plain deadlines.
+"""
+
+from __future__ import annotations
+
+import os
+import time
+from collections import deque
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any, TypeVar
+
+import zmq
+
+from daemon.api.base import Write
+from daemon.api.operation import Operation
+from daemon.model.base import decode, encode
+from daemon.model.errors import DeadlineExceeded, EncampError, PermissionDenied, Unavailable
+from daemon.rpc.address import Address, candidates, default_socket
+from daemon.rpc.frames import (
+    MESSAGE_BYTES_MAX,
+    STREAM_CREDIT,
+    Header,
+    Kind,
+    check_size,
+    decode_failure,
+    encode_header,
+    frames_of,
+)
+from daemon.rpc.local_agents import living, others
+from daemon.rpc.transport.handshake import EVENTS, failure, is_unconfirmed, read_event
+from daemon.rpc.write_ids import WriteIds
+
+if TYPE_CHECKING:
+    from daemon.rpc.transport.curve import Credentials
+
+Q = TypeVar("Q")
+A = TypeVar("A")
+
+#: a stream is dead when nothing has come on it for this long, not even a ping.
+SILENCE_S = 20.0
+
+#: before each round of handshakes. A server that is dying still accepts connections for a moment.
+_HANDSHAKE_PAUSES_S = (0.0, 0.05, 0.25)
+
+
+class Connection:
+    """A connection to one agent. Each thread may have one call or stream at a time."""
+
+    def __init__(
+        self,
+        address: Address,
+        context: zmq.Context[zmq.Socket[bytes]],
+        credentials: Credentials | None = None,
+        attempt: int = 0,
+    ) -> None:
+        self.address = address
+        #: addresses of the user's other agents on this machine; empty when the user named the agent to ask.
+        self.others: tuple[str, ...] = ()
+        self._context = context
+        self._socket = context.socket(zmq.DEALER)
+        self._socket.setsockopt(zmq.LINGER, 100)
+        self._socket.setsockopt(zmq.MAXMSGSIZE, MESSAGE_BYTES_MAX)
+        self._has_keys = credentials is not None
+        if credentials is not None:
+            from daemon.rpc.transport.curve import connect
+
+            connect(self._socket, credentials, attempt)
+        self._next_id = 0
+        self._writer = WriteIds(os.urandom(8).hex())
+        #: frames that came with others in one message and are not handled yet.
+        self._arrived: deque[tuple[Header, bytes]] = deque()
+        self._streams: dict[int, Stream] = {}
+        self._monitor: zmq.Socket[bytes] | None = None
+
+    @classmethod
+    def open(
+        cls,
+        address: str | None = None,
+        *,
+        timeout_s: float = 5.0,
+        key_file: str = "",
+        environment: Mapping[str, str] | None = None,
+    ) -> Connection:
+        """Connect to the agent at `address`, or to the one found by ENCAMP_ADDR, the ipc sockets, loopback TCP.
+
+        `key_file` (or ENCAMP_KEY_FILE): an operator's key file, needed for every address beyond this machine.
+        Raises: Unavailable naming the addresses tried and what to do; PermissionDenied when an agent answers but the
+        keys do not fit; InvalidInput for a key file that cannot be used.
+        """
+        environment = os.environ if environment is None else environment
+        targets = list(candidates(address, environment))
+        key_file = key_file or environment.get("ENCAMP_KEY_FILE", "")
+        context: zmq.Context[zmq.Socket[bytes]] = zmq.Context(io_threads=1)
+        refused: EncampError | None = None
+        try:
+            for target in targets:
+                credentials = None
+                if target.transport == "tcp" and key_file:
+                    # most commands speak to an agent on their own machine, without keys
+                    from daemon.rpc.transport.curve import operator_credentials
+
+                    credentials = operator_credentials(key_file)
+                if credentials is None:
+                    target.need_keys()
+                result = cls._connect(target, context, credentials, timeout_s)
+                if isinstance(result, Connection):
+                    if target.transport == "ipc" and not (address or environment.get("ENCAMP_ADDR")):
+                        result.others = others(target.target)
+                    return result
+                refused = result if isinstance(result, PermissionDenied) else refused
+        except BaseException:
+            context.destroy(0)
+            raise
+        context.term()
+        if refused is not None:
+            raise refused
+        tried = " or ".join(str(target) for target in targets)
+        if address or environment.get("ENCAMP_ADDR"):
+            raise Unavailable(
+                f"no agent answers at {tried}: check that it runs and can be reached, or name another server "
+                "with -address or ENCAMP_ADDR"
+            )
+        if here := living(default_socket(environment)):
+            found = " or ".join(f"`-address ipc://{path}`" for path in here)
+            raise Unavailable(f"no agent answers at {tried}, but yours that are running here do: use {found}")
+        raise Unavailable(
+            f"no agent answers at {tried}: start one with `encamp agent -dev`, or name its address "
+            "with -address or ENCAMP_ADDR"
+        )
+
+    @classmethod
+    def _connect(
+        cls,
+        target: Address,
+        context: zmq.Context[zmq.Socket[bytes]],
+        credentials: Credentials | None,
+        timeout_s: float,
+    ) -> Connection | EncampError:
+        """A connection with any of the servers' keys, or the reason why there is none."""
+        for pause_s in _HANDSHAKE_PAUSES_S:
+            time.sleep(pause_s)
+            errors = []
+            for attempt in range(len(credentials.servers) if credentials is not None else 1):
+                connection = cls(target, context, credentials, attempt)
+                error = connection._failure(timeout_s)
+                if error is None:
+                    return connection
+                connection._socket.close(0)
+                errors.append(error)
+            if not any(map(is_unconfirmed, errors)):
+                break
+        # what the server has said counts more than a handshake that broke off
+        return min(errors, key=lambda each: (not isinstance(each, PermissionDenied), is_unconfirmed(each)))
+
+    def _failure(self, timeout_s: float) -> EncampError | None:
+        """Connect. Returns None once the connection is established, or the reason why it cannot be."""
+        monitor = self._socket.get_monitor_socket(EVENTS)
+        try:
+            self._socket.connect(str(self.address))
+            if not monitor.poll(int(timeout_s * 1000)):
+                return Unavailable(f"no answer from {self.address} within {timeout_s:g} s")
+            return failure(read_event(monitor.recv_multipart()), self.address, has_keys=self._has_keys)
+        finally:
+            self._socket.disable_monitor()
+            monitor.close(0)
+
+    def __enter__(self) -> Connection:
+        return self
+
+    def __exit__(self, *exc_info: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Close the connection. Messages that are still queued get 100 ms to leave."""
+        if self._monitor is not None:
+            self._socket.disable_monitor()
+            self._monitor.close(0)
+        self._socket.close(100)
+        self._context.term()
+
+    def was_closed(self) -> bool:
+        """Whether the agent has closed the connection since this was first asked. Streams just fall silent then."""
+        if self._monitor is None:
+            self._monitor = self._socket.get_monitor_socket(zmq.EVENT_DISCONNECTED, "inproc://closed")
+        return bool(self._monitor.poll(0))
+
+    def fileno(self) -> int:
+        """ZeroMQ's file descriptor. It is edge-triggered: use `Stream.poll` instead of a select on it."""
+        return int(self._socket.getsockopt(zmq.FD))
+
+    def call(self, method: Operation[Q, A], request: Q, *, timeout_s: float = 10.0) -> A:
+        """Call a unary method.
+
+        Raises: what the agent raised; DeadlineExceeded.
+        """
+        if method.write and method.once and isinstance(request, Write):
+            request = self._writer.sign(request)
+        call_id = self._request(method.name, encode(request), timeout_s)
+        until = time.monotonic() + timeout_s + 0.5
+        while True:
+            frame = self._receive(until - time.monotonic())
+            if frame is None:
+                raise DeadlineExceeded(
+                    f"no answer to {method.name} from {self.address} within {timeout_s:g} s"
+                )
+            header, body = frame
+            if header.call_id != call_id or header.from_initiator:
+                continue
+            if header.kind == Kind.ANSWER:
+                return decode(body, method.response)
+            if header.kind == Kind.FAILURE:
+                raise decode_failure(body)
+
+    def stream(self, method: Operation[Q, Any], request: Q) -> Stream:
+        """Open a stream. Use it as a context manager."""
+        call_id = self._request(method.name, encode(request), 0)
+        stream = self._streams[call_id] = Stream(self, call_id, method.name)
+        return stream
+
+    def _request(self, method: str, body: bytes, timeout_s: float) -> int:
+        check_size(method, body)
+        self._next_id += 1
+        self._send(Header(Kind.REQUEST, True, self._next_id, method, int(timeout_s * 1000)), body)
+        return self._next_id
+
+    def _send(self, header: Header, body: bytes = b"") -> None:
+        self._socket.setsockopt(zmq.SNDTIMEO, 10_000)
+        try:
+            self._socket.send_multipart([encode_header(header), body])
+        except zmq.Again as error:
+            raise Unavailable(f"the agent at {self.address} does not read what it is sent") from error
+
+    def _receive(self, timeout_s: float) -> tuple[Header, bytes] | None:
+        """The next frame, or None on timeout."""
+        if not self._arrived:
+            if not self._socket.poll(max(0, int(timeout_s * 1000))):
+                return None
+            self._arrived.extend(frames_of(self._socket.recv_multipart()))
+        return self._arrived.popleft()
+
+    def _dispatch(self, timeout_s: float) -> bool:
+        """Give one frame to its stream. False on timeout."""
+        frame = self._receive(timeout_s)
+        if frame is None:
+            return False
+        stream = self._streams.get(frame[0].call_id)
+        if stream is not None and not frame[0].from_initiator:
+            stream._feed(*frame)
+        return True
+
+
+class Stream:
+    """A stream to the agent. `recv` returns frames, then None when the stream has ended without an error."""
+
+    def __init__(self, connection: Connection, call_id: int, method: str) -> None:
+        self._connection = connection
+        self._call_id = call_id
+        self._method = method
+        self._incoming: deque[bytes] = deque()
+        self._credit = STREAM_CREDIT
+        self._consumed = 0
+        self._done = False
+        self._error: EncampError | None = None
+        self._heard_at = time.monotonic()
+
+    def __enter__(self) -> Stream:
+        return self
+
+    def __exit__(self, *exc_info: object) -> None:
+        self._connection._streams.pop(self._call_id, None)
+        if not self._done:
+            self._connection._send(Header(Kind.CANCEL, True, self._call_id))
+
+    def send(self, data: bytes) -> None:
+        """Send one frame; waits for credit.
+
+        Raises: the error that ended the stream.
+        """
+        while self._credit <= 0 and not self._done:
+            self._wait(None)
+        if self._done:
+            raise self._error or Unavailable(f"{self._method} has ended already")
+        self._credit -= 1
+        self._connection._send(Header(Kind.DATA, True, self._call_id), data)
+
+    def close_sending(self) -> None:
+        """Tell the agent that nothing more will be sent."""
+        if not self._done:
+            self._connection._send(Header(Kind.END, True, self._call_id))
+
+    def recv(self, timeout_s: float | None = None) -> bytes | None:
+        """The next frame; None when the stream has ended without an error.
+
+        Raises: TimeoutError when nothing came in time; the error that ended the stream.
+        """
+        until = None if timeout_s is None else time.monotonic() + timeout_s
+        while not self._incoming and not self._done:
+            if not self._wait(until):
+                raise TimeoutError
+        if self._incoming:
+            self._consumed += 1
+            if self._consumed >= STREAM_CREDIT // 2 and not self._done:
+                self._connection._send(Header(Kind.CREDIT, True, self._call_id, number=self._consumed))
+                self._consumed = 0
+            return self._incoming.popleft()
+        if self._error is not None:
+            raise self._error
+        return None
+
+    def poll(self, fds: list[int], timeout_s: float | None = None) -> tuple[bool, list[int]]:
+        """Wait until the stream has a frame or has ended, or until one of the file descriptors is readable."""
+        poller = zmq.Poller()
+        poller.register(self._connection._socket, zmq.POLLIN)
+        for fd in fds:
+            poller.register(fd, zmq.POLLIN)
+        until = None if timeout_s is None else time.monotonic() + timeout_s
+        ready: list[int] = []
+        while not (self._incoming or self._done or ready):
+            left = None if until is None else max(0.0, until - time.monotonic())
+            if self._connection._arrived:
+                left = 0.0
+            events = dict(poller.poll(None if left is None else int(left * 1000)))
+            while self._connection._dispatch(0):
+                pass
+            ready = [fd for fd in fds if fd in events]
+            if not events and until is not None and time.monotonic() >= until:
+                break
+        return bool(self._incoming or self._done), ready
+
+    def _wait(self, until: float | None) -> bool:
+        """Read one frame. False when `until` has passed. A dead connection ends the stream."""
+        now = time.monotonic()
+        silence_left = self._heard_at + SILENCE_S - now
+        left = silence_left if until is None else min(silence_left, until - now)
+        if self._connection._dispatch(left):
+            return True
+        if time.monotonic() - self._heard_at >= SILENCE_S:
+            self._finish(Unavailable(f"the agent at {self._connection.address} has gone silent"))
+            return True
+        return False
+
+    def _feed(self, header: Header, body: bytes) -> None:
+        self._heard_at = time.monotonic()
+        if header.kind == Kind.DATA:
+            self._incoming.append(body)
+        elif header.kind == Kind.CREDIT:
+            self._credit += header.number
+        elif header.kind == Kind.ANSWER:
+            self._finish(None)
+        elif header.kind == Kind.FAILURE:
+            self._finish(decode_failure(body))
+
+    def _finish(self, error: EncampError | None) -> None:
+        self._done = True
+        self._error = error

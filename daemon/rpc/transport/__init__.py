@@ -1,0 +1,1 @@
+"""ZeroMQ sockets: connections, encryption, and limits on peers."""

@@ -1,0 +1,159 @@
+"""One connection to one server, from its first packet to its loss. A lost Link is not reused; Client makes a new
+one."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from contextlib import suppress
+from typing import Any
+
+import zmq
+
+from daemon.api.access import Role
+from daemon.model.errors import EncampError, PeerFault, Unavailable
+from daemon.rpc.address import Address
+from daemon.rpc.dispatch import Caller, Dispatcher
+from daemon.rpc.frames import MESSAGE_BYTES_MAX, PARTS_MAX, Header, encode_header, frames_of
+from daemon.rpc.peer import Peer
+from daemon.rpc.transport import handshake
+from daemon.rpc.transport.curve import Credentials, connect
+from daemon.rpc.transport.idle_timeout import SILENT_S, IdleTimeout
+from daemon.rpc.transport.pump import Pump
+
+log = logging.getLogger("encamp.rpc")
+
+#: the shortest time between two checks.
+_LOOK_S = 0.1
+#: a machine must accept the TCP connection in this time. The kernel would ask less and less often, and so find a
+#: machine that has just started only after many seconds.
+_TCP_CONNECT_MS = 4_000
+
+
+class Link:
+    """Starts connecting at once, on the running loop. `peer` may be used after `established` has returned."""
+
+    def __init__(
+        self,
+        context: zmq.Context[zmq.Socket[bytes]],
+        address: Address,
+        dispatcher: Dispatcher,
+        credentials: Credentials | None,
+        attempt: int,
+    ) -> None:
+        self.address = address
+        self._has_keys = credentials is not None
+        self._outgoing: list[bytes] = []
+        loop = asyncio.get_running_loop()
+        self._up: asyncio.Future[None] = loop.create_future()
+        #: done when the connection is over; the result is the reason.
+        self.lost: asyncio.Future[EncampError] = loop.create_future()
+        self._socket = context.socket(zmq.DEALER)
+        self._socket.setsockopt(zmq.LINGER, 200)
+        self._socket.setsockopt(zmq.MAXMSGSIZE, MESSAGE_BYTES_MAX)
+        self._socket.setsockopt(zmq.RECONNECT_IVL, -1)
+        self._socket.setsockopt(zmq.CONNECT_TIMEOUT, _TCP_CONNECT_MS)
+        self._socket.setsockopt(zmq.HEARTBEAT_IVL, 2_000)
+        # over TCP we measure the silence ourselves (transport/idle_timeout.py)
+        self._socket.setsockopt(zmq.HEARTBEAT_TIMEOUT, 0 if address.transport == "tcp" else 4_000)
+        self._silence: IdleTimeout | None = None
+        self._look: asyncio.TimerHandle | None = None
+        if credentials is not None:
+            connect(self._socket, credentials, attempt)
+        self._monitor = self._socket.get_monitor_socket(handshake.EVENTS | zmq.EVENT_CONNECTED)
+        # with keys, the other side has proved to be a server
+        role = Role.SERVER if credentials is not None else Role.LOCAL
+        self.peer = Peer(str(address), self._send, dispatcher, Caller(transport="tcp", role=role))
+        self._pumps = [Pump(self._monitor, self._on_monitor), Pump(self._socket, self._on_message)]
+        self._socket.connect(str(address))
+
+    @staticmethod
+    def context() -> zmq.Context[zmq.Socket[bytes]]:
+        """The ZeroMQ context that all links of one client share. Its `term` ends it."""
+        return zmq.Context(io_threads=1)
+
+    async def established(self, timeout_s: float) -> None:
+        """Wait until the connection is established.
+
+        Raises: PermissionDenied when the keys do not match; Unavailable when no server answers in time.
+        """
+        ends: list[asyncio.Future[Any]] = [self._up, self.lost]
+        await asyncio.wait(ends, timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED)
+        if self.lost.done():
+            raise self.lost.result()
+        if not self._up.done():
+            raise Unavailable(f"no answer from {self.address} within {timeout_s:g} s", retry_after_s=1)
+
+    def _on_monitor(self, parts: list[bytes]) -> None:
+        event = handshake.read_event(parts)
+        if event == zmq.EVENT_CONNECTED:
+            self._listen_to(handshake.read_value(parts))
+            return
+        error = handshake.failure(event, self.address, has_keys=self._has_keys)
+        if error is None:
+            if not self._up.done():
+                self._up.set_result(None)
+                self._look_for_silence()
+        else:
+            self._lose(error)
+
+    def _lose(self, error: EncampError) -> None:
+        if not self.lost.done():
+            self.lost.set_result(error)
+            self.peer.lost(error)
+
+    def _listen_to(self, fd: int) -> None:
+        if self.address.transport == "tcp" and self._silence is None:
+            with suppress(OSError):  # the connection is gone already, and the next event reports that
+                self._silence = IdleTimeout(fd)
+
+    def _look_for_silence(self) -> None:
+        """Check each time that the silence may have become too long, until the connection is over."""
+        if self._silence is None or self.lost.done():
+            return
+        seconds = self._silence.seconds()
+        if seconds >= SILENT_S:
+            self._lose(Unavailable(f"{self.address} was silent for {SILENT_S:g} s", retry_after_s=1))
+            return
+        wait_s = max(_LOOK_S, SILENT_S - seconds)
+        self._look = asyncio.get_running_loop().call_later(wait_s, self._look_for_silence)
+
+    def _send(self, header: Header, body: bytes) -> None:
+        """Queue a frame. All frames of one turn of the loop leave in one message."""
+        if not self._outgoing:
+            asyncio.get_running_loop().call_soon(self._flush)
+        self._outgoing += (encode_header(header), body)
+        if len(self._outgoing) >= PARTS_MAX:
+            self._flush()
+
+    def _flush(self) -> None:
+        outgoing, self._outgoing = self._outgoing, []
+        if outgoing and not self._pumps[-1].send(outgoing) and not self.lost.done():
+            self.lost.set_result(
+                Unavailable(f"{self.address} does not read what it is sent", retry_after_s=1)
+            )
+
+    def _on_message(self, parts: list[bytes]) -> None:
+        try:
+            frames = list(frames_of(parts))
+        except PeerFault as fault:
+            log.warning("dropped a message from %s: %s", self.address, fault)
+            return
+        for header, body in frames:
+            self.peer.handle(header, body)
+
+    def close(self) -> None:
+        """End the connection and the calls on it. `peer.close()` then waits for their handlers. Idempotent."""
+        if self._socket.closed:
+            return
+        self.peer.lost(Unavailable(f"the connection to {self.address} was closed", retry_after_s=1))
+        self._flush()
+        for pump in self._pumps:
+            pump.close()
+        if self._look is not None:
+            self._look.cancel()
+        if self._silence is not None:
+            self._silence.close()
+        self._socket.disable_monitor()
+        self._monitor.close(0)
+        self._socket.close(200)

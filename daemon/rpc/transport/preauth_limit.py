@@ -1,0 +1,132 @@
+"""Guards a listening TCP socket against peers that have not proved a key, and against too many connections.
+
+A connection is refused when it would leave us too few open files. On a guarded socket, a peer may send only a few KB
+until it has proved a key.
+
+Theory: ZeroMQ has one size limit for all messages of a socket, and it also applies to the messages of a handshake. So
+any peer that reaches the port could make us buffer as much as a trusted peer may send. ZeroMQ does not say which
+connection has finished its handshake. But the kernel knows how many of our bytes each peer has acknowledged: an unknown
+peer gets only a greeting and a WELCOME, a trusted peer gets more. A peer that sends too much before that is
+disconnected.
+
+ZeroMQ aborts the process when it cannot open a file descriptor that it needs, so we keep some in reserve. The kernel
+assigns the lowest free number. So a high file descriptor means that all lower ones are in use.
+
+Source: RFC 26 (CurveZMQ), sizes of commands; tcp(7), TCP_INFO; zmq_socket_monitor(3).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import resource
+import socket
+import struct
+from collections.abc import Callable
+
+import zmq
+
+from daemon.rpc.transport.disconnect import connection_of, sever
+from daemon.rpc.transport.pump import Pump
+
+log = logging.getLogger("encamp.security")
+
+#: a whole handshake takes less than a kilobyte.
+HANDSHAKE_BYTES_MAX = 8 * 1024
+#: open files that we keep in reserve for ourselves; a quarter of the limit when the limit is low.
+_OWN_FILES_MAX = 1024
+#: seconds between two checks of the connections that have not proved a key.
+LOOK_S = 0.1
+#: a greeting (64), a WELCOME (170), and room for the ERROR that refuses the peer. A READY is longer.
+_STRANGER_GETS_BYTES = 64 + 170 + 26
+#: where `struct tcp_info` has tcpi_bytes_acked and tcpi_bytes_received.
+_COUNTS = struct.Struct("=120xQQ")
+
+
+class PreauthLimit:
+    """Watches the connections of one listening socket. Create it after `bind`; close it before the socket."""
+
+    def __init__(
+        self,
+        listening: zmq.Socket[bytes],
+        endpoint: str,
+        on_left: Callable[[int], None] = lambda fd: None,
+        *,
+        guarded: bool = True,
+    ) -> None:
+        """`endpoint`: `tcp://host:port`. `on_left` is called with the file descriptor of each connection that ends."""
+        self._guarded = guarded
+        self._refused = 0
+        self._listening = listening
+        self._endpoint = endpoint
+        self._on_left = on_left
+        #: file descriptors of connections that have not proved a key, as far as we know.
+        self._waiting: dict[int, None] = {}
+        self._next: asyncio.TimerHandle | None = None
+        self._events = listening.get_monitor_socket(zmq.EVENT_ACCEPTED | zmq.EVENT_DISCONNECTED)
+        self._pump = Pump(self._events, self._on_event)
+
+    def _on_event(self, parts: list[bytes]) -> None:
+        event, fd = struct.unpack("=HI", parts[0][:6])
+        if event == zmq.EVENT_ACCEPTED:
+            if fd >= files_for_others():
+                self._refuse(fd)
+            elif self._guarded:
+                self._waiting[fd] = None
+                self._plan()
+        else:
+            self._waiting.pop(fd, None)
+            self._on_left(fd)
+
+    def _refuse(self, fd: int) -> None:
+        self._refused += 1
+        if self._refused & (self._refused - 1) == 0:  # log the first, the second, the fourth, ...
+            log.warning(
+                "refused %d connections so far: %d open files are in use; allow more (ulimit -n, LimitNOFILE)",
+                self._refused,
+                fd,
+            )
+        sever(fd, self._endpoint)
+
+    def _plan(self) -> None:
+        if self._next is None and self._waiting:
+            self._next = asyncio.get_running_loop().call_later(LOOK_S, self._look)
+
+    def _look(self) -> None:
+        self._next = None
+        for fd in list(self._waiting):
+            acknowledged, received = _counts(fd, self._endpoint)
+            if acknowledged > _STRANGER_GETS_BYTES:
+                del self._waiting[fd]
+            elif received > HANDSHAKE_BYTES_MAX:
+                log.warning("cut off somebody who has sent %d bytes and proved no key", received)
+                del self._waiting[fd]
+                sever(fd, self._endpoint)
+        self._plan()
+
+    def close(self) -> None:
+        """Stop watching. Idempotent."""
+        if self._next is not None:
+            self._next.cancel()
+            self._next = None
+        self._waiting.clear()
+        if not self._pump.closed:
+            self._pump.close()
+            self._listening.disable_monitor()
+            self._events.close(0)
+
+
+def files_for_others() -> int:
+    """How many of our open files connections may use."""
+    limit = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
+    return limit - min(_OWN_FILES_MAX, limit // 4)
+
+
+def _counts(fd: int, endpoint: str) -> tuple[int, int]:
+    """How many bytes the peer has acknowledged, and how many it has sent. Zeros when the connection is gone, or when
+    the kernel does not tell."""
+    with connection_of(fd, endpoint) as connection:
+        if connection is None:
+            return 0, 0
+        facts = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _COUNTS.size)
+    return _COUNTS.unpack(facts) if len(facts) == _COUNTS.size else (0, 0)

@@ -1,0 +1,81 @@
+"""Decides which keys may connect and with which role, from the keys in the state and the cluster key.
+
+Theory: the cluster key alone says which keys belong to servers, and which join keys are valid. Enrolled keys are in the
+state, which is the same on every server. An unknown key gets the role of a stranger: it may connect, but only to enrol.
+"""
+
+from __future__ import annotations
+
+import hmac
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+from daemon.api.access import Identity, Role
+from daemon.model.errors import Unavailable
+from daemon.model.key import EnrolledKey, KeyRole
+from daemon.rpc.keys import join_proof
+from daemon.state.changes import Changes
+from daemon.state.state import State
+
+if TYPE_CHECKING:
+    from daemon.rpc.cluster_key import ClusterSecrets
+
+#: limit of proofs checked in one request; a node has one for each join key in its key file.
+_PROOFS_MAX = 8
+
+
+class Keyring:
+    """Judges keys. Without secrets no key is accepted, and only requests that need no key are served."""
+
+    def __init__(self, state: State) -> None:
+        self._state = state
+        self._secrets: ClusterSecrets | None = None
+        self._on_change: Callable[[tuple[str, ...] | None], None] = lambda keys: None
+
+    def use(self, secrets: ClusterSecrets, on_change: Callable[[tuple[str, ...] | None], None]) -> None:
+        """Set what follows from the cluster key, and the callback for changed keys (None: any may have changed)."""
+        self._secrets = secrets
+        self._on_change = on_change
+
+    def observe(self, changes: Changes) -> None:
+        """Consumer of changes."""
+        if changes.reset:
+            self._on_change(None)
+        elif changes.keys:
+            self._on_change(changes.keys)
+
+    def standing(self, key: str) -> Identity | None:
+        """The role of a key; None when it was revoked."""
+        if self._secrets is None:
+            return None
+        if key in self._secrets.credentials.servers:
+            return Identity(Role.SERVER)
+        known = self._state.keys.get(key)
+        if known is not None:
+            if known.revoked:
+                return None
+            return Identity(Role.READER if known.read_only else Role(known.role.value), known.node_id)
+        return Identity(Role.OPERATOR if key in self._secrets.operators else Role.STRANGER)
+
+    def may_join(self, key: str, node_id: str, proofs: tuple[bytes, ...]) -> bool:
+        """True when one of the proofs was made with one of our join keys, for exactly this key and node."""
+        if self._secrets is None:
+            return False
+        expected = [join_proof(join, key, node_id) for join in self._secrets.joins]
+        pairs = [(proof, right) for proof in proofs[:_PROOFS_MAX] for right in expected]
+        return any(hmac.compare_digest(proof, right) for proof, right in pairs)
+
+    def servers(self) -> tuple[str, ...]:
+        """Public keys of the servers. Raises Unavailable where there are none."""
+        if self._secrets is None:
+            raise Unavailable(
+                "this server runs without keys: `encamp operator keygen` makes them, key_file names them"
+            )
+        return self._secrets.credentials.servers
+
+    def all(self) -> list[EnrolledKey]:
+        """All keys of nodes and operators: enrolled ones, and those that come with the cluster key."""
+        found = {key.id: key for key in self._state.keys.all()}
+        for key in self._secrets.operators if self._secrets is not None else ():
+            found.setdefault(key, EnrolledKey(id=key, role=KeyRole.OPERATOR, name="operator keygen"))
+        return sorted(found.values(), key=lambda key: key.id)

@@ -1,0 +1,1 @@
+"""Autopilot: promotes new servers, removes dead ones, and raises the feature level."""

@@ -1,0 +1,150 @@
+"""Autopilot: which server gets a vote, which one is removed, and when newer log entries may be written. Pure.
+
+Theory: each check considers all members and returns at most one step, so that members change one at a time. A server is
+healthy when the leader has heard from it recently and it is not far behind. A new server gets its vote after it has
+been healthy for a while without a break. A dead server is removed only if the others have a healthy majority and at
+least three voters. That happens soon when another server has taken its place (an even number of voters, or still
+`min_quorum` of them). Otherwise it happens after a long time, because a removed server cannot come back as it was.
+
+The pool (pool.py) gives advice. A silent server that others still reach is not dead: only its way to the leader is cut.
+One that has left on purpose is removed at once.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple
+
+from daemon.consensus.peer_status import PeerStatus
+from daemon.model.autopilot import AutopilotConfig
+from daemon.model.base import NS_PER_S
+from daemon.model.server import ServerRecord
+
+#: removing dead servers never leaves fewer voters than this.
+VOTERS_MIN = 3
+#: a record without a member belongs to a server that is joining; after this long, to one that has left.
+JOINING_S = 60.0
+
+
+class Promote(NamedTuple):
+    """Give a server its vote."""
+
+    id: str
+
+
+class Remove(NamedTuple):
+    """Remove a dead server; `reason` is for people."""
+
+    id: str
+    reason: str
+
+
+class RaiseLevel(NamedTuple):
+    """All servers can read entries up to this schema."""
+
+    level: int
+
+
+class Forget(NamedTuple):
+    """Delete the records of servers that are no longer members."""
+
+    ids: tuple[str, ...]
+
+
+Step = Promote | Remove | RaiseLevel | Forget
+
+
+class Sight(NamedTuple):
+    """The facts for one check."""
+
+    now_s: float
+    members: Sequence[PeerStatus]
+    records: Mapping[str, ServerRecord]
+    #: the leader's newest entry.
+    last_index: int
+    feature_level: int
+    config: AutopilotConfig
+    #: servers that answer others, according to the pool, and those that have left it on purpose. A server that does not
+    #: gossip is in neither.
+    present: frozenset[str] = frozenset()
+    left: frozenset[str] = frozenset()
+
+
+class Autopilot:
+    """What the leader remembers: since when each server is healthy, and since when each record has no member."""
+
+    def __init__(self) -> None:
+        #: server -> since when it has been healthy without a break; unhealthy servers are missing.
+        self.well_since_s: dict[str, float] = {}
+        self._stray_since_s: dict[str, float] = {}
+
+    def look(self, sight: Sight) -> Step | None:
+        """Note the health of the servers, and return what must be done now, if anything."""
+        well = [member.id for member in sight.members if is_healthy(member, sight)]
+        self.well_since_s = {id_: self.well_since_s.get(id_, sight.now_s) for id_ in well}
+        ids = {member.id for member in sight.members}
+        strays = [id_ for id_ in sorted(sight.records) if id_ not in ids]
+        self._stray_since_s = {id_: self._stray_since_s.get(id_, sight.now_s) for id_ in strays}
+        return self._level(sight) or self._remove(sight) or self._promote(sight) or self._forget(sight)
+
+    def _level(self, sight: Sight) -> RaiseLevel | None:
+        records = [sight.records.get(member.id) for member in sight.members]
+        level = min((record.feature_level if record is not None else 0 for record in records), default=0)
+        return RaiseLevel(level) if level > sight.feature_level else None
+
+    def _remove(self, sight: Sight) -> Remove | None:
+        if not sight.config.cleanup_dead_servers:
+            return None
+        silent = sorted(sight.members, key=lambda member: (-(member.silence_s or 0), member.id))
+        return next((step for member in silent if (step := self._given_up(member, sight))), None)
+
+    def _given_up(self, member: PeerStatus, sight: Sight) -> Remove | None:
+        config = sight.config
+        if member.id in sight.present:
+            return None
+        has_left = member.id in sight.left and member.id not in self.well_since_s
+        silence_ns = int((member.silence_s or 0) * NS_PER_S)
+        is_long = silence_ns >= config.dead_server_last_contact_threshold_ns
+        since = f"silent for {silence_ns / NS_PER_S:.0f} s"
+        if not member.is_voter:
+            return Remove(member.id, since) if is_long or has_left else None
+        voters = [each for each in sight.members if each.is_voter]
+        left = len(voters) - 1
+        healthy = sum(each.id in self.well_since_s for each in voters if each.id != member.id)
+        if healthy < left // 2 + 1:
+            return None
+        if has_left:
+            return Remove(member.id, "it has left the pool")
+        if left < max(VOTERS_MIN, config.min_quorum):
+            return None
+        is_replaced = len(voters) % 2 == 0 or config.min_quorum > 0
+        if is_replaced and silence_ns >= config.replaced_server_threshold_ns:
+            return Remove(member.id, f"{since}, and another has taken its place")
+        return Remove(member.id, since) if is_long else None
+
+    def _promote(self, sight: Sight) -> Promote | None:
+        due_s = sight.now_s - sight.config.server_stabilization_time_ns / NS_PER_S
+        for member in sight.members:
+            if not member.is_voter and self.well_since_s.get(member.id, sight.now_s) <= due_s:
+                return Promote(member.id)
+        return None
+
+    def _forget(self, sight: Sight) -> Forget | None:
+        gone = [id_ for id_, since_s in self._stray_since_s.items() if sight.now_s - since_s >= JOINING_S]
+        return Forget(tuple(gone)) if gone else None
+
+
+def is_healthy(member: PeerStatus, sight: Sight) -> bool:
+    """True when the leader has heard from it recently, and it is not far behind."""
+    config = sight.config
+    return (
+        member.silence_s is not None
+        and member.silence_s * NS_PER_S <= config.last_contact_threshold_ns
+        and sight.last_index - member.last_index <= config.max_trailing_logs
+    )
+
+
+def failure_tolerance(members: Sequence[PeerStatus], healthy: Mapping[str, float]) -> int:
+    """How many more voters may fail before there is no leader."""
+    voters = [member.id for member in members if member.is_voter]
+    return max(0, sum(id_ in healthy for id_ in voters) - (len(voters) // 2 + 1))

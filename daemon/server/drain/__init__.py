@@ -1,0 +1,1 @@
+"""Node drains: the rules, and the controller that applies them."""

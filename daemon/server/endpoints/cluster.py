@@ -1,0 +1,97 @@
+"""Server.*, Raft.* and Worker.*: the requests that servers send to each other."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import AsyncIterator, Callable
+
+from daemon.api import catalog as api
+from daemon.consensus.log import Log
+from daemon.consensus.raft.members import ChangeKind, MemberChange
+from daemon.consensus.raft.messages import InstallSnapshot, decode_message
+from daemon.model.errors import InvalidInput, PermissionDenied
+from daemon.rpc.dispatch import Caller, Dispatcher, require
+from daemon.rpc.stream import Stream
+from daemon.server.cluster.bootstrap import Bootstrap
+from daemon.server.context import ServerContext
+from daemon.server.leader import Leader
+from daemon.state.commands.cluster import ServerUpsert
+
+log = logging.getLogger("encamp.cluster")
+
+
+class ClusterEndpoints:
+    """Handlers of the requests that only servers may send."""
+
+    def __init__(
+        self, context: ServerContext, log_: Log, formation: Bootstrap, leader: Callable[[], Leader]
+    ) -> None:
+        self._context = context
+        self._log = log_
+        self._formation = formation
+        self._leader = leader
+
+    def register_in(self, dispatcher: Dispatcher) -> None:
+        """Register the handlers."""
+        dispatcher.serve(api.SERVER_STATUS, self.status)
+        dispatcher.serve(api.SERVER_PLEDGE, self.pledge)
+        dispatcher.serve(api.SERVER_REGISTER, self.register)
+        dispatcher.serve_stream(api.RAFT_SNAPSHOT, self.snapshot)
+        dispatcher.serve_stream(api.WORKER_LEND, self.lend)
+
+    async def status(self, request: api.ServerStatusRequest, caller: Caller) -> api.ServerStatusResponse:
+        """Who this server is, and which cluster it belongs to."""
+        return self._formation.status()
+
+    async def pledge(self, request: api.PledgeRequest, caller: Caller) -> api.PledgeResponse:
+        """Whether this server promises to be one of the first members of another server's cluster."""
+        return self._formation.pledge(require(request.founder, "the id of the founder"))
+
+    async def register(
+        self, request: api.ServerRegisterRequest, caller: Caller
+    ) -> api.ServerRegisterResponse:
+        """Store where a server is. A new one becomes a member without a vote, and gets one when it has caught up."""
+        server, state = request.server, self._context.state
+        require(server.id, "a server id")
+        if request.cluster_id != self._log.cluster_id:
+            raise PermissionDenied(
+                f"server {server.id} ({server.name}) is of cluster {request.cluster_id}, this is "
+                f"{self._log.cluster_id}: to move it here, stop it, move its data_dir away, and start it again"
+            )
+        if server.feature_level < state.feature_level:
+            raise PermissionDenied(
+                f"server {server.id} ({server.name}) is of version {server.version}, which cannot read the log any "
+                "more: all servers were upgraded; install the version that they run"
+            )
+        is_member = server.id in self._log.core.config.ids
+        if not is_member and not request.is_new:
+            raise PermissionDenied(
+                f"server {server.id} ({server.name}) was removed from this cluster: to bring the machine back, "
+                "stop its agent, move its data_dir away, and start it again; it joins as a new server then"
+            )
+        if not server.says_same(state.server(server.id)):
+            await self._context.propose(ServerUpsert(time_ns=self._context.clock.now_ns(), server=server))
+        if not is_member:
+            await self._add(server.id, server.raft_address)
+        return api.ServerRegisterResponse(index=state.index, servers=tuple(state.servers()))
+
+    async def _add(self, server_id: str, address: str) -> None:
+        change = MemberChange(kind=ChangeKind.ADD_NON_VOTER, id=server_id, address=address)
+        await self._log.change_members(change)
+        log.info("server %s joins the cluster", server_id)
+
+    async def snapshot(self, request: api.RaftSnapshotRequest, stream: Stream, caller: Caller) -> None:
+        """Receive a snapshot from the leader."""
+        head = decode_message(request.head)
+        if not isinstance(head, InstallSnapshot):
+            raise InvalidInput(f"a snapshot begins with its head, not with a {type(head).__name__}")
+
+        async def pieces() -> AsyncIterator[bytes]:
+            while (piece := await stream.recv()) is not None:
+                yield piece
+
+        await self._log.seat.receive_snapshot(head, pieces())
+
+    async def lend(self, request: api.WorkerLendRequest, stream: Stream, caller: Caller) -> None:
+        """Let another server's worker evaluate for this leader."""
+        await self._leader().evaluation.pool.borrow(require(request.name, "the worker's name"), stream)

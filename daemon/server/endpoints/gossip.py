@@ -1,0 +1,92 @@
+"""Server.Join, Server.ForceLeave and Gossip.Keyring: the gossip between servers, for operators."""
+
+from __future__ import annotations
+
+import base64
+import binascii
+from collections import Counter
+
+from daemon.api import gossip as m
+from daemon.model.errors import Conflict, InvalidInput, Unavailable
+from daemon.rpc.dispatch import Caller, Dispatcher, require
+from daemon.server.cluster.gossip_pool import GossipPool
+from gossip import GossipError
+
+_KEY_BYTES = (16, 24, 32)
+
+
+class GossipEndpoints:
+    """Handlers about the pool of this server's region, and that of all regions."""
+
+    def __init__(self, pool: GossipPool | None, wan: GossipPool | None) -> None:
+        """Both are None when this server has no keys, and so no others."""
+        self._pool = pool
+        self._wan = wan
+
+    def register_in(self, dispatcher: Dispatcher) -> None:
+        """Register the handlers."""
+        dispatcher.serve(m.SERVER_JOIN, self.join)
+        dispatcher.serve(m.SERVER_FORCE_LEAVE, self.force_leave)
+        dispatcher.serve(m.GOSSIP_KEYRING, self.keyring)
+
+    def _need(self, *, wan: bool) -> GossipPool:
+        pool = self._wan if wan else self._pool
+        if pool is None:
+            raise Unavailable(
+                "this server stands alone, because it has no cluster key: set key_file; `encamp operator keygen` makes "
+                "the keys",
+                retry_after_s=None,
+            )
+        return pool
+
+    async def join(self, request: m.ServerJoinRequest, caller: Caller) -> m.ServerJoinResponse:
+        """Find the servers at these addresses. Those without a cluster join that of the others."""
+        if not request.addresses:
+            raise InvalidInput("the request lacks an address")
+        outcomes = await self._need(wan=request.wan).join(request.addresses)
+        return m.ServerJoinResponse(
+            joined=tuple(address for address, problem in outcomes.items() if not problem),
+            failures={address: problem for address, problem in outcomes.items() if problem},
+        )
+
+    async def force_leave(self, request: m.ForceLeaveRequest, caller: Caller) -> m.ForceLeaveResponse:
+        """Declare that a failed server does not return. The leader then removes it from the cluster."""
+        record = self._need(wan=request.wan).force_leave(require(request.id, "the server's name"))
+        return m.ForceLeaveResponse(id=record.id, name=record.name)
+
+    async def keyring(self, request: m.GossipKeyringRequest, caller: Caller) -> m.GossipKeyringResponse:
+        """Carry out one step on all servers, and report their keys."""
+        keyring = self._need(wan=request.wan).keyring
+        try:
+            if request.step == "install":
+                await keyring.install(_key(request.key))
+            elif request.step == "use":
+                await keyring.use(_key(request.key))
+            elif request.step == "remove":
+                await keyring.remove(_key(request.key))
+            elif request.step != "list":
+                raise InvalidInput(f"there is no step {request.step!r}: use list, install, use or remove")
+            found = await keyring.list()
+        except GossipError as error:
+            raise Conflict(
+                f"{error}. Every server must be there, and the steps have an order: install a key, use it, and then "
+                "remove the old one"
+            ) from error
+        return m.GossipKeyringResponse(
+            servers=len(found),
+            keys=dict(Counter(key for keys in found.values() for key in keys)),
+            primary_keys=dict(Counter(keys[0] for keys in found.values() if keys)),
+        )
+
+
+def _key(text: str) -> bytes:
+    """Raises: InvalidInput, without the text, which may be nearly a key."""
+    try:
+        key = base64.b64decode(text, validate=True)
+    except (binascii.Error, ValueError):
+        key = b""
+    if len(key) not in _KEY_BYTES:
+        raise InvalidInput(
+            "a gossip key is the base64 form of 16, 24 or 32 bytes; `encamp operator gossip keyring generate` makes one"
+        )
+    return key

@@ -1,0 +1,145 @@
+"""Node.Register and Node.UpdateStatus: how nodes come, stay and come back."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+
+import msgspec
+
+from daemon.api import catalog as api
+from daemon.model.base import NS_PER_S
+from daemon.model.enums import NodeStatus
+from daemon.model.errors import Conflict, InvalidInput
+from daemon.model.levels import ATTRIBUTE
+from daemon.model.node import Node, NodeEvent
+from daemon.model.scopes import ALL
+from daemon.rpc.dispatch import Caller, Dispatcher, require
+from daemon.rpc.timeouts import BEAT_S, report_interval_s
+from daemon.server.auth.node_secret import authenticate
+from daemon.server.context import ServerContext
+from daemon.server.leader import Leader
+from daemon.server.nodes import evals
+from daemon.server.nodes.connections import NodeConnections
+from daemon.server.nodes.duplicate_agents import patience_s
+from daemon.server.nodes.liveness import status_of_returning
+from daemon.state.commands import NodeRegister, NodeStatusUpdate
+
+log = logging.getLogger("encamp.server")
+
+#: seconds between two heartbeats of a node that is back but not ready yet.
+RETURN_S = 0.5
+
+
+class HeartbeatEndpoints:
+    """Handlers of what nodes say about themselves."""
+
+    def __init__(self, context: ServerContext, leader: Callable[[], Leader], links: NodeConnections) -> None:
+        self._context = context
+        self._leader = leader
+        self._links = links
+
+    def register_in(self, dispatcher: Dispatcher) -> None:
+        """Register the handlers."""
+        dispatcher.serve(api.NODE_REGISTER, self.register)
+        dispatcher.serve(api.NODE_HEARTBEAT, self.heartbeat)
+
+    async def register(self, request: api.NodeRegisterRequest, caller: Caller) -> api.NodeHeartbeatResponse:
+        """Register a node. It becomes ready, unless it must report on unknown allocations first."""
+        node = request.node
+        require(node.id, "a node id")
+        require(node.secret_id, "the node's secret")
+        if node.node_pool == ALL:
+            raise InvalidInput(
+                f"no node is in the pool {ALL!r} alone: it means every node; name another pool"
+            )
+        before = self._context.state.node(node.id)
+        if before is not None:
+            authenticate(self._context.state, node.id, node.secret_id)
+        self._hear(node.id, request, caller)
+        now = self._context.clock.now_ns()
+        new = before is None or before.status != NodeStatus.READY
+        stored = msgspec.structs.replace(node, status=NodeStatus.READY, status_updated_at_ns=now)
+        evaluations = evals.for_node(self._context, stored) if before is None else ()
+        if before is not None and not new and _shape(before) != _shape(node):
+            evaluations = evals.for_system_jobs(self._context, stored)
+        changes = await self._context.propose(NodeRegister(time_ns=now, node=stored, evaluations=evaluations))
+        status = NodeStatus.READY
+        if before is not None and new:
+            status = await self._come_back(before)
+        return self._answer(changes.index, node, status)
+
+    def _hear(self, node_id: str, request: api.Write, caller: Caller) -> None:
+        """Note a sign of life. Raises: Conflict, when another agent speaks for this node."""
+        leader, now_s = self._leader(), self._context.clock.mono_s()
+        leader.heartbeats.beat(node_id, now_s)
+        if not leader.may_speak(node_id, request.write_id, now_s):
+            log.error(
+                "two agents speak for node %s: the data_dir of one is a copy; the later one is refused",
+                node_id,
+            )
+            raise Conflict(
+                f"another agent speaks for node {node_id}",
+                node_id=node_id,
+                patience_s=patience_s(leader.heartbeats.interval_s),
+            )
+        self._links.attach(node_id, caller, request.write_id)
+
+    async def _come_back(self, node: Node) -> NodeStatus:
+        """The node is back: it is ready, or initializing until it has reported on its unknown allocations."""
+        now = self._context.clock.now_ns()
+        status = status_of_returning(node, self._context.state.allocs_by_node(node.id))
+        if status == node.status:
+            return status
+        ready = status == NodeStatus.READY
+        message = "Node heartbeat resumed" if ready else "Node is back and reports what became of its work"
+        event = NodeEvent(message=message, subsystem="Cluster", timestamp_ns=now)
+        await self._context.propose(
+            NodeStatusUpdate(
+                time_ns=now,
+                node_ids=(node.id,),
+                status=status,
+                event=event,
+                evaluations=evals.for_node(self._context, node) if ready else (),
+            )
+        )
+        return status
+
+    def _interval_s(self, node: Node, status: NodeStatus) -> float:
+        """When the node shall send its next heartbeat. The first release of the agent expects one every BEAT_S."""
+        if status != NodeStatus.READY:
+            return RETURN_S
+        return self._leader().heartbeats.interval_s if ATTRIBUTE in node.attributes else BEAT_S
+
+    def _answer(
+        self, index: int, node: Node, status: NodeStatus, report_all: bool = False
+    ) -> api.NodeHeartbeatResponse:
+        ready, ttl_s = status == NodeStatus.READY, self._interval_s(node, status)
+        report_s = report_interval_s(self._leader().heartbeats.interval_s)
+        servers = (server.rpc_address for server in self._context.state.servers())
+        return api.NodeHeartbeatResponse(
+            index=index,
+            heartbeat_ttl_ns=int(ttl_s * NS_PER_S),
+            report_interval_ns=round(report_s * NS_PER_S),
+            report_all=report_all or not ready,
+            servers=tuple(filter(None, servers)),
+        )
+
+    async def heartbeat(self, request: api.NodeHeartbeatRequest, caller: Caller) -> api.NodeHeartbeatResponse:
+        """Note a heartbeat. A node that is unknown here is told to register again."""
+        node = self._context.state.node(request.node_id)
+        if node is None:
+            return api.NodeHeartbeatResponse(heartbeat_ttl_ns=int(BEAT_S * NS_PER_S), register_again=True)
+        authenticate(self._context.state, request.node_id, request.secret_id)
+        self._hear(node.id, request, caller)
+        status = node.status
+        if status != NodeStatus.READY:
+            status = await self._come_back(node)
+        return self._answer(self._context.state.index, node, status, self._leader().must_report(node.id))
+
+
+def _shape(node: Node) -> tuple[object, ...]:
+    """The fields of a node, besides its readiness, that decide which system jobs it gets."""
+    drivers = {name: (info.detected, info.healthy) for name, info in node.drivers.items()}
+    return (node.attributes, node.meta, drivers, node.host_volumes, node.node_resources, node.reserved,
+            node.datacenter, node.node_class, node.node_pool)  # fmt: skip

@@ -1,0 +1,185 @@
+"""What a node asks for its tasks: data of their templates, tokens, and whether one may restart for new files.
+
+Theory: a node asks for everything at once, with the index that it knows of each thing, and gets only what is newer. So
+one waiting query follows all templates of a node, and a server that lags behind answers with nothing. A node may read
+a variable only for an allocation that it runs.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+
+from daemon.api.templates import (
+    NODE_SOURCES,
+    NODE_TOKENS,
+    NODE_TURN,
+    Found,
+    SourceKind,
+    SourcesRequest,
+    SourcesResponse,
+    TokensRequest,
+    TokensResponse,
+    TurnRequest,
+    TurnResponse,
+    Want,
+)
+from daemon.model.alloc import Allocation
+from daemon.model.errors import NotFound
+from daemon.model.variable import SealedVariable
+from daemon.rpc.dispatch import Caller, Dispatcher
+from daemon.server.auth.node_secret import authenticate, own_alloc, runs_on
+from daemon.server.context import ServerContext
+from daemon.server.leader import Leader
+from daemon.server.queries import WAIT_MAX_S
+from daemon.server.variables.access import may_read
+from daemon.server.variables.encrypter import Encrypter
+from daemon.server.variables.tokens import claims
+from daemon.server.waiters import Topic
+
+#: interval of polls for a restart slot.
+_POLL_S = 1.0
+#: bytes of variables in one answer; the node asks again for the rest.
+_BYTES_MAX = 8 * 1024 * 1024
+
+
+class TemplateEndpoints:
+    """Handlers for nodes."""
+
+    def __init__(self, context: ServerContext, encrypter: Encrypter, leader: Callable[[], Leader]) -> None:
+        self._context = context
+        self._encrypter = encrypter
+        self._leader = leader
+
+    def register_in(self, dispatcher: Dispatcher) -> None:
+        """Register the handlers."""
+        dispatcher.serve(NODE_SOURCES, self.read)
+        dispatcher.serve(NODE_TURN, self.turn)
+        dispatcher.serve(NODE_TOKENS, self.tokens)
+
+    async def tokens(self, request: TokensRequest, caller: Caller) -> TokensResponse:
+        """New tokens for a task that the node runs. Raises: PermissionDenied."""
+        await self._context.catch_up(request.state_index)
+        state = self._context.state
+        alloc = own_alloc(state, request.node_id, request.secret_id, request.alloc_id)
+        job = state.job_version(alloc.namespace, alloc.job_id, alloc.job_version)
+        group = job.group(alloc.task_group) if job is not None else None
+        task = group.task(request.task) if group is not None else None
+        if job is None or task is None:
+            raise NotFound(f"allocation {alloc.id} has no task {request.task!r}")
+        if not state.variables.root_keys:
+            await self._leader().keeper.ensure_key()
+        now_ns = self._context.clock.wall_ns()
+        tokens = {}
+        for each in task.identities:
+            said = claims(
+                self._context.region,
+                alloc,
+                job.parent_id or job.id,
+                task.name,
+                each,
+                now_ns=now_ns,
+                token_id=self._context.ids.new(),
+            )
+            tokens[each.name] = self._encrypter.sign(said, self._context.clock.now_ns())
+        return TokensResponse(index=state.index, tokens=tokens)
+
+    async def turn(self, request: TurnRequest, caller: Caller) -> TurnResponse:
+        """Whether an allocation may restart now. Returns when it may, or after a while."""
+        authenticate(self._context.state, request.node_id, request.secret_id)
+        until = self._context.clock.mono_s() + min(WAIT_MAX_S, request.max_query_time_ns / 1e9)
+        while not (may := self._leader().turns.take(request.alloc_id)):
+            if self._context.clock.mono_s() >= until:
+                break
+            await asyncio.sleep(_POLL_S)
+        return TurnResponse(index=self._context.state.index, may_restart=may)
+
+    async def read(self, request: SourcesRequest, caller: Caller) -> SourcesResponse:
+        """What has changed; empty when nothing did in time."""
+        await self._context.catch_up(request.state_index)
+        authenticate(self._context.state, request.node_id, request.secret_id)
+        now_s = self._context.clock.mono_s
+        until = now_s() + min(WAIT_MAX_S, request.max_query_time_ns / 1e9)
+        topics = {_topic(want) for want in request.wants}
+        while True:
+            found = self._newer(request)
+            left = until - now_s()
+            if found or left <= 0:
+                return SourcesResponse(index=self._context.state.index, found=tuple(found))
+            await self._context.parked.wait(topics, left)
+
+    def _newer(self, request: SourcesRequest) -> list[Found]:
+        found: list[Found] = []
+        size = 0
+        for at, want in enumerate(request.wants):
+            index = max(self._index(want), self._context.state.restored_index)
+            if index > want.known_index:
+                found.append(self._found(at, index, want, request.node_id))
+                size += sum(len(value) for each in found[-1].variables for value in each.items.values())
+                if size > _BYTES_MAX:
+                    break
+        return found
+
+    def _index(self, want: Want) -> int:
+        state = self._context.state
+        match want.kind:
+            case SourceKind.SERVICE:
+                return state.services.index(want.namespace, want.name)
+            case SourceKind.SERVICES:
+                return state.table_index("services")
+            case SourceKind.VARIABLE:
+                return state.variables.index(want.namespace, want.name)
+            case SourceKind.VARIABLES:
+                return state.table_index("variables")
+
+    def _found(self, at: int, index: int, want: Want, node_id: str) -> Found:
+        state = self._context.state
+        match want.kind:
+            case SourceKind.SERVICE:
+                instances = state.services.named(want.namespace, want.name, any_case=want.any_case)
+                return Found(at=at, index=index, instances=tuple(instances))
+            case SourceKind.SERVICES:
+                names = [name for namespace, name in state.services.names() if namespace == want.namespace]
+                return Found(
+                    at=at, index=index, tags={name: self._tags(want.namespace, name) for name in names}
+                )
+            case SourceKind.VARIABLE:
+                one = state.variables.get(want.namespace, want.name)
+                sealed = [one] if one is not None else []
+            case SourceKind.VARIABLES:
+                sealed = state.variables.below(want.name, want.namespace)
+        alloc = state.alloc(want.alloc_id)
+        may = [
+            each for each in sealed if alloc is not None and self._may_read(alloc, node_id, want.task, each)
+        ]
+        is_refused = want.kind == SourceKind.VARIABLE and len(may) < len(sealed)
+        return Found(
+            at=at, index=index, variables=tuple(map(self._encrypter.open, may)), is_refused=is_refused
+        )
+
+    def _tags(self, namespace: str, name: str) -> tuple[str, ...]:
+        instances = self._context.state.services.named(namespace, name)
+        return tuple(sorted({tag for each in instances for tag in each.tags}))
+
+    def _may_read(self, alloc: Allocation, node_id: str, task: str, variable: SealedVariable) -> bool:
+        """Whether a task of this allocation may read the variable, and the node may ask for it."""
+        if not runs_on(alloc, node_id) or alloc.namespace != variable.namespace:
+            return False
+        job = self._context.state.job(alloc.namespace, alloc.job_id)
+        # children of periodic and parameterized jobs read what their parent may
+        own = (job.parent_id if job is not None else "") or alloc.job_id
+        return self._context.jobs_read_all_variables or may_read(
+            own, alloc.task_group, task, variable.path, variable
+        )
+
+
+def _topic(want: Want) -> Topic:
+    match want.kind:
+        case SourceKind.SERVICE:
+            return ("services", (want.namespace, want.name))
+        case SourceKind.VARIABLE:
+            return ("variables", (want.namespace, want.name))
+        case SourceKind.SERVICES:
+            return "services"
+        case SourceKind.VARIABLES:
+            return "variables"

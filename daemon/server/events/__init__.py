@@ -1,0 +1,1 @@
+"""The event stream: its topics, and the buffer of recent changes."""

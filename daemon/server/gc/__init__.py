@@ -1,0 +1,1 @@
+"""Garbage collection of ended evaluations, allocations, deployments, jobs and nodes."""

@@ -1,0 +1,1 @@
+"""Child jobs: launches of periodic jobs, and dispatches of parameterized jobs."""

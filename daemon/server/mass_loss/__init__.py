@@ -1,0 +1,1 @@
+"""Paces the replacement of allocations when many nodes are lost at once."""

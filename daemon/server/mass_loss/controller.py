@@ -1,0 +1,148 @@
+"""The brake: paces the replacement of work when many nodes vanish at once. The shell of `mass_loss`.
+
+Theory: nodes are marked as lost without delay, and the same log entry says which of them are held. This service
+releases them when their turn has come, and writes the evaluations of their jobs into the same entry. A node that is
+back is not held any more. Without held nodes there is nothing to do.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Sequence
+from dataclasses import replace
+
+from daemon.aio.signal import Signal
+from daemon.model.errors import EncampError
+from daemon.model.node import Node
+from daemon.server.context import ServerContext
+from daemon.server.mass_loss.rules import MINUTE_NS, losses, pace, room, turns
+from daemon.server.nodes import evals
+from daemon.state.changes import Changes
+from daemon.state.commands import NodeStatusUpdate
+from daemon.state.commands.release import NodesRelease
+
+log = logging.getLogger("encamp.server")
+
+#: time between two checks while nodes are held.
+LOOK_S = 1.0
+#: nodes in one log entry; other tasks of the event loop get a turn between two entries.
+RELEASED_AT_ONCE = 64
+
+
+class MassLossController:
+    """One per leader. `observe` is a consumer of changes; `run` is its task."""
+
+    def __init__(self, context: ServerContext) -> None:
+        self._context = context
+        self._wakeup = Signal()
+        self._held: set[str] = set()
+        #: when the work of nodes was replaced that have come back while others wait. The state forgets that.
+        self._spent_ns: list[int] = []
+        self._is_on = False
+        #: since the mass loss began, or since this server leads: held nodes that came back, and that were released.
+        self._returned = self._released = 0
+        self._read_all()
+
+    @property
+    def _share(self) -> int:
+        return self._context.state.scheduler_config.mass_loss_share_percent
+
+    def holds(self, nodes: Sequence[Node], now_ns: int) -> set[str]:
+        """The ids of those among these silent nodes whose work is not replaced yet."""
+        state = self._context.state
+        known = {node.id for node in nodes if node.held}
+        if not self._share or state.feature_level < NodeStatusUpdate.newer["held"]:
+            return known
+        fresh = sorted(node.id for node in nodes if not node.lost)
+        found = losses(state.nodes(), now_ns)
+        return known.union(fresh[room(found, self._share) :])
+
+    # ---- following the state ----
+
+    def observe(self, changes: Changes) -> None:
+        """Follow nodes that are held, released, or back."""
+        if changes.reset:
+            self._read_all()
+            return
+        was_on = bool(self._held)
+        for before, after in changes.nodes:
+            if after is not None and after.held:
+                self._held.add(after.id)
+            elif before is not None and before.held:
+                self._held.discard(before.id)
+                if after is not None and after.lost:
+                    self._released += 1
+                else:
+                    self._returned += 1
+            elif (
+                was_on
+                and before is not None
+                and before.released_at_ns
+                and after is not None
+                and not after.lost
+            ):
+                self._spent_ns.append(before.released_at_ns)
+        # in between it looks by the clock: each look goes over all nodes, and thousands may return one by one
+        if was_on != bool(self._held) or (self._held and "settings" in changes.tables):
+            self._wakeup.notify()
+
+    def _read_all(self) -> None:
+        self._held = {node.id for node in self._context.state.nodes() if node.held}
+        self._wakeup.notify()
+
+    # ---- releasing ----
+
+    async def run(self) -> None:
+        """Release held nodes when their turn has come, for as long as this server leads."""
+        while True:
+            seen = self._wakeup.value
+            self._tell()
+            if self._held:
+                try:
+                    await self._release()
+                except EncampError as error:
+                    log.warning("the work of lost nodes was not replaced this time: %s", error)
+            await self._wakeup.wait_past(seen, LOOK_S if self._held else None)
+
+    async def _release(self) -> None:
+        state, now_ns = self._context.state, self._context.clock.now_ns()
+        lost = losses(state.nodes(), now_ns)
+        # or the first nodes that return would bring on the turn of those that are about to return, too
+        self._spent_ns = [at_ns for at_ns in self._spent_ns if at_ns > now_ns - MINUTE_NS]
+        lost = replace(lost, released=tuple(sorted((*lost.released, *self._spent_ns))))
+        found = turns(lost, self._share, now_ns)
+        due = [node_id for node_id, due_ns in found.items() if due_ns <= now_ns]
+        for start in range(0, len(due), RELEASED_AT_ONCE):
+            nodes = [node for id_ in due[start : start + RELEASED_AT_ONCE] if (node := state.node(id_))]
+            await self._context.propose(
+                NodesRelease(
+                    time_ns=self._context.clock.now_ns(),
+                    node_ids=tuple(node.id for node in nodes),
+                    evaluations=evals.for_nodes(self._context, nodes),
+                )
+            )
+
+    def _tell(self) -> None:
+        """Tell the operator, once, that a mass loss has begun, and that it is over."""
+        if bool(self._held) == self._is_on:
+            return
+        self._is_on = bool(self._held)
+        if not self._is_on:
+            log.warning(
+                "the mass loss of nodes is over: of those whose work waited, %d came back, and the work of %d was "
+                "replaced",
+                self._returned,
+                self._released,
+            )
+            return
+        self._returned = self._released = 0
+        found = losses(self._context.state.nodes(), self._context.clock.now_ns())
+        log.warning(
+            "mass loss of nodes: %d of %d have vanished; from now on the work of at most %d nodes a minute is replaced "
+            "(mass_loss_share_percent is %d); `encamp operator scheduler set-config -mass-loss-share 0` replaces all "
+            "of it at once",
+            found.gone,
+            found.nodes,
+            pace(found.nodes, self._share),
+            self._share,
+        )

@@ -1,0 +1,84 @@
+"""Prepares a node's reports for the log: converts their times, and drops those that contain nothing new. Pure.
+
+Theory: a node's clock may be wrong, or may have been changed. So each report contains the time of the node's clock when
+it was sent. Its difference to the cluster's time is subtracted from all times in the report. A restarted agent reports
+all that it knows; what the servers know already must not change the time at which an allocation was modified.
+"""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from daemon.model.alloc import Allocation
+from daemon.model.base import NS_PER_S
+from daemon.model.enums import ClientStatus
+from daemon.model.service import ServiceInstance
+from daemon.model.tasks import TaskState
+from daemon.server.clock import Clock
+from daemon.state.state import State
+
+#: smaller differences are ignored: a message needs some time, and clocks differ a little.
+SLACK_NS = 2 * NS_PER_S
+
+
+def translated(update: Allocation, sent_at_ns: int, clock: Clock) -> Allocation:
+    """Convert an update. `sent_at_ns`: the node's clock when it was sent; 0: an older node, which does not say it."""
+    ahead_ns = (sent_at_ns or clock.wall_ns()) - clock.now_ns()
+    health = update.deployment_status
+    if not sent_at_ns and health is not None:
+        # rollouts use this time, and its clock is unknown: the time of the log entry is used instead
+        update = replace(update, deployment_status=replace(health, timestamp_ns=0))
+    return update if abs(ahead_ns) <= SLACK_NS else _moved(update, ahead_ns)
+
+
+def _moved(update: Allocation, ahead_ns: int) -> Allocation:
+    health = update.deployment_status
+    if health is not None:
+        health = replace(health, timestamp_ns=_moment(health.timestamp_ns, ahead_ns))
+    states = {name: _state(state, ahead_ns) for name, state in update.task_states.items()}
+    return replace(update, deployment_status=health, task_states=states)
+
+
+def _state(state: TaskState, ahead_ns: int) -> TaskState:
+    return replace(
+        state,
+        started_at_ns=_moment(state.started_at_ns, ahead_ns),
+        finished_at_ns=_moment(state.finished_at_ns, ahead_ns),
+        last_restart_ns=_moment(state.last_restart_ns, ahead_ns),
+        events=tuple(replace(event, time_ns=_moment(event.time_ns, ahead_ns)) for event in state.events),
+    )
+
+
+def _moment(time_ns: int, ahead_ns: int) -> int:
+    """Convert one time. 0 means never, and stays 0."""
+    return max(1, time_ns - ahead_ns) if time_ns else 0
+
+
+def is_old_news(
+    state: State,
+    stored: Allocation,
+    update: Allocation,
+    services: tuple[ServiceInstance, ...] | None = None,
+) -> bool:
+    """True when the update contains nothing new. `stored`: the allocation in the state, without its task states.
+    `services`: None when it has none."""
+    if (
+        services is not None
+        and not stored.client_terminal
+        and not _same(state.services.of_alloc(stored.id), services)
+    ):
+        return False
+    if (stored.client_status, stored.client_description) != (update.client_status, update.client_description):
+        return False
+    if update.client_status in (ClientStatus.COMPLETE, ClientStatus.FAILED):
+        return True  # with the end, a node has reported everything
+    told, known = update.deployment_status, stored.deployment_status
+    if stored.away_since_ns or (told is not None and (known is None or told.healthy != known.healthy)):
+        return False
+    whole = state.alloc(stored.id)
+    return whole is not None and whole.task_states == update.task_states
+
+
+def _same(stored: tuple[ServiceInstance, ...], told: tuple[ServiceInstance, ...]) -> bool:
+    plain = {each.id: replace(each, create_index=0, modify_index=0) for each in stored}
+    return plain == {each.id: each for each in told}

@@ -1,0 +1,79 @@
+"""What a follower does while its state lags behind the log: it stops answering from that state.
+
+Theory: nodes read their work and the service catalog from the server that they are connected to. While that server
+lags, it ends the reads that wait there, and refuses each node once, so that the node fails over. A node that returns
+has found no better server; its reads are forwarded to the leader, as are those of callers that cannot fail over.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+
+from daemon.consensus.log import Log
+from daemon.model.errors import Unavailable
+from daemon.rpc.timeouts import lag_max_s
+
+log = logging.getLogger("encamp.server")
+
+_POLL_S = 0.25
+
+
+class FollowerLag:
+    """Owned by the router."""
+
+    def __init__(self, log_: Log) -> None:
+        self._log = log_
+        self.is_lagging = False
+        #: the reads that are being answered from this server's state.
+        self._reads: dict[asyncio.Timeout, None] = {}
+        #: the nodes that were refused since the lag began.
+        self._refused: set[str] = set()
+
+    async def watch(self) -> None:
+        """Notice when the lag begins and ends. Never returns."""
+        while True:
+            seen = self._log.changed.value
+            is_leader = self._log.is_leader
+            self._set(not is_leader and self._log.lag_s >= lag_max_s(self._log.state.node_count))
+            await self._log.changed.wait_past(seen, None if is_leader else _POLL_S)
+
+    def _set(self, is_lagging: bool) -> None:
+        if is_lagging == self.is_lagging:
+            return
+        self.is_lagging = is_lagging
+        self._refused.clear()
+        if not is_lagging:
+            log.info("this server has caught up with the log")
+            return
+        log.warning("%s; it sends its nodes to other servers until it has caught up", self._words())
+        for read in self._reads:
+            if not read.expired():
+                read.reschedule(0)
+
+    def _words(self) -> str:
+        return f"this server is {self._log.lag_s:.0f} s behind the log (is its disk full or slow?)"
+
+    def refuse_once(self, node_id: str) -> None:
+        """Raises Unavailable, which makes the node fail over, unless the node was refused before."""
+        if node_id not in self._refused:
+            self._refused.add(node_id)
+            # `no_leader` is what makes agents of every version fail over
+            raise Unavailable(self._words(), retry_after_s=1, no_leader=True)
+
+    @asynccontextmanager
+    async def local_read(self) -> AsyncIterator[None]:
+        """Surrounds a read of this server's state, which may wait. Raises: Unavailable, as soon as the lag begins."""
+        limit = asyncio.timeout(None)
+        try:
+            async with limit:
+                self._reads[limit] = None
+                yield
+        except TimeoutError:
+            if not limit.expired():
+                raise
+            raise Unavailable(f"{self._words()}; ask again", retry_after_s=0) from None
+        finally:
+            self._reads.pop(limit, None)

@@ -1,0 +1,163 @@
+"""Heartbeats between two servers: a follower collects them for a moment and sends them to the leader in one call.
+
+Theory: a call between servers costs far more than what the leader does for one heartbeat. The leader handles each of
+them as if it had come alone, and its answer contains one result for each. Every heartbeat keeps its own timeout, and a
+heartbeat that takes long does not delay the results of the others past theirs. A leader that is too old for this gets
+each heartbeat in a call of its own.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from dataclasses import dataclass, field
+
+from daemon.aio.futures import fail
+from daemon.aio.scope import Scope
+from daemon.api import catalog as api
+from daemon.api.nodes import BeatResult, BeatsRequest, BeatsResponse
+from daemon.model.errors import DeadlineExceeded, EncampError, NotFound, Unavailable, rebuild
+from daemon.rpc.dispatch import Caller, Dispatcher
+from daemon.rpc.frames import decode_failure, encode_failure
+from daemon.rpc.timeouts import inner_s
+from daemon.server.cluster.peers import Connection
+
+log = logging.getLogger("encamp.cluster")
+
+#: how long heartbeats are collected. A node has a multiple of this time for its call.
+WINDOW_S = 0.05
+#: the most heartbeats in one call.
+BATCH_MAX = 500
+#: the most heartbeats that wait for the leader. More come only when it answers none.
+WAITING_MAX = 20_000
+#: how long a leader that does not know this method is asked without it. It may be upgraded meanwhile.
+OLD_S = 60.0
+
+
+@dataclass(slots=True, eq=False)
+class _Heartbeat:
+    """One heartbeat, as the node has sent it. `answer`: None when it must be sent alone."""
+
+    body: bytes
+    until_s: float
+    answer: asyncio.Future[bytes | None]
+
+
+@dataclass(slots=True, eq=False)
+class _Batch:
+    connection: Connection
+    beats: list[_Heartbeat] = field(default_factory=list)
+
+
+class HeartbeatBatcher:
+    """Both ends: `send` on a follower, `receive` on the leader."""
+
+    def __init__(self, dispatcher: Dispatcher) -> None:
+        self._dispatcher = dispatcher
+        self._scope = Scope("heartbeats")
+        #: still collects.
+        self._batch: _Batch | None = None
+        self._waiting = 0
+        #: the connection to a leader that does not know the method, and until when that is assumed.
+        self._old: Connection | None = None
+        self._old_until_s = 0.0
+
+    def register_in(self, dispatcher: Dispatcher) -> None:
+        """Register the handler for what followers send."""
+        dispatcher.serve(api.NODE_BEATS, self.receive)
+
+    async def close(self) -> None:
+        """Send nothing more. Heartbeats that still wait have no answer until their timeouts."""
+        await self._scope.close()
+
+    # ---- the follower ----
+
+    async def send(self, connection: Connection, body: bytes, timeout_s: float) -> bytes:
+        """The leader's answer to one heartbeat. Raises: the same as a call over the connection."""
+        until_s = asyncio.get_running_loop().time() + timeout_s
+        if not self._is_old(connection):
+            answer = await self._collected(connection, body, until_s)
+            if answer is not None:
+                return answer
+        timeout_s = until_s - asyncio.get_running_loop().time()
+        return await connection.call_raw(api.NODE_HEARTBEAT.name, body, timeout_s=timeout_s)
+
+    def _is_old(self, connection: Connection) -> bool:
+        return connection is self._old and asyncio.get_running_loop().time() < self._old_until_s
+
+    async def _collected(self, connection: Connection, body: bytes, until_s: float) -> bytes | None:
+        """Send it with others; None when the leader takes no collected heartbeats."""
+        if self._waiting >= WAITING_MAX:
+            raise Unavailable("too many heartbeats wait for the leader", retry_after_s=1)
+        loop, batch = asyncio.get_running_loop(), self._batch
+        if batch is None or batch.connection is not connection or len(batch.beats) >= BATCH_MAX:
+            batch = self._batch = _Batch(connection)
+            self._scope.spawn(self._deliver(batch), "batch")
+        beat = _Heartbeat(body, until_s, loop.create_future())
+        batch.beats.append(beat)
+        self._waiting += 1
+        try:
+            with self._dispatcher.deadlines.within(until_s - loop.time()):
+                return await beat.answer
+        except TimeoutError:
+            raise DeadlineExceeded("the leader has not answered this heartbeat in time") from None
+        finally:
+            self._waiting -= 1
+
+    async def _deliver(self, batch: _Batch) -> None:
+        await asyncio.sleep(WINDOW_S)
+        if self._batch is batch:
+            self._batch = None
+        beats = [beat for beat in batch.beats if not beat.answer.done()]
+        if not beats:
+            return
+        loop = asyncio.get_running_loop()
+        timeout_s = max(beat.until_s for beat in beats) - loop.time()
+        request = BeatsRequest(beats=tuple(beat.body for beat in beats), timeout_s=inner_s(timeout_s))
+        try:
+            answer = await batch.connection.call(api.NODE_BEATS, request, timeout_s=timeout_s)
+        except NotFound:
+            log.info("the leader is of an older version: heartbeats are passed on one by one")
+            self._old, self._old_until_s = batch.connection, loop.time() + OLD_S
+            for beat in beats:
+                _settle(beat, None)
+        except EncampError as error:
+            for beat in beats:
+                _settle(beat, rebuild(error.code, error.message, error.details))
+        else:
+            for beat, result in zip(beats, answer.results, strict=True):
+                _settle(beat, decode_failure(result.failure) if result.failure else result.answer)
+
+    # ---- the leader ----
+
+    async def receive(self, request: BeatsRequest, caller: Caller) -> BeatsResponse:
+        """Handle each heartbeat as if it had come alone."""
+        async with Scope("heartbeats of a follower") as scope:
+            tasks = [
+                scope.spawn(self._result(body, caller, request.timeout_s), "heartbeat")
+                for body in request.beats
+            ]
+            await scope.drain()
+            return BeatsResponse(results=tuple(task.result() for task in tasks))
+
+    async def _result(self, body: bytes, caller: Caller, timeout_s: float) -> BeatResult:
+        work = self._dispatcher.call(api.NODE_HEARTBEAT.name, body, caller, timeout_s)
+        try:
+            with self._dispatcher.deadlines.within(timeout_s):
+                return BeatResult(answer=await work)
+        except TimeoutError:
+            return BeatResult(failure=encode_failure(DeadlineExceeded("this heartbeat took too long")))
+        except EncampError as error:
+            return BeatResult(failure=encode_failure(error))
+        except Exception as error:
+            log.exception("a heartbeat from %s failed", caller.transport)
+            return BeatResult(failure=encode_failure(error))
+
+
+def _settle(beat: _Heartbeat, outcome: bytes | EncampError | None) -> None:
+    if beat.answer.done():
+        return
+    if isinstance(outcome, EncampError):
+        fail(beat.answer, outcome)
+    else:
+        beat.answer.set_result(outcome)

@@ -1,0 +1,53 @@
+"""Rebuilds the first answer to a write, for a copy of the write that comes later."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from daemon.api import catalog as api
+from daemon.api.operation import Operation
+from daemon.model.errors import rebuild
+from daemon.model.job import VersionTag
+from daemon.model.write import Written
+from daemon.server.queries import namespace_of
+from daemon.state.state import State
+
+#: answers that contain something stored, which is read again.
+_SHOWN: dict[str, Callable[[State, Any, int], dict[str, Any]]] = {
+    api.SCHEDULER_SET_CONFIG.name: lambda state, request, version: {
+        "scheduler_config": state.scheduler_config,
+        "updated": True,
+    },
+    api.AUTOPILOT_SET_CONFIG.name: lambda state, request, version: {"config": state.autopilot},
+    api.JOB_TAG.name: lambda state, request, version: {"tag": _tag(state, request, version)},
+}
+
+
+def first_answer(method: Operation[Any, Any], request: Any, first: Written, state: State) -> Any:
+    """The answer that the caller got, or would have got.
+
+    Raises: the error with which the write was refused.
+    """
+    if first.refused is not None:
+        raise rebuild(*first.refused)
+    told, index = first.answer, first.index
+    version = told.get("reverted_version", -1)
+    said = {
+        **told,
+        "index": index,
+        "eval_create_index": index if told.get("eval_id") else 0,
+        "node_modify_index": index,
+        "deployment_modify_index": index,
+        "dispatched_job_id": told.get("job_id", ""),
+        "job_create_index": told.get("create_index", 0),
+        "reverted_job_version": version if version >= 0 else None,
+    }
+    if method.name in _SHOWN:
+        said |= _SHOWN[method.name](state, request, told.get("version", 0))
+    return method.response(**{name: said[name] for name in method.response.__struct_fields__ if name in said})
+
+
+def _tag(state: State, request: Any, version: int) -> VersionTag | None:
+    job = state.job_version(namespace_of(request.namespace), request.job_id, version)
+    return job.version_tag if job is not None else None

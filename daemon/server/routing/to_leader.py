@@ -1,0 +1,275 @@
+"""LeaderRouter: any server answers any request; what only the leader can answer is forwarded to the leader.
+
+One place decides for all requests, before any handler sees them. Writes go to the leader. Reads do, too, unless the
+caller accepts a stale answer; the leader checks that it still leads before it reads. A node's requests about its own
+work are answered by the server that the node is connected to. That server first waits until it knows at least as much
+as the node, and stops answering them while it lags behind the log (server/routing/follower_lag.py).
+
+A request that no leader has received is tried again for a few seconds, so that an election is a pause and not an error.
+A write that may have taken effect is tried again, too, because it has an identity by which the cluster recognizes a
+copy. A server that has lost the leader tells this to nodes, which then connect to another server. Commands, and the
+node in this process, cannot do that: for them the server asks through another server (server/routing/relay.py).
+"""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from collections.abc import Callable
+from contextlib import AbstractAsyncContextManager, nullcontext
+from typing import Any
+
+from msgspec.structs import replace
+
+from daemon.aio.retry import backoff_s
+from daemon.aio.signal import Signal
+from daemon.api import catalog as api
+from daemon.api.access import Role, speaks_of
+from daemon.api.base import Answer
+from daemon.api.operation import Operation, may_repeat
+from daemon.api.templates import NODE_SOURCES, NODE_TOKENS
+from daemon.consensus.log import Log
+from daemon.model.base import NS_PER_S, encode
+from daemon.model.errors import Conflict, DeadlineExceeded, EncampError, NotLeader, Unavailable
+from daemon.model.write import WriteId
+from daemon.rpc.dispatch import Caller
+from daemon.rpc.timeouts import ANSWER_S, LEADER_WAIT_S, LOST_S, REPLACED_S, SILENT_S, inner_s
+from daemon.server.cluster.peers import ToLeader
+from daemon.server.context import Ids, serve_write
+from daemon.server.nodes.connections import NodeConnections
+from daemon.server.routing.follower_lag import FollowerLag
+from daemon.server.routing.heartbeat_batch import HeartbeatBatcher
+from daemon.server.routing.idempotency import first_answer
+from daemon.server.routing.relay import Relay
+from daemon.server.wall_time.convert import shown
+from daemon.state.commands.base import Command
+from daemon.state.levels import check_level
+from daemon.state.write_table import Repeated
+
+#: requests of nodes that any server answers from its own state.
+_LOCAL = frozenset(
+    each.name for each in (api.NODE_ALLOCS, api.NODE_FETCH, api.NODE_FETCH_DISK, NODE_SOURCES, NODE_TOKENS)
+)
+#: reads of the service catalog. Programs send traffic by them, so a lagging server forwards even the stale ones.
+_CATALOG = frozenset((api.SERVICE_GET.name, api.SERVICE_LIST.name))
+#: the feature level from which on log entries can contain the identity of a write.
+_KNOWN_SINCE = Command.newer["write_id"]
+
+#: callers that cannot go to another server: commands, and the node in this process.
+_CANNOT_LEAVE = (Role.LOCAL, Role.OPERATOR, Role.READER)
+
+
+class LeaderRouter:
+    """The dispatcher asks this object before each request to the servers."""
+
+    def __init__(
+        self,
+        log: Log,
+        leader: ToLeader,
+        links: NodeConnections,
+        ids: Ids,
+        detour: Relay,
+        beats: HeartbeatBatcher,
+        verdict: Callable[[], str],
+        served_term: Signal,
+    ) -> None:
+        """`verdict`: why this server will never find a leader again; "" while it may. `served_term`: the last term for
+        which this server has started the leader's services."""
+        self._served_term = served_term
+        self._log = log
+        self._leader = leader
+        self._links = links
+        self._ids = ids
+        self._detour = detour
+        self._beats = beats
+        self._verdict = verdict
+        self._random = random.Random()
+        self.lagging = FollowerLag(log)
+        #: calls to a leader that have no answer yet: their timeout, and the leader.
+        self._asked: dict[asyncio.Timeout, str] = {}
+
+    async def watch(self) -> None:
+        """End calls to a leader that was replaced: if it is frozen or cut off, it never answers. Never returns."""
+        log, loop = self._log, asyncio.get_running_loop()
+        while True:
+            seen = log.changed.value
+            for limit, leader in self._asked.items():
+                if limit.expired():
+                    continue
+                if leader == log.leader:
+                    limit.reschedule(None)
+                elif limit.when() is None:
+                    limit.reschedule(loop.time() + REPLACED_S)
+            await log.changed.wait_past(seen)
+
+    async def route(
+        self,
+        method: Operation[Any, Any],
+        request: Any,
+        body: bytes,
+        caller: Caller,
+        timeout_s: float = ANSWER_S,
+    ) -> bytes | None:
+        """The leader's answer; None when this server must answer.
+
+        Raises: what the leader raised; Unavailable when there is none.
+        """
+        if self._is_ours(method, request, caller):
+            return None
+        until = asyncio.get_running_loop().time() + inner_s(timeout_s)
+        if method.write and method.once and not caller.is_server:
+            # by this identity the cluster recognizes a copy that is sent later, by any server
+            request = replace(request, write_id=self._identity(request.write_id))
+            body = encode(request)
+        try:
+            return await self._by_the_leader(method, request, body, caller, until)
+        except NotLeader as error:
+            if caller.is_server:
+                # the calling server waits by itself, and may know the leader by then
+                raise
+            answer = None
+            if caller.role in _CANNOT_LEAVE and not caller.is_relayed and not self._verdict():
+                left_s = until - asyncio.get_running_loop().time()
+                answer = await self._detour.ask(method, body, left_s)
+            if answer is None:
+                raise self._no_leader() from error
+            return answer
+
+    def _is_ours(self, method: Operation[Any, Any], request: Any, caller: Caller) -> bool:
+        """True when this server answers without the leader. Raises: Unavailable, for a node that should fail over."""
+        if method is api.KEY_ENROL:
+            # a node whose key is enrolled already needs no leader
+            return caller.role is Role.NODE
+        if method is NODE_TOKENS and not self._log.state.variables.root_keys:
+            # the leader makes the first key
+            return self._log.is_leader
+        has_leader = self._log.is_leader or self._log.silence_s < LOST_S
+        if has_leader and self.lagging.is_lagging and _must_be_current(method):
+            if caller.role is Role.NODE:
+                self.lagging.refuse_once(caller.node_id)
+            return False
+        if method.name in _LOCAL:
+            return has_leader
+        return not method.write and method.stale_ok and bool(request.allow_stale)
+
+    def answering(self, method: Operation[Any, Any]) -> AbstractAsyncContextManager[None]:
+        """Surrounds the handler of a request that this server answers itself."""
+        return self.lagging.local_read() if _must_be_current(method) else nullcontext()
+
+    def _identity(self, given: WriteId | None) -> WriteId:
+        found = given or WriteId(writer=self._ids.new(), number=1)
+        return found if found.since else replace(found, since=max(self._log.state.index, 1))
+
+    async def _by_the_leader(
+        self, method: Operation[Any, Any], request: Any, body: bytes, caller: Caller, until: float
+    ) -> bytes | None:
+        """Like `route`. Raises: NotLeader, when there was no leader for too long."""
+        loop = asyncio.get_running_loop()
+        patient_until = min(until, loop.time() + LEADER_WAIT_S)
+        tries = 0
+        while True:
+            try:
+                if self._log.is_leader:
+                    if not await self._served_term.wait_past(self._log.term - 1, SILENT_S):
+                        raise NotLeader("this server has just begun to lead")
+                    return await self._as_leader(method, request)
+                check_level(self._log.state, request)
+                answer = await self._ask_leader(method, body, caller, until - loop.time())
+                self._note_node(method, request, caller)
+                return answer
+            except NotLeader:
+                tries += 1
+                wait_s = backoff_s(tries, first_s=0.05, max_s=0.5, random_=self._random)
+                is_lost = self._log.silence_s > LOST_S
+                if caller.is_server or is_lost or loop.time() + wait_s > patient_until:
+                    raise
+                await asyncio.sleep(wait_s)
+
+    async def _as_leader(self, method: Operation[Any, Any], request: Any) -> bytes | None:
+        """None: a handler must answer. A copy of a write gets the first answer, whatever has changed since."""
+        state = self._log.state
+        serve_write(None)
+        if not method.write:
+            await self._log.read_barrier()
+        elif method.once and request.write_id is not None and state.feature_level >= _KNOWN_SINCE:
+            fault = state.writes.fault(request.write_id)
+            if fault is not None:
+                return encode(self.stamp(self.answer_again(method, request, fault)))
+            serve_write(request.write_id)
+        return None
+
+    def answer_again(self, method: Operation[Any, Any], request: Any, error: Conflict) -> Any:
+        """The first answer to a write, if the error says that this is a copy. Otherwise raises the error."""
+        if not isinstance(error, Repeated):
+            raise error
+        return first_answer(method, request, error.first, self._log.state)
+
+    def stamp(self, answer: Any) -> Any:
+        """Convert the answer's times to the time of day. A follower adds when it last heard from the leader."""
+        log = self._log
+        answer = shown(answer, log.state.calendar)
+        if log.is_leader or not isinstance(answer, Answer):
+            return answer
+        return replace(answer, known_leader=bool(log.leader), last_contact_ns=int(log.silence_s * NS_PER_S))
+
+    async def _ask_leader(
+        self, method: Operation[Any, Any], body: bytes, caller: Caller, timeout_s: float
+    ) -> bytes:
+        if not self._log.leader or self._log.leader == self._log.server_id or caller.is_server:
+            raise NotLeader("this server does not lead, and knows nobody who does", leader=self._log.leader)
+        try:
+            return await self._answer(method, body, timeout_s)
+        except (Unavailable, DeadlineExceeded) as error:
+            is_unsent = error.details.get("unsent")
+            is_open = error.details.get("lost") or error.details.get("outcome") == "unknown"
+            is_silent = isinstance(error, DeadlineExceeded) and self._log.silence_s >= SILENT_S
+            is_known = self._log.state.feature_level >= _KNOWN_SINCE
+            if is_unsent or ((is_open or is_silent) and may_repeat(method, is_known=is_known)):
+                raise NotLeader(f"the leader cannot be reached: {error}") from error
+            if error.details.get("lost"):
+                raise Unavailable(
+                    "the leader was lost while it worked on this; whether it took effect is not "
+                    "known: look at the state, then try again",
+                    outcome="unknown",
+                    retry_after_s=1,
+                ) from error
+            raise
+
+    async def _answer(self, method: Operation[Any, Any], body: bytes, timeout_s: float) -> bytes:
+        limit = asyncio.timeout(None)
+        try:
+            async with limit:
+                self._asked[limit] = self._log.leader
+                connection = await self._leader()
+                if connection is None:
+                    raise NotLeader("this server has just begun to lead")
+                if method is api.NODE_HEARTBEAT:
+                    return await self._beats.send(connection, body, timeout_s)
+                return await connection.call_raw(method.name, body, timeout_s=timeout_s)
+        except TimeoutError:
+            raise Unavailable("the leader was given up before it answered", lost=True) from None
+        finally:
+            self._asked.pop(limit, None)
+
+    def _note_node(self, method: Operation[Any, Any], request: Any, caller: Caller) -> None:
+        """The leader has accepted the node's identity, so the node can be called back over its connection to us."""
+        if method.name in (api.NODE_HEARTBEAT.name, api.NODE_REGISTER.name):
+            self._links.attach(speaks_of(request), caller, request.write_id)
+
+    def _no_leader(self) -> EncampError:
+        log = self._log
+        if not log.cluster_id:
+            return Unavailable("no leader: this server is of no cluster yet", retry_after_s=1)
+        if self._verdict():
+            return Unavailable(f"no leader: {self._verdict()}", no_leader=True)
+        voters = log.core.config.voters
+        return Unavailable(
+            f"no leader: this server has not heard of one for {log.silence_s:.0f} s; {len(voters) // 2 + 1} of the "
+            f"{len(voters)} servers must be up and reach each other. Ask another server, or this one with -stale",
+            retry_after_s=1,
+            no_leader=True,
+        )
+
+
+def _must_be_current(method: Operation[Any, Any]) -> bool:
+    return method.name in _LOCAL or method.name in _CATALOG

@@ -1,0 +1,1 @@
+"""Relates the cluster's time to the wall clock."""

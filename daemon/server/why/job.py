@@ -1,0 +1,262 @@
+"""Explains why a job does not run as it should: the answer of `job why`. Pure.
+
+Theory: the metrics of the job's latest evaluations contain what the scheduler could not place. The task events say why
+something that was placed does not run. This module puts both into plain words, the most important line first.
+"""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from daemon.api.jobs import GroupWhy, JobWhyResponse
+from daemon.model.alloc import Allocation
+from daemon.model.enums import ClientStatus, DesiredStatus, EvalStatus, JobHealth, JobStatus, JobType
+from daemon.model.evaluation import Evaluation
+from daemon.model.job import Job, TaskGroup
+from daemon.model.metrics import AllocMetric
+from daemon.model.tasks import TaskState
+from daemon.scheduler.explain.explain import explain_metric
+from daemon.server.context import is_parent, is_system
+from daemon.server.job_health import counts_of, health_of, revert_notice
+from daemon.server.why.reasons import (
+    current_deployment,
+    driver_lines,
+    is_behind,
+    limit_lines,
+    of_launches,
+    quarantine_lines,
+    replaced_later,
+    waiting_for_turn,
+    with_checks,
+    with_deployment,
+    with_held,
+)
+from daemon.state.state import State
+
+#: task events that say why something does not run, the most important first.
+_TELLING = ("Setup Failure", "Failed Artifact Download", "Driver Failure", "Failed Validation",
+            "Disk Resources Exceeded", "Terminated", "Restarting", "Sibling Task Failed", "Leader Task Dead", "Killing",
+            "Template", "Downloading Artifacts")  # fmt: skip
+
+#: before each line that a task wrote.
+_QUOTE = "  | "
+
+
+def explanations(state: State, evaluation: Evaluation) -> dict[str, tuple[str, ...]]:
+    """Plain words per group that the evaluation could not place."""
+    job = state.job(evaluation.namespace, evaluation.job_id)
+    if job is None:
+        return {}
+    return {
+        group: tuple(explain_metric(job, metric)) for group, metric in evaluation.failed_tg_allocs.items()
+    }
+
+
+def why(state: State, job: Job, now_ns: int) -> JobWhyResponse:
+    """The whole answer for one job."""
+    health = health_of(state, job, counts_of(state, job, state.summary(*job.key), now_ns))
+    answer = JobWhyResponse(index=state.index, id=job.id, status=job.status.value, health=health.value)
+    if is_parent(job) and not job.stop:
+        return replace(answer, ok=True, headline=of_launches(state, job))
+    evals = sorted(state.evals_by_job(*job.key), key=lambda e: (e.modify_index, e.create_index), reverse=True)
+    blocked = next((e for e in evals if e.status == EvalStatus.BLOCKED), None)
+    allocs = list(state.allocs_by_job(*job.key))
+    due = replaced_later(state, job, evals, allocs, now_ns)
+    groups = []
+    for group in job.task_groups:
+        found = with_deployment(state, job, _group(job, group, evals, allocs, due), allocs, now_ns)
+        found = with_held(state, job, _with_nodes(state, job, found, allocs), allocs)
+        groups.append(found if job.stop else with_checks(state, found, allocs))
+    turn = waiting_for_turn(state, job)
+    deployment = current_deployment(state, job)
+    if deployment is not None and not deployment.active:
+        headline = f"the deployment of version {job.version} failed. Cause: {deployment.status_description}."
+        return replace(
+            answer, headline=headline, groups=tuple(groups), blocked_eval=blocked.id if blocked else ""
+        )
+    headline = revert_notice(state, job) or turn or _unevaluated(state, job, evals)
+    return replace(
+        answer,
+        ok=not job.stop and not turn and all(not group.lines for group in groups),
+        headline=headline or _headline(job, groups, health, behind=is_behind(job, allocs)),
+        groups=tuple(groups),
+        blocked_eval=blocked.id if blocked is not None else "",
+    )
+
+
+def _unevaluated(state: State, job: Job, evals: list[Evaluation]) -> str:
+    """The headline of a job that is stopped, or whose evaluation has not finished; "" for any other."""
+    if job.stop:
+        return f"stopped (version {job.version}); run it again to start it."
+    waiting = [e for e in evals if e.status == EvalStatus.PENDING and not e.wait_until_ns]
+    if waiting and state.scheduler_config.pause_eval_broker:
+        return "evaluations are paused by an operator (pause_eval_broker); this job's waits with them."
+    return f"its evaluation {waiting[0].id[:8]} is not finished yet." if waiting else ""
+
+
+def _headline(job: Job, groups: list[GroupWhy], health: JobHealth, *, behind: bool) -> str:
+    bad = [group for group in groups if group.lines]
+    if not bad:
+        running = sum(group.running for group in groups)
+        if job.type in (JobType.BATCH, JobType.SYSBATCH) and job.status == JobStatus.DEAD:
+            undone = sum(group.missing for group in groups)
+            cut = (
+                f"it is over, but {undone} ended before they were done, and are not run again by themselves."
+            )
+            return cut if undone else "it has run to its end."
+        if health == JobHealth.DEPLOYING:
+            return f"{running} running; the deployment of version {job.version} has not finished yet."
+        if health == JobHealth.RESTARTING:
+            return f"{running} running, but a task was restarted a moment ago."
+        return f"as it should be: {running} running."
+    where = f'group "{bad[0].group}"' if len(bad) == 1 else f"{len(bad)} groups"
+    if missing := sum(group.missing for group in bad):
+        return f"{missing} missing in {where}."
+    if any(group.metric for group in bad):
+        failure = f"could not be updated to version {job.version}" if behind else "cannot be moved yet"
+        return f"all that should run does, but {where} {failure}."
+    if behind:
+        return f"all that should run does, but version {job.version} has not reached all of it."
+    return f"nothing is missing, but there is a problem in {where}."
+
+
+def _group(
+    job: Job, group: TaskGroup, evals: list[Evaluation], allocs: list[Allocation], due: dict[str, str]
+) -> GroupWhy:
+    """`due`: id of a failed allocation -> when it will be replaced."""
+    mine = [alloc for alloc in allocs if alloc.task_group == group.name]
+    live = [alloc for alloc in mine if not alloc.terminal]
+    running = [alloc for alloc in live if alloc.all_run]
+    done = [
+        alloc for alloc in mine if alloc.client_status == ClientStatus.COMPLETE and not alloc.server_terminal
+    ]
+    metric = None if job.stop else _latest_metric(evals, group.name)
+    lines: list[str] = []
+    if metric is not None:
+        lines.extend(explain_metric(job, metric))
+    if not job.stop:
+        lines.extend(_allocation_lines(job, group, mine, due))
+        lines.extend(_failed_evaluation_lines(evals, metric))
+        lines.extend(limit_lines(job, group, mine))
+    desired = group.count if not is_system(job) else len(live) + len(done)
+    canaries = sum(1 for alloc in running if alloc.deployment_status and alloc.deployment_status.canary)
+    if is_system(job):
+        # its canaries replace allocations, and do not run beside them
+        canaries = 0
+    counted = len(running) - canaries + (len(done) if job.type in (JobType.BATCH, JobType.SYSBATCH) else 0)
+    return GroupWhy(
+        group=group.name,
+        desired=desired,
+        running=len(running),
+        missing=max(0, desired - counted),
+        canaries=canaries,
+        lines=tuple(lines),
+        metric=metric,
+    )
+
+
+def _with_nodes(state: State, job: Job, found: GroupWhy, allocs: list[Allocation]) -> GroupWhy:
+    """Add what is known about the nodes, if the group has trouble."""
+    if not found.lines:
+        return found
+    mine = [alloc for alloc in allocs if alloc.task_group == found.group]
+    drivers = driver_lines(state, job, found.group, found.metric)
+    return replace(found, lines=(*found.lines, *drivers, *quarantine_lines(state, job, found.metric, mine)))
+
+
+def _latest_metric(evals: list[Evaluation], group: str) -> AllocMetric | None:
+    """The group's metric in the newest finished or blocked evaluation; None: everything was placed."""
+    for evaluation in evals:
+        if evaluation.status in (EvalStatus.BLOCKED, EvalStatus.COMPLETE, EvalStatus.FAILED):
+            return evaluation.failed_tg_allocs.get(group)
+    return None
+
+
+def _failed_evaluation_lines(evals: list[Evaluation], metric: AllocMetric | None) -> list[str]:
+    if not evals or metric is not None or evals[0].status != EvalStatus.FAILED:
+        return []
+    reason = evals[0].status_description or "without a description"
+    return [f"The last evaluation ({evals[0].id[:8]}) failed: {reason}. It is tried again by itself."]
+
+
+def _allocation_lines(job: Job, group: TaskGroup, mine: list[Allocation], due: dict[str, str]) -> list[str]:
+    """Lines for what was placed but does not run: what its tasks report."""
+    lines: list[str] = []
+    latest: dict[str, Allocation] = {}
+    for alloc in sorted(mine, key=lambda a: (a.create_index, a.id)):
+        latest[alloc.name] = alloc
+    for alloc in latest.values():
+        if alloc.desired_status == DesiredStatus.EVICT and not alloc.next_allocation:
+            lines.append(f"{alloc.name} ({alloc.id[:8]}) was ended: it {alloc.desired_description}")
+            continue
+        if alloc.desired_status != DesiredStatus.RUN or alloc.client_status in (
+            ClientStatus.RUNNING,
+            ClientStatus.COMPLETE,
+        ):
+            lines.extend(_restarting(alloc))
+            continue
+        where = f"{alloc.name} ({alloc.id[:8]} on {alloc.node_name or alloc.node_id[:8]})"
+        if alloc.client_status == ClientStatus.PENDING and alloc.id in due:
+            lines.append(
+                f"{where} was lost with its node before it began, like the one before it: the work may end its nodes. "
+                f"Another node is tried {due[alloc.id]}"
+            )
+        elif alloc.client_status == ClientStatus.PENDING:
+            first, *source = _last_word(alloc) or ["its node has not reported"]
+            lines += [f"{where} is placed and not started yet: {first}", *source]
+        elif alloc.client_status == ClientStatus.FAILED:
+            then = _next(job, group, alloc, due)
+            first, *source = _last_word(alloc) or [alloc.client_description]
+            lines += [f"{where} failed: {first}{then}", *source]
+            lines += [line for _, state in sorted(alloc.task_states.items()) for line in _quoted(state)]
+        else:
+            lines.append(
+                f"{where} is {alloc.client_status.value}: {alloc.client_description or 'its node is away'}"
+            )
+    if any(line.startswith(_QUOTE) for line in lines):
+        lines.append(f"`encamp job logs -stderr -all {job.id}` shows all that it wrote.")
+    return lines
+
+
+def _restarting(alloc: Allocation) -> list[str]:
+    """Tasks of a running allocation that are not running: between two restarts, or dead."""
+    if alloc.client_status != ClientStatus.RUNNING:
+        return []
+    words = []
+    for name, state in sorted(alloc.task_states.items()):
+        if state.waits_for_restart:
+            last = state.events[-1].lines[0] if state.events else ""
+            why, *source = state.cause.lines if state.cause is not None else [""]
+            said = ". ".join(dict.fromkeys(filter(None, (why, last))))
+            words.append(
+                f"task {name!r} of {alloc.name} ({alloc.id[:8]}) keeps restarting ({state.restarts}): {said}"
+            )
+            words += [*source, *_quoted(state)]
+    return words
+
+
+def _quoted(state: TaskState) -> list[str]:
+    """What a task wrote to standard error before it failed."""
+    return [f"{_QUOTE}{line}" for line in state.last_stderr]
+
+
+def _next(job: Job, group: TaskGroup, alloc: Allocation, due: dict[str, str]) -> str:
+    if alloc.id in due:
+        return f"; it will be replaced {due[alloc.id]}"
+    policy = group.reschedule_policy
+    if policy is None or (not policy.unlimited and policy.attempts == 0):
+        return "; its reschedule policy does not replace it"
+    return "" if job.type == JobType.SERVICE else "; its reschedule attempts are used up"
+
+
+def _last_word(alloc: Allocation) -> list[str]:
+    """The lines of the most important task event; of several, the newest. If a task has failed, only it counts."""
+    states = sorted(alloc.task_states.items())
+    for kind in _TELLING:
+        for name, state in [(name, state) for name, state in states if state.failed] or states:
+            for event in reversed(state.events):
+                if event.type == kind:
+                    # the reason for which the node stopped a task says more than its exit code
+                    event = (state.cause or event) if kind == "Terminated" else event
+                    return [f"task {name!r}: {event.type}: {event.lines[0]}", *event.lines[1:]]
+    return []

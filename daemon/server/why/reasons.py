@@ -1,0 +1,281 @@
+"""The reasons that `job why` gives: deployments, failing checks, lost or quarantined nodes, max_running. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from datetime import UTC, datetime
+
+from msgspec.structs import replace
+
+from daemon.api.jobs import GroupWhy
+from daemon.jobspec.duration import format_duration
+from daemon.model.alloc import Allocation
+from daemon.model.base import NS_PER_S
+from daemon.model.deployment import Deployment, GroupDeployment
+from daemon.model.enums import ClientStatus, DeploymentStatus, EvalStatus, JobStatus
+from daemon.model.evaluation import Evaluation
+from daemon.model.job import Job, TaskGroup
+from daemon.model.metrics import AllocMetric
+from daemon.model.node import Node
+from daemon.model.scopes import ALL
+from daemon.model.service import Health
+from daemon.scheduler.reconcile.run_limits import standing
+from daemon.server.context import is_system
+from daemon.server.deployments.fail_fast import cause_of
+from daemon.server.deployments.rules import finished
+from daemon.server.mass_loss.rules import losses, turns
+from daemon.state.state import State
+
+#: unhealthy allocations that are named for one group.
+UNHEALTHY_MAX = 3
+
+
+def is_behind(job: Job, allocs: Iterable[Allocation], group: str = "") -> bool:
+    """True when allocations of an older version run, in one group or in any."""
+    return not job.stop and any(
+        not alloc.terminal and alloc.job_version != job.version and group in ("", alloc.task_group)
+        for alloc in allocs
+    )
+
+
+def replaced_later(
+    state: State, job: Job, evals: Iterable[Evaluation], allocs: Iterable[Allocation], now_ns: int
+) -> dict[str, str]:
+    """Id of each failed allocation that a waiting evaluation will replace -> when, in words. Those of a failed
+    deployment are not replaced."""
+    latest = state.latest_deployment(*job.key)
+    held = latest.id if latest is not None and latest.status == DeploymentStatus.FAILED else None
+    waiting = {each.id: each.wait_until_ns for each in evals if not each.terminal}
+    return {
+        alloc.id: _when(state, waiting[alloc.followup_eval_id], now_ns)
+        for alloc in allocs
+        if alloc.followup_eval_id in waiting and alloc.deployment_id != held
+    }
+
+
+def _when(state: State, at_ns: int, now_ns: int) -> str:
+    left_s = (at_ns - now_ns) // NS_PER_S
+    if left_s <= 0:
+        return "now"
+    day = datetime.fromtimestamp(state.calendar.day_ns(at_ns) // NS_PER_S, UTC)
+    return f"in {format_duration(left_s * NS_PER_S)}, at {day:%Y-%m-%dT%H:%M:%SZ}"
+
+
+def current_deployment(state: State, job: Job) -> Deployment | None:
+    """The deployment of the job's current version, unless it has succeeded or was cancelled."""
+    latest = state.latest_deployment(*job.key)
+    if job.stop or latest is None or latest.job_version != job.version:
+        return None
+    return latest if latest.active or latest.status == DeploymentStatus.FAILED else None
+
+
+def with_deployment(
+    state: State, job: Job, found: GroupWhy, allocs: Sequence[Allocation], now_ns: int
+) -> GroupWhy:
+    """Add what the deployment means for the group, unless the group has all that it needs from it."""
+    deployment = current_deployment(state, job)
+    group = deployment.task_groups.get(found.group) if deployment is not None else None
+    if deployment is None or group is None:
+        return found
+    is_complete = not found.missing and not is_behind(job, allocs, found.group)
+    if is_complete and finished(group):
+        return found
+    if deployment.status == DeploymentStatus.FAILED:
+        line = (
+            f"Its deployment failed with {group.healthy_allocs} of {group.desired_total} healthy, and places nothing "
+            "more. Run the job again to retry, change it, or use `encamp job revert`."
+        )
+        return replace(found, lines=(*found.lines, line))
+    unhealthy = [
+        f"{alloc.name} ({alloc.id[:8]}) is unhealthy: {cause}"
+        for alloc in allocs
+        if (alloc.deployment_id, alloc.task_group) == (deployment.id, found.group)
+        and not alloc.terminal
+        and alloc.deployment_status is not None
+        and alloc.deployment_status.healthy is False
+        and (cause := cause_of(alloc))
+    ]
+    if is_complete and not unhealthy:
+        return found
+    line = _progress(state, deployment, group, now_ns)
+    return replace(found, lines=(*found.lines, *unhealthy[:UNHEALTHY_MAX], line))
+
+
+def _progress(state: State, deployment: Deployment, group: GroupDeployment, now_ns: int) -> str:
+    short = deployment.id[:8]
+    if deployment.status == DeploymentStatus.PAUSED:
+        return f"Its deployment is paused; `encamp deployment resume {short}` resumes it."
+    healthy = f"{group.healthy_allocs} of {group.desired_total} healthy"
+    if group.desired_canaries and not group.promoted:
+        if deployment.is_promotable:
+            return f"Its canaries are healthy and wait to be promoted: `encamp deployment promote {short}`."
+        healthy = f"{group.healthy_allocs} of {group.desired_canaries} canaries healthy"
+        if group.healthy_allocs >= group.desired_canaries:
+            return f"Its deployment is in progress: {healthy}."
+    by_ns = group.require_progress_by_ns
+    deadline = f" Without progress it fails {_when(state, by_ns, now_ns)}." if by_ns else ""
+    return f"Its deployment is in progress: {healthy}.{deadline}"
+
+
+def with_checks(state: State, found: GroupWhy, allocs: Iterable[Allocation]) -> GroupWhy:
+    """Add a line for each running allocation of the group that does not answer as it should."""
+    lines = []
+    for alloc in sorted(allocs, key=lambda alloc: alloc.name):
+        if alloc.task_group != found.group or alloc.terminal:
+            continue
+        bad = [each for each in state.services.of_alloc(alloc.id) if each.status == Health.FAILING]
+        if bad:
+            names = ", ".join(sorted({each.service_name for each in bad}))
+            lines.append(
+                f"{alloc.name} ({alloc.id[:8]} on {alloc.node_name or alloc.node_id[:8]}) runs, but the checks of "
+                f"{names} fail; `encamp alloc checks {alloc.id[:8]}` shows what they got"
+            )
+    return replace(found, lines=(*found.lines, *lines)) if lines else found
+
+
+def with_held(state: State, job: Job, found: GroupWhy, allocs: Iterable[Allocation]) -> GroupWhy:
+    """Allocations on held nodes do not count as running. Add until when they wait for a replacement."""
+    held = {node.id for id_ in {a.node_id for a in allocs} if (node := state.node(id_)) and node.held}
+    mine = [a for a in allocs if a.task_group == found.group and a.node_id in held and not a.terminal]
+    if not mine:
+        return found
+    running = sum(alloc.all_run for alloc in mine)
+    if is_system(job):
+        # there is no replacement elsewhere
+        return replace(found, running=found.running - running, desired=found.desired - len(mine))
+    lost = losses(state.nodes(), state.time_ns)
+    due = turns(lost, state.scheduler_config.mass_loss_share_percent, state.time_ns)
+    until_ns = state.calendar.day_ns(max(due[alloc.node_id] for alloc in mine))
+    line = (
+        f"{found.running - running} of {found.desired} run. The replacements of {len(mine)} wait until "
+        f"{datetime.fromtimestamp(until_ns // NS_PER_S, UTC):%Y-%m-%dT%H:%M:%SZ} at the latest, because "
+        f"{lost.gone} of {lost.nodes} nodes vanished at once; what runs on a node that is back by then goes on. "
+        f"`encamp job eval {job.id}` replaces them now."
+    )
+    return replace(
+        found,
+        running=found.running - running,
+        missing=found.missing + running,
+        lines=(line, *found.lines),
+    )
+
+
+_NAMED = 3
+
+
+def quarantine_lines(
+    state: State, job: Job, metric: AllocMetric | None, allocs: Iterable[Allocation]
+) -> list[str]:
+    """Lines for a group with trouble: nodes in quarantine, and suspicious nodes on which the job failed."""
+    lines: list[str] = []
+    if metric is not None and metric.nodes_not_ready.get("quarantined"):
+        out = [node for node in state.nodes() if node.quarantined and job.node_pool in (ALL, node.node_pool)]
+        lines.extend(_out(state, node) for node in sorted(out, key=lambda node: node.id)[:_NAMED])
+    failed = sorted({alloc.node_id for alloc in allocs if alloc.client_status == ClientStatus.FAILED})
+    suspicious = [
+        node
+        for node in map(state.node, failed)
+        if node is not None and node.quarantine is not None and node.quarantine.held_back
+    ]
+    return [*lines, *(_suspicious(state, node) for node in suspicious[:_NAMED])]
+
+
+def driver_lines(state: State, job: Job, group: str, metric: AllocMetric | None) -> list[str]:
+    """Why drivers that the group needs are unhealthy, for a few of the nodes."""
+    found = job.group(group)
+    if metric is None or found is None:
+        return []
+    lines = []
+    for driver in sorted({task.driver for task in found.tasks}):
+        if f"driver {driver} unhealthy" not in metric.constraint_filtered:
+            continue
+        for node in sorted(state.nodes(), key=lambda node: node.id):
+            info = node.drivers.get(driver)
+            if info is not None and info.detected and not info.healthy and info.health_description:
+                lines.append(f"driver {driver} on node {_name(node)}: {info.health_description}")
+    return lines[:_NAMED]
+
+
+def _out(state: State, node: Node) -> str:
+    assert node.quarantine is not None
+    return (
+        f"node {_name(node)} is quarantined since {_since(state, node)}: {node.quarantine.reason}; "
+        f"`encamp node eligibility -enable {node.id[:8]}` ends that"
+    )
+
+
+def _suspicious(state: State, node: Node) -> str:
+    assert node.quarantine is not None
+    return (
+        f"node {_name(node)}, at {_since(state, node)}: {node.quarantine.reason}; it would be quarantined, but for: "
+        f"{node.quarantine.held_back}"
+    )
+
+
+def _since(state: State, node: Node) -> str:
+    """When the reason was written; everything that it counts had happened by then."""
+    assert node.quarantine is not None
+    day_ns = state.calendar.day_ns(node.quarantine.since_ns)
+    return f"{datetime.fromtimestamp(day_ns // NS_PER_S, UTC):%Y-%m-%dT%H:%M:%SZ}"
+
+
+def _name(node: Node) -> str:
+    return f'"{node.name}"' if node.name else node.id[:8]
+
+
+def waiting_for_turn(state: State, job: Job) -> str:
+    """Words for a launched job that has not begun; "" when it has, or when nothing limits it."""
+    if not job.parent_id or job.stop or job.status != JobStatus.PENDING:
+        return ""
+    parent = state.job(job.namespace, job.parent_id)
+    if parent is None or not parent.max_running or not _not_begun(state, job):
+        return ""
+    running, waiting = _launches(state, parent)
+    mine = (-job.priority, job.create_index)
+    ahead = sum(1 for each in waiting if (-each.priority, each.create_index) < mine)
+    return (
+        f"waits for its turn: {running} launches of {parent.id} run, "
+        f"max_running is {parent.max_running}, and {ahead} are ahead of it."
+    )
+
+
+def of_launches(state: State, parent: Job) -> str:
+    """Words for a job that does not run itself: what its launches do."""
+    running, waiting = _launches(state, parent)
+    by = "cron" if parent.periodic is not None else "dispatch"
+    turn = f", {len(waiting)} wait for their turn" if waiting else ""
+    limit = f" (max_running is {parent.max_running})" if waiting and parent.max_running else ""
+    return f"launched by {by}, not run itself: {running} launches run{turn}{limit}{_due(state, parent)}."
+
+
+def _due(state: State, parent: Job) -> str:
+    row = state.launches(*parent.key)
+    if parent.periodic is None or row is None or not row.next_ns:
+        return ""
+    return f"; the next is due at {datetime.fromtimestamp(row.next_ns // NS_PER_S, UTC):%Y-%m-%dT%H:%M:%SZ}"
+
+
+def _launches(state: State, parent: Job) -> tuple[int, list[Job]]:
+    """How many launches of a job run, and those that have not begun."""
+    found = state.children(parent.namespace, parent.id)
+    launched = [] if found is None else [state.job(parent.namespace, id_) for id_ in found.ids]
+    live = [each for each in launched if each is not None and each.status != JobStatus.DEAD]
+    waiting = [each for each in live if each.status == JobStatus.PENDING and _not_begun(state, each)]
+    return len(live) - len(waiting), waiting
+
+
+def _not_begun(state: State, job: Job) -> bool:
+    return all(e.status == EvalStatus.PENDING for e in state.evals_by_job(*job.key)) and not any(
+        True for _ in state.allocs_by_job(*job.key)
+    )
+
+
+def limit_lines(job: Job, group: TaskGroup, allocs: Sequence[Allocation]) -> list[str]:
+    """A line for a group in which only some may run at once. Those that failed for good count as finished."""
+    if not group.max_running:
+        return []
+    done, busy = standing(job, group, tuple(allocs))
+    left = group.count - len(done) - len(busy)
+    if left <= 0 or len(busy) < group.max_running:
+        return []
+    return [f"{left} wait for their turn: max_running lets {group.max_running} run at once."]
