@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.unit.gossip.mutants import GROUNDS, MUTANTS, hunt
+from tests.meta.gossip_mutants import GROUNDS, MUTANTS, hunt
 
 QUICK = [
     "alive wins at equal incarnation",

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from tests.unit.consensus.raft.raftmutants import MUTANTS, SEEDS, hunt
-from tests.unit.consensus.raft.raftscripts import SCRIPTS
+from tests.meta.raft_mutants import MUTANTS, SEEDS, hunt
+from tests.support.raft.scripts import SCRIPTS
 
 
 @pytest.mark.parametrize("mutant", SEEDS)

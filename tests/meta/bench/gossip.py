@@ -11,9 +11,9 @@ import time
 from gossip.config import PRESETS
 from gossip.memory.world import World
 from tests.meta.bench.report import Figure
-from tests.unit.gossip.checkers import Watcher
-from tests.unit.gossip.cluster import warm
-from tests.unit.gossip.measure import REFERENCE, death, percentile, spread, trials, without_repair
+from tests.support.gossip.checkers import Watcher
+from tests.support.gossip.cluster import warm
+from tests.support.gossip.measure import REFERENCE, death, percentile, spread, trials, without_repair
 
 _BASE_TRIALS = {3: 500, 5: 500, 10: 300, 25: 200, 50: 200, 100: 50, 500: 4}
 

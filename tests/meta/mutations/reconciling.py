@@ -5,12 +5,12 @@ from __future__ import annotations
 from tests.meta.mutations.mutate import Mutation
 
 _ROLLING = (
-    "tests/unit/scheduler/test_rollouts.py",
-    "tests/unit/scheduler/test_reconcile.py",
-    "tests/unit/scheduler/test_failed_work.py",
+    "tests/unit/scheduler/reconcile/test_rollouts.py",
+    "tests/unit/scheduler/reconcile/test_reconcile.py",
+    "tests/unit/scheduler/reconcile/test_failed_work.py",
 )
 _SYSTEM = ("tests/unit/scheduler/test_system_jobs.py", "tests/unit/scheduler/test_system_rollouts.py")
-_SIGHT = ("tests/unit/scheduler/test_disconnects.py",)
+_SIGHT = ("tests/unit/scheduler/reconcile/test_disconnects.py",)
 
 _ROLLOUT = ("daemon/scheduler/reconcile/rollout.py", _ROLLING)
 _CANARIES = ("daemon/scheduler/reconcile/canaries.py", _ROLLING)
@@ -19,7 +19,7 @@ _FAILURES = ("daemon/scheduler/reconcile/failures.py", _ROLLING)
 _PASS = ("daemon/scheduler/reconcile/group_pass.py", _ROLLING)
 _DECISION = ("daemon/scheduler/reconcile/decision.py", _ROLLING)
 _AWAY = ("daemon/scheduler/reconcile/away.py", _SIGHT)
-_FATAL = ("daemon/scheduler/reconcile/fatal.py", ("tests/unit/scheduler/test_fatal_work.py",))
+_FATAL = ("daemon/scheduler/reconcile/fatal.py", ("tests/unit/scheduler/reconcile/test_fatal_work.py",))
 _RECONNECT = ("daemon/scheduler/reconcile/reconnect.py", _SIGHT)
 _CLASSIFY = ("daemon/scheduler/reconcile/classify.py", _SIGHT)
 _NODEWISE = ("daemon/scheduler/nodewise.py", (*_SYSTEM, *_SIGHT))
@@ -27,7 +27,7 @@ _WHOLE_SYSTEM = ("daemon/scheduler/system.py", _SYSTEM)
 _STATE = ("daemon/state/apply/allocs.py", ("tests/unit/state/apply/test_disconnects.py",))
 _LIVENESS = ("daemon/server/nodes/liveness.py", ("tests/unit/state/apply/test_disconnects.py",))
 
-_WHOLE = ("tests/unit/lifecycle",)
+_WHOLE = ("tests/sim/lifecycle",)
 _ENDS = ("daemon/scheduler/reconcile/classify.py", _WHOLE)
 _BEGINNINGS = ("daemon/scheduler/reconcile/rollout.py", _WHOLE)
 _ATTEMPTS = ("daemon/scheduler/reconcile/failures.py", _WHOLE)

@@ -4,39 +4,42 @@ from __future__ import annotations
 
 from tests.meta.mutations.mutate import Mutation
 
-_FEASIBLE = ("tests/unit/scheduler/test_feasible.py",)
-_UPDATES = ("tests/unit/scheduler/test_updates_and_names.py",)
-_FAILURES = ("tests/unit/scheduler/test_failed_work.py",)
+_FEASIBLE = ("tests/unit/scheduler/fit/test_feasible.py",)
+_UPDATES = ("tests/unit/scheduler/reconcile/test_updates_and_names.py",)
+_FAILURES = ("tests/unit/scheduler/reconcile/test_failed_work.py",)
 
 _OPERATORS = ("daemon/scheduler/fit/operators.py", _FEASIBLE)
 _VERSIONS = ("daemon/scheduler/fit/versions.py", _FEASIBLE)
 _CHECKS = ("daemon/scheduler/fit/feasible.py", _FEASIBLE)
-_ADDRESSES = ("daemon/scheduler/fit/addresses.py", ("tests/unit/scheduler/test_host_networks_of_ports.py",))
+_ADDRESSES = (
+    "daemon/scheduler/fit/addresses.py",
+    ("tests/unit/scheduler/fit/test_host_networks_of_ports.py",),
+)
 _VOLUMES = ("daemon/scheduler/fit/volumes.py", _FEASIBLE)
 _DISTINCT = ("daemon/scheduler/fit/distinct.py", _FEASIBLE)
 _PORTS = ("daemon/scheduler/fit/ports.py", _FEASIBLE)
-_BULK = ("daemon/scheduler/rank/bulk.py", ("tests/unit/scheduler/test_ranking.py",))
-_WORKING = ("daemon/scheduler/working.py", ("tests/unit/scheduler/test_ranking.py",))
+_BULK = ("daemon/scheduler/rank/bulk.py", ("tests/unit/scheduler/rank/test_ranking.py",))
+_WORKING = ("daemon/scheduler/working.py", ("tests/unit/scheduler/rank/test_ranking.py",))
 _USAGE = ("daemon/scheduler/usage.py", _FEASIBLE)
 _UPDATE = ("daemon/scheduler/reconcile/updates.py", _UPDATES)
 _NAMES = ("daemon/scheduler/reconcile/names.py", _UPDATES)
 _RESCHEDULE = ("daemon/scheduler/reconcile/reschedule.py", _FAILURES)
-_UNITS = ("tests/unit/scheduler/test_units.py", "tests/unit/evaluation/test_units_contended.py")
+_UNITS = ("tests/unit/scheduler/fit/test_units.py", "tests/unit/evaluation/test_units_contended.py")
 _VALUES = ("daemon/scheduler/fit/device_values.py", _UNITS)
 _UNIT_ASK = ("daemon/scheduler/fit/unit_ask.py", _UNITS)
 _UNIT_VICTIMS = ("daemon/scheduler/preempt/unit_victims.py", _UNITS)
 _UNIT_BOOK = ("daemon/fleet/units.py", _UNITS)
 _HOLDERS = ("daemon/fleet/holders.py", _UNITS)
-_LATER = ("tests/unit/scheduler/test_later_rules.py",)
+_LATER = ("tests/unit/scheduler/reconcile/test_later_rules.py",)
 _STAYING = ("daemon/scheduler/fit/distinct.py", _LATER)
 _STICKY = ("daemon/scheduler/place_group.py", _LATER)
 _SHARED_PORTS = ("daemon/scheduler/working.py", _LATER)
 _SYSTEM_NODES = ("daemon/scheduler/system.py", _LATER)
 _DRIVERS = ("daemon/scheduler/fit/feasible.py", _LATER)
-_ALIKE = ("daemon/scheduler/place.py", ("tests/unit/scheduler/test_explain.py", "-k", "hear_alone"))
+_ALIKE = ("daemon/scheduler/place.py", ("tests/unit/scheduler/explain/test_explain.py", "-k", "hear_alone"))
 _PENALTY = (
     "daemon/scheduler/reconcile/reschedule.py",
-    ("tests/unit/scheduler/test_ranking.py", "-k", "failed_is_avoided"),
+    ("tests/unit/scheduler/rank/test_ranking.py", "-k", "failed_is_avoided"),
 )
 
 _TEXTS: list[tuple[tuple[str, tuple[str, ...]], str, str]] = [

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from tests.meta.mutations.mutate import Mutation
 
-_TABLE = ("daemon/state/write_table.py", ("tests/unit/state/test_writes.py",))
-_LEVELS = ("daemon/model/levels.py", ("tests/unit/scheduler/test_newer_blocks.py",))
-_NODES = ("daemon/scheduler/fit/feasible.py", ("tests/unit/scheduler/test_newer_blocks.py",))
+_TABLE = ("daemon/state/write_table.py", ("tests/unit/state/test_write_table.py",))
+_LEVELS = ("daemon/model/levels.py", ("tests/unit/scheduler/fit/test_newer_blocks.py",))
+_NODES = ("daemon/scheduler/fit/feasible.py", ("tests/unit/scheduler/fit/test_newer_blocks.py",))
 _CRON = ("daemon/jobspec/cron.py", ("tests/unit/jobspec/test_cron.py",))
 
 _TEXTS: list[tuple[tuple[str, tuple[str, ...]], str, str]] = [

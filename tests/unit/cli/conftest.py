@@ -9,7 +9,7 @@ from typing import NamedTuple
 import pytest
 
 from daemon.cli.main import main
-from tests.unit.cli.scripted import ScriptedAgent
+from tests.support.cli.scripted_agent import ScriptedAgent
 
 
 class Result(NamedTuple):

@@ -21,8 +21,8 @@ from typing import Any
 from daemon.api import catalog as api
 from daemon.model.base import decode, encode
 from daemon.rpc.stream import Stream
-from tests.unit.cli.made import EVAL, make_eval, make_job, make_stub, running
-from tests.unit.cli.scripted import ScriptedAgent
+from tests.support.cli.records import EVAL, make_eval, make_job, make_stub, running
+from tests.support.cli.scripted_agent import ScriptedAgent
 
 COMMAND = [sys.executable, "-m", "daemon.cli.main"]
 LIMIT_S = 30.0

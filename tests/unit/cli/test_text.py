@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from daemon.cli.text import Styled, age, clean, iso, many, pairs, size, span, table
-from tests.unit.cli.made import NOW_NS, S
+from tests.support.cli.records import NOW_NS, S
 
 
 def test_table_aligns_and_fills_empty_cells() -> None:

@@ -24,7 +24,7 @@ from daemon.model.service import Check, Service
 from daemon.model.summary import GroupSummary
 from daemon.model.tasks import START_FAILURES, TaskEvent, TaskState
 from daemon.node.runner import task_events
-from tests.unit.cli.made import ALLOC, ALLOC_3, NOW_NS, make_alloc, make_job, make_stub, running
+from tests.support.cli.records import ALLOC, ALLOC_3, NOW_NS, make_alloc, make_job, make_stub, running
 
 GREEN = "\x1b[32m"
 

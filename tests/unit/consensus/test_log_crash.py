@@ -36,7 +36,7 @@ POINTS = {
 def life(directory: Path, point: str, count: int, lines_max: int) -> list[tuple[int, str]]:
     """Start a child, let it die at its point (or after so many answers), return what it acknowledged."""
     child = subprocess.Popen(
-        [sys.executable, "-m", "tests.unit.consensus.crash_child", str(directory)],
+        [sys.executable, "-m", "tests.support.raft.crash_child", str(directory)],
         env={**os.environ, "PYTHONPATH": str(ROOT), "ENCAMP_TEST_KILL": f"{point}:{count}"},
         cwd=ROOT,
         stdout=subprocess.PIPE,

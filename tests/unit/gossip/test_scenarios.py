@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.unit.gossip.scenarios import FOLDER, parts, replay
+from tests.support.gossip.scenarios import FOLDER, parts, replay
 
 SCRIPTS = sorted(FOLDER.glob("*.txt"))
 

@@ -13,9 +13,9 @@ from gossip.config import LAN, PRESETS
 from gossip.memory.world import World
 from gossip.model import Status
 from tests import ROOT
-from tests.unit.gossip.checkers import Watcher
-from tests.unit.gossip.cluster import address_of, all_see, config_of, joined, warm
-from tests.unit.gossip.measure import (
+from tests.support.gossip.checkers import Watcher
+from tests.support.gossip.cluster import address_of, all_see, config_of, joined, warm
+from tests.support.gossip.measure import (
     REFERENCE,
     death,
     ideal_death,
@@ -24,7 +24,7 @@ from tests.unit.gossip.measure import (
     trials,
     without_repair,
 )
-from tests.unit.gossip.schedule import story
+from tests.support.gossip.schedule import story
 
 
 @pytest.mark.parametrize("block", range(4))
@@ -81,7 +81,7 @@ def test_a_seed_repeats_in_another_process_with_another_hash_seed() -> None:
     logs = []
     for hash_seed in ("1", "77"):
         done = subprocess.run(
-            [sys.executable, "-m", "tests.unit.gossip.schedule", "42", "10"],
+            [sys.executable, "-m", "tests.support.gossip.schedule", "42", "10"],
             cwd=root,
             env={**os.environ, "PYTHONHASHSEED": hash_seed},
             capture_output=True,

@@ -17,8 +17,8 @@ from gossip.memory.world import World
 from gossip.model import EventKind, State, Status
 from gossip.wire import messages as m
 from gossip.wire.codec import encode
-from tests.unit.gossip.checkers import Watcher
-from tests.unit.gossip.cluster import (
+from tests.support.gossip.checkers import Watcher
+from tests.support.gossip.cluster import (
     address_of,
     agree,
     all_see,

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.unit.jobspec.casekit import CASES, case_files, check_golden, messages, outcome, parse_case, stem
+from tests.support.casekit import CASES, case_files, check_golden, messages, outcome, parse_case, stem
 
 
 @pytest.mark.parametrize("path", case_files("good"), ids=stem)

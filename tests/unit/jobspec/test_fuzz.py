@@ -9,7 +9,7 @@ import pytest
 
 from daemon.jobspec.diagnostics import render, to_json
 from daemon.jobspec.parse import parse_job
-from tests.unit.jobspec.casekit import case_files
+from tests.support.casekit import case_files
 
 SALT = (
     """{ } " ${ %{ <<E E = , [ ] ( ) \\ /* # null - * ... ? : ~ $ % é 0x 1e999 . for if else endif in true <<-E

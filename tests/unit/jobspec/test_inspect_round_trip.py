@@ -19,7 +19,7 @@ from daemon.jobspec.schema.tables import JOB
 from daemon.model.base import to_json, to_plain
 from daemon.model.job import Job
 from daemon.model.policies import UpdateStrategy
-from tests.unit.jobspec.casekit import case_files, parse_case, stem
+from tests.support.casekit import case_files, parse_case, stem
 
 #: fields that only servers set, or that no job file can set.
 NOT_IN_FILES = {

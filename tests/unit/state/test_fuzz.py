@@ -11,7 +11,7 @@ from daemon.model.errors import InvalidInput
 from daemon.state.commands import Envelope
 from daemon.state.entries import decode_entry
 from daemon.state.state import State
-from tests.unit.state.random_commands import Commands
+from tests.support.state.random_commands import Commands
 
 
 def damaged(source: random.Random, data: bytes) -> bytes:

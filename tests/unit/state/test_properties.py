@@ -21,8 +21,8 @@ from daemon.state.allocs.newest import index_of_key
 from daemon.state.commands import Envelope
 from daemon.state.state import State
 from tests import ROOT
-from tests.unit.state.random_commands import JOBS, Commands
-from tests.unit.state.slow_twin import SlowTwin
+from tests.support.state.random_commands import JOBS, Commands
+from tests.support.state.slow_twin import SlowTwin
 
 
 def same(state: State, twin: SlowTwin) -> None:
@@ -213,7 +213,7 @@ def test_a_damaged_snapshot_is_refused():
 
 _CHILD = """
 import hashlib, sys
-from tests.unit.state.random_commands import Commands
+from tests.support.state.random_commands import Commands
 from daemon.state.state import State
 state = State()
 commands = Commands(int(sys.argv[1]), state)

@@ -10,7 +10,7 @@ import pytest
 from daemon.template import envfile
 from daemon.template.faults import TemplateFault, Waits
 from daemon.template.render import DENIED, Options, read, render
-from tests.unit.template.sources import Data
+from tests.support.template_sources import Data
 
 CASES = json.loads(Path(__file__).with_name("cases.json").read_text())
 

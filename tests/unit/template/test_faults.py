@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from daemon.template import envfile
 from daemon.template.faults import TemplateFault, Waits
 from daemon.template.render import NAMES, Options, read, render
-from tests.unit.template.sources import Data
+from tests.support.template_sources import Data
 
 #: ten lines of YAML that stand for a billion values.
 _BILLION = "a0: &a0 [1]\n" + "".join(

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from daemon.template.render import Options, read, render
-from tests.unit.template.sources import Data
+from tests.support.template_sources import Data
 
 
 # ruff: noqa: E501

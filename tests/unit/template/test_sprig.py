@@ -14,7 +14,7 @@ from cryptography.x509.verification import PolicyBuilder, Store
 
 from daemon.template import envfile
 from daemon.template.faults import TemplateFault
-from tests.unit.template.sources import NOW
+from tests.support.template_sources import NOW
 from tests.unit.template.test_faults import fault, made
 
 

@@ -8,7 +8,7 @@ from textual.keys import _character_to_key
 from textual.widgets import OptionList, TextArea
 
 from contrib.pictures.stage import StageRunner
-from tests.unit.tui.screen import seen, stage
+from tests.support.tuikit import seen, stage
 from tui import keyboard
 from tui.dialogs import Confirm, Menu
 

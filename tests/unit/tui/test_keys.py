@@ -16,7 +16,7 @@ from contrib.pictures.stage import StageRunner
 from daemon.cli.framework import load
 from daemon.model.errors import Unavailable
 from daemon.model.job import JobSource
-from tests.unit.tui.screen import seen, stage
+from tests.support.tuikit import seen, stage
 from tui.actions import ACTIONS, by_id, possible
 from tui.app import Tui
 from tui.commands import _split

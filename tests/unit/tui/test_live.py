@@ -16,7 +16,7 @@ from daemon.rpc.transport.listener import Listener
 from daemon.server.config import ServerConfig
 from daemon.server.views.watching import Views
 from tests.support.serverkit import Kit, make_job
-from tests.unit.tui.screen import seen
+from tests.support.tuikit import seen
 from tui.app import Tui
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.unit.tui.screen import seen, stage
+from tests.support.tuikit import seen, stage
 
 SCREENS = Path(__file__).with_name("screens")
 #: name -> the keys that lead there.

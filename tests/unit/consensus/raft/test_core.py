@@ -10,7 +10,7 @@ from daemon.consensus.raft.members import ChangeKind, MemberChange, members_of
 from daemon.consensus.raft.messages import Append, AppendResponse, Heartbeat, TimeoutNow, VoteRequest
 from daemon.consensus.raft.progress import ProgressState
 from daemon.model.errors import Conflict, InvalidInput, NotFound, NotLeader, PeerFault, Unavailable
-from tests.unit.consensus.raft.rafttable import Table
+from tests.support.raft.table import Table
 
 
 def cluster(voters="abc", non_voters="", **options):

@@ -24,7 +24,7 @@ from daemon.consensus.raft.messages import (
 )
 from daemon.model.base import encode
 from daemon.model.errors import InvalidInput, PeerFault
-from tests.unit.consensus.raft.rafttable import Table
+from tests.support.raft.table import Table
 
 small = st.integers(0, 8)
 number = st.one_of(small, small, small, st.integers(-(1 << 63), (1 << 63) - 1))

@@ -9,7 +9,7 @@ import sys
 import pytest
 
 from tests import ROOT
-from tests.unit.consensus.raft.raftstory import story
+from tests.support.raft.story import story
 
 
 @pytest.mark.parametrize("block", range(4))
@@ -52,9 +52,7 @@ def test_the_stories_meet_what_they_are_for():
 
 
 def test_a_seed_replays_in_another_process_with_another_hash_seed():
-    code = (
-        "from tests.unit.consensus.raft.raftstory import story; print([story(n).digest for n in (3, 8, 11)])"
-    )
+    code = "from tests.support.raft.story import story; print([story(n).digest for n in (3, 8, 11)])"
     told = set()
     for hash_seed in ("0", "4711"):
         done = subprocess.run(

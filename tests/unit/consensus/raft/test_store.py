@@ -8,8 +8,8 @@ import pytest
 
 from daemon.consensus.memory_store import MemoryStore
 from daemon.consensus.sqlite_store import SqliteStore
-from tests.unit.consensus.raft import raftworld
-from tests.unit.consensus.raft.raftstory import Story
+from tests.support.raft import world
+from tests.support.raft.story import Story
 
 
 @pytest.fixture(params=["memory", "sqlite"])
@@ -18,7 +18,7 @@ def mirrored(request, tmp_path, monkeypatch):
     stores = []
     number = itertools.count()
 
-    class MirroredDisk(raftworld.Disk):
+    class MirroredDisk(world.Disk):
         def __init__(self):
             super().__init__()
             self.store = (
@@ -46,7 +46,7 @@ def mirrored(request, tmp_path, monkeypatch):
                 assert self.store.slice(1, self.last) == held, "a restart reads what was written"
             return held
 
-    monkeypatch.setattr(raftworld, "Disk", MirroredDisk)
+    monkeypatch.setattr(world, "Disk", MirroredDisk)
     yield request.param
     for store in stores:
         store.close()
@@ -54,6 +54,6 @@ def mirrored(request, tmp_path, monkeypatch):
 
 def test_a_store_takes_what_the_core_gives(mirrored, monkeypatch):
     # a snapshot of another server needs more than `append`, which the shell will do
-    monkeypatch.setattr(raftworld.Host, "snapshot", lambda self, keep: None)
+    monkeypatch.setattr(world.Host, "snapshot", lambda self, keep: None)
     for seed in range(12 if mirrored == "memory" else 2):
         Story(seed, ms=2500 if mirrored == "memory" else 1200).run()

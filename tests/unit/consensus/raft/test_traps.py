@@ -26,11 +26,11 @@ from daemon.consensus.raft.messages import (
 )
 from daemon.consensus.raft.progress import Progress, ProgressState
 from daemon.model.errors import PeerFault, Unavailable
+from tests.meta.raft_mutants import hunt
+from tests.support.raft.scripts import figure_8, read_of_a_leader_that_was, snapshot_race
+from tests.support.raft.story import ELECTION_MS, Story
+from tests.support.raft.table import Table
 from tests.unit.consensus.raft import test_core as core_tests
-from tests.unit.consensus.raft.raftmutants import hunt
-from tests.unit.consensus.raft.raftscripts import figure_8, read_of_a_leader_that_was, snapshot_race
-from tests.unit.consensus.raft.raftstory import ELECTION_MS, Story
-from tests.unit.consensus.raft.rafttable import Table
 from tests.unit.consensus.raft.test_core import change, cluster
 
 

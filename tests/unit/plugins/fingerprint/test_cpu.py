@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from plugins.fingerprint.cpu import ASSUMED_MHZ, CpuProbe
-from tests.unit.plugins.fingerprint.trees import ARM, CLOUD, CPUS, XEON, cpuinfo, tree
+from tests.support.sysfs_trees import ARM, CLOUD, CPUS, XEON, cpuinfo, tree
 
 
 @pytest.mark.parametrize(

@@ -18,7 +18,7 @@ from plugins.fingerprint.network import NetworkProbe, default_devices, ordered
 from plugins.fingerprint.plugin import encamp_fingerprinters
 from plugins.fingerprint.signals import SignalProbe
 from plugins.fingerprint.storage import StorageProbe, volume_of
-from tests.unit.plugins.fingerprint.trees import tree
+from tests.support.sysfs_trees import tree
 
 ROUTES = (
     "Iface\tDestination\tGateway\tFlags\tRefCnt\tUse\tMetric\tMask\tMTU\tWindow\tIRTT\n"
