@@ -9,23 +9,33 @@ unexport PYTHONDONTWRITEBYTECODE
 # for what is slow to build and independent of the checkout
 CACHE ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/encamp
 SOURCES := encamp.py daemon plugins gossip tui
+# most modules of the dependencies are never imported, and Python compiles the others at their first import
+INSTALL := $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile
+PYTEST = $(BIN)/python -m pytest -q -n $(JOBS) --dist loadgroup -rsfE
 
-.PHONY: help demo cluster quick test test-guest test-pythons long check sim soak bench pictures format clean
+.PHONY: help demo cluster test test-system test-guest test-pythons long check sim soak bench pictures format clean
 
 help:  ## what can be made
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /  make \1\t/'
 
-$(VENV)/.base: setup.cfg pyproject.toml
+$(BIN)/python:
 	@$(PYTHON) -c 'import sys; sys.exit(0 if sys.version_info >= (3, 11) else "encamp needs Python 3.11 or newer; this is " + sys.version.split()[0] + ": make PYTHON=/path/to/python3.11 ...")'
-	@test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)
+	@$(PYTHON) -m venv $(VENV)
+
+$(VENV)/.base: setup.cfg pyproject.toml | $(BIN)/python
 	@echo "installing encamp into $(VENV) ..."
-	@$(BIN)/python -m pip install --quiet --disable-pip-version-check -e .
+	@$(INSTALL) -e .
 	@touch $@
 
-$(VENV)/.dev: $(VENV)/.base
-	@echo "installing the tools for tests and checks into $(VENV) ..."
-	@$(BIN)/python -m pip install --quiet --disable-pip-version-check -e '.[dev]'
-	@touch $@
+$(VENV)/.test: setup.cfg pyproject.toml | $(BIN)/python
+	@echo "installing encamp and the tools for tests into $(VENV) ..."
+	@$(INSTALL) -e '.[test]'
+	@touch $(VENV)/.base $@
+
+$(VENV)/.dev: setup.cfg pyproject.toml | $(BIN)/python
+	@echo "installing encamp and the tools for tests and checks into $(VENV) ..."
+	@$(INSTALL) -e '.[dev]'
+	@touch $(VENV)/.base $(VENV)/.test $@
 
 demo: $(VENV)/.base  ## install, run a real job on a development agent, show it, clean up
 	@$(BIN)/python contrib/demo/demo.py
@@ -33,12 +43,12 @@ demo: $(VENV)/.base  ## install, run a real job on a development agent, show it,
 cluster: $(VENV)/.base  ## three servers and two nodes on this machine, to play with; REGIONS=2: twice
 	@$(BIN)/python contrib/cluster/cluster.py -regions $(or $(REGIONS),1)
 
-quick: $(VENV)/.dev  ## the tests that start no cluster, in a few minutes
-	@$(BIN)/python -m pytest -q -n $(JOBS) -m "not slow and not long and not docker and not runc and not root" tests
+test: $(VENV)/.test  ## units, simulations and a few stories with real agents; needs no root, takes under 5 minutes
+	@$(PYTEST) -m "not long" $(wildcard tests/stories) tests/sim tests/unit
 
-test: $(VENV)/.dev  ## everything but the long forms, about 20 minutes on 2 cores
+test-system: $(VENV)/.dev  ## engines, namespaces, systemd, upgrades and planted bugs; as root it installs system packages
 	@contrib/dev/prepare-machine
-	@$(BIN)/python -m pytest -q -n $(JOBS) --dist loadgroup -m "not long" -rsfE tests
+	@$(PYTEST) -m "not long" tests/system tests/released tests/meta
 
 test-guest: $(VENV)/.dev  ## the service on Debian 13 with cgroup v2, under QEMU; needs root on Debian
 	@contrib/dev/guest-tree "$(CACHE)/guest/tree"
@@ -50,7 +60,7 @@ test-pythons: $(VENV)/.dev  ## the wheel on conda-forge's oldest and newest Pyth
 
 long: $(VENV)/.dev  ## the full forms, an hour or more
 	@contrib/dev/prepare-machine
-	@$(BIN)/python -m pytest -q -n $(JOBS) --dist loadgroup -rsfE --timeout 3600 --hypothesis-profile new tests
+	@$(PYTEST) --timeout 3600 --hypothesis-profile new --ignore tests/interop tests
 
 check: $(VENV)/.dev  ## format, lint, types, layers, dead code, rules of the house; changes nothing
 	@$(BIN)/ruff format --check $(SOURCES) tests contrib

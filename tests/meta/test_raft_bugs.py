@@ -28,3 +28,8 @@ def test_the_right_code_passes(script):
 
 def test_every_mutant_has_its_hunter():
     assert set(SEEDS) | set(SCRIPTS) == set(MUTANTS)
+
+
+@pytest.mark.parametrize("mutant", ["ack before fsync", "leader self-ack before fsync"])
+def test_acknowledging_before_the_fsync_is_found(mutant):
+    assert hunt(mutant, 60)[0]

@@ -10,6 +10,8 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
+import pytest
+
 from daemon.model.alloc import Allocation
 from daemon.model.artifact import Artifact
 from daemon.node.artifacts.fetcher import Fetcher
@@ -22,6 +24,7 @@ from daemon.node.runner.taskconfig import NodeView, Placed
 from plugins.driver import Capabilities
 from plugins.mounts import unmount_below
 from tests.support.nodekit import make_job, make_task
+from tests.support.webkit import Web, serving
 
 EXEC = Capabilities(fs_isolation="chroot")
 
@@ -112,3 +115,17 @@ def tarball(*members: tuple[str, Any], kind: str = "gz", **facts: Any) -> bytes:
 
 def mode_of(path: Path) -> int:
     return stat.S_IMODE(path.stat().st_mode)
+
+
+@pytest.fixture
+def web():
+    with serving(
+        Web({"/app.txt": b"hello", "/app.tgz": tarball(("bin/run", b"run"), ("etc/conf", b"x"))})
+    ) as web:
+        yield web
+
+
+@pytest.fixture
+def node(tmp_path):
+    with a_node(tmp_path) as node:
+        yield node

@@ -94,3 +94,31 @@ def check_golden(path: Path, text: str) -> None:
 def messages(result: ParseResult) -> str:
     """What a golden file of a bad case holds."""
     return render(result.diagnostics)
+
+
+JOB = """
+job "shop" {{
+  group "web" {{
+    network {{
+      port "http" {{}}
+      port "admin" {{}}
+    }}
+    shutdown_delay = "1s"
+    {group}
+    task "server" {{
+      driver = "raw_exec"
+      config {{ command = "x" }}
+      {task}
+    }}
+  }}
+}}
+"""
+
+
+def read(group="", task=""):
+    result = parse_job(JOB.format(group=group, task=task), filename="shop.hcl")
+    return result.job, [each.summary for each in result.diagnostics]
+
+
+def said(group="", task=""):
+    return " | ".join(read(group, task)[1])

@@ -13,7 +13,12 @@ from collections.abc import Callable
 
 import msgspec
 
-from gossip import LOCAL, Config, Gossip, Status
+from gossip import (
+    LOCAL,
+    Config,
+    Gossip,
+    Status,
+)
 from gossip.config import Timing
 from tests import ROOT
 
@@ -100,3 +105,15 @@ class Process:
         for pipe in (self._process.stdout, self._process.stderr):
             if pipe is not None:
                 pipe.close()
+
+
+def run_processes(count: int, port: int, prefix: tuple[str, ...] = ()) -> list[Process]:
+    """Members p0, p1 ... that join through the first one."""
+    return [
+        Process(
+            *("--name", f"p{number}", "--bind", f"127.0.2.{number + 1}:{port}", "--preset", "local"),
+            *("--join", f"127.0.2.1:{port}"),
+            prefix=prefix,
+        )
+        for number in range(count)
+    ]

@@ -8,8 +8,11 @@ from datetime import UTC, datetime
 from functools import cache
 from pathlib import Path
 
+import pytest
+
 from daemon.node.templates.keys import generate
 from daemon.template.faults import TemplateFault
+from daemon.template.render import Options, read, render
 from daemon.template.sources import Interface, Service
 
 NOW = datetime(2026, 3, 4, 17, 6, 7, tzinfo=UTC)
@@ -104,3 +107,13 @@ def _service(row):
     facts = {names.get(name, name.lower()): value for name, value in row.items() if name != "provider"}
     facts["tags"] = tuple(facts["tags"])
     return Service(**{"node_address": "192.0.2.2", **facts})
+
+
+def made(text, **inputs):
+    return render(read(text, Options()), Data(inputs), Options())
+
+
+def fault(text):
+    with pytest.raises(TemplateFault) as caught:
+        made(text)
+    return caught.value

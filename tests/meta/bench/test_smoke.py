@@ -11,8 +11,6 @@ import pytest
 
 from tests.support.harness import ROOT, environment
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.mark.parametrize(
     ("name", "scale"),

@@ -48,7 +48,6 @@ def test_it_can_be_made(mutation: Mutation) -> None:
     assert mutation.before != mutation.after
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(400)
 @pytest.mark.parametrize("mutation", QUICK, ids=str)
 def test_it_is_seen(mutation: Mutation, copied: Path) -> None:
@@ -62,7 +61,6 @@ def test_it_is_seen_too(mutation: Mutation, copied: Path) -> None:
     assert not survives(mutation, copied)
 
 
-@pytest.mark.slow
 def test_the_right_code_passes(copied: Path) -> None:
     """Otherwise everything would seem to be killed."""
     unchanged = Mutation(ALL[0].file, ALL[0].before, ALL[0].before, ALL[0].tests)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import threading
 from collections.abc import Awaitable, Callable
-from typing import Any
+from typing import Any, NamedTuple
 
 from daemon.api.catalog import OPERATIONS
 from daemon.api.operation import Operation
@@ -86,3 +86,12 @@ class ScriptedAgent:
             await answer(request, stream)
 
         return handle
+
+
+class Result(NamedTuple):
+    code: int
+    out: str
+    err: str
+
+
+Encamp = Callable[..., Result]

@@ -7,10 +7,12 @@ from __future__ import annotations
 
 from types import SimpleNamespace
 
-from daemon.consensus.port import HardState, Role
+from daemon.consensus.port import HardState, Role, SnapshotMark
 from daemon.consensus.raft.core import RaftCore
-from daemon.consensus.raft.members import first_entry, members_of
-from daemon.consensus.raft.messages import InstallSnapshot
+from daemon.consensus.raft.members import MemberChange, first_entry, members_of
+from daemon.consensus.raft.messages import (
+    InstallSnapshot,
+)
 from daemon.consensus.raft.options import RaftOptions
 from tests.support.raft.checker import Checker, chained
 from tests.support.raft.world import Disk
@@ -117,7 +119,6 @@ class Server:
         self.call(self.core.not_persisted, min([*firsts, self.core.last_index + 1]))
 
     def snapshot(self, keep=0):
-        from daemon.consensus.port import SnapshotMark
 
         index, digest = self.state
         mark = SnapshotMark(index=index, term=self.core.term_at(index))
@@ -202,3 +203,16 @@ class Table:
         assert isinstance(message, InstallSnapshot)
         server = self.servers[receiver]
         server.call(server.core.step, sender, message)
+
+
+def cluster(voters="abc", non_voters="", **options):
+    """A table whose server a leads, with everybody in step."""
+    table = Table(voters, non_voters, **options)
+    table.elect("a")
+    for _ in range(3):
+        table.heartbeat("a")
+    return table
+
+
+def change(kind, id_):
+    return MemberChange(kind=kind, id=id_)

@@ -7,8 +7,8 @@ from msgspec.structs import replace
 
 from daemon.model.template import Identity
 from tests.support.nodekit import make_job
+from tests.support.templatekit import Sources, template
 from tests.system.node.test_bridge_networks import containers, isolated, node, script, wait_for_output
-from tests.unit.node.runner.hooks.test_templates import Sources, template
 
 pytestmark = [pytest.mark.root, pytest.mark.slow]
 

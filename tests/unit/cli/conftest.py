@@ -3,22 +3,12 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterator
-from typing import NamedTuple
+from collections.abc import Iterator
 
 import pytest
 
 from daemon.cli.main import main
-from tests.support.cli.scripted_agent import ScriptedAgent
-
-
-class Result(NamedTuple):
-    code: int
-    out: str
-    err: str
-
-
-Encamp = Callable[..., Result]
+from tests.support.cli.scripted_agent import Encamp, Result, ScriptedAgent
 
 
 @pytest.fixture(autouse=True)

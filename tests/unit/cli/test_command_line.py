@@ -13,7 +13,7 @@ from daemon.cli.durations import seconds
 from daemon.cli.framework import LazyGroup, load
 from daemon.cli.registry import ALIASES, TABLE
 from daemon.cli.settings import Settings, wants_color
-from tests.unit.cli.conftest import Encamp
+from tests.support.cli.scripted_agent import Encamp
 
 COMMANDS = [entry for entry in TABLE if entry.target]
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import subprocess
 import threading
 
 import pytest
@@ -23,7 +22,10 @@ from daemon.model.errors import (
 )
 from daemon.state.commands import JobRegister, NodeRegister, Noop
 from daemon.state.state import State
+from tests.support.logkit import opened, register
 from tests.support.state_factory import block, job, node, plan
+
+__all__ = ["opened"]
 
 #: members, the cluster's name, and the no-op of the first term.
 BORN = 3
@@ -32,28 +34,10 @@ SMALL = LogOptions(
 )
 
 
-def register(number=0, **facts):
-    return JobRegister(time_ns=1, job=job(f"job-{number}"), **facts)
-
-
 async def until(condition, timeout_s=10.0):
     async with asyncio.timeout(timeout_s):
         while not condition():
             await asyncio.sleep(0.005)
-
-
-@pytest.fixture
-async def opened():
-    """Opens logs, and closes them at the end."""
-    logs = []
-
-    async def open_(*arguments, **facts):
-        logs.append(await Log.open(*arguments, **facts))
-        return logs[-1]
-
-    yield open_
-    for log in logs:
-        await log.close()
 
 
 def threads_of_logs():
@@ -272,32 +256,6 @@ async def test_a_full_disk_refuses_writes_and_comes_back(opened, caplog):
     assert changes.index == BORN + 2
     assert not log.status()["is_full"]
     assert "takes writes again" in caplog.text
-
-
-@pytest.mark.root
-async def test_a_full_disk_for_real(opened, tmp_path):
-    place = tmp_path / "tiny"
-    place.mkdir()
-    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=4m", "tmpfs", str(place)], check=True)
-    try:
-        ballast = place / "ballast"
-        ballast.write_bytes(bytes(3_000_000))
-        log = await opened(place / "log", options=LogOptions(full_pause_s=0.0))
-        good = 0
-        with pytest.raises(Unavailable, match="no space left"):
-            while True:
-                await log.propose(JobRegister(time_ns=1, job=job(f"j{good}", meta={"x": "y" * 9000})))
-                good += 1
-        assert good > 3
-        assert len(list(log.state.jobs())) == good
-        ballast.unlink()
-        await log.propose(register(1))
-        await log.close()
-        log = await opened(place / "log")
-        assert len(list(log.state.jobs())) == good + 1
-        await log.close()
-    finally:
-        subprocess.run(["umount", "-l", str(place)], check=True)
 
 
 async def test_a_failed_disk_closes_the_log_for_good(opened):

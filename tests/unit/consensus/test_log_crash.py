@@ -92,7 +92,6 @@ def crash_run(directory: Path, seed: int, lives: int) -> None:
     assert acked, f"seed {seed} never acknowledged anything"
 
 
-@pytest.mark.slow
 def test_nothing_acknowledged_is_lost(tmp_path):
     crash_run(tmp_path / "log", seed=20, lives=20)
 

@@ -15,16 +15,10 @@ import pytest
 
 from daemon.consensus import sqlite_schema
 from daemon.consensus.logstore import StoreBroken, StoreCorrupt, StoreFull
-from daemon.consensus.port import Entry, EntryKind, HardState, SnapshotMark
+from daemon.consensus.port import HardState, SnapshotMark
 from daemon.consensus.sqlite_store import SqliteStore
 from plugins import disk_full
-
-
-def entries(first, count, size=300):
-    return [
-        Entry(index=n, term=1, kind=EntryKind.COMMAND, data=bytes([n % 251]) * size)
-        for n in range(first, first + count)
-    ]
+from tests.support.logkit import entries, reopen
 
 
 def filled(directory, count=40, per_batch=4):
@@ -38,15 +32,6 @@ def filled(directory, count=40, per_batch=4):
     shutil.copytree(directory, crashed)
     store.close()
     return crashed
-
-
-def reopen(directory):
-    store = SqliteStore(directory)
-    try:
-        store.open()
-        return store.last_index, store.slice(1, 999), store.hard_state
-    finally:
-        store.close()
 
 
 def test_a_crash_loses_nothing_that_was_acknowledged(tmp_path):
@@ -215,39 +200,6 @@ def test_one_process_at_a_time(tmp_path):
         store.close()
 
 
-@pytest.fixture
-def tiny_disk(tmp_path):
-    """A file system of 1 MiB."""
-    place = tmp_path / "tiny"
-    place.mkdir()
-    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=1m", "tmpfs", str(place)], check=True)
-    yield place
-    subprocess.run(["umount", "-l", str(place)], check=True)
-
-
-@pytest.mark.root
-def test_a_full_disk_refuses_and_recovers(tiny_disk):
-    store = SqliteStore(tiny_disk / "log")
-    store.open()
-    try:
-        ballast = tiny_disk / "ballast"
-        ballast.write_bytes(bytes(400_000))
-        with pytest.raises(StoreFull, match="nothing was written"):
-            for first in range(1, 1000):
-                store.append(entries(first, 1, size=9000))
-        last = store.last_index
-        assert last > 3
-        assert len(store.slice(1, 9999)) == last
-        with pytest.raises(StoreFull):
-            store.write_snapshot(SnapshotMark(index=last, term=1), [bytes(1 << 20)])
-        assert store.snapshots() == []
-        ballast.unlink()
-        store.append(entries(last + 1, 2, size=9000))
-    finally:
-        store.close()
-    assert reopen(tiny_disk / "log")[0] == last + 2
-
-
 def test_a_failed_write_is_final(tmp_path):
     """A limit on file size makes the kernel refuse the write; that is not "no space"."""
     store = SqliteStore(tmp_path / "log")
@@ -296,16 +248,6 @@ def test_a_first_start_without_room_is_no_damage(tmp_path, monkeypatch, size):
     with quota(monkeypatch, size), pytest.raises(StoreFull, match="free some space, then start again"):
         SqliteStore(tmp_path / "log").open()
     assert reopen(tmp_path / "log")[0] == 0
-
-
-@pytest.mark.root
-def test_a_first_start_on_a_full_disk_is_no_damage(tiny_disk):
-    ballast = tiny_disk / "ballast"
-    ballast.write_bytes(bytes((1 << 20) - 8192))
-    with pytest.raises(StoreFull, match="free some space, then start again"):
-        SqliteStore(tiny_disk / "log").open()
-    ballast.unlink()
-    assert reopen(tiny_disk / "log")[0] == 0
 
 
 def test_strict_tables_are_read_but_not_made(tmp_path, monkeypatch):

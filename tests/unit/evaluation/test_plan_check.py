@@ -13,20 +13,13 @@ from hypothesis import strategies as st
 from daemon.evaluation.plan_check import Checked, check_plan
 from daemon.fleet.deltas import STATE_WORDS
 from daemon.model.enums import ClientStatus, Eligibility, NodeStatus
-from daemon.model.job import Job, TaskGroup
+from daemon.model.job import TaskGroup
 from daemon.model.node import DrainStrategy, Node, NodeQuarantine
 from daemon.model.plan import AllocMark, AllocStop, Plan
-from daemon.model.resources import AllocatedResources, Network, Port, Usage
+from daemon.model.resources import AllocatedResources, Usage
 from daemon.scheduler.schedule import schedule
+from tests.support.evalkit import DYNAMIC, STATIC, plan_of
 from tests.support.fleetkit import MiniWorld, make_group, make_job, make_node
-
-
-def plan_of(w: MiniWorld, job: Job, seed: int = 1) -> Plan:
-    kept, w.allocs = w.allocs, {}
-    try:
-        return schedule(w.input(job, seed=seed), w.tracker.fleet).plan
-    finally:
-        w.allocs = kept
 
 
 def check(w: MiniWorld, plan: Plan) -> Checked:
@@ -174,10 +167,6 @@ def test_stops_on_a_disconnected_node_pass() -> None:
     plan = Plan(eval_id="e", namespace="default", job_id="job", job_version=0, stops=(stop,))
     accepted, result = check(w, plan)
     assert result.full and accepted.stops == (stop,)
-
-
-STATIC = Network(reserved_ports=(Port(label="http", value=8080),))
-DYNAMIC = Network(dynamic_ports=(Port(label="http", to=-1),))
 
 
 def test_a_static_port_is_given_once() -> None:

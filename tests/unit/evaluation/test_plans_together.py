@@ -26,9 +26,8 @@ from daemon.model.resources import AllocatedResources, Network
 from daemon.scheduler.schedule import schedule
 from daemon.state import commands as c
 from daemon.state.changes import Changes
+from tests.support.evalkit import DYNAMIC, STATIC, World, plan_of, stale, world
 from tests.support.fleetkit import NOW, MiniWorld, make_eval, make_group, make_job, make_node
-from tests.unit.evaluation.test_attempts import World, stale, world
-from tests.unit.evaluation.test_plan_check import DYNAMIC, STATIC, plan_of
 
 __all__ = ["world"]
 

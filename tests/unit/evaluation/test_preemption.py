@@ -21,8 +21,8 @@ from daemon.model.scheduler_config import PreemptionConfig, SchedulerConfig
 from daemon.scheduler.preempt import preempt
 from daemon.scheduler.schedule import schedule, schedule_seeing
 from daemon.state import commands as c
+from tests.support.evalkit import ScriptedPool, World
 from tests.support.fleetkit import NOW, make_eval, make_group, make_job, make_node, make_task
-from tests.unit.evaluation.test_attempts import ScriptedPool, World
 
 ALL = SchedulerConfig(preemption_config=PreemptionConfig(service_scheduler_enabled=True))
 

@@ -39,13 +39,11 @@ def test_ten_members_keep_the_invariants(block: int) -> None:
         story(seed, 10, keys=(b"k" * 32,) if seed % 2 else ())
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
 def test_a_hundred_members_keep_the_invariants(seed: int) -> None:
     story(seed, 100, faults=8)
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(400)
 def test_a_thousand_members_hear_of_news_and_of_a_death() -> None:
     world = World(1)
@@ -114,7 +112,6 @@ def test_a_join_is_visible_everywhere_within_a_second() -> None:
     assert percentile(took, 0.95) < 1.0
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("seed", "hours"), [(1, 1.0), pytest.param(2, 10.0, marks=pytest.mark.long)])
 def test_no_false_death_with_a_starved_member_and_loss(seed: int, hours: float) -> None:
     """10% loss, and one member that gets no processor for up to 3 s, again and again."""
@@ -167,7 +164,6 @@ def test_nobody_waits_for_a_probe_longer_than_a_round_and_a_half() -> None:
     assert len(last) == 8
 
 
-@pytest.mark.slow
 def test_news_reaches_everybody_by_gossip_alone_at_heavy_loss() -> None:
     """The floor of the transmit limit: without it some member misses more than 5% of broadcasts at 30% loss."""
     timing = without_repair(LAN)

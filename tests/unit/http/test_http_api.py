@@ -32,7 +32,7 @@ from daemon.rpc.address import Address
 from daemon.rpc.transport.listener import Listener
 from daemon.server.config import ServerConfig
 from tests.support.serverkit import Kit, make_job
-from tests.unit.server.endpoints.test_services import instance, new_node, offer
+from tests.support.servicekit import instance, new_node, offer
 
 
 class Site:

@@ -6,24 +6,8 @@ import pytest
 
 from daemon.jobspec.parse import parse_job
 from daemon.model.policies import SECOND
+from tests.support.casekit import JOB, read, said
 
-JOB = """
-job "shop" {{
-  group "web" {{
-    network {{
-      port "http" {{}}
-      port "admin" {{}}
-    }}
-    shutdown_delay = "1s"
-    {group}
-    task "server" {{
-      driver = "raw_exec"
-      config {{ command = "x" }}
-      {task}
-    }}
-  }}
-}}
-"""
 CHECK = """service {{
   name = "a"
   port = "http"
@@ -32,15 +16,6 @@ CHECK = """service {{
   }}
 }}"""
 GOOD = 'type = "http"\npath = "/x"\ninterval = "5s"\ntimeout = "2s"'
-
-
-def read(group="", task=""):
-    result = parse_job(JOB.format(group=group, task=task), filename="shop.hcl")
-    return result.job, [each.summary for each in result.diagnostics]
-
-
-def said(group="", task=""):
-    return " | ".join(read(group, task)[1])
 
 
 def check(keys):

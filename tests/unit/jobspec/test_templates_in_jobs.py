@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.unit.jobspec.test_services_in_jobs import said
+from tests.support.casekit import said
 
 PASSWORD = '{{ with nomadVar \\"a\\" }}{{ .password }}{{ end }}'
 

@@ -9,35 +9,18 @@ import pytest
 
 from plugins import configblock
 from plugins.driver import ConfigError, DriverError, ExitResult
-from plugins.kit import DriverContract, ScriptedIO, eventually
+from plugins.kit import ScriptedIO, eventually
 from plugins.mock_driver.config import MockConfig, seconds
 from plugins.mock_driver.driver import MockDriver
+from tests.support.contracts import MockContract
 
 
-class TestMockContract(DriverContract):
-    driver_class = MockDriver
-
-    def sleeping(self):
-        return {"run_for": "1h", "exec_command": {}}
-
-    def exiting(self, code):
-        return {"run_for": "10ms", "exit_code": code}
-
-    def broken(self):
-        return {"start_error": "scripted to fail"}
-
-    def stubborn(self):
-        return {"run_for": "1h", "kill_after": "1h", "stdout_string": "ready"}
-
-    def printing(self, stdout, stderr):
-        return {"run_for": "50ms", "stdout_string": stdout, "stderr_string": stderr}
-
-    def echo_argv(self):
-        return ["cat"]
+class TestMockContract(MockContract):
+    pass
 
 
 def play(root, story):
-    TestMockContract().play(root, story)
+    MockContract().play(root, story)
 
 
 @pytest.mark.parametrize(

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import sqlite3
 from pathlib import Path
 
@@ -32,22 +31,6 @@ def test_what_everybody_shares_stays_shared(tmp_path):
     tmp_path.chmod(0o1777)
     private_directory(tmp_path)
     assert mode(tmp_path) == 0o1777
-
-
-@pytest.mark.root
-def test_an_open_directory_of_somebody_else_is_refused():
-    """Only its owner can close it; so an agent that is not root says what to do. In a process of its own."""
-    pid = os.fork()
-    if pid == 0:
-        status = 1
-        try:
-            os.setresuid(1, 1, 1)
-            private_directory(Path("/usr"))
-        except PermissionError as error:
-            status = 0 if "belongs to uid 0" in str(error) else 2
-        finally:
-            os._exit(status)
-    assert os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]) == 0
 
 
 def test_the_companions_of_a_database_are_private_from_the_first_moment(tmp_path):

@@ -10,59 +10,14 @@ import pytest
 
 from plugins import configblock
 from plugins.driver import ConfigError, DriverError, TaskNotFound
-from plugins.kit import DriverContract, eventually
+from plugins.kit import eventually
 from plugins.raw_exec.driver import RawExecDriver
+from tests.support.contracts import RawExecContract, output, play, shell
 from tests.support.supervisorkit import is_dead
 
-pytestmark = pytest.mark.slow  # real processes
 
-
-class TestRawExecContract(DriverContract):
-    driver_class = RawExecDriver
-    needs_supervisor = True
-
-    def sleeping(self):
-        return {"command": "/bin/sleep", "args": ["3600"]}
-
-    def exiting(self, code):
-        return {"command": "/bin/sh", "args": ["-c", f"exit {code}"]}
-
-    def broken(self):
-        return {"command": "no-such-command"}
-
-    def stubborn(self):
-        return {"command": "/bin/sh", "args": ["-c", "trap '' TERM; echo ready; while :; do sleep 1; done"]}
-
-    def printing(self, stdout, stderr):
-        return {"command": "/bin/sh", "args": ["-c", f"echo '{stdout}'; echo '{stderr}' >&2"]}
-
-    def printing_env(self, name):
-        return {"command": "/bin/sh", "args": ["-c", f"echo ${name}"]}
-
-    def echo_argv(self):
-        return ["cat"]
-
-    def failing_argv(self, code):
-        return ["sh", "-c", f"exit {code}"]
-
-
-def play(root, story, contract=None, **settings):
-    contract = contract or TestRawExecContract()
-    contract.plugin_settings = lambda: settings
-    contract.play(root, story)
-
-
-def shell(script, **more):
-    return {"command": "/bin/sh", "args": ["-c", script], **more}
-
-
-async def output(bench, config, **changes):
-    task = bench.task(config, **changes)
-    await bench.driver.start(task)
-    result = await bench.driver.wait(task.id)
-    await bench.driver.destroy(task.id)
-    assert result.successful, (result, bench.log(task, "stderr"))
-    return bench.log(task, "stdout").decode()
+class TestRawExecContract(RawExecContract):
+    pass
 
 
 def test_off_unless_asked_for(tmp_path):
@@ -116,52 +71,6 @@ def test_work_dir_user_and_environment(tmp_path):
         assert "KEEP=3" in text and "AWS" not in text and "TOKEN" not in text
 
     play(tmp_path, story, denied_envvars=["TOKEN"])
-
-
-@pytest.mark.root
-def test_user_is_honoured_and_may_be_denied(tmp_path):
-    async def story(bench):
-        for parent in (tmp_path, *tmp_path.parents):
-            if str(parent).startswith("/tmp/"):
-                parent.chmod(parent.stat().st_mode | 0o055)
-        assert await output(bench, shell("id -un; id -gn"), user="nobody") == "nobody\nnogroup\n"
-        assert await output(bench, shell("id -u; id -g"), user="12345:54321") == "12345\n54321\n"
-        with pytest.raises(DriverError, match="denied_host_uids"):
-            await bench.driver.start(bench.task(shell("id"), user="daemon"))
-        with pytest.raises(DriverError, match="denied_host_gids"):
-            await bench.driver.start(bench.task(shell("id"), user="nobody:bin"))
-        with pytest.raises(DriverError, match="'nobody-knows' does not exist"):
-            await bench.driver.start(bench.task(shell("id"), user="nobody-knows"))
-
-    play(tmp_path, story, denied_host_uids="1-1", denied_host_gids="2")
-
-
-@pytest.mark.root
-def test_oom_score_and_cgroups(tmp_path):
-    async def story(bench):
-        machine, why = bench.supervisor.cgroups()
-        if why:
-            pytest.skip(why)
-        script = "cat /proc/self/oom_score_adj; cat /proc/self/cgroup"
-        text = await output(bench, shell(script, oom_score_adj=321))
-        assert text.startswith("321\n") and f"/{bench.supervisor.cgroup_parent}/" in text
-        if machine.version == 1:
-            own = Path(machine.roots["pids"]) / f"encamp-override-{os.getpid()}"
-            own.mkdir()
-            try:
-                text = await output(bench, shell(script, cgroup_v1_override={"pids": own.name}))
-                assert f"pids:/{own.name}\n" in text and bench.supervisor.cgroup_parent not in text
-                assert own.exists(), "a group that is not ours is never removed"
-                with pytest.raises(DriverError, match="not a cgroup"):
-                    await bench.driver.start(
-                        bench.task(shell("true", cgroup_v1_override={"pids": "nowhere"}))
-                    )
-                with pytest.raises(DriverError, match="'colours' is not mounted"):
-                    await bench.driver.start(bench.task(shell("true", cgroup_v1_override={"colours": "x"})))
-            finally:
-                own.rmdir()
-
-    play(tmp_path, story)
 
 
 def test_what_a_task_forks_dies_with_it(tmp_path):

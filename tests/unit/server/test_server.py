@@ -135,7 +135,6 @@ async def test_a_new_node_gets_the_system_jobs(kit: Kit) -> None:
     await kit.until("one on the new node", lambda: len(kit.live("everywhere")) == 2)
 
 
-@pytest.mark.slow
 async def test_a_failed_allocation_is_replaced_after_its_delay(kit: Kit) -> None:
     node = await kit.node()
     soon = ReschedulePolicy(delay_ns=5_000_000_000, delay_function="constant", max_delay_ns=0, unlimited=True)
@@ -265,7 +264,6 @@ async def test_ports_of_one_node_are_never_given_twice(kit: Kit) -> None:
     assert len(ports) == 80 == len(set(ports))
 
 
-@pytest.mark.slow
 async def test_a_killed_worker_is_replaced_and_its_evaluation_done(kit: Kit) -> None:
     await kit.node()
     await kit.run_and_settle(make_job("first"))
@@ -279,7 +277,6 @@ async def test_a_killed_worker_is_replaced_and_its_evaluation_done(kit: Kit) -> 
     assert evaluation.placed and pool.replaced == 1
 
 
-@pytest.mark.slow
 async def test_small_evaluations_travel_together_and_after_a_death_apart(kit: Kit) -> None:
     await kit.node()
     await kit.run_and_settle(make_job("first"))
@@ -305,7 +302,6 @@ async def test_small_evaluations_travel_together_and_after_a_death_apart(kit: Ki
     assert not mixed, "an evaluation that may have killed its worker travelled with others"
 
 
-@pytest.mark.slow
 async def test_workers_in_each_others_way_are_told_to_keep_apart() -> None:
     kit = await Kit(ServerConfig(data_dir=None, workers=2)).start()
     try:
@@ -336,7 +332,6 @@ async def test_workers_in_each_others_way_are_told_to_keep_apart() -> None:
         await kit.close()
 
 
-@pytest.mark.slow
 async def test_a_hanging_worker_is_killed_and_its_evaluation_done() -> None:
     kit = await Kit(ServerConfig(data_dir=None, hang_s=0.5)).start()
     try:

@@ -8,8 +8,8 @@ from hypothesis import strategies as st
 
 from daemon.template import envfile
 from daemon.template.faults import TemplateFault, Waits
-from daemon.template.render import NAMES, Options, read, render
-from tests.support.template_sources import Data
+from daemon.template.render import NAMES, Options, read
+from tests.support.template_sources import fault, made
 
 #: ten lines of YAML that stand for a billion values.
 _BILLION = "a0: &a0 [1]\n" + "".join(
@@ -20,16 +20,6 @@ _DOUBLED = (
     '{{ $a := sprig_list (sprig_repeat 1000 "a") }}{{ range loop 40 }}{{ $a = sprig_list $a $a }}{{ end }}'
 )
 _LARGE = '{{ $a := sprig_repeat 100000 "0123456789" }}'
-
-
-def made(text, **inputs):
-    return render(read(text, Options()), Data(inputs), Options())
-
-
-def fault(text):
-    with pytest.raises(TemplateFault) as caught:
-        made(text)
-    return caught.value
 
 
 def test_an_error_shows_the_line_and_points_at_the_place():

@@ -14,8 +14,7 @@ from cryptography.x509.verification import PolicyBuilder, Store
 
 from daemon.template import envfile
 from daemon.template.faults import TemplateFault
-from tests.support.template_sources import NOW
-from tests.unit.template.test_faults import fault, made
+from tests.support.template_sources import NOW, fault, made
 
 
 # ruff: noqa: E501

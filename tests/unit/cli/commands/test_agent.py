@@ -12,7 +12,7 @@ from daemon.cli.commands import agent as command
 from daemon.cli.commands.agent import overrides
 from daemon.config.settings import AgentConfig
 from daemon.model.errors import InvalidInput
-from tests.unit.cli.conftest import Encamp
+from tests.support.cli.scripted_agent import Encamp
 
 
 @pytest.fixture

@@ -29,9 +29,8 @@ from tests.support.cli.records import (
     make_stub,
     running,
 )
-from tests.support.cli.scripted_agent import ScriptedAgent
+from tests.support.cli.scripted_agent import Encamp, ScriptedAgent
 from tests.support.newer import newer
-from tests.unit.cli.conftest import Encamp
 
 JOB_FILE = """
 variable "count" {

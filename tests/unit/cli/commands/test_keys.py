@@ -13,8 +13,7 @@ from daemon.model.key import EnrolledKey, KeyRole
 from daemon.rpc.cluster_key import derive
 from daemon.rpc.keys import parse_keys, read_keys
 from daemon.rpc.transport.curve import operator_credentials, public_key
-from tests.support.cli.scripted_agent import ScriptedAgent
-from tests.unit.cli.conftest import Encamp
+from tests.support.cli.scripted_agent import Encamp, ScriptedAgent
 
 NAMES = ["cluster.key", "node.key", "operator.key"]
 

@@ -11,9 +11,8 @@ import pytest
 from daemon.api import catalog as api
 from daemon.model.errors import NotFound, PermissionDenied
 from daemon.model.node import DrainMetadata, DrainStrategy, Node
-from tests.support.cli.scripted_agent import ScriptedAgent
+from tests.support.cli.scripted_agent import Encamp, ScriptedAgent
 from tests.support.serverkit import make_node
-from tests.unit.cli.conftest import Encamp
 
 SEC = 10**9
 

@@ -26,8 +26,7 @@ from tests.support.cli.records import (
     make_stub,
     running,
 )
-from tests.support.cli.scripted_agent import ScriptedAgent
-from tests.unit.cli.conftest import Encamp
+from tests.support.cli.scripted_agent import Encamp, ScriptedAgent
 
 
 @pytest.fixture

@@ -18,9 +18,8 @@ from daemon.model.server import ServerHealth
 from daemon.rpc.stream import Stream
 from daemon.state.commands import JobRegister
 from daemon.state.state import State
-from tests.support.cli.scripted_agent import ScriptedAgent
+from tests.support.cli.scripted_agent import Encamp, ScriptedAgent
 from tests.support.state_factory import job
-from tests.unit.cli.conftest import Encamp
 
 IDS = ("0d3f1a90-3c1e-4f7e-9a51-6d2f5f0b1c11", "8a1f1a90-3c1e-4f7e-9a51-6d2f5f0b1c12")
 SERVERS = tuple(

@@ -12,8 +12,7 @@ from daemon.model.errors import NotFound
 from daemon.model.job import TaskGroup
 from daemon.model.service import Check, Health, Service, ServiceInstance
 from tests.support.cli.records import ALLOC, NODE, make_job, running
-from tests.support.cli.scripted_agent import ScriptedAgent
-from tests.unit.cli.conftest import Encamp
+from tests.support.cli.scripted_agent import Encamp, ScriptedAgent
 
 INSTANCE = ServiceInstance(
     id="one",

@@ -9,8 +9,8 @@ import pytest
 
 from daemon.cli.views.occupancy import occupancy
 from daemon.simulate.report import NodeUse
+from tests.support.cli.scripted_agent import Encamp
 from tests.support.simkit import FLEET
-from tests.unit.cli.conftest import Encamp
 
 JOB = """
 job "web" {

@@ -15,8 +15,7 @@ from daemon.cli import variable_file
 from daemon.model.errors import Conflict, DeadlineExceeded, InvalidInput, NotFound, Unavailable
 from daemon.model.server import ServerHealth
 from daemon.model.variable import RootKey, Variable, VariableLock, VariableStub
-from tests.support.cli.scripted_agent import ScriptedAgent
-from tests.unit.cli.conftest import Encamp
+from tests.support.cli.scripted_agent import Encamp, ScriptedAgent
 
 HELD = Variable(path="app/db", items={"user": "app", "pass-word": 'a"${b}'}, jobs=("web",), modify_index=7)
 

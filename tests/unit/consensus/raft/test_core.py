@@ -6,24 +6,11 @@ import pytest
 
 from daemon.consensus.port import Entry, EntryKind, HardState, Role, SnapshotMark
 from daemon.consensus.raft.core import RaftCore
-from daemon.consensus.raft.members import ChangeKind, MemberChange, members_of
+from daemon.consensus.raft.members import ChangeKind, members_of
 from daemon.consensus.raft.messages import Append, AppendResponse, Heartbeat, TimeoutNow, VoteRequest
 from daemon.consensus.raft.progress import ProgressState
 from daemon.model.errors import Conflict, InvalidInput, NotFound, NotLeader, PeerFault, Unavailable
-from tests.support.raft.table import Table
-
-
-def cluster(voters="abc", non_voters="", **options):
-    """A table whose server a leads, with everybody in step."""
-    table = Table(voters, non_voters, **options)
-    table.elect("a")
-    for _ in range(3):
-        table.heartbeat("a")
-    return table
-
-
-def change(kind, id_):
-    return MemberChange(kind=kind, id=id_)
+from tests.support.raft.table import change, cluster
 
 
 def test_three_servers_elect_and_write():

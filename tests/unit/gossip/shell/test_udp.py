@@ -4,11 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import base64
-import os
 import random
 import signal
 import socket
-import subprocess
 import time
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -32,7 +30,7 @@ from gossip.memory.transport import Fabric
 from gossip.shell.transport import StreamFailed, Transport
 from gossip.shell.udp import UdpTransport
 from gossip.wire.keyring import fingerprint
-from tests.support.socketkit import FAST, Process, at, config, living, status_of, until
+from tests.support.socketkit import FAST, Process, at, config, living, run_processes, status_of, until
 
 KEY, NEW = b"k" * 32, b"n" * 32
 
@@ -106,7 +104,6 @@ async def test_transports_keep_the_contract(pair: tuple[Transport, Transport]) -
 # ---- one loop
 
 
-@pytest.mark.slow
 async def test_twenty_members_see_each_other_and_a_leave(members: list[Gossip]) -> None:
     await start(members, *(config(number, keys=(KEY,)) for number in range(20)))
     everybody = {f"m{number}" for number in range(20)}
@@ -137,7 +134,6 @@ async def test_a_slow_reader_is_told_to_start_anew(members: list[Gossip]) -> Non
         await anext(feed)
 
 
-@pytest.mark.slow
 async def test_keys_rotate_under_load(members: list[Gossip], tmp_path: Path) -> None:
     path = tmp_path / "keys.json"
     await start(
@@ -254,7 +250,6 @@ async def test_joins_say_why_they_failed(members: list[Gossip]) -> None:
         members[0].user_event("e", b"x" * 600)
 
 
-@pytest.mark.slow
 async def test_a_restart_with_the_same_name_and_a_new_address(members: list[Gossip]) -> None:
     """Without a lasting id: refused until its former life is buried and its name free; then back."""
     await start(members, config(0), config(1), config(2))
@@ -271,7 +266,6 @@ async def test_a_restart_with_the_same_name_and_a_new_address(members: list[Goss
     assert host == "127.0.1.77"
 
 
-@pytest.mark.slow
 async def test_a_snapshot_brings_a_member_back_by_itself(members: list[Gossip], tmp_path: Path) -> None:
     path = str(tmp_path / "snapshot")
     await start(members, config(0), config(1, snapshot_path=path))
@@ -303,18 +297,6 @@ async def test_members_meet_in_memory_too(members: list[Gossip]) -> None:
 # ---- processes
 
 
-def run_processes(count: int, port: int, prefix: tuple[str, ...] = ()) -> list[Process]:
-    """Members p0, p1 ... that join through the first one."""
-    return [
-        Process(
-            *("--name", f"p{number}", "--bind", f"127.0.2.{number + 1}:{port}", "--preset", "local"),
-            *("--join", f"127.0.2.1:{port}"),
-            prefix=prefix,
-        )
-        for number in range(count)
-    ]
-
-
 def free_port() -> int:
     """A port that is free on the first process's address now."""
     with socket.socket() as probe:
@@ -322,7 +304,6 @@ def free_port() -> int:
         return int(probe.getsockname()[1])
 
 
-@pytest.mark.slow
 async def test_killed_and_paused_processes(members: list[Gossip]) -> None:
     """kill -9 is seen as a failure; SIGSTOP for 20 s buries the sleeper only, and it comes back; SIGTERM leaves."""
     processes = run_processes(5, free_port())
@@ -358,51 +339,6 @@ async def test_killed_and_paused_processes(members: list[Gossip]) -> None:
         processes[2].signal(signal.SIGTERM)
         assert await asyncio.to_thread(processes[2].wait, 10.0) == 0
         await until(lambda: all(p.has(event="left", member="p2") for p in (processes[0], processes[1])), 10.0)
-    finally:
-        for process in processes:
-            process.close()
-
-
-@pytest.fixture
-def namespace() -> object:
-    if os.geteuid() != 0:
-        pytest.skip("needs to be root")
-    name = f"gossip-{os.getpid()}-{random.randrange(1 << 20)}"
-    subprocess.run(["ip", "netns", "add", name], check=True)
-    try:
-        subprocess.run(["ip", "-n", name, "link", "set", "lo", "up"], check=True)
-        yield name
-    finally:
-        subprocess.run(["ip", "netns", "del", name], check=True)
-
-
-@pytest.mark.root
-@pytest.mark.slow
-@pytest.mark.parametrize("blocked", ["udp", pytest.param("tcp", marks=pytest.mark.long)])
-async def test_a_firewall_blocks_one_protocol(namespace: str, blocked: str) -> None:
-    """Packets or streams to one member are dropped by the kernel for 10 s; nobody is buried."""
-    inside = ("ip", "netns", "exec", namespace)
-    processes = run_processes(4, 17946, inside)
-    try:
-        everybody = [f"p{number}" for number in range(4)]
-
-        def joined() -> bool:
-            return all(
-                process.has(event="join", member=name)
-                for number, process in enumerate(processes)
-                for name in everybody
-                if name != f"p{number}"
-            )
-
-        await until(joined, 20.0)
-        rule = ["INPUT", "-p", blocked, "-d", "127.0.2.2", "--dport", "17946", "-j", "DROP"]
-        subprocess.run([*inside, "iptables", "-A", *rule], check=True)
-        started = time.monotonic()
-        await until(lambda: time.monotonic() - started > 10.0, 15.0)
-        for process in processes:
-            for name in everybody:
-                assert not process.has(event="failed", member=name)
-        subprocess.run([*inside, "iptables", "-D", *rule], check=True)
     finally:
         for process in processes:
             process.close()

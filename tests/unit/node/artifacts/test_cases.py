@@ -16,24 +16,10 @@ from daemon.fetch.compression import zstd
 from daemon.model.artifact import Artifact
 from daemon.node.runner.hooks.artifacts import ArtifactTrouble
 from plugins.driver import Capabilities
-from tests.support.artifactkit import a_node, mode_of, tarball
+from tests.support.artifactkit import a_node, mode_of, node, tarball, web
 from tests.support.webkit import Answer, Web, git_server, repository, serving
 
-is_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root may change owners")
-
-
-@pytest.fixture
-def web():
-    with serving(
-        Web({"/app.txt": b"hello", "/app.tgz": tarball(("bin/run", b"run"), ("etc/conf", b"x"))})
-    ) as web:
-        yield web
-
-
-@pytest.fixture
-def node(tmp_path):
-    with a_node(tmp_path) as node:
-        yield node
+__all__ = ["node", "web"]
 
 
 @pytest.fixture
@@ -253,15 +239,6 @@ async def test_mode_dir_refuses_a_single_file(place, web):
     )
     await place.fetch(Artifact(source=f"{web.url}/app.tgz", mode="dir"))
     assert "bin/run" in place.names()
-
-
-@is_root
-async def test_with_chown_everything_belongs_to_the_user_of_the_task(node, web):
-    place = node.place(user="nobody")
-    await place.fetch(Artifact(source=f"{web.url}/app.tgz", destination="local/app", chown=True))
-    nobody = (place.task / "local").stat().st_uid
-    found = [place.task / "local/app", *(place.task / "local/app").rglob("*")]
-    assert len(found) == 5 and {path.stat().st_uid for path in found} == {nobody} != {0}
 
 
 async def test_what_a_task_has_is_not_fetched_again_and_a_new_allocation_fetches_all(node, place, web):

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import errno
 import os
-import pwd
 import stat
 from pathlib import Path
 
@@ -19,17 +18,12 @@ from daemon.node.disk.payload import write_payload
 from daemon.node.disk.prepare import TaskDirs, explain, move_sticky, prepare, remove, tear_down
 from daemon.node.disk.volumes import show, volume_mounts
 from daemon.node.env.interpolate import Interpolator, NodeFacts
-from plugins import mounts
 from plugins.driver import Capabilities, DriverError, Mount
+from tests.support.allocdirs import layout
+
+__all__ = ["layout"]
 
 PLAIN = Interpolator({}, NodeFacts(id="n", name="n"))
-
-
-@pytest.fixture
-def layout(data_dir):
-    found = AllocLayout(data_dir, "alloc-id")
-    yield found
-    mounts.unmount_below(found.root)
 
 
 def mode(path: Path) -> int:
@@ -45,27 +39,6 @@ def test_the_directories_and_their_modes(layout):
     assert mode(layout.task("web") / "private") == 0o700
     assert mode(layout.secrets("web")) == 0o700
     assert mode(layout.secrets("image")) == 0o777
-
-
-@pytest.mark.root
-def test_secrets_are_in_memory_and_gone_at_the_end(layout):
-    prepare(layout, (TaskDirs(name="web"),))
-    secrets = layout.secrets("web")
-    assert mounts.mounts_below(layout.root) == [secrets]
-    (secrets / "token").write_text("secret")
-    tear_down(layout)
-    assert mounts.mounts_below(layout.root) == []
-    assert list(secrets.iterdir()) == []
-
-
-@pytest.mark.root
-def test_a_tasks_user_owns_its_directories(layout):
-    prepare(layout, (TaskDirs(name="web", user="nobody"),))
-    uid = pwd.getpwnam("nobody").pw_uid
-    assert layout.secrets("web").stat().st_uid == uid
-    assert layout.local("web").stat().st_uid == uid
-    with pytest.raises(LookupError, match="no-such-user"):
-        prepare(layout, (TaskDirs(name="other", user="no-such-user"),))
 
 
 def test_what_is_in_the_way_is_not_followed(layout, tmp_path):
@@ -89,25 +62,6 @@ def test_what_is_in_the_way_is_not_followed(layout, tmp_path):
 )
 def test_failures_are_explained(layout, error, words):
     assert words in explain(error, layout)
-
-
-@pytest.mark.root
-def test_removal_never_reaches_into_a_mounted_volume(layout, tmp_path):
-    volume = tmp_path / "volume"
-    volume.mkdir()
-    (volume / "precious").write_text("x")
-    prepare(layout, (TaskDirs(name="web"),))
-    wanted = (Mount(host_path=str(volume), task_path="/srv/data", read_only=True),)
-    for _ in range(2):
-        assert show(wanted, layout.task("web"), Capabilities(), "raw_exec") == ()
-    target = layout.task("web") / "srv" / "data"
-    assert (target / "precious").read_text() == "x"
-    with pytest.raises(OSError) as caught:
-        (target / "new").write_text("x")
-    assert caught.value.errno == errno.EROFS
-    remove(layout)
-    assert not layout.root.exists()
-    assert (volume / "precious").read_text() == "x"
 
 
 def test_a_writable_volume_is_a_link_and_removal_leaves_it(layout, tmp_path):

@@ -15,28 +15,12 @@ from daemon.model.policies import EphemeralDisk
 from daemon.node import migration
 from daemon.node.disk import transfer
 from daemon.node.disk.layout import AllocLayout
-from plugins import alloc_user
+from tests.support.allocdirs import copied, old
 from tests.support.nodekit import Server, make_agent, make_job, running, until
 
+__all__ = ["old"]
+
 MIGRATING = make_job(ephemeral_disk=EphemeralDisk(migrate=True))
-
-
-@pytest.fixture
-def old(tmp_path):
-    layout = AllocLayout(tmp_path / "there", "old")
-    for folder in (layout.data, layout.logs, layout.local("web"), layout.secrets("web")):
-        folder.mkdir(parents=True)
-        (folder / "file").write_text(folder.name)
-    return layout
-
-
-def copied(old, directory, uids=()):
-    new, start = AllocLayout(directory, "new"), Position()
-    while start is not None:
-        page = transfer.read_page(old, ("web", "gone"), start)
-        transfer.write_page(new, page, list(uids))
-        start = page.next
-    return new
 
 
 def tree(top):
@@ -102,18 +86,6 @@ def test_no_page_writes_outside_of_its_directory(tmp_path, path, mode):
     with pytest.raises((OSError, ValueError)):
         transfer.write_page(AllocLayout(tmp_path, "new"), page, [])
     assert os.listdir(tmp_path) == ["new"]
-
-
-@pytest.mark.root
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root gives files away")
-def test_files_of_the_allocations_own_user_get_one_that_is_free_on_the_new_node(old, tmp_path):
-    (tmp_path / "neighbour").mkdir()
-    for path in (old.root, tmp_path / "neighbour", old.data / "file"):
-        os.chown(path, 79001, 79001)
-    os.chown(old.local("web") / "file", 999, 999)
-    new = copied(old, tmp_path, [range(79001, 79003)])
-    assert (new.data / "file").stat().st_uid == alloc_user.own_user(new.root, []) == 79002
-    assert (new.local("web") / "file").stat().st_uid == 999
 
 
 class Passing(Server):

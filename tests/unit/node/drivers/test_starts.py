@@ -49,7 +49,6 @@ CHILD = """
 """
 
 
-@pytest.mark.slow
 def test_a_start_that_ends_the_agent_is_given_up_and_the_rest_runs(tmp_path):
     ends = []
     for _ in range(4):

@@ -5,11 +5,10 @@ from __future__ import annotations
 import base64
 import errno
 import random
-from contextlib import asynccontextmanager
 
 import pytest
 
-from daemon.model.policies import SECOND, RestartPolicy
+from daemon.model.policies import SECOND
 from daemon.model.service import Service, ServiceInstance
 from daemon.model.tasks import STDERR
 from daemon.model.template import Identity, Secret
@@ -22,30 +21,9 @@ from daemon.node.templates import files
 from daemon.node.templates.delivered import black_out
 from daemon.node.templates.render import _missing
 from tests.support.nodekit import make_job, make_task, running, until
-from tests.unit.node.runner.hooks.test_templates import VARIABLE, Sources, events, template
+from tests.support.templatekit import NEVER, VARIABLE, events, restarts, sources, started, template
 
 OTHER = '{{ with nomadVar "other" }}{{ .word }}{{ end }}'
-NEVER = RestartPolicy(attempts=0, interval_ns=SECOND, delay_ns=0, mode="fail")
-
-
-def sources(word="one"):
-    server = Sources()
-    server.write("nomad/jobs/job", word=word)
-    server.write("other", word="first")
-    return server
-
-
-@asynccontextmanager
-async def started(tmp_path, server, *templates, **task):
-    async with running(tmp_path, server) as agent:
-        alloc = server.place(make_job(make_task(templates=templates, **task), restart_policy=NEVER))
-        await server.status(alloc, "running")
-        yield agent, alloc, agent.config.alloc_path / alloc / "web"
-
-
-def restarts(server, alloc):
-    """How often it has started again."""
-    return len(events(server, alloc, "Started")) - 1
 
 
 async def test_a_value_that_breaks_a_file_of_variables_does_not_end_the_task(tmp_path):

@@ -8,7 +8,7 @@ import pytest
 
 from plugins.hosts.driver import HostedDriver, hosted_driver
 from plugins.hosts.hosts import Hosts
-from tests.unit.plugins import test_raw_exec
+from tests.support.contracts import RawExecContract
 
 
 @pytest.fixture(scope="class")
@@ -22,5 +22,5 @@ def plain(request, tmp_path_factory):
 
 
 @pytest.mark.usefixtures("plain")
-class TestHostedContract(test_raw_exec.TestRawExecContract):
+class TestHostedContract(RawExecContract):
     driver_class = HostedDriver

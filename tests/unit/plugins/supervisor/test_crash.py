@@ -42,8 +42,6 @@ from tests.support.supervisorkit import (
     witness_of,
 )
 
-pytestmark = pytest.mark.slow
-
 ROOT_DIR = str(ROOT)
 #: writes numbered lines as fast as it can, in big and small writes.
 WRITER = """

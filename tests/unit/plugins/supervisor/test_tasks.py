@@ -6,7 +6,6 @@ import asyncio
 import os
 import resource
 import signal
-import socket
 import subprocess
 import sys
 import threading
@@ -23,7 +22,7 @@ from plugins.supervisor import launch, protocol
 from plugins.supervisor.client import SupervisorClient
 from plugins.supervisor.kernel import open_process, read_stat
 from plugins.supervisor.streams import run_command
-from plugins.supervisor.types import CommandSpec, LogTarget, StartFailed, key_of
+from plugins.supervisor.types import CommandSpec, LogTarget, StartFailed
 from tests.support.supervisorkit import (
     cgroups_of,
     descriptors,
@@ -35,8 +34,6 @@ from tests.support.supervisorkit import (
     supervised,
     witness_of,
 )
-
-pytestmark = pytest.mark.slow  # real processes
 
 
 async def test_small_and_alone(tmp_path):
@@ -145,23 +142,6 @@ async def test_big_environment(tmp_path):
         )
         assert (await client.wait("w")).successful
         assert int(log_of(tmp_path, "w").split()[1]) > 500_000
-
-
-@pytest.mark.root
-async def test_user_and_groups(tmp_path):
-    async with supervised(tmp_path) as client:
-        await client.start(
-            spec_of(
-                tmp_path,
-                "w",
-                "id -u; id -g; id -G; echo again > /dev/stdout",
-                uid=65534,
-                gid=65534,
-                groups=[65534, 33],
-            )
-        )
-        assert (await client.wait("w")).successful
-        assert log_of(tmp_path, "w").split(b"\n")[:4] == [b"65534", b"65534", b"65534 33", b"again"]
 
 
 async def test_open_files_follow_the_agent(tmp_path, monkeypatch):
@@ -460,64 +440,11 @@ async def test_logs_may_vanish_or_be_disabled(tmp_path):
         assert os.listdir(tmp_path / "logs") == []
 
 
-async def test_full_disk_blocks_the_writer_and_loses_nothing(tmp_path):
-    """A small tmpfs stands for a full disk."""
-    if os.geteuid() != 0:
-        pytest.skip("needs to mount")
-    (tmp_path / "logs").mkdir()
-    mounted = await asyncio.to_thread(
-        subprocess.run,
-        ["mount", "-t", "tmpfs", "-o", "size=200k", "tmpfs", str(tmp_path / "logs")],
-        check=False,
-    )
-    if mounted.returncode:
-        pytest.skip("cannot mount a tmpfs here")
-    try:
-        async with supervised(tmp_path) as client:
-            filler = tmp_path / "logs/filler"
-            with open(filler, "wb") as file:
-                file.write(b"x" * 150_000)
-            await client.start(spec_of(tmp_path, "w", "seq 100000; echo end"))
-            await asyncio.sleep(0.5)
-            size = len(log_of(tmp_path, "w"))
-            assert size < 100_000
-            subprocess.run(["mount", "-o", "remount,size=4m", str(tmp_path / "logs")], check=True)
-            await eventually(lambda: log_of(tmp_path, "w").endswith(b"end\n"), "it goes on")
-            assert log_of(tmp_path, "w") == b"".join(b"%d\n" % n for n in range(1, 100001)) + b"end\n"
-    finally:
-        subprocess.run(["umount", str(tmp_path / "logs")], check=True)
-
-
 async def test_wrong_identity_is_never_signalled(tmp_path):
     assert open_process(os.getpid(), read_stat(os.getpid()).start + 1) is None
     fd = open_process(os.getpid(), read_stat(os.getpid()).start)
     assert fd is not None
     os.close(fd)
-
-
-async def test_other_users_are_refused(tmp_path):
-    if os.geteuid() != 0 or not os.path.exists("/usr/bin/python3"):
-        pytest.skip("needs root to become somebody else")
-    async with supervised(tmp_path) as client:
-        os.chmod(tmp_path / "sup", 0o777)
-        os.chmod(tmp_path / "sup/supervisor.sock", 0o777)
-        path = str(tmp_path / "sup/supervisor.sock")
-        for parent in (tmp_path, tmp_path.parent, tmp_path.parent.parent):
-            os.chmod(parent, os.stat(parent).st_mode | 0o055)
-        code = (
-            "import socket,sys; s=socket.socket(socket.AF_UNIX,socket.SOCK_SEQPACKET); s.connect(sys.argv[1]);"
-            's.settimeout(5); s.send(b\'{"n":1,"op":"list"}\'); print(len(s.recv(1000)))'
-        )
-        done = await asyncio.to_thread(
-            subprocess.run,
-            ["/usr/bin/python3", "-c", code, path],
-            user=65534,
-            capture_output=True,
-            check=False,
-            timeout=20,
-        )
-        assert done.stdout.strip() in (b"0", b""), done
-        assert socket and key_of("x") and await client.list() == []
 
 
 async def test_errors_reach_the_caller(tmp_path):

@@ -6,8 +6,6 @@ import subprocess
 import sys
 import textwrap
 
-import pytest
-
 from tests import ROOT
 
 CHILD = """
@@ -64,7 +62,6 @@ CHILD = """
 """
 
 
-@pytest.mark.slow
 def test_idle_connections_do_not_end_the_process():
     done = subprocess.run(
         [sys.executable, "-c", textwrap.dedent(CHILD)],

@@ -147,7 +147,6 @@ async def test_a_removed_server_stays_outside(network: Network) -> None:
         await leader.call(api.SERVER_REGISTER, request)
 
 
-@pytest.mark.slow
 async def test_workers_of_those_who_follow_evaluate_for_the_leader(network: Network) -> None:
     hosts = await network.three()
     leader = await network.leader()

@@ -17,8 +17,6 @@ from daemon.model.errors import Conflict, EncampError, InvalidInput, Unavailable
 from tests.support.clusterkit import Host, Network, until
 from tests.support.serverkit import make_job
 
-pytestmark = pytest.mark.slow
-
 QUICK = AutopilotConfig(server_stabilization_time_ns=NS_PER_S // 2, replaced_server_threshold_ns=NS_PER_S)
 
 

@@ -15,10 +15,11 @@ from daemon.model.enums import ClientStatus
 from daemon.model.errors import InvalidInput, NotFound
 from daemon.model.levels import ATTRIBUTE, LEVEL
 from daemon.model.policies import DisconnectStrategy
-from daemon.model.service import Health, Service, ServiceInstance
+from daemon.model.service import Health, Service
 from daemon.server.config import ServerConfig
 from daemon.state.state import State
 from tests.support.serverkit import Kit, make_job, make_node
+from tests.support.servicekit import instance, new_node, offer
 
 
 @pytest.fixture
@@ -26,27 +27,6 @@ async def kit():
     kit = await Kit(ServerConfig(data_dir=None)).start()
     yield kit
     await kit.close()
-
-
-def instance(alloc, name="web", port=80, **facts):
-    return ServiceInstance(
-        id=f"{alloc.id}-{name}-{port}", service_name=name, address="10.0.0.1", port=port, **facts
-    )
-
-
-async def new_node(kit):
-    """Older agents get no jobs with services."""
-    return await kit.node(attributes={**make_node().attributes, ATTRIBUTE: str(LEVEL)})
-
-
-async def offer(kit, node, alloc, *instances, status=ClientStatus.RUNNING):
-    request = api.NodeUpdateAllocRequest(
-        node_id=node.id,
-        secret_id=node.secret_id,
-        updates=(replace(alloc, client_status=status),),
-        services={alloc.id: instances},
-    )
-    await kit.call(api.NODE_UPDATE_ALLOC, request)
 
 
 async def named(kit, name="web", **facts):

@@ -22,6 +22,7 @@ from daemon.server.config import ServerConfig, ServerPorts
 from daemon.server.launches.controller import LaunchController
 from daemon.server.launches.periodic import due, next_ns
 from daemon.server.server import Server
+from tests.support.launchkit import children, cron
 from tests.support.serverkit import Kit, make_job
 
 NOON = int(datetime(2026, 6, 1, 12, 0, 30, tzinfo=UTC).timestamp())
@@ -54,16 +55,6 @@ async def timed(wall: Wall) -> AsyncIterator[Kit]:
     kit = await timed_kit(wall)
     yield kit
     await kit.close()
-
-
-def cron(id_: str = "cron", spec: str = "* * * * *", **changes: object) -> Job:
-    config = PeriodicConfig(specs=(spec,), **changes)  # type: ignore[arg-type]
-    return make_job(id_, type=JobType.BATCH, periodic=config)
-
-
-def children(kit: Kit, parent: str) -> list[Job]:
-    found = kit.server.context.state.jobs_from(children=True)
-    return [job for _, job, _ in found if job.parent_id == parent]
 
 
 def runs(kit: Kit, parent: str = "cron") -> list[tuple[str, str]]:

@@ -17,8 +17,8 @@ from daemon.model.scheduler_config import SchedulerConfig
 from daemon.server.config import ServerConfig, ServerPorts
 from daemon.server.server import Server
 from daemon.state.state import State
+from tests.support.launchkit import Time
 from tests.support.serverkit import Kit, make_job
-from tests.unit.server.wall_time.test_clock_jumps import Time
 
 NODES = 10
 

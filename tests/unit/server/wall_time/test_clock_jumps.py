@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import AsyncIterator
 from pathlib import Path
 
@@ -14,30 +13,14 @@ from daemon.model.base import NS_PER_S
 from daemon.model.enums import ClientStatus, DeploymentStatus, JobType
 from daemon.model.job import Job
 from daemon.model.policies import ReschedulePolicy, UpdateStrategy
-from daemon.server.clock import TICK_S, Clock
+from daemon.server.clock import TICK_S
 from daemon.server.config import ServerConfig, ServerPorts
 from daemon.server.server import Server
+from tests.support.launchkit import Time, children, cron
 from tests.support.serverkit import Kit, make_job
-from tests.unit.server.launches.test_controller import children, cron
 
 HOUR_S = 3600
 DAY_S = 24 * HOUR_S
-
-
-class Time:
-    """This machine's clocks, and what they were set by."""
-
-    def __init__(self) -> None:
-        #: the wall clock is wrong by so much.
-        self.ahead_s = 0.0
-        #: that has gone by besides.
-        self.passed_s = 0.0
-
-    def wall_s(self) -> float:
-        return time.time() + self.passed_s + self.ahead_s
-
-    def clock(self) -> Clock:
-        return Clock(lambda: int(self.wall_s() * NS_PER_S), lambda: time.monotonic() + self.passed_s)
 
 
 class Host:

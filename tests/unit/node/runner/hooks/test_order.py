@@ -16,9 +16,8 @@ from daemon.node.templates.files import parts_of
 from plugins.exec_driver.etc import LIVE
 from plugins.exec_driver.root import HIDDEN, SYSTEM_DIRS
 from tests.support.nodekit import make_job, make_task, running, until
+from tests.support.templatekit import VARIABLE, restarts, sources, started, template
 from tests.support.webkit import Web, serving
-from tests.unit.node.runner.hooks.test_templates import VARIABLE, template
-from tests.unit.node.templates.test_changes import restarts, sources, started
 
 
 async def test_the_payload_comes_first_then_artifacts_then_templates(tmp_path):

@@ -8,67 +8,14 @@ from contextlib import asynccontextmanager
 import pytest
 from msgspec.structs import replace
 
-from daemon.aio.signal import Signal
-from daemon.api.templates import Found, SourceKind, SourcesResponse, TokensResponse, TurnResponse
 from daemon.model.errors import InvalidInput
 from daemon.model.policies import SECOND, RestartPolicy
 from daemon.model.service import Health, ServiceInstance
-from daemon.model.template import ChangeScript, Identity, Quiet, Template
-from daemon.model.variable import Variable
+from daemon.model.template import ChangeScript, Identity, Template
 from daemon.node.disk.layout import AllocLayout
 from daemon.node.templates.files import parts_of
-from tests.support.nodekit import Server, make_job, make_task, running, until
-
-SOON = Quiet(min_ns=SECOND // 50, max_ns=SECOND)
-
-
-class Sources(Server):
-    """Answers what templates ask for, from two dicts."""
-
-    def __init__(self):
-        super().__init__()
-        self.variables = {}
-        self.instances = {}
-        self.changed = Signal()
-        self.asked = []
-        self.signed = 0
-        self.turn = True
-
-    def write(self, path, **items):
-        self.variables[path] = items
-        self.changed.notify()
-
-    async def on_Node_ReadSources(self, request):
-        self.asked.append(request.wants)
-        while all(want.known_index >= self.changed.value for want in request.wants):
-            await self.changed.wait_past(self.changed.value)
-        return SourcesResponse(found=tuple(map(self.found, range(len(request.wants)), request.wants)))
-
-    async def on_Node_SignIdentities(self, request):
-        self.signed += 1
-        return TokensResponse(tokens={name: f"{name}-token-{self.signed}" for name in ("default", "vault")})
-
-    async def on_Node_TakeTurn(self, request):
-        return TurnResponse(may_restart=self.turn)
-
-    def found(self, at, want):
-        index = self.changed.value
-        if want.kind == SourceKind.SERVICE:
-            return Found(at=at, index=index, instances=self.instances.get(want.name, ()))
-        rows = [path for path in self.variables if path == want.name]
-        return Found(
-            at=at,
-            index=index,
-            variables=tuple(Variable(path=path, items=self.variables[path]) for path in rows),
-        )
-
-
-def template(data, destination="local/file", **facts):
-    facts = {"splay_ns": 0, "wait": SOON, **facts}
-    return Template(data=data, destination=destination, **facts)
-
-
-VARIABLE = '{{ with nomadVar "nomad/jobs/job" }}{{ .word }}{{ end }}'
+from tests.support.nodekit import make_job, make_task, running, until
+from tests.support.templatekit import VARIABLE, Sources, events, template
 
 
 @asynccontextmanager
@@ -78,11 +25,6 @@ async def placed(tmp_path, *templates, server=None, **group):
         alloc = server.place(make_job(make_task(templates=templates), **group))
         folder = agent.config.alloc_path / alloc / "web"
         yield server, agent, alloc, folder
-
-
-def events(server, alloc, kind="Template"):
-    state = server.allocs[alloc].task_states.get("web")
-    return [event.display_message for event in state.events if event.type == kind] if state else []
 
 
 async def test_a_task_waits_until_all_that_its_templates_need_is_there_and_says_for_what(

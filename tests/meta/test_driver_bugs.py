@@ -10,9 +10,7 @@ from plugins.driver import DriverError, ExitResult, TaskHandle, TaskNotFound, Ta
 from plugins.kit import DriverContract
 from plugins.mock_driver.config import MockConfig
 from plugins.mock_driver.driver import MockDriver
-from tests.unit.plugins.test_mock_driver import TestMockContract as _MockContract
-
-pytestmark = pytest.mark.slow  # real processes
+from tests.support.contracts import MockContract
 
 
 class Forgetful(MockDriver):
@@ -76,7 +74,7 @@ class Sharp(MockDriver):
     ],
 )
 def test_a_broken_driver_fails(tmp_path, driver, test):
-    class Contract(_MockContract):
+    class Contract(MockContract):
         driver_class = driver
         deadline_s = 2.0
 
