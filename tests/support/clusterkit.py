@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from pathlib import Path
@@ -19,10 +18,13 @@ from daemon.model.base import decode, encode
 from daemon.model.errors import DeadlineExceeded, EncampError, Unavailable
 from daemon.rpc.dispatch import Caller, Dispatcher
 from daemon.rpc.stream import Stream
-from daemon.server.config import ClusterConfig, ServerConfig, ServerPorts
+from daemon.server.config import ClusterConfig, ServerConfig
 from daemon.server.server import Server
 from daemon.server.variables.sealing import KEY_BYTES, WrappingKeys
 from daemon.state.commands.base import SCHEMA
+from tests.support.local_workers import LocalWorkers
+from tests.support.serverkit import server_ports
+from tests.support.virtual_time import monotonic
 
 
 class Host:
@@ -58,9 +60,10 @@ class Host:
         wire = MemoryWire(self)
         store = self.store if self.config.data_dir is None else None
         keys = self.network.wrapping_keys
-        return Server(
-            self.config, ServerPorts(store=store, wire=wire, connect=self._connect, wrapping_keys=keys)
+        ports = server_ports(
+            store=store, wire=wire, connect=self._connect, wrapping_keys=keys, workers=self.network.workers
         )
+        return Server(self.config, ports)
 
     def _connect(self, address: str, back: Dispatcher) -> Any:
         return MemoryConnection(self, address)
@@ -107,6 +110,7 @@ class Network:
     def __init__(self) -> None:
         self.wrapping_keys = WrappingKeys((b"w" * KEY_BYTES,))
         self.hosts: dict[str, Host] = {}
+        self.workers: Any = LocalWorkers
         #: links that let nothing through: (from, to).
         self.cut: set[tuple[str, str]] = set()
 
@@ -228,8 +232,8 @@ class MemoryConnection:
 
 
 async def until(what: str, condition: Callable[[], Any], limit_s: float = 30.0) -> Any:
-    end = time.monotonic() + limit_s
+    end = monotonic() + limit_s
     while not (found := condition()):
-        assert time.monotonic() < end, f"waited {limit_s:g} s for {what}"
+        assert monotonic() < end, f"waited {limit_s:g} s for {what}"
         await asyncio.sleep(0.01)
     return found

@@ -2,18 +2,17 @@
 
 from __future__ import annotations
 
-import time
-
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import JobType
 from daemon.model.job import Job
 from daemon.model.policies import PeriodicConfig
 from daemon.server.clock import Clock
 from tests.support.serverkit import Kit, make_job
+from tests.support.virtual_time import monotonic, time_ns
 
 
 class Time:
-    """This machine's clocks, and what they were set by."""
+    """The clocks of the running loop, and what they were set by."""
 
     def __init__(self) -> None:
         #: the wall clock is wrong by so much.
@@ -22,10 +21,10 @@ class Time:
         self.passed_s = 0.0
 
     def wall_s(self) -> float:
-        return time.time() + self.passed_s + self.ahead_s
+        return time_ns() / 1e9 + self.passed_s + self.ahead_s
 
     def clock(self) -> Clock:
-        return Clock(lambda: int(self.wall_s() * NS_PER_S), lambda: time.monotonic() + self.passed_s)
+        return Clock(lambda: int(self.wall_s() * NS_PER_S), lambda: monotonic() + self.passed_s)
 
 
 def cron(id_: str = "cron", spec: str = "* * * * *", **changes: object) -> Job:

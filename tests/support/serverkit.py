@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Callable
 from typing import Any, TypeVar
 
@@ -20,18 +19,31 @@ from daemon.model.policies import EphemeralDisk, LogRotation
 from daemon.model.resources import Resources
 from daemon.model.tasks import EventType, TaskEvent, TaskState
 from daemon.rpc.dispatch import Caller, Dispatcher
-from daemon.server.config import ServerConfig
+from daemon.server.clock import Clock
+from daemon.server.config import ServerConfig, ServerPorts
 from daemon.server.server import Server
+from tests.support.local_workers import LocalWorkers
+from tests.support.virtual_time import is_virtual, monotonic, time_ns
 
 Q = TypeVar("Q")
 A = TypeVar("A")
 
 
+def server_ports(**ports: Any) -> ServerPorts:
+    """Ports with the clock of the running loop and workers in this process, unless others are given."""
+    clock = Clock(time_ns, monotonic) if is_virtual() else Clock()
+    return ServerPorts(**{"clock": clock, "workers": LocalWorkers, **ports})
+
+
 class Kit:
     """Server, dispatcher and short words for what tests do all the time."""
 
-    def __init__(self, config: ServerConfig | None = None) -> None:
-        self.server = Server(config or ServerConfig(data_dir=None))
+    def __init__(self, config: ServerConfig | None = None, **ports: Any) -> None:
+        config = config or ServerConfig(data_dir=None)
+        if not is_virtual():
+            # made-up nodes send no heartbeats, and must not expire on a busy machine
+            config = msgspec.structs.replace(config, heartbeat_expiry_s=600.0)
+        self.server = Server(config, server_ports(**ports))
         self.dispatcher = Dispatcher()
         self.nodes: dict[str, Node] = {}
 
@@ -45,13 +57,13 @@ class Kit:
     async def until(self, what: str, read: Callable[[], Any], limit_s: float = 20.0) -> Any:
         """Wait for a true value of `read`, on the state's own changes."""
         signal = self.server.context.index_signal
-        end = time.monotonic() + limit_s
+        end = monotonic() + limit_s
         while True:
             seen = signal.value
             value = read()
             if value:
                 return value
-            assert time.monotonic() < end, f"waited {limit_s:g} s for {what}"
+            assert monotonic() < end, f"waited {limit_s:g} s for {what}"
             await signal.wait_past(seen, 0.1)
 
     # ---- nodes ----
@@ -71,7 +83,7 @@ class Kit:
                      exit_code: int = 0, event: TaskEvent | None = None,
                      ahead_s: float = 0.0, is_old: bool = False, state: TaskState | None = None) -> None:  # fmt: skip
         """What a node would report of an allocation, whose clock is so much ahead; `is_old`: it does not say so."""
-        now = time.time_ns() + int(ahead_s * 10**9)
+        now = time_ns() + int(ahead_s * 10**9)
         ended = status in (ClientStatus.COMPLETE, ClientStatus.FAILED)
         terminated = TaskEvent(type=EventType.TERMINATED, time_ns=now, exit_code=exit_code,
                                display_message=f"Exit Code: {exit_code}")  # fmt: skip

@@ -1,4 +1,4 @@
-"""Fixtures of the server tests."""
+"""Server tests run in virtual time, but for those with the marker `real_time`."""
 
 from __future__ import annotations
 
@@ -6,13 +6,16 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from daemon.server.config import ServerConfig
 from tests.support.serverkit import Kit
+from tests.support.virtual_time import loop_factories
+
+
+def pytest_asyncio_loop_factories(item):
+    return loop_factories(item)
 
 
 @pytest.fixture
 async def kit() -> AsyncIterator[Kit]:
-    # the nodes of these tests send no heartbeats, and must not expire on a busy machine
-    kit = await Kit(ServerConfig(data_dir=None, heartbeat_expiry_s=600.0)).start()
+    kit = await Kit().start()
     yield kit
     await kit.close()

@@ -5,8 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import signal
-import time
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
 from pathlib import Path
 
 import msgspec
@@ -15,6 +14,7 @@ import pytest
 from daemon.api import catalog as api
 from daemon.evaluation.messages import Work
 from daemon.evaluation.pool import WorkerHandle
+from daemon.evaluation.workers import WorkerProcesses
 from daemon.model.base import decode
 from daemon.model.enums import ClientStatus, DesiredStatus, EvalStatus, JobType, NodeStatus
 from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied
@@ -25,6 +25,7 @@ from daemon.server.config import ServerConfig
 from daemon.server.gc.rules import Ages
 from daemon.state.state import State
 from tests.support.serverkit import Kit, cancelled, make_job
+from tests.support.virtual_time import monotonic
 
 
 async def test_a_job_is_placed_and_its_node_is_told(kit: Kit) -> None:
@@ -77,9 +78,9 @@ async def test_a_silent_node_goes_down_and_its_work_moves(kit: Kit) -> None:
     heartbeats = kit.server.leader.heartbeats
     # as if all had beaten long ago, and all but this one again since
     others = [id_ for id_ in heartbeats._seen if id_ != dead.id]
-    heartbeats.beat(dead.id, time.monotonic() - heartbeats.expiry_s - 1)
+    heartbeats.beat(dead.id, monotonic() - heartbeats.expiry_s - 1)
     for id_ in others:
-        heartbeats.beat(id_, time.monotonic())
+        heartbeats.beat(id_, monotonic())
     state = kit.server.context.state
     await kit.until("the node to be down", lambda: state.node(dead.id).status == NodeStatus.DOWN)  # type: ignore[union-attr]
     moved = await kit.until("a replacement", lambda: [a for a in kit.live("web") if a.node_id == alive.id])
@@ -140,11 +141,11 @@ async def test_a_failed_allocation_is_replaced_after_its_delay(kit: Kit) -> None
     soon = ReschedulePolicy(delay_ns=5_000_000_000, delay_function="constant", max_delay_ns=0, unlimited=True)
     await kit.run_and_settle(make_job(group={"reschedule_policy": soon}))
     [alloc] = kit.live("web")
-    failed_at = time.time()
+    failed_at = monotonic()
     await kit.report(node, alloc, ClientStatus.FAILED, exit_code=1)
     [after] = await kit.until("the replacement", lambda: kit.live("web"))
     assert after.previous_allocation == alloc.id
-    assert time.time() - failed_at >= 4.5
+    assert monotonic() - failed_at >= 4.5
     assert after.reschedule_tracker is not None and len(after.reschedule_tracker.events) == 1
 
 
@@ -264,7 +265,16 @@ async def test_ports_of_one_node_are_never_given_twice(kit: Kit) -> None:
     assert len(ports) == 80 == len(set(ports))
 
 
-async def test_a_killed_worker_is_replaced_and_its_evaluation_done(kit: Kit) -> None:
+@pytest.fixture
+async def real_kit() -> AsyncIterator[Kit]:
+    kit = await Kit(workers=WorkerProcesses).start()
+    yield kit
+    await kit.close()
+
+
+@pytest.mark.real_time
+async def test_a_killed_worker_is_replaced_and_its_evaluation_done(real_kit: Kit) -> None:
+    kit = real_kit
     await kit.node()
     await kit.run_and_settle(make_job("first"))
     pool = kit.server.leader.evaluation.pool
@@ -277,7 +287,9 @@ async def test_a_killed_worker_is_replaced_and_its_evaluation_done(kit: Kit) -> 
     assert evaluation.placed and pool.replaced == 1
 
 
-async def test_small_evaluations_travel_together_and_after_a_death_apart(kit: Kit) -> None:
+@pytest.mark.real_time
+async def test_small_evaluations_travel_together_and_after_a_death_apart(real_kit: Kit) -> None:
+    kit = real_kit
     await kit.node()
     await kit.run_and_settle(make_job("first"))
     service = kit.server.leader.evaluation
@@ -332,8 +344,9 @@ async def test_workers_in_each_others_way_are_told_to_keep_apart() -> None:
         await kit.close()
 
 
+@pytest.mark.real_time
 async def test_a_hanging_worker_is_killed_and_its_evaluation_done() -> None:
-    kit = await Kit(ServerConfig(data_dir=None, hang_s=0.5)).start()
+    kit = await Kit(ServerConfig(data_dir=None, hang_s=0.5), workers=WorkerProcesses).start()
     try:
         await kit.node()
         await kit.run_and_settle(make_job("first"))
@@ -356,7 +369,7 @@ async def test_the_state_is_there_after_a_restart(tmp_path: Path) -> None:
     try:
         assert {alloc.id for alloc in again.live("web")} == ids
         assert again.server.context.state.cluster_id == cluster
-        assert again.server.leader.heartbeats.expired(time.monotonic()) == []
+        assert again.server.leader.heartbeats.expired(monotonic()) == []
         await again.beat(node)
         await again.run_and_settle(make_job("more", count=2))
         assert len(again.live("more")) == 2

@@ -22,6 +22,8 @@ from daemon.rpc.transport.curve import Credentials, public_key
 from daemon.rpc.transport.listener import Listener
 from tests.support.serverkit import Kit, make_node
 
+pytestmark = pytest.mark.real_time
+
 
 class Guarded(Kit):
     """A server behind an encrypted listener."""

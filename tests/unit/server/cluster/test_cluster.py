@@ -11,6 +11,7 @@ import pytest
 
 from daemon.api import catalog as api
 from daemon.api.access import Role
+from daemon.evaluation.workers import WorkerProcesses
 from daemon.model.base import encode
 from daemon.model.errors import EncampError, Unavailable
 from daemon.model.key import EnrolledKey, KeyRole
@@ -147,7 +148,9 @@ async def test_a_removed_server_stays_outside(network: Network) -> None:
         await leader.call(api.SERVER_REGISTER, request)
 
 
+@pytest.mark.real_time
 async def test_workers_of_those_who_follow_evaluate_for_the_leader(network: Network) -> None:
+    network.workers = WorkerProcesses
     hosts = await network.three()
     leader = await network.leader()
     await node(leader)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 
 import pytest
 from msgspec.structs import replace
@@ -20,6 +19,7 @@ from daemon.server.config import ServerConfig
 from daemon.state.state import State
 from tests.support.serverkit import Kit, make_job, make_node
 from tests.support.servicekit import instance, new_node, offer
+from tests.support.virtual_time import monotonic, time_ns
 
 
 @pytest.fixture
@@ -95,7 +95,7 @@ async def test_a_drain_takes_the_old_instance_away_before_the_new_one_may_start(
     old_node = await three(kit, count=1)
     (old,) = kit.allocs("web")
     next_node = await kit.node("n2", attributes={**make_node().attributes, ATTRIBUTE: str(LEVEL)})
-    old = replace(old, deployment_status=AllocHealth(healthy=True, timestamp_ns=time.time_ns()))
+    old = replace(old, deployment_status=AllocHealth(healthy=True, timestamp_ns=time_ns()))
     await offer(kit, old_node, old, instance(old))
     drain = api.NodeDrainRequest(node_id=old_node.id, drain_spec=api.DrainSpec(deadline_ns=3600 * NS_PER_S))
     await kit.call(api.NODE_DRAIN, drain)
@@ -119,8 +119,8 @@ async def test_a_lost_node_takes_its_instances_along_in_the_entry_that_makes_the
     (old,) = kit.allocs("web")
     next_node = await kit.node("n2", attributes={**make_node().attributes, ATTRIBUTE: str(LEVEL)})
     heartbeats = kit.server.leader.heartbeats
-    heartbeats.beat(lost_node.id, time.monotonic() - heartbeats.expiry_s - 1)
-    heartbeats.beat(next_node.id, time.monotonic())
+    heartbeats.beat(lost_node.id, monotonic() - heartbeats.expiry_s - 1)
+    heartbeats.beat(next_node.id, monotonic())
     new = await kit.until("the next", lambda: next((a for a in kit.allocs("web") if a.id != old.id), None))
     answer = await kit.call(api.SERVICE_GET, api.ServiceGetRequest(name="web"))
     assert (answer.instances, answer.index) == ((), new.create_index)

@@ -27,6 +27,8 @@ from plugins.mounts import unmount_below
 from tests.support.nodekit import Server, node_config, until
 from tests.support.serverkit import make_job
 
+pytestmark = pytest.mark.real_time
+
 SINGLE = f'capability {{ access_mode = "{SINGLE_WRITER}" }}'
 #: does what the file `mood` beside it says, and then its work.
 PLUGIN = """#!/bin/sh

@@ -18,12 +18,12 @@ from daemon.model.launch import Launches
 from daemon.model.payload import PAYLOAD_BYTES_MAX, unpack_payload
 from daemon.model.policies import ParameterizedConfig, PeriodicConfig, ReschedulePolicy
 from daemon.server.clock import Clock
-from daemon.server.config import ServerConfig, ServerPorts
+from daemon.server.config import ServerConfig
 from daemon.server.launches.controller import LaunchController
 from daemon.server.launches.periodic import due, next_ns
-from daemon.server.server import Server
 from tests.support.launchkit import children, cron
 from tests.support.serverkit import Kit, make_job
+from tests.support.virtual_time import monotonic
 
 NOON = int(datetime(2026, 6, 1, 12, 0, 30, tzinfo=UTC).timestamp())
 MINUTE_S = 60
@@ -40,9 +40,7 @@ class Wall:
 
 
 async def timed_kit(wall: Wall, data_dir: Path | None = None) -> Kit:
-    kit = Kit()
-    kit.server = Server(ServerConfig(data_dir=data_dir), ServerPorts(clock=Clock(wall)))
-    return await kit.start()
+    return await Kit(ServerConfig(data_dir=data_dir), clock=Clock(wall, monotonic)).start()
 
 
 @pytest.fixture

@@ -14,8 +14,7 @@ from daemon.model.errors import InvalidInput, Unavailable
 from daemon.model.node import Node
 from daemon.model.policies import Constraint
 from daemon.model.scheduler_config import SchedulerConfig
-from daemon.server.config import ServerConfig, ServerPorts
-from daemon.server.server import Server
+from daemon.server.config import ServerConfig
 from daemon.state.state import State
 from tests.support.launchkit import Time
 from tests.support.serverkit import Kit, make_job
@@ -33,10 +32,9 @@ class Rack:
         self.nodes: list[Node] = []
 
     async def start(self) -> Kit:
-        self.kit = Kit()
         # heartbeats are not sent here: the tests say who is silent
         config = ServerConfig(data_dir=self._data_dir, heartbeat_expiry_s=1e9)
-        self.kit.server = Server(config, ServerPorts(clock=self.time.clock()))
+        self.kit = Kit(config, clock=self.time.clock())
         return await self.kit.start()
 
     async def fill(self) -> None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from pathlib import Path
 
 import pytest
@@ -17,6 +16,7 @@ from daemon.model.scheduler_config import ON, QuarantineConfig, SchedulerConfig
 from daemon.server.config import ServerConfig
 from daemon.state.commands import NodesQuarantine
 from tests.support.serverkit import Kit, make_job
+from tests.support.virtual_time import time_ns
 
 NEVER = ReschedulePolicy(attempts=0, unlimited=False)
 
@@ -81,7 +81,7 @@ async def fail_once(kit: Kit, node: Node, job_id: str) -> None:
     )
     [alloc] = kit.live(job_id)
     await kit.report(node, alloc, ClientStatus.FAILED, exit_code=1)
-    blames = kit.server.leader.quarantine.scores.blames(node.id, time.time_ns())
+    blames = kit.server.leader.quarantine.scores.blames(node.id, time_ns())
     assert [blame.job[1] for blame in blames] == [job_id]
 
 
@@ -199,7 +199,7 @@ async def test_a_new_leader_reads_the_failures_from_the_state(tmp_path: Path) ->
 async def test_a_mark_that_was_decided_before_an_operators_word_is_dropped(kit: Kit) -> None:
     node = await kit.node("n1")
     mark = {node.id: NodeQuarantine(reason="r")}
-    now = time.time_ns()
+    now = time_ns()
     await kit.server.propose(NodesQuarantine(time_ns=now, marks=mark))
     await kit.call(api.NODE_ELIGIBILITY, api.NodeEligibilityRequest(node_id=node.id, eligibility="eligible"))
     changes = await kit.server.propose(NodesQuarantine(time_ns=now, marks={**mark, "nobody": None}))
@@ -236,13 +236,13 @@ async def test_launched_jobs_count_as_their_parent_and_a_report_counts_once(kit:
         [alloc] = kit.live(answer.dispatched_job_id)
         await kit.report(node, alloc, ClientStatus.FAILED, exit_code=1)
         await kit.report(node, alloc, ClientStatus.FAILED, exit_code=1)
-    [blame] = kit.server.leader.quarantine.scores.blames(node.id, time.time_ns())
+    [blame] = kit.server.leader.quarantine.scores.blames(node.id, time_ns())
     assert blame.job == ("default", "encode") and blame.tally.count == 3 and blame.weight == 1.0
     child = kit.server.context.state.job("default", answer.dispatched_job_id)
     assert child is not None
-    assert kit.server.leader.quarantine.failed_on(child, time.time_ns()) == {node.id: 1.0}
+    assert kit.server.leader.quarantine.failed_on(child, time_ns()) == {node.id: 1.0}
     await switch(kit, mode="off")
-    assert kit.server.leader.quarantine.failed_on(child, time.time_ns()) == {}
+    assert kit.server.leader.quarantine.failed_on(child, time_ns()) == {}
 
 
 @pytest.mark.parametrize(

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
 import pytest
@@ -13,7 +12,7 @@ from daemon.model.base import decode, encode
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.policies import ReschedulePolicy
 from tests.support.clusterkit import Host, MemoryConnection, Network
-from tests.support.serverkit import Kit, make_job, make_node
+from tests.support.serverkit import make_job, make_node
 
 
 class Screen:
@@ -42,13 +41,6 @@ class Screen:
         return frame
 
 
-@pytest.fixture
-async def kit() -> AsyncIterator[Kit]:
-    kit = await Kit().start()
-    yield kit
-    await kit.close()
-
-
 @asynccontextmanager
 async def screen(kit, **spec):
     network = Network()
@@ -68,11 +60,11 @@ def column(frame, name):
 
 async def test_a_table_is_searched_sorted_and_cut(kit):
     for number in range(12):
-        await kit.run(make_job(f"job-{number:02}", count=number % 3 + 1))
+        await kit.run_and_settle(make_job(f"job-{number:02}", count=number % 3 + 1))
     async with screen(kit, count=5) as watched:
         first = await watched.frame()
         assert column(first, "id") == [f"job-{number:02}" for number in range(5)]
-        assert (first.matching, first.total, first.overview.jobs) == (12, 12, {"pending": 12})
+        assert (first.matching, first.total, first.overview.jobs) == (12, 12, {"blocked": 12})
         frame = await watched.look(sort="wanted", reverse=True, count=3, key="job-04")
         assert column(frame, "wanted") == [3, 3, 3] and 4 <= frame.position < 8
         frame = await watched.look(search="JOB-0[13]", count=50)

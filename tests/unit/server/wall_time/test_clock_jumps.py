@@ -14,8 +14,7 @@ from daemon.model.enums import ClientStatus, DeploymentStatus, JobType
 from daemon.model.job import Job
 from daemon.model.policies import ReschedulePolicy, UpdateStrategy
 from daemon.server.clock import TICK_S
-from daemon.server.config import ServerConfig, ServerPorts
-from daemon.server.server import Server
+from daemon.server.config import ServerConfig
 from tests.support.launchkit import Time, children, cron
 from tests.support.serverkit import Kit, make_job
 
@@ -32,9 +31,8 @@ class Host:
         self.kit: Kit
 
     async def start(self, level: int = 2) -> Kit:
-        self.kit = Kit()
         config = ServerConfig(data_dir=self._data_dir, feature_level=level)
-        self.kit.server = Server(config, ServerPorts(clock=self.time.clock()))
+        self.kit = Kit(config, clock=self.time.clock())
         return await self.kit.start()
 
 

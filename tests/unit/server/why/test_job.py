@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import time
-
 import msgspec
 import pytest
 
@@ -18,6 +16,7 @@ from daemon.model.tasks import EventType, TaskEvent, TaskState
 from daemon.server.gc.rules import Ages
 from daemon.state.commands import NodePoolUpsert
 from tests.support.serverkit import Kit, make_job, make_node
+from tests.support.virtual_time import time_ns
 
 
 async def words(kit: Kit, job_id: str = "web") -> str:
@@ -137,7 +136,7 @@ async def test_a_task_that_cannot_start(kit: Kit) -> None:
     await kit.run_and_settle(make_job(group={"reschedule_policy": never}))
     [alloc] = kit.live("web")
     event = TaskEvent(
-        type=EventType.DRIVER_FAILURE, time_ns=time.time_ns(), display_message="command not found: nginx"
+        type=EventType.DRIVER_FAILURE, time_ns=time_ns(), display_message="command not found: nginx"
     )
     await kit.report(node, alloc, ClientStatus.FAILED, event=event)
     said = await words(kit)
