@@ -43,10 +43,10 @@ def main() -> None:
     for name in [options.name] if options.name else WORKLOADS:
         workload, before_ms = (
             importlib.import_module(f"tests.meta.bench.{_MODULES.get(name, name)}"),
-            pace_ms(),
+            pace_ms(options.scale),
         )
         for figure in workload.run(options.scale):
-            figure.pace_ms = before_ms, pace_ms()
+            figure.pace_ms = before_ms, pace_ms(options.scale)
             show(figure)
             figures.append(figure)
     if options.out:

@@ -17,6 +17,7 @@ from tests.meta.bench.cluster import make_node
 from tests.meta.bench.placing import (
     cluster,
     default_workers,
+    fleet_size,
     longest_stall,
     placed,
     register_jobs,
@@ -56,10 +57,10 @@ def run(scale: float) -> list[Figure]:
 
 async def measure(scale: float) -> list[Figure]:
     """One server, its own disk the quorum."""
-    return [await placements("c1m", max(1, round(JOBS * scale)), 1)]
+    return [await placements("c1m", max(1, round(JOBS * scale)), 1, fleet_size(NODES, scale))]
 
 
-async def placements(name: str, jobs: int, servers: int) -> Figure:
+async def placements(name: str, jobs: int, servers: int, fleet: int = NODES) -> Figure:
     """Register nodes, then measure the jobs; verify on disk at the end."""
     wanted = jobs * GROUPS * COUNT
     workers = default_workers()
@@ -67,7 +68,7 @@ async def placements(name: str, jobs: int, servers: int) -> Figure:
     async with cluster(workers, servers) as running:
         client = running.client
         nodes = [
-            make_node(n, classes=CLASSES, cpu=10_000, memory_mb=8_192, disk_mb=50_000) for n in range(NODES)
+            make_node(n, classes=CLASSES, cpu=10_000, memory_mb=8_192, disk_mb=50_000) for n in range(fleet)
         ]
         start = time.monotonic()
         await register_nodes(client, nodes)

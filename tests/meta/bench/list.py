@@ -26,6 +26,7 @@ from tests.meta.bench.cluster import Stalls, make_node
 from tests.meta.bench.placing import (
     Cluster,
     cluster,
+    fleet_size,
     longest_stall,
     placed,
     register_jobs,
@@ -67,7 +68,10 @@ async def measure(scale: float) -> list[Figure]:
     """Fill a server, look at it, have the nodes report, look again, restart."""
     jobs = max(1, round(JOBS * scale))
     async with cluster(1) as running:
-        nodes = [make_node(n, classes=5, cpu=10_000, memory_mb=8_192, disk_mb=50_000) for n in range(NODES)]
+        nodes = [
+            make_node(n, classes=5, cpu=10_000, memory_mb=8_192, disk_mb=50_000)
+            for n in range(fleet_size(NODES, scale))
+        ]
         await register_nodes(running.client, nodes)
         empty_mb = running.memory_mb()
         await register_jobs(running.client, [make_job(n) for n in range(jobs)])
@@ -86,7 +90,7 @@ async def measure(scale: float) -> list[Figure]:
         restart = await _restart(running, got)
         await running.stop()
         stall_ms, taken_s = await _snapshot(running.directory)
-    counts = f"{jobs:,} jobs, {got:,} allocations on {NODES:,} nodes"
+    counts = f"{jobs:,} jobs, {got:,} allocations on {len(nodes):,} nodes"
     return [
         Figure(
             name="list",

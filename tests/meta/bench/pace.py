@@ -6,6 +6,7 @@ read (it is no stolen time), but this piece of work takes as much longer as ever
 
 from __future__ import annotations
 
+import math
 import os
 import subprocess
 import sys
@@ -25,9 +26,9 @@ def work() -> int:
     return total
 
 
-def pace_ms() -> float:
+def pace_ms(scale: float = 1.0) -> float:
     """Milliseconds that the piece takes now: the median of all cores."""
-    command = [sys.executable, "-m", "tests.meta.bench.pace"]
+    command = [sys.executable, "-m", "tests.meta.bench.pace", str(math.ceil(_REPEATS * min(scale, 1.0)))]
     started = [
         subprocess.Popen(command, stdout=subprocess.PIPE, text=True) for _ in range(os.cpu_count() or 1)
     ]
@@ -37,7 +38,7 @@ def pace_ms() -> float:
 def main() -> None:
     """Print what one core needs."""
     took = []
-    for _ in range(_REPEATS):
+    for _ in range(int(sys.argv[1])):
         start = time.perf_counter()
         work()
         took.append(1000 * (time.perf_counter() - start))

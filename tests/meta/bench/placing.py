@@ -189,3 +189,8 @@ async def longest_stall(client: Client, since_s: float) -> float:
     """Longest wait of the server's loop since then (monotonic), in ms."""
     found = (await stats(client))["stalls"]["seconds"]
     return max((stall for second, stall in found if second >= int(since_s)), default=0.0)  # type: ignore[attr-defined]
+
+
+def fleet_size(nodes: int, scale: float) -> int:
+    """All nodes at scale 0.1 and above; fewer below, where their registration would take most of the run."""
+    return min(nodes, max(100, round(nodes * scale * 10)))

@@ -10,7 +10,15 @@ from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.policies import Affinity, Constraint, EphemeralDisk, LogRotation, Spread
 from daemon.model.resources import Resources
 from tests.meta.bench.cluster import make_node
-from tests.meta.bench.placing import cluster, default_workers, placed, register_jobs, register_nodes, stats
+from tests.meta.bench.placing import (
+    cluster,
+    default_workers,
+    fleet_size,
+    placed,
+    register_jobs,
+    register_nodes,
+    stats,
+)
 from tests.meta.bench.report import Figure
 
 NODES, JOBS = 10_000, 20_000
@@ -62,7 +70,10 @@ async def measure(scale: float) -> list[Figure]:
     phases: dict[str, float] = {}
     async with cluster(workers) as running:
         client = running.client
-        nodes = [make_node(n, classes=5, cpu=14_000, memory_mb=32_000, disk_mb=100_000) for n in range(NODES)]
+        nodes = [
+            make_node(n, classes=5, cpu=14_000, memory_mb=32_000, disk_mb=100_000)
+            for n in range(fleet_size(NODES, scale))
+        ]
         start = time.monotonic()
         await register_nodes(client, nodes)
         phases["register nodes (s)"] = time.monotonic() - start

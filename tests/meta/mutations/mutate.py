@@ -11,12 +11,19 @@ import shutil
 import subprocess
 import sys
 from dataclasses import dataclass
+from importlib.util import cache_from_source
 from pathlib import Path
 
 from tests import ROOT
 
 _COPIED = ("daemon", "plugins", "gossip", "tests", "contrib", "encamp.py", "setup.cfg", "pyproject.toml")
-_UNWANTED = shutil.ignore_patterns("__pycache__", "*.egg-info")
+#: pytest with only what these tests need: it is started once for each mutation.
+_PYTEST = (
+    *(sys.executable, "-m", "pytest", "-x", "-q", "--tb=line", "--assert=plain", "--disable-plugin-autoload"),
+    *("-p", "asyncio", "-p", "timeout", "-p", "hypothesispytest"),
+    # what is found by chance proves nothing
+    *("-m", "not long and not hypothesis"),
+)
 TIMEOUT_S = 300
 
 
@@ -40,36 +47,38 @@ class Mutation:
 
 
 def copy_sources(directory: Path) -> None:
-    """A copy of all that the tests need."""
+    """A copy of all that the tests need, with the compiled files."""
     for name in _COPIED:
         if (ROOT / name).is_dir():
-            shutil.copytree(ROOT / name, directory / name, ignore=_UNWANTED)
+            shutil.copytree(ROOT / name, directory / name)
         else:
             shutil.copy(ROOT / name, directory / name)
+
+
+def _write(file: Path, text: str) -> None:
+    file.write_text(text)
+    # Python would take the compiled file for current after a change of the same size within the same second
+    Path(cache_from_source(file)).unlink(missing_ok=True)
 
 
 def survives(mutation: Mutation, directory: Path) -> str:
     """Run its tests on the mutated copy in `directory`; "" when they fail as they should, else what they said."""
     file = directory / mutation.file
-    file.write_text(mutation.source.replace(mutation.before, mutation.after))
+    _write(file, mutation.source.replace(mutation.before, mutation.after))
     try:
         done = subprocess.run(
-            [
-                sys.executable, "-m", "pytest", "-x", "-q", "-n0", "-p", "no:cacheprovider",
-                # what is found by chance proves nothing.
-                "-m", "not long and not hypothesis", *mutation.tests,
-            ],
+            [*_PYTEST, *mutation.tests],
             cwd=directory,
-            env=os.environ | {"PYTHONPATH": str(directory), "PYTHONDONTWRITEBYTECODE": "1"},
+            env=os.environ | {"PYTHONPATH": str(directory)},
             capture_output=True,
             text=True,
             timeout=TIMEOUT_S,
-        )  # fmt: skip
+        )
     except subprocess.TimeoutExpired:
         # a mistake that hangs the tests is seen as well.
         return ""
     finally:
-        file.write_text(mutation.source)
+        _write(file, mutation.source)
     # 1: tests failed. Anything else (nothing collected, usage) proves nothing.
     return (
         ""
