@@ -26,11 +26,11 @@ from daemon.agent.logs import MonitorHandler, set_level
 from daemon.agent.metrics.telemetry import Telemetry
 from daemon.agent.notify import Notifier
 from daemon.agent.redact import blank_plugins
-from daemon.agent.relay import relay_all
 from daemon.agent.reload import accept, pending
 from daemon.agent.roles import node_config, server_config
 from daemon.agent.socket_claim import WellKnownName, socket_path
 from daemon.api import catalog as api
+from daemon.api.access import Caller, OwnNode, Role
 from daemon.api.catalog import OPERATIONS
 from daemon.api.operation import Operation
 from daemon.config.settings import AgentConfig
@@ -42,9 +42,8 @@ from daemon.node.identity import load_identity
 from daemon.rpc.address import Address, host_port, parse_address
 from daemon.rpc.client import Client
 from daemon.rpc.discovery import Discovery
-from daemon.rpc.dispatch import Caller, Dispatcher
+from daemon.rpc.dispatch import Dispatcher
 from daemon.rpc.peer import Peer
-from daemon.rpc.stream import Stream
 from daemon.rpc.transport.listener import Listener
 from plugins.hosts.hosts import RECORDS, Hosts
 from plugins.manager import PluginManager
@@ -70,7 +69,7 @@ class LocalServer:
         """Call a method of the server role, with the same encoding and timeouts as over the network."""
         try:
             async with asyncio.timeout(timeout_s):
-                body = await self._dispatcher.call(method.name, encode(request), Caller())
+                body = await self._dispatcher.call(method.name, encode(request), Caller(Role.LOCAL))
         except TimeoutError:
             raise DeadlineExceeded(f"no answer to {method.name} within {timeout_s:g} s") from None
         return decode(body, method.response)
@@ -104,8 +103,6 @@ class Agent:
         self._sockets: RaftSockets | None = None
         self.address = ""
         self._http = HttpListener(config)
-        #: path of the agent's own ipc socket.
-        self.address_of_ipc = ""
         self._telemetry = Telemetry(config, notifier or Notifier({}), lambda: (self._server, self._node))
 
     # ---- start ----
@@ -119,7 +116,7 @@ class Agent:
         self._telemetry.start()
         self._take_data_dir()
         self._keys = load_keys(self.config, self.data_dir)
-        AgentEndpoints(self._describe, self._telemetry.gather, self._monitor).register_in(self._dispatcher)
+        self._dispatcher.add(AgentEndpoints(self._describe, self._telemetry.gather, self._monitor))
         if self.config.server.enabled:
             await self._start_server()
         else:
@@ -129,7 +126,7 @@ class Agent:
         else:
             await asyncio.to_thread(driverconfig.prepare)
         await self._listen()
-        self._http.open(self.address_of_ipc)
+        self._http.open(self._dispatcher, self.data_dir)
         self._telemetry.up()
         roles = [name for name, on in (("server", self._server), ("node", self._node)) if on]
         log.info("agent %s is up: %s, %s", self.config.name, " and ".join(roles), self.address)
@@ -180,7 +177,10 @@ class Agent:
         if self._keys.operator is not None:
             self._operator = Client(places.configured, credentials=self._keys.operator, look=places.look)
             await self._operator.start()
-        relay_all(self._dispatcher, self._operator or self._client)
+        server = self._operator or self._client
+        for operation in OPERATIONS.values():
+            if operation.served_by != "agent" and not isinstance(operation.needs, OwnNode):
+                self._dispatcher.serve(operation, lambda request, call: call.forward(server, request))
 
     def _hear_of_servers(self, addresses: Sequence[str]) -> None:
         """Without keys, nobody has proved to be a server."""
@@ -213,9 +213,9 @@ class Agent:
             )
             await self._node.start()
         if self._server is not None:
-            self._server.forwarder.local = _Local(self._node)
+            self._server.to_node.use_local(self._node.node_id, self._node.endpoints)
         else:
-            serve_node_methods(self._back, self._node)
+            self._back.add(self._node.endpoints)
 
     async def _listen(self) -> None:
         self._name = WellKnownName(Path())
@@ -229,7 +229,7 @@ class Agent:
                 self._name.path,
                 own,
             )
-        self.address, self.address_of_ipc = f"ipc://{own}", str(own)
+        self.address = f"ipc://{own}"
         if self._server is not None and self.config.serves_tcp:
             self.address = await self._bind(
                 parse_address(host_port(self.config.listens_on("rpc"), self.config.ports.rpc))
@@ -238,7 +238,7 @@ class Agent:
             self._server.directory.address = f"tcp://{advertised(self.config, 'rpc', port)}"
 
     async def _bind(self, address: Address) -> str:
-        judge = self._server.keyring.standing if self._server is not None else None
+        judge = self._server.keyring.identify if self._server is not None else None
         listener = Listener(self._dispatcher, credentials=self._keys.credentials, judge=judge)
         self._listeners.append(listener)
         if self._server is not None:
@@ -353,39 +353,6 @@ class Agent:
         if self._lock is not None:
             os.close(self._lock)
             self._lock = None
-
-
-class _Local:
-    """The node role, in the form that the server's forwarder needs."""
-
-    def __init__(self, node: NodeAgent) -> None:
-        self._node = node
-
-    @property
-    def node_id(self) -> str:
-        return self._node.node_id
-
-    @property
-    def handlers(self) -> dict[str, Any]:
-        return self._node.endpoints.handlers
-
-
-def serve_node_methods(dispatcher: Dispatcher, node: NodeAgent) -> None:
-    """Serve the node's methods to the server, which calls them over the node's own connection."""
-    for name, handler in node.endpoints.handlers.items():
-        method = OPERATIONS[name]
-        if method.stream:
-
-            async def stream(request: Any, stream: Stream, caller: Caller, handler: Any = handler) -> None:
-                await handler(request, stream)
-
-            dispatcher.serve_stream(method, stream)
-        else:
-
-            async def unary(request: Any, caller: Caller, handler: Any = handler) -> Any:
-                return await handler(request)
-
-            dispatcher.serve(method, unary)
 
 
 async def _value(future: asyncio.Future[str]) -> str:

@@ -1,4 +1,4 @@
-"""Methods about the agent itself: its description, metrics, stacks, and live log."""
+"""Operations about the agent itself: its description, metrics, stacks, and live log."""
 
 from __future__ import annotations
 
@@ -12,11 +12,10 @@ from daemon.agent.logs import LEVELS, RECENT_MAX, JsonFormatter, MonitorHandler,
 from daemon.agent.stacks import stacks
 from daemon.api import catalog as api
 from daemon.model.errors import InvalidInput
-from daemon.rpc.dispatch import Caller, Dispatcher
-from daemon.rpc.stream import Stream
+from daemon.rpc.dispatch import Call, handles
 
 #: seconds between two checks for new log lines, while a monitor is connected.
-LOOK_S = 0.1
+POLL_S = 0.1
 
 
 class AgentEndpoints:
@@ -32,27 +31,24 @@ class AgentEndpoints:
         self._gather = gather
         self._monitor = monitor
 
-    def register_in(self, dispatcher: Dispatcher) -> None:
-        """Register all handlers of this class."""
-        dispatcher.serve(api.AGENT_SELF, self.self_)
-        dispatcher.serve(api.AGENT_METRICS, self.metrics)
-        dispatcher.serve(api.AGENT_STACKS, self.stacks)
-        dispatcher.serve_stream(api.AGENT_MONITOR, self.monitor)
-
-    async def self_(self, request: api.Query, caller: Caller) -> api.AgentSelfResponse:
+    @handles(api.AGENT_SELF)
+    async def self_(self, request: api.Query, call: Call) -> api.AgentSelfResponse:
         """The name, roles, configuration and statistics of this agent."""
         return self._describe()
 
-    async def metrics(self, request: api.Query, caller: Caller) -> api.AgentMetricsResponse:
+    @handles(api.AGENT_METRICS)
+    async def metrics(self, request: api.Query, call: Call) -> api.AgentMetricsResponse:
         """The current values of all metrics."""
         figures = tuple(await self._gather())
         return api.AgentMetricsResponse(index=1, timestamp_ns=time.time_ns(), figures=figures)
 
-    async def stacks(self, request: api.Query, caller: Caller) -> api.AgentStacksResponse:
+    @handles(api.AGENT_STACKS)
+    async def stacks(self, request: api.Query, call: Call) -> api.AgentStacksResponse:
         """What the agent is doing right now."""
         return api.AgentStacksResponse(index=1, text=stacks())
 
-    async def monitor(self, request: api.MonitorRequest, stream: Stream, caller: Caller) -> None:
+    @handles(api.AGENT_MONITOR)
+    async def monitor(self, request: api.MonitorRequest, call: Call) -> None:
         """Stream new log lines, after a few recent ones."""
         level = LEVELS.get(request.log_level.upper())
         if level is None:
@@ -63,5 +59,5 @@ class AgentEndpoints:
             for number, record in self._monitor.since(count):
                 count = number
                 if record.levelno >= level:
-                    await stream.send(formatter.format(record).encode() + b"\n")
-            await asyncio.sleep(LOOK_S)
+                    await call.stream.send(formatter.format(record).encode() + b"\n")
+            await asyncio.sleep(POLL_S)

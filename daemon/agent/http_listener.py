@@ -2,7 +2,8 @@
 
 Theory: most agents are never asked over HTTP, so they pay for a socket only. The process (daemon.http) has an event
 loop of its own: thousands of programs that follow services do not delay the agent's heartbeats. If it ends by itself,
-the next request starts another.
+the next request starts another. It calls the agent over a socket of its own, where it has only the rights that its
+routes need.
 """
 
 from __future__ import annotations
@@ -12,13 +13,19 @@ import logging
 import socket
 import sys
 from contextlib import suppress
+from pathlib import Path
 
 import msgspec
 
 from daemon.agent.http_setup import HttpSetup
+from daemon.agent.socket_claim import WellKnownName, socket_path
 from daemon.aio.scope import Scope
+from daemon.api.access import Role
 from daemon.config.settings import AgentConfig
 from daemon.model.errors import Unavailable
+from daemon.rpc.address import Address
+from daemon.rpc.dispatch import Dispatcher
+from daemon.rpc.transport.listener import Listener
 
 log = logging.getLogger("encamp.http")
 
@@ -33,18 +40,22 @@ class HttpListener:
     def __init__(self, config: AgentConfig) -> None:
         self._config = config
         self._sockets: list[socket.socket] = []
-        self._agent = ""
+        self._dispatcher = Dispatcher()
+        self._rpc_path = Path()
+        #: the socket over which the process calls the agent.
+        self._rpc: Listener | None = None
         self._process: asyncio.subprocess.Process | None = None
         self._scope = Scope("http", on_failure=self._failed)
         #: port of the API; 0: it is not served.
         self.port = 0
 
-    def open(self, agent: str) -> None:
-        """Listen. `agent`: path of the agent's ipc socket.
+    def open(self, dispatcher: Dispatcher, data_dir: Path) -> None:
+        """Listen for HTTP requests.
 
         Raises: Unavailable, when the metrics cannot be served where the configuration wants them.
         """
-        self._agent = agent
+        self._dispatcher = dispatcher
+        self._rpc_path = socket_path(data_dir, WellKnownName(Path()).path, "http.sock")
         http, metrics, port = self._config.http, self._config.telemetry, self._config.ports.http
         address = self._config.http_address
         if http.enabled:
@@ -90,7 +101,7 @@ class HttpListener:
     async def _serve(self) -> None:
         try:
             code = await self._run()
-        except OSError as error:
+        except (OSError, Unavailable) as error:
             log.error("the process that answers HTTP was not started, and is tried again: %s", error)
         else:
             log.error(
@@ -99,12 +110,19 @@ class HttpListener:
         await asyncio.sleep(_AGAIN_S)
         self._wait()
 
+    async def _rpc_socket(self) -> str:
+        """Path of the socket for the process, which is bound on first use. Raises: Unavailable."""
+        self._rpc = self._rpc or Listener(self._dispatcher, role=Role.HTTP)
+        if not self._rpc.address:
+            await self._rpc.start(Address("ipc", str(self._rpc_path)))
+        return str(self._rpc_path)
+
     async def _run(self) -> int:
-        """Run one process to its end. Returns its exit code. Raises: OSError."""
+        """Run one process to its end. Returns its exit code. Raises: OSError, Unavailable."""
         config = self._config
         numbers = tuple(each.fileno() for each in self._sockets)
         setup = HttpSetup(
-            agent=self._agent,
+            agent=await self._rpc_socket(),
             sockets=numbers,
             address=config.http_address,
             networks=config.http.networks,
@@ -135,5 +153,7 @@ class HttpListener:
                 with suppress(ProcessLookupError):
                     process.kill()
                 await process.wait()
+        if self._rpc is not None:
+            await self._rpc.close()
         while self._sockets:
             self._sockets.pop().close()

@@ -10,7 +10,7 @@ import msgspec
 class HttpSetup(msgspec.Struct, frozen=True, kw_only=True):
     """Which requests are answered, and by whom."""
 
-    #: the agent's ipc socket.
+    #: the ipc socket on which the agent serves this process.
     agent: str
     #: file descriptors of the sockets that listen.
     sockets: tuple[int, ...]

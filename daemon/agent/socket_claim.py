@@ -18,13 +18,13 @@ from daemon.rpc import local_agents
 from daemon.rpc.address import SOCKET_BYTES_MAX, SOCKET_NAME, default_socket
 
 
-def socket_path(data_dir: Path, well_known: Path) -> Path:
-    """Path of the socket on which the agent of this data_dir listens."""
-    path = data_dir / SOCKET_NAME
+def socket_path(data_dir: Path, well_known: Path, name: str = SOCKET_NAME) -> Path:
+    """Path of a socket on which the agent of this data_dir listens."""
+    path = data_dir / name
     if len(os.fsencode(path)) <= SOCKET_BYTES_MAX:
         return path
     digest = hashlib.sha256(os.fsencode(data_dir)).hexdigest()[:16]
-    return well_known.parent / f"agent-{digest}.sock"
+    return well_known.parent / f"{path.stem}-{digest}.sock"
 
 
 class WellKnownName:

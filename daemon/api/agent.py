@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
+from daemon.api.access import Filtered, InCluster
 from daemon.api.base import Answer, Empty, Query
-from daemon.api.operation import operation
+from daemon.api.operation import Kind, Operation
 from daemon.model.base import Wire
 
 
@@ -66,9 +67,20 @@ class LeaderResponse(Answer, frozen=True, kw_only=True):
     leader: str = ""
 
 
-AGENT_SELF = operation("Agent.Self", Query, AgentSelfResponse, target="agent")
-AGENT_MONITOR = operation("Agent.Monitor", MonitorRequest, Empty, target="agent", stream=True)
-AGENT_METRICS = operation("Agent.Metrics", Query, AgentMetricsResponse, target="agent")
-AGENT_STACKS = operation("Agent.Stacks", Query, AgentStacksResponse, target="agent")
-EVENT_STREAM = operation("Event.Stream", EventStreamRequest, Empty, stream=True)
-STATUS_LEADER = operation("Status.Leader", Query, LeaderResponse)
+# fmt: off
+AGENT_SELF = Operation(
+    "Agent.Self", Query, AgentSelfResponse, Kind.READ, served_by="agent",
+    needs=InCluster("agent:read"), http="GET /v1/agent/self")
+AGENT_MONITOR = Operation(
+    "Agent.Monitor", MonitorRequest, Empty, Kind.READ, served_by="agent", is_stream=True,
+    needs=InCluster("agent:debug"), http="GET /v1/agent/monitor")
+AGENT_METRICS = Operation(
+    "Agent.Metrics", Query, AgentMetricsResponse, Kind.READ, served_by="agent",
+    needs=InCluster("metrics:read"), http="GET /v1/metrics")
+AGENT_STACKS = Operation(
+    "Agent.Stacks", Query, AgentStacksResponse, Kind.READ, needs=InCluster("agent:debug"), http=None, served_by="agent")
+EVENT_STREAM = Operation(
+    "Event.Stream", EventStreamRequest, Empty, Kind.LOCAL_READ, is_stream=True,
+    needs=Filtered("read-job"), http="GET /v1/event/stream")
+STATUS_LEADER = Operation(
+    "Status.Leader", Query, LeaderResponse, Kind.READ, needs=InCluster("status:read"), http="GET /v1/status/leader")

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from daemon.api.access import InNamespace, Target
 from daemon.api.base import Answer, Empty, Query
-from daemon.api.operation import operation
+from daemon.api.operation import Kind, Operation
 from daemon.model.base import Wire
 
 
@@ -76,9 +77,20 @@ class ExecOutput(Wire, frozen=True, kw_only=True):
     error: str = ""
 
 
-ALLOC_EXEC = operation("Allocations.Exec", ExecRequest, Empty, target="node", stream=True, full_access=True)
-FS_LIST = operation("FileSystem.List", FsRequest, FsListResponse, target="node")
-FS_STAT = operation("FileSystem.Stat", FsRequest, FsListResponse, target="node")
+# fmt: off
+ALLOC_EXEC = Operation(
+    "Allocations.Exec", ExecRequest, Empty, Kind.AT_MOST_ONCE, served_by="node", is_stream=True,
+    needs=InNamespace("alloc-exec", of=Target("allocation")), http="GET /v1/client/allocation/{id}/exec")
+FS_LIST = Operation(
+    "FileSystem.List", FsRequest, FsListResponse, Kind.READ, served_by="node",
+    needs=InNamespace("list-fs", of=Target("allocation")), http="GET /v1/client/fs/ls/{id}")
+FS_STAT = Operation(
+    "FileSystem.Stat", FsRequest, FsListResponse, Kind.READ, served_by="node",
+    needs=InNamespace("list-fs", of=Target("allocation")), http="GET /v1/client/fs/stat/{id}")
 #: templates write values of variables into files, so a key that sees no values reads no files.
-FS_STREAM = operation("FileSystem.Stream", FsRequest, Empty, target="node", stream=True, full_access=True)
-FS_LOGS = operation("FileSystem.Logs", LogsRequest, Empty, target="node", stream=True)
+FS_STREAM = Operation(
+    "FileSystem.Stream", FsRequest, Empty, Kind.READ, served_by="node", is_stream=True,
+    needs=InNamespace("read-fs", of=Target("allocation")), http="GET /v1/client/fs/stream/{id}")
+FS_LOGS = Operation(
+    "FileSystem.Logs", LogsRequest, Empty, Kind.READ, served_by="node", is_stream=True,
+    needs=InNamespace("read-logs", of=Target("allocation")), http="GET /v1/client/fs/logs/{id}")

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from typing import ClassVar
 
+from daemon.api.access import Filtered, InNamespace, Target
 from daemon.api.base import Answer, Empty, EvalIdResponse, IdQuery, Query, Write
 from daemon.api.devices import DeviceUsage
-from daemon.api.operation import operation
+from daemon.api.operation import Kind, Operation
 from daemon.model.alloc import Allocation
 from daemon.model.base import Wire
 from daemon.model.evaluation import Evaluation
@@ -124,12 +125,30 @@ class AllocStatsResponse(Answer, frozen=True, kw_only=True):
     tasks: dict[str, TaskUsage] = {}
 
 
-EVAL_LIST = operation("Eval.List", EvalListRequest, EvalListResponse)
-EVAL_GET = operation("Eval.GetEval", IdQuery, EvalResponse)
-ALLOC_LIST = operation("Alloc.List", AllocListRequest, AllocListResponse)
-ALLOC_GET = operation("Alloc.GetAlloc", IdQuery, AllocResponse)
-ALLOC_STOP = operation("Alloc.Stop", AllocStopRequest, EvalIdResponse, write=True)
-ALLOC_RESTART = operation("Allocations.Restart", AllocRestartRequest, Empty, target="node", full_access=True)
-ALLOC_SIGNAL = operation("Allocations.Signal", AllocSignalRequest, Empty, target="node", full_access=True)
-ALLOC_CHECKS = operation("Allocations.Checks", IdQuery, AllocChecksResponse, target="node")
-ALLOC_STATS = operation("Allocations.Stats", IdQuery, AllocStatsResponse, target="node")
+# fmt: off
+EVAL_LIST = Operation(
+    "Eval.List", EvalListRequest, EvalListResponse, Kind.READ, needs=Filtered("read-job"), http="GET /v1/evaluations")
+EVAL_GET = Operation(
+    "Eval.GetEval", IdQuery, EvalResponse, Kind.READ,
+    needs=InNamespace("read-job", of=Target("evaluation")), http="GET /v1/evaluation/{id}")
+ALLOC_LIST = Operation(
+    "Alloc.List", AllocListRequest, AllocListResponse, Kind.READ,
+    needs=Filtered("read-job"), http="GET /v1/allocations")
+ALLOC_GET = Operation(
+    "Alloc.GetAlloc", IdQuery, AllocResponse, Kind.READ,
+    needs=InNamespace("read-job", of=Target("allocation")), http="GET /v1/allocation/{id}")
+ALLOC_STOP = Operation(
+    "Alloc.Stop", AllocStopRequest, EvalIdResponse, Kind.WRITE,
+    needs=InNamespace("alloc-lifecycle", of=Target("allocation")), http="PUT /v1/allocation/{id}/stop")
+ALLOC_RESTART = Operation(
+    "Allocations.Restart", AllocRestartRequest, Empty, Kind.AT_MOST_ONCE, served_by="node",
+    needs=InNamespace("alloc-lifecycle", of=Target("allocation")), http="PUT /v1/client/allocation/{id}/restart")
+ALLOC_SIGNAL = Operation(
+    "Allocations.Signal", AllocSignalRequest, Empty, Kind.AT_MOST_ONCE, served_by="node",
+    needs=InNamespace("alloc-lifecycle", of=Target("allocation")), http="PUT /v1/client/allocation/{id}/signal")
+ALLOC_CHECKS = Operation(
+    "Allocations.Checks", IdQuery, AllocChecksResponse, Kind.READ, served_by="node",
+    needs=InNamespace("read-job", of=Target("allocation")), http="GET /v1/client/allocation/{id}/checks")
+ALLOC_STATS = Operation(
+    "Allocations.Stats", IdQuery, AllocStatsResponse, Kind.READ, served_by="node",
+    needs=InNamespace("read-job", of=Target("allocation")), http="GET /v1/client/allocation/{id}/stats")

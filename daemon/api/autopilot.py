@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from daemon.api.access import InCluster
 from daemon.api.base import Answer, Query, Write
-from daemon.api.operation import operation
+from daemon.api.operation import Kind, Operation
 from daemon.model.autopilot import AutopilotConfig
 from daemon.model.server import ServerHealth
 
@@ -75,17 +76,25 @@ class MembersRequest(Query, frozen=True, kw_only=True):
     wan: bool = False
 
 
-SERVER_MEMBERS = operation("Status.Members", MembersRequest, MembersResponse)
-SERVER_HEALTH = operation("Operator.ServerHealth", Query, HealthResponse, stale_ok=False)
-AUTOPILOT_GET_CONFIG = operation("Operator.AutopilotGetConfiguration", Query, AutopilotConfigResponse)
-AUTOPILOT_SET_CONFIG = operation(
-    "Operator.AutopilotSetConfiguration",
-    AutopilotConfigRequest,
-    AutopilotConfigResponse,
-    write=True,
-)
-RAFT_REMOVE_PEER = operation("Operator.RaftRemovePeerByID", PeerRequest, PeerResponse, write=True, once=False)
-RAFT_TRANSFER = operation(
-    "Operator.TransferLeadershipToPeer", PeerRequest, PeerResponse, write=True, once=False
-)
-OPERATOR_RECOVER = operation("Operator.Recover", RecoverRequest, RecoverResponse, target="agent", write=True)
+# fmt: off
+SERVER_MEMBERS = Operation(
+    "Status.Members", MembersRequest, MembersResponse, Kind.READ,
+    needs=InCluster("node:read"), http="GET /v1/agent/members")
+SERVER_HEALTH = Operation(
+    "Operator.ServerHealth", Query, HealthResponse, Kind.LEADER_READ,
+    needs=InCluster("operator:read"), http="GET /v1/operator/autopilot/health")
+AUTOPILOT_GET_CONFIG = Operation(
+    "Operator.AutopilotGetConfiguration", Query, AutopilotConfigResponse, Kind.READ,
+    needs=InCluster("operator:read"), http="GET /v1/operator/autopilot/configuration")
+AUTOPILOT_SET_CONFIG = Operation(
+    "Operator.AutopilotSetConfiguration", AutopilotConfigRequest, AutopilotConfigResponse, Kind.WRITE,
+    needs=InCluster("operator:write"), http="PUT /v1/operator/autopilot/configuration")
+RAFT_REMOVE_PEER = Operation(
+    "Operator.RaftRemovePeerByID", PeerRequest, PeerResponse, Kind.AT_MOST_ONCE,
+    needs=InCluster("cluster:manage"), http="DELETE /v1/operator/raft/peer")
+RAFT_TRANSFER = Operation(
+    "Operator.TransferLeadershipToPeer", PeerRequest, PeerResponse, Kind.AT_MOST_ONCE,
+    needs=InCluster("cluster:manage"), http="PUT /v1/operator/raft/transfer-leadership")
+OPERATOR_RECOVER = Operation(
+    "Operator.Recover", RecoverRequest, RecoverResponse, Kind.WRITE, served_by="agent",
+    needs=InCluster("cluster:manage"), http=None)

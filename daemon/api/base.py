@@ -2,17 +2,25 @@
 
 from __future__ import annotations
 
+from daemon.api.access import Principal
 from daemon.model.base import Wire
 from daemon.model.write import WriteId
 
 
-class Query(Wire, frozen=True, kw_only=True):
-    """Base of all reads. With `min_query_index` > 0 the read blocks until the state passes that index, for
-    `max_query_time_ns` at most."""
+class Request(Wire, frozen=True, kw_only=True):
+    """Base of all requests that an agent may forward."""
 
     region: str = ""
     #: "" means `default`. On lists, `*` means all namespaces.
     namespace: str = ""
+    #: who has made the request; set by the agent that forwards it. Older servers ignore it.
+    on_behalf_of: Principal | None = None
+
+
+class Query(Request, frozen=True, kw_only=True):
+    """Base of all reads. With `min_query_index` > 0 the read blocks until the state passes that index, for
+    `max_query_time_ns` at most."""
+
     min_query_index: int = 0
     max_query_time_ns: int = 0
     allow_stale: bool = False
@@ -30,11 +38,9 @@ class Answer(Wire, frozen=True, kw_only=True):
     next_token: str = ""
 
 
-class Write(Wire, frozen=True, kw_only=True):
+class Write(Request, frozen=True, kw_only=True):
     """Base of all writes."""
 
-    region: str = ""
-    namespace: str = ""
     #: identifies the write, so that a copy of it is recognised. When the client gave none, the server that forwards the
     #: write adds one.
     write_id: WriteId | None = None

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from daemon.api.access import Servers
 from daemon.api.base import Answer, Empty, Query, Write
-from daemon.api.operation import operation
+from daemon.api.operation import Kind, Operation
 from daemon.model.base import Wire
 from daemon.model.server import ServerRecord
 
@@ -87,23 +88,19 @@ class ServerStatusRequest(Query, frozen=True, kw_only=True):
     """Ask a server for its identity."""
 
 
-SERVER_STATUS = operation(
-    "Server.Status", ServerStatusRequest, ServerStatusResponse, target="agent", server_only=True
-)
-SERVER_PLEDGE = operation("Server.Pledge", PledgeRequest, PledgeResponse, target="agent", server_only=True)
-SERVER_REGISTER = operation(
-    "Server.Register",
-    ServerRegisterRequest,
-    ServerRegisterResponse,
-    write=True,
-    once=False,
-    repeatable=True,
-    server_only=True,
-)
-RAFT_SNAPSHOT = operation(
-    "Raft.Snapshot", RaftSnapshotRequest, Empty, target="agent", stream=True, server_only=True
-)
-SERVER_RELAY = operation("Server.Relay", RelayRequest, RelayResponse, target="agent", server_only=True)
-WORKER_LEND = operation(
-    "Worker.Lend", WorkerLendRequest, Empty, target="agent", stream=True, server_only=True
-)
+# fmt: off
+SERVER_STATUS = Operation(
+    "Server.Status", ServerStatusRequest, ServerStatusResponse, Kind.READ, served_by="agent",
+    needs=Servers(), http=None)
+SERVER_PLEDGE = Operation(
+    "Server.Pledge", PledgeRequest, PledgeResponse, Kind.IDEMPOTENT, needs=Servers(), http=None, served_by="agent")
+SERVER_REGISTER = Operation(
+    "Server.Register", ServerRegisterRequest, ServerRegisterResponse, Kind.IDEMPOTENT, needs=Servers(), http=None)
+RAFT_SNAPSHOT = Operation(
+    "Raft.Snapshot", RaftSnapshotRequest, Empty, Kind.IDEMPOTENT, served_by="agent", is_stream=True,
+    needs=Servers(), http=None)
+SERVER_RELAY = Operation(
+    "Server.Relay", RelayRequest, RelayResponse, Kind.AT_MOST_ONCE, needs=Servers(), http=None, served_by="agent")
+WORKER_LEND = Operation(
+    "Worker.Lend", WorkerLendRequest, Empty, Kind.AT_MOST_ONCE, served_by="agent", is_stream=True,
+    needs=Servers(), http=None)

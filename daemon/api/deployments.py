@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from daemon.api.access import Filtered, InNamespace, Target
 from daemon.api.allocs import AllocListResponse
 from daemon.api.base import Answer, Empty, IdQuery, Query, Write
 from daemon.api.jobs import JobRegisterResponse
-from daemon.api.operation import operation
+from daemon.api.operation import Kind, Operation
 from daemon.model.deployment import Deployment
 from daemon.model.job import VersionTag
 
@@ -101,22 +102,44 @@ class JobTagResponse(Answer, frozen=True, kw_only=True):
     tag: VersionTag | None = None
 
 
-JOB_DEPLOYMENTS = operation("Job.Deployments", IdQuery, DeploymentListResponse)
-JOB_LATEST_DEPLOYMENT = operation("Job.LatestDeployment", IdQuery, DeploymentResponse)
-JOB_REVERT = operation("Job.Revert", JobRevertRequest, JobRegisterResponse, write=True)
-JOB_STABLE = operation("Job.Stable", JobStableRequest, Empty, write=True)
-JOB_TAG = operation("Job.TagVersion", JobTagRequest, JobTagResponse, write=True)
-DEPLOYMENT_LIST = operation("Deployment.List", DeploymentListRequest, DeploymentListResponse)
-DEPLOYMENT_GET = operation("Deployment.GetDeployment", IdQuery, DeploymentResponse)
-DEPLOYMENT_ALLOCS = operation("Deployment.Allocations", IdQuery, AllocListResponse)
-DEPLOYMENT_PROMOTE = operation(
-    "Deployment.Promote", DeploymentPromoteRequest, DeploymentUpdateResponse, write=True
-)
-DEPLOYMENT_PAUSE = operation("Deployment.Pause", DeploymentPauseRequest, DeploymentUpdateResponse, write=True)
-DEPLOYMENT_FAIL = operation("Deployment.Fail", DeploymentFailRequest, DeploymentUpdateResponse, write=True)
-DEPLOYMENT_HEALTH = operation(
-    "Deployment.SetAllocHealth",
-    DeploymentHealthRequest,
-    DeploymentUpdateResponse,
-    write=True,
-)
+# fmt: off
+JOB_DEPLOYMENTS = Operation(
+    "Job.Deployments", IdQuery, DeploymentListResponse, Kind.READ,
+    needs=InNamespace("read-job"), http="GET /v1/job/{id}/deployments")
+JOB_LATEST_DEPLOYMENT = Operation(
+    "Job.LatestDeployment", IdQuery, DeploymentResponse, Kind.READ,
+    needs=InNamespace("read-job"), http="GET /v1/job/{id}/deployment")
+JOB_REVERT = Operation(
+    "Job.Revert", JobRevertRequest, JobRegisterResponse, Kind.WRITE,
+    needs=InNamespace("submit-job", of=Target("job", "job_id")), http="PUT /v1/job/{job_id}/revert")
+JOB_STABLE = Operation(
+    "Job.Stable", JobStableRequest, Empty, Kind.WRITE,
+    needs=InNamespace("submit-job", of=Target("job", "job_id")), http="PUT /v1/job/{job_id}/stable")
+JOB_TAG = Operation(
+    "Job.TagVersion", JobTagRequest, JobTagResponse, Kind.WRITE,
+    needs=InNamespace("submit-job", of=Target("job", "job_id")), http="PUT /v1/job/{job_id}/versions/{name}/tag")
+DEPLOYMENT_LIST = Operation(
+    "Deployment.List", DeploymentListRequest, DeploymentListResponse, Kind.READ,
+    needs=Filtered("read-job"), http="GET /v1/deployments")
+DEPLOYMENT_GET = Operation(
+    "Deployment.GetDeployment", IdQuery, DeploymentResponse, Kind.READ,
+    needs=InNamespace("read-job", of=Target("deployment")), http="GET /v1/deployment/{id}")
+DEPLOYMENT_ALLOCS = Operation(
+    "Deployment.Allocations", IdQuery, AllocListResponse, Kind.READ,
+    needs=InNamespace("read-job", of=Target("deployment")), http="GET /v1/deployment/allocations/{id}")
+DEPLOYMENT_PROMOTE = Operation(
+    "Deployment.Promote", DeploymentPromoteRequest, DeploymentUpdateResponse, Kind.WRITE,
+    needs=InNamespace("submit-job", of=Target("deployment", "deployment_id")),
+    http="PUT /v1/deployment/promote/{deployment_id}")
+DEPLOYMENT_PAUSE = Operation(
+    "Deployment.Pause", DeploymentPauseRequest, DeploymentUpdateResponse, Kind.WRITE,
+    needs=InNamespace("submit-job", of=Target("deployment", "deployment_id")),
+    http="PUT /v1/deployment/pause/{deployment_id}")
+DEPLOYMENT_FAIL = Operation(
+    "Deployment.Fail", DeploymentFailRequest, DeploymentUpdateResponse, Kind.WRITE,
+    needs=InNamespace("submit-job", of=Target("deployment", "deployment_id")),
+    http="PUT /v1/deployment/fail/{deployment_id}")
+DEPLOYMENT_HEALTH = Operation(
+    "Deployment.SetAllocHealth", DeploymentHealthRequest, DeploymentUpdateResponse, Kind.WRITE,
+    needs=InNamespace("submit-job", of=Target("deployment", "deployment_id")),
+    http="PUT /v1/deployment/allocation-health/{deployment_id}")

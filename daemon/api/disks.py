@@ -6,8 +6,9 @@ from typing import Annotated
 
 from msgspec import Meta
 
+from daemon.api.access import OwnNode, Servers, Target
 from daemon.api.base import Answer, Query
-from daemon.api.operation import operation
+from daemon.api.operation import Kind, Operation
 from daemon.model.base import Wire
 
 Id = Annotated[int, Meta(ge=0, lt=2**32 - 1)]
@@ -60,7 +61,9 @@ class ReadDiskRequest(Query, frozen=True, kw_only=True):
     start: Position = Position()
 
 
-NODE_FETCH_DISK = operation("Node.FetchDisk", FetchDiskRequest, DiskPage, node_only=True)
-ALLOC_READ_DISK = operation(
-    "Allocations.ReadDisk", ReadDiskRequest, DiskPage, target="node", server_only=True
-)
+# fmt: off
+NODE_FETCH_DISK = Operation(
+    "Node.FetchDisk", FetchDiskRequest, DiskPage, Kind.LOCAL_READ, needs=OwnNode(), http=None)
+ALLOC_READ_DISK = Operation(
+    "Allocations.ReadDisk", ReadDiskRequest, DiskPage, Kind.READ, served_by="node",
+    needs=Servers(of=Target("allocation")), http=None)

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from daemon.api.access import InCluster
 from daemon.api.base import Answer, Write
-from daemon.api.operation import operation
+from daemon.api.operation import Kind, Operation
 
 
 class ServerJoinRequest(Write, frozen=True, kw_only=True):
@@ -55,30 +56,13 @@ class GossipKeyringResponse(Answer, frozen=True, kw_only=True):
     primary_keys: dict[str, int] = {}
 
 
-SERVER_JOIN = operation(
-    "Server.Join",
-    ServerJoinRequest,
-    ServerJoinResponse,
-    target="agent",
-    write=True,
-    once=False,
-    repeatable=True,
-)
-SERVER_FORCE_LEAVE = operation(
-    "Server.ForceLeave",
-    ForceLeaveRequest,
-    ForceLeaveResponse,
-    target="agent",
-    write=True,
-    once=False,
-    repeatable=True,
-)
-GOSSIP_KEYRING = operation(
-    "Gossip.Keyring",
-    GossipKeyringRequest,
-    GossipKeyringResponse,
-    target="agent",
-    write=True,
-    once=False,
-    repeatable=True,
-)
+# fmt: off
+SERVER_JOIN = Operation(
+    "Server.Join", ServerJoinRequest, ServerJoinResponse, Kind.IDEMPOTENT, served_by="agent",
+    needs=InCluster("agent:write"), http="PUT /v1/agent/join")
+SERVER_FORCE_LEAVE = Operation(
+    "Server.ForceLeave", ForceLeaveRequest, ForceLeaveResponse, Kind.IDEMPOTENT, served_by="agent",
+    needs=InCluster("agent:write"), http="PUT /v1/agent/force-leave")
+GOSSIP_KEYRING = Operation(
+    "Gossip.Keyring", GossipKeyringRequest, GossipKeyringResponse, Kind.IDEMPOTENT, served_by="agent",
+    needs=InCluster("agent:write"), http="PUT /v1/agent/keyring/{step}")

@@ -6,8 +6,9 @@ jobs.
 
 from __future__ import annotations
 
+from daemon.api.access import Filtered
 from daemon.api.base import Answer, Query
-from daemon.api.operation import operation
+from daemon.api.operation import Kind, Operation
 from daemon.model.base import Wire
 from daemon.model.summary import GroupSummary
 
@@ -61,4 +62,6 @@ class JobListResponse(Answer, frozen=True, kw_only=True):
     jobs: tuple[JobStub, ...] = ()
 
 
-JOB_LIST = operation("Job.List", JobListRequest, JobListResponse)
+# fmt: off
+JOB_LIST = Operation(
+    "Job.List", JobListRequest, JobListResponse, Kind.READ, needs=Filtered("list-jobs"), http="GET /v1/jobs")

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from daemon.api.access import InNamespace, Target
 from daemon.api.base import Answer, EvalIdResponse, IdQuery, Query, Write
 from daemon.api.job_list import JobChildren
-from daemon.api.operation import operation
+from daemon.api.operation import Kind, Operation
 from daemon.jobspec.difftypes import JobDiff
 from daemon.model.base import Wire
 from daemon.model.job import Job, JobSource
@@ -213,16 +214,42 @@ class JobWhyResponse(Answer, frozen=True, kw_only=True):
     health: str = ""
 
 
-JOB_REGISTER = operation("Job.Register", JobRegisterRequest, JobRegisterResponse, write=True)
-JOB_VALIDATE = operation("Job.Validate", JobValidateRequest, JobValidateResponse)
-JOB_PLAN = operation("Job.Plan", JobPlanRequest, JobPlanResponse, stale_ok=False)
-JOB_GET = operation("Job.GetJob", IdQuery, JobResponse)
-JOB_VERSIONS = operation("Job.GetJobVersions", IdQuery, JobVersionsResponse)
-JOB_SOURCE = operation("Job.GetJobSubmission", JobSourceRequest, JobSourceResponse)
-JOB_DEREGISTER = operation("Job.Deregister", JobDeregisterRequest, EvalIdResponse, write=True)
-JOB_EVALUATE = operation("Job.Evaluate", JobEvaluateRequest, EvalIdResponse, write=True)
-JOB_DISPATCH = operation("Job.Dispatch", JobDispatchRequest, JobDispatchResponse, write=True)
-PERIODIC_FORCE = operation("Periodic.Force", PeriodicForceRequest, PeriodicForceResponse, write=True)
-JOB_SCALE = operation("Job.Scale", JobScaleRequest, JobScaleResponse, write=True)
-JOB_SCALE_STATUS = operation("Job.ScaleStatus", IdQuery, JobScaleStatusResponse)
-JOB_WHY = operation("Job.Why", IdQuery, JobWhyResponse)
+# fmt: off
+JOB_REGISTER = Operation(
+    "Job.Register", JobRegisterRequest, JobRegisterResponse, Kind.WRITE,
+    needs=InNamespace("submit-job", of=Target("submitted job", "job")), http="PUT /v1/jobs")
+JOB_VALIDATE = Operation(
+    "Job.Validate", JobValidateRequest, JobValidateResponse, Kind.LEADER_READ,
+    needs=InNamespace("read-job", of=Target("submitted job", "job")), http="PUT /v1/validate/job")
+JOB_PLAN = Operation(
+    "Job.Plan", JobPlanRequest, JobPlanResponse, Kind.LEADER_READ,
+    needs=InNamespace("plan-job", of=Target("submitted job", "job")), http="PUT /v1/job/{job.id}/plan")
+JOB_GET = Operation(
+    "Job.GetJob", IdQuery, JobResponse, Kind.READ,
+    needs=InNamespace("read-job", of=Target("job")), http="GET /v1/job/{id}")
+JOB_VERSIONS = Operation(
+    "Job.GetJobVersions", IdQuery, JobVersionsResponse, Kind.READ,
+    needs=InNamespace("read-job", of=Target("job")), http="GET /v1/job/{id}/versions")
+JOB_SOURCE = Operation(
+    "Job.GetJobSubmission", JobSourceRequest, JobSourceResponse, Kind.READ,
+    needs=InNamespace("read-job", of=Target("job")), http="GET /v1/job/{id}/submission")
+JOB_DEREGISTER = Operation(
+    "Job.Deregister", JobDeregisterRequest, EvalIdResponse, Kind.WRITE,
+    needs=InNamespace("submit-job"), http="DELETE /v1/job/{id}")
+JOB_EVALUATE = Operation(
+    "Job.Evaluate", JobEvaluateRequest, EvalIdResponse, Kind.WRITE,
+    needs=InNamespace("submit-job", of=Target("job")), http="PUT /v1/job/{id}/evaluate")
+JOB_DISPATCH = Operation(
+    "Job.Dispatch", JobDispatchRequest, JobDispatchResponse, Kind.WRITE,
+    needs=InNamespace("dispatch-job", of=Target("job", "job_id")), http="PUT /v1/job/{job_id}/dispatch")
+PERIODIC_FORCE = Operation(
+    "Periodic.Force", PeriodicForceRequest, PeriodicForceResponse, Kind.WRITE,
+    needs=InNamespace("dispatch-job", of=Target("job", "job_id")), http="PUT /v1/job/{job_id}/periodic/force")
+JOB_SCALE = Operation(
+    "Job.Scale", JobScaleRequest, JobScaleResponse, Kind.WRITE,
+    needs=InNamespace("scale-job", of=Target("job", "job_id")), http="PUT /v1/job/{job_id}/scale")
+JOB_SCALE_STATUS = Operation(
+    "Job.ScaleStatus", IdQuery, JobScaleStatusResponse, Kind.READ,
+    needs=InNamespace("read-job-scaling", of=Target("job")), http="GET /v1/job/{id}/scale")
+JOB_WHY = Operation(
+    "Job.Why", IdQuery, JobWhyResponse, Kind.READ, needs=InNamespace("read-job", of=Target("job")), http=None)

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing import ClassVar
 
+from daemon.api.access import InCluster, OwnKey
 from daemon.api.base import Answer, Empty, Query, Write
-from daemon.api.operation import operation
+from daemon.api.operation import Kind, Operation
 from daemon.model.key import EnrolledKey
 
 
@@ -52,7 +53,12 @@ class KeyRevokeResponse(Answer, frozen=True, kw_only=True):
     key: EnrolledKey
 
 
-KEY_ENROL = operation("Key.Enrol", KeyEnrolRequest, Empty, write=True, once=False, repeatable=True)
-KEY_ADD = operation("Key.Add", KeyAddRequest, KeyAddResponse, write=True, once=False)
-KEY_LIST = operation("Key.List", Query, KeyListResponse)
-KEY_REVOKE = operation("Key.Revoke", KeyRevokeRequest, KeyRevokeResponse, write=True, once=False)
+# fmt: off
+KEY_ENROL = Operation(
+    "Key.Enrol", KeyEnrolRequest, Empty, Kind.IDEMPOTENT, needs=OwnKey(), http=None)
+KEY_ADD = Operation(
+    "Key.Add", KeyAddRequest, KeyAddResponse, Kind.AT_MOST_ONCE, needs=InCluster("cluster:manage"), http=None)
+KEY_LIST = Operation(
+    "Key.List", Query, KeyListResponse, Kind.READ, needs=InCluster("operator:read"), http=None)
+KEY_REVOKE = Operation(
+    "Key.Revoke", KeyRevokeRequest, KeyRevokeResponse, Kind.AT_MOST_ONCE, needs=InCluster("cluster:manage"), http=None)

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from typing import ClassVar
 
+from daemon.api.access import InCluster, OwnNode, Servers, Target
 from daemon.api.base import Answer, Empty, EvalIdResponse, IdQuery, Query, Write
 from daemon.api.devices import DeviceUsage
-from daemon.api.operation import operation
+from daemon.api.operation import Kind, Operation
 from daemon.model.alloc import Allocation
 from daemon.model.base import Wire
 from daemon.model.job import Job
@@ -218,25 +219,34 @@ class NodeUpdateAllocRequest(Write, frozen=True, kw_only=True):
     services: dict[str, tuple[ServiceInstance, ...]] = {}
 
 
-NODE_LIST = operation("Node.List", Query, NodeListResponse)
-NODE_GET = operation("Node.GetNode", IdQuery, NodeResponse, own_node=True)
-NODE_ELIGIBILITY = operation("Node.UpdateEligibility", NodeEligibilityRequest, EvalIdResponse, write=True)
-NODE_DRAIN = operation("Node.UpdateDrain", NodeDrainRequest, NodeDrainResponse, write=True, own_node=True)
-NODE_STATS = operation("ClientStats.Stats", IdQuery, HostStatsResponse, target="node")
-NODE_REGISTER = operation(
-    "Node.Register",
-    NodeRegisterRequest,
-    NodeHeartbeatResponse,
-    write=True,
-    node_only=True,
-)
-NODE_HEARTBEAT = operation(
-    "Node.UpdateStatus", NodeHeartbeatRequest, NodeHeartbeatResponse, write=True, node_only=True, urgent=True
-)
-NODE_BEATS = operation(
-    "Node.UpdateStatuses", BeatsRequest, BeatsResponse, target="agent", server_only=True, urgent=True
-)
-NODES_LEFT = operation("Node.Left", NodesLeftRequest, Empty, target="agent", server_only=True)
-NODE_ALLOCS = operation("Node.GetClientAllocs", NodeAllocsRequest, NodeAllocsResponse, node_only=True)
-NODE_FETCH = operation("Alloc.GetAllocs", FetchAllocsRequest, FetchAllocsResponse, node_only=True)
-NODE_UPDATE_ALLOC = operation("Node.UpdateAlloc", NodeUpdateAllocRequest, Empty, write=True, node_only=True)
+# fmt: off
+NODE_LIST = Operation(
+    "Node.List", Query, NodeListResponse, Kind.READ, needs=InCluster("node:read"), http="GET /v1/nodes")
+NODE_GET = Operation(
+    "Node.GetNode", IdQuery, NodeResponse, Kind.READ,
+    needs=InCluster("node:read", of=Target("node"), or_own_node=True), http="GET /v1/node/{id}")
+NODE_ELIGIBILITY = Operation(
+    "Node.UpdateEligibility", NodeEligibilityRequest, EvalIdResponse, Kind.WRITE,
+    needs=InCluster("node:write", of=Target("node", "node_id")), http="PUT /v1/node/{node_id}/eligibility")
+NODE_DRAIN = Operation(
+    "Node.UpdateDrain", NodeDrainRequest, NodeDrainResponse, Kind.WRITE,
+    needs=InCluster("node:write", of=Target("node", "node_id"), or_own_node=True), http="PUT /v1/node/{node_id}/drain")
+NODE_STATS = Operation(
+    "ClientStats.Stats", IdQuery, HostStatsResponse, Kind.READ, served_by="node",
+    needs=InCluster("node:read", of=Target("node")), http="GET /v1/client/stats")
+NODE_REGISTER = Operation(
+    "Node.Register", NodeRegisterRequest, NodeHeartbeatResponse, Kind.WRITE, needs=OwnNode("node.id"), http=None)
+NODE_HEARTBEAT = Operation(
+    "Node.UpdateStatus", NodeHeartbeatRequest, NodeHeartbeatResponse, Kind.WRITE, is_urgent=True,
+    needs=OwnNode(), http=None)
+NODE_BEATS = Operation(
+    "Node.UpdateStatuses", BeatsRequest, BeatsResponse, Kind.IDEMPOTENT, served_by="agent", is_urgent=True,
+    needs=Servers(), http=None)
+NODES_LEFT = Operation(
+    "Node.Left", NodesLeftRequest, Empty, Kind.IDEMPOTENT, needs=Servers(), http=None, served_by="agent")
+NODE_ALLOCS = Operation(
+    "Node.GetClientAllocs", NodeAllocsRequest, NodeAllocsResponse, Kind.LOCAL_READ, needs=OwnNode(), http=None)
+NODE_FETCH = Operation(
+    "Alloc.GetAllocs", FetchAllocsRequest, FetchAllocsResponse, Kind.LOCAL_READ, needs=OwnNode(), http=None)
+NODE_UPDATE_ALLOC = Operation(
+    "Node.UpdateAlloc", NodeUpdateAllocRequest, Empty, Kind.WRITE, needs=OwnNode(), http=None)

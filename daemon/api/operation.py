@@ -1,59 +1,65 @@
-"""What a method is: its name, its request and response types, and which machine answers. Pure.
-
-A method is unary (one answer) or a stream (frames in both directions, then a final status). `target` says which machine
-does the work: `server`, `agent` (the one that is asked), or `node` (the node that runs the allocation or has the id;
-the request is forwarded to it).
-"""
+"""How an operation is declared: its name, its messages, its permission, its HTTP route, and who serves it. Pure."""
 
 from __future__ import annotations
 
+from enum import Enum, auto
 from typing import Any, Generic, Literal, TypeVar
 
 import msgspec
 
+from daemon.api.access import Permission
+
 Q = TypeVar("Q")
 A = TypeVar("A")
-Target = Literal["server", "agent", "node"]
+
+
+class Kind(Enum):
+    """What an operation does to the state, and so which server may answer and whether it can be retried."""
+
+    #: the leader answers; any server does if the request allows a stale answer.
+    READ = auto()
+    #: only the leader answers.
+    LEADER_READ = auto()
+    #: the server that is asked answers from its own state.
+    LOCAL_READ = auto()
+    #: its log entry carries the id of the write, so that a retry changes nothing and gets the first answer.
+    WRITE = auto()
+    #: a write without an id that has the same result when it is executed twice.
+    IDEMPOTENT = auto()
+    #: a write that is never retried when it may have taken effect.
+    AT_MOST_ONCE = auto()
 
 
 class Operation(msgspec.Struct, Generic[Q, A], frozen=True):
-    """One method. `stale_ok`: any server may answer from its own state, if the caller allows that."""
+    """One operation: a call with one answer, or a stream (frames in both directions, then a final status)."""
 
     name: str
     request: type[Q]
     response: type[A]
-    target: Target = "server"
-    write: bool = False
-    stream: bool = False
-    stale_ok: bool = True
-    #: for a write: its log entry carries the write's identity, so that a second copy changes nothing and gets the first
-    #: answer.
-    once: bool = True
-    #: for a write without `once`: executing it twice has the same result as executing it once.
-    repeatable: bool = False
-    #: only a node may call it, with its secret.
-    node_only: bool = False
-    #: a node's key may call it, too, about that node.
-    own_node: bool = False
-    #: only another server may call it.
-    server_only: bool = False
-    #: a key that may only read may not call it, although it writes nothing to the log.
-    full_access: bool = False
-    #: it does not wait behind a burst of other requests: it costs little, and a late one does harm.
-    urgent: bool = False
+    kind: Kind
+    needs: Permission
+    #: "METHOD /path" in Nomad's HTTP API, with fields of the request in braces; None: it has no route there.
+    http: str | None
+    #: a server, the agent that is asked, or the node that the target of `needs` names or runs on.
+    served_by: Literal["server", "agent", "node"] = "server"
+    is_stream: bool = False
+    #: it does not queue behind a burst of other requests: it costs little, and a late one does harm.
+    is_urgent: bool = False
+
+    def __post_init__(self) -> None:
+        if OPERATIONS.setdefault(self.name, self) is not self:
+            raise ValueError(f"the operation {self.name} is declared twice")
+
+    @property
+    def is_write(self) -> bool:
+        """Whether it changes something."""
+        return self.kind in _WRITES
+
+    def may_retry(self, *, has_id: bool) -> bool:
+        """Whether a call may be sent again when it is not known if it took effect. `has_id`: a write has its id."""
+        return has_id if self.kind is Kind.WRITE else self.kind is not Kind.AT_MOST_ONCE
 
 
-#: methods by name. Only those whose module of `daemon.api` is loaded; `daemon.api.catalog` loads all.
+_WRITES = (Kind.WRITE, Kind.IDEMPOTENT, Kind.AT_MOST_ONCE)
+#: operations by name. Only those whose module is loaded; `daemon.api.catalog` loads all.
 OPERATIONS: dict[str, Operation[Any, Any]] = {}
-
-
-def operation(name: str, request: type[Q], response: type[A], **rules: Any) -> Operation[Q, A]:
-    """Define a method and add it to METHODS."""
-    OPERATIONS[name] = Operation(name, request, response, **rules)
-    return OPERATIONS[name]
-
-
-def may_repeat(method: Operation[Any, Any], *, is_known: bool) -> bool:
-    """Whether the caller may send a call again when it does not know if the first one took effect. `is_known`: the
-    write has an identity."""
-    return not method.write or method.repeatable or (method.once and is_known)

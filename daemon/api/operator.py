@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from daemon.api.access import InCluster
 from daemon.api.base import Answer, Empty, Query, Write
-from daemon.api.operation import operation
+from daemon.api.operation import Kind, Operation
 from daemon.model.scheduler_config import SchedulerConfig
 
 
@@ -22,11 +23,12 @@ class SchedulerConfigResponse(Answer, frozen=True, kw_only=True):
     updated: bool = False
 
 
-SCHEDULER_GET_CONFIG = operation("Operator.SchedulerGetConfiguration", Query, SchedulerConfigResponse)
-SCHEDULER_SET_CONFIG = operation(
-    "Operator.SchedulerSetConfiguration",
-    SchedulerConfigRequest,
-    SchedulerConfigResponse,
-    write=True,
-)
-SYSTEM_GC = operation("System.GarbageCollect", Write, Empty, write=True, once=False, repeatable=True)
+# fmt: off
+SCHEDULER_GET_CONFIG = Operation(
+    "Operator.SchedulerGetConfiguration", Query, SchedulerConfigResponse, Kind.READ,
+    needs=InCluster("operator:read"), http="GET /v1/operator/scheduler/configuration")
+SCHEDULER_SET_CONFIG = Operation(
+    "Operator.SchedulerSetConfiguration", SchedulerConfigRequest, SchedulerConfigResponse, Kind.WRITE,
+    needs=InCluster("operator:write"), http="PUT /v1/operator/scheduler/configuration")
+SYSTEM_GC = Operation(
+    "System.GarbageCollect", Write, Empty, Kind.IDEMPOTENT, needs=InCluster("cluster:manage"), http="PUT /v1/system/gc")

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from daemon.api.access import InCluster, Servers
 from daemon.api.base import Answer, Empty, Query
-from daemon.api.operation import operation
+from daemon.api.operation import Kind, Operation
 from daemon.model.base import Wire
 from daemon.model.key import EnrolledKey
 
@@ -55,9 +56,14 @@ class RevokedKeysResponse(Answer, frozen=True, kw_only=True):
     keys: tuple[EnrolledKey, ...] = ()
 
 
-REGION_LIST = operation("Region.List", Query, RegionListResponse, target="agent")
-REGION_ASK = operation("Region.Ask", RegionRequest, RegionResponse, target="agent", server_only=True)
-REGION_STREAM = operation(
-    "Region.Stream", RegionRequest, Empty, target="agent", stream=True, server_only=True
-)
-KEY_REVOKED = operation("Key.Revoked", RevokedKeysRequest, RevokedKeysResponse, server_only=True)
+# fmt: off
+REGION_LIST = Operation(
+    "Region.List", Query, RegionListResponse, Kind.READ, served_by="agent",
+    needs=InCluster("status:read"), http="GET /v1/regions")
+REGION_ASK = Operation(
+    "Region.Ask", RegionRequest, RegionResponse, Kind.AT_MOST_ONCE, needs=Servers(), http=None, served_by="agent")
+REGION_STREAM = Operation(
+    "Region.Stream", RegionRequest, Empty, Kind.AT_MOST_ONCE, served_by="agent", is_stream=True,
+    needs=Servers(), http=None)
+KEY_REVOKED = Operation(
+    "Key.Revoked", RevokedKeysRequest, RevokedKeysResponse, Kind.READ, needs=Servers(), http=None)

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from daemon.api.access import Filtered, InNamespace
 from daemon.api.base import Answer, Empty, Query, Write
-from daemon.api.operation import operation
+from daemon.api.operation import Kind, Operation
 from daemon.model.base import Wire
 from daemon.model.service import ServiceInstance
 
@@ -47,6 +48,12 @@ class ServiceDeleteRequest(Write, frozen=True, kw_only=True):
     id: str
 
 
-SERVICE_LIST = operation("Service.List", Query, ServiceListResponse)
-SERVICE_GET = operation("Service.Get", ServiceGetRequest, ServiceGetResponse)
-SERVICE_DELETE = operation("Service.Delete", ServiceDeleteRequest, Empty, write=True)
+# fmt: off
+SERVICE_LIST = Operation(
+    "Service.List", Query, ServiceListResponse, Kind.READ, needs=Filtered("read-services"), http="GET /v1/services")
+SERVICE_GET = Operation(
+    "Service.Get", ServiceGetRequest, ServiceGetResponse, Kind.READ,
+    needs=InNamespace("read-services"), http="GET /v1/service/{name}")
+SERVICE_DELETE = Operation(
+    "Service.Delete", ServiceDeleteRequest, Empty, Kind.WRITE,
+    needs=InNamespace("submit-job"), http="DELETE /v1/service/{name}/{id}")

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from daemon.api.access import InCluster
 from daemon.api.base import Answer, Empty, Query, Write
-from daemon.api.operation import operation
+from daemon.api.operation import Kind, Operation
 
 
 class SnapshotSaveRequest(Query, frozen=True, kw_only=True):
@@ -19,8 +20,11 @@ class SnapshotRestored(Answer, frozen=True, kw_only=True):
     """The last frame. From this index on, the backup is the state."""
 
 
+# fmt: off
 #: a backup contains the secrets of the nodes.
-SNAPSHOT_SAVE = operation("Operator.SnapshotSave", SnapshotSaveRequest, Empty, stream=True, full_access=True)
-SNAPSHOT_RESTORE = operation(
-    "Operator.SnapshotRestore", SnapshotRestoreRequest, SnapshotRestored, write=True, stream=True
-)
+SNAPSHOT_SAVE = Operation(
+    "Operator.SnapshotSave", SnapshotSaveRequest, Empty, Kind.READ, is_stream=True,
+    needs=InCluster("cluster:manage"), http="GET /v1/operator/snapshot")
+SNAPSHOT_RESTORE = Operation(
+    "Operator.SnapshotRestore", SnapshotRestoreRequest, SnapshotRestored, Kind.AT_MOST_ONCE, is_stream=True,
+    needs=InCluster("cluster:manage"), http="PUT /v1/operator/snapshot")

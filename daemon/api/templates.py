@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from enum import StrEnum
 
+from daemon.api.access import OwnNode
 from daemon.api.base import Answer, Query
-from daemon.api.operation import operation
+from daemon.api.operation import Kind, Operation
 from daemon.model.base import Wire
 from daemon.model.service import ServiceInstance
 from daemon.model.variable import Variable
@@ -88,9 +89,6 @@ class TokensResponse(Answer, frozen=True, kw_only=True):
         return f"TokensResponse({', '.join(self.tokens)})"
 
 
-NODE_TOKENS = operation("Node.SignIdentities", TokensRequest, TokensResponse, node_only=True)
-
-
 class TurnRequest(Query, frozen=True, kw_only=True):
     """Ask whether an allocation may restart for new files. The query waits for a yes."""
 
@@ -105,5 +103,10 @@ class TurnResponse(Answer, frozen=True, kw_only=True):
     may_restart: bool = False
 
 
-NODE_TURN = operation("Node.TakeTurn", TurnRequest, TurnResponse, node_only=True, stale_ok=False)
-NODE_SOURCES = operation("Node.ReadSources", SourcesRequest, SourcesResponse, node_only=True)
+# fmt: off
+NODE_TOKENS = Operation(
+    "Node.SignIdentities", TokensRequest, TokensResponse, Kind.LOCAL_READ, needs=OwnNode(), http=None)
+NODE_TURN = Operation(
+    "Node.TakeTurn", TurnRequest, TurnResponse, Kind.LEADER_READ, needs=OwnNode(), http=None)
+NODE_SOURCES = Operation(
+    "Node.ReadSources", SourcesRequest, SourcesResponse, Kind.LOCAL_READ, needs=OwnNode(), http=None)

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from daemon.api.access import Filtered, InCluster, InNamespace
 from daemon.api.base import Answer, Empty, Query, Write
-from daemon.api.operation import operation
+from daemon.api.operation import Kind, Operation
 from daemon.model.variable import RootKey, Variable, VariableLock, VariableStub
 
 
@@ -82,23 +83,39 @@ class RootKeyRotateRequest(Write, frozen=True, kw_only=True):
     """Encrypt all variables with a new key."""
 
 
-VARIABLE_LIST = operation("Variables.List", Query, VariableListResponse)
-VARIABLE_GET = operation("Variables.Read", VariableGetRequest, VariableGetResponse, full_access=True)
-VARIABLE_PUT = operation("Variables.Apply", VariablePutRequest, Empty, write=True)
-VARIABLE_DELETE = operation("Variables.Delete", VariableDeleteRequest, Empty, write=True)
-VARIABLE_ACQUIRE = operation("Variables.AcquireLock", VariableAcquireRequest, Empty, write=True)
-VARIABLE_RELEASE = operation("Variables.ReleaseLock", VariableReleaseRequest, Empty, write=True)
-VARIABLE_RENEW = operation(
-    "Variables.RenewLock", VariableRenewRequest, Empty, full_access=True, stale_ok=False
-)
-ROOT_KEY_LIST = operation("Keyring.List", Query, RootKeyListResponse)
-
-
 class RootKeyRemoveRequest(Write, frozen=True, kw_only=True):
     """Forget an old key."""
 
     id: str
 
 
-ROOT_KEY_REMOVE = operation("Keyring.Delete", RootKeyRemoveRequest, Empty, write=True)
-ROOT_KEY_ROTATE = operation("Keyring.Rotate", RootKeyRotateRequest, Empty, write=True)
+# fmt: off
+VARIABLE_LIST = Operation(
+    "Variables.List", Query, VariableListResponse, Kind.READ, needs=Filtered("list-variables"), http="GET /v1/vars")
+VARIABLE_GET = Operation(
+    "Variables.Read", VariableGetRequest, VariableGetResponse, Kind.READ,
+    needs=InNamespace("read-variables"), http="GET /v1/var/{path}")
+VARIABLE_PUT = Operation(
+    "Variables.Apply", VariablePutRequest, Empty, Kind.WRITE,
+    needs=InNamespace("write-variables"), http="PUT /v1/var/{path}")
+VARIABLE_DELETE = Operation(
+    "Variables.Delete", VariableDeleteRequest, Empty, Kind.WRITE,
+    needs=InNamespace("destroy-variables"), http="DELETE /v1/var/{path}")
+VARIABLE_ACQUIRE = Operation(
+    "Variables.AcquireLock", VariableAcquireRequest, Empty, Kind.WRITE,
+    needs=InNamespace("write-variables"), http="PUT /v1/var/{path}?lock-acquire")
+VARIABLE_RELEASE = Operation(
+    "Variables.ReleaseLock", VariableReleaseRequest, Empty, Kind.WRITE,
+    needs=InNamespace("write-variables"), http="PUT /v1/var/{path}?lock-release")
+VARIABLE_RENEW = Operation(
+    "Variables.RenewLock", VariableRenewRequest, Empty, Kind.LEADER_READ,
+    needs=InNamespace("write-variables"), http="PUT /v1/var/{path}?lock-renew")
+ROOT_KEY_LIST = Operation(
+    "Keyring.List", Query, RootKeyListResponse, Kind.READ,
+    needs=InCluster("keyring:read"), http="GET /v1/operator/keyring/keys")
+ROOT_KEY_REMOVE = Operation(
+    "Keyring.Delete", RootKeyRemoveRequest, Empty, Kind.WRITE,
+    needs=InCluster("cluster:manage"), http="DELETE /v1/operator/keyring/key/{id}")
+ROOT_KEY_ROTATE = Operation(
+    "Keyring.Rotate", RootKeyRotateRequest, Empty, Kind.WRITE,
+    needs=InCluster("cluster:manage"), http="PUT /v1/operator/keyring/rotate")

@@ -8,8 +8,9 @@ from __future__ import annotations
 
 from typing import Any
 
+from daemon.api.access import InCluster
 from daemon.api.base import Empty, Query
-from daemon.api.operation import operation
+from daemon.api.operation import Kind, Operation
 from daemon.model.base import Wire
 
 
@@ -99,4 +100,7 @@ class ViewFrame(Wire, frozen=True, kw_only=True):
     problem: str = ""
 
 
-VIEW_STREAM = operation("View.Stream", ViewRequest, Empty, stream=True)
+# fmt: off
+#: every frame counts the jobs of all namespaces, so a capability in some of them is not enough.
+VIEW_STREAM = Operation(
+    "View.Stream", ViewRequest, Empty, Kind.LOCAL_READ, needs=InCluster("read-job"), http=None, is_stream=True)

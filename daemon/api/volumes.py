@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from daemon.api.access import Filtered, InNamespace, OwnNode
 from daemon.api.base import Answer, Empty, IdQuery, Query, Write
-from daemon.api.operation import operation
+from daemon.api.operation import Kind, Operation
 from daemon.model.alloc import Allocation
 from daemon.model.volume import DynamicVolume, VolumeClaim, VolumeOutcome
 
@@ -45,11 +46,18 @@ class VolumeReportRequest(Write, frozen=True, kw_only=True):
     outcome: VolumeOutcome
 
 
-VOLUME_PUT = operation("HostVolume.Put", VolumePutRequest, Empty, write=True)
-VOLUME_DELETE = operation("HostVolume.Delete", VolumeDeleteRequest, Empty, write=True)
-VOLUME_LIST = operation("HostVolume.List", Query, VolumeListResponse)
-VOLUME_GET = operation("HostVolume.Get", IdQuery, VolumeResponse)
+# fmt: off
+VOLUME_PUT = Operation(
+    "HostVolume.Put", VolumePutRequest, Empty, Kind.WRITE,
+    needs=InNamespace("host-volume-write"), http="PUT /v1/volume/host/create")
+VOLUME_DELETE = Operation(
+    "HostVolume.Delete", VolumeDeleteRequest, Empty, Kind.WRITE,
+    needs=InNamespace("host-volume-delete"), http="DELETE /v1/volume/host/{id}")
+VOLUME_LIST = Operation(
+    "HostVolume.List", Query, VolumeListResponse, Kind.READ, needs=Filtered("host-volume-read"), http="GET /v1/volumes")
+VOLUME_GET = Operation(
+    "HostVolume.Get", IdQuery, VolumeResponse, Kind.READ,
+    needs=InNamespace("host-volume-read"), http="GET /v1/volume/host/{id}")
 #: a late copy does no harm: the node reports again whenever the record differs from what it knows.
-NODE_REPORT_VOLUME = operation(
-    "Node.ReportVolume", VolumeReportRequest, Empty, write=True, once=False, repeatable=True, node_only=True
-)
+NODE_REPORT_VOLUME = Operation(
+    "Node.ReportVolume", VolumeReportRequest, Empty, Kind.IDEMPOTENT, needs=OwnNode(), http=None)

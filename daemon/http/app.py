@@ -18,7 +18,7 @@ from starlette.routing import Route
 
 from daemon.agent.http_setup import HttpSetup, is_plain_host
 from daemon.agent.metrics.exporter import text_of
-from daemon.api.agent import AGENT_METRICS, AGENT_SELF, STATUS_LEADER
+from daemon.api.agent import AGENT_METRICS, AGENT_SELF, EVENT_STREAM, STATUS_LEADER
 from daemon.api.base import Answer, Query
 from daemon.api.operation import Operation
 from daemon.api.services import SERVICE_GET, SERVICE_LIST, ServiceGetRequest
@@ -54,12 +54,12 @@ class Api:
     def app(self) -> Starlette:
         """The application with all routes."""
         routes: dict[str, Callable[[Request], Awaitable[Response]]] = {
-            "/v1/services": self.services,
-            "/v1/service/{name}": self.service,
-            "/v1/event/stream": self.events,
-            "/v1/status/leader": self.leader,
+            _path(SERVICE_LIST): self.services,
+            _path(SERVICE_GET): self.service,
+            _path(EVENT_STREAM): self.events,
+            _path(STATUS_LEADER): self.leader,
             "/v1/agent/health": self.health,
-            "/v1/metrics": self.metrics,
+            _path(AGENT_METRICS): self.metrics,
             JWKS: self.jwks,
         }
 
@@ -87,7 +87,7 @@ class Api:
     def _refusal(self, request: Request) -> str:
         """Why this request is not answered; "" when it is."""
         here = (request.scope.get("server") or ("", 0))[0]
-        if request.url.path == "/v1/metrics":
+        if request.url.path == _path(AGENT_METRICS):
             # whoever reaches the address of the metrics may read them
             return "" if self._setup.serves_metrics else "the agent's configuration does not ask for metrics"
         client = request.client.host if request.client is not None else ""
@@ -192,6 +192,10 @@ class Api:
         """GET /v1/metrics, in the text format of Prometheus."""
         answer = await self._ask(request, AGENT_METRICS, Query())
         return Response(text_of(answer.figures), media_type="text/plain; version=0.0.4")
+
+
+def _path(operation: Operation[Any, Any]) -> str:
+    return str(operation.http).removeprefix("GET ")
 
 
 def _is_local(client: str) -> bool:

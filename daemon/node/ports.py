@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
-from typing import Any, Protocol, TypeVar
+from typing import Protocol, TypeVar
 
 from daemon.api.operation import Operation
 
@@ -32,7 +31,3 @@ class ServerStream(Protocol):
     async def recv(self) -> bytes | None:
         """The caller's next frame; None when it sends no more. Raises when the caller has disconnected."""
         ...
-
-
-UnaryHandler = Callable[[Any], Awaitable[Any]]
-StreamHandler = Callable[[Any, ServerStream], Awaitable[Any]]

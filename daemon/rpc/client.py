@@ -138,10 +138,10 @@ class Client:
                 self._judge(peer, self._stay.refused, error)
             raise
         except DeadlineExceeded as error:
-            if method is not None and method.urgent:
+            if method is not None and method.is_urgent:
                 self._judge(peer, self._stay.unanswered, error)
             raise
-        if method is not None and method.write:
+        if method is not None and method.is_write:
             self._stay.served()
         return answer
 

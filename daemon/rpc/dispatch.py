@@ -1,183 +1,189 @@
-"""The table of handlers: which one serves which method.
+"""The pipeline that every call and stream passes: decode, authenticate, route, find the target, authorize, handle.
 
-Theory: handlers are typed coroutines and know nothing of the wire format. Requests start in turns
+Theory: handlers are typed coroutines and know nothing of the wire format. Requests start in small groups
 (daemon/aio/throttle.py), however many arrive at once and whatever their sender; only heartbeats go first.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import AbstractAsyncContextManager
-from typing import Any, Protocol
+from dataclasses import dataclass
+from typing import Any, Protocol, TypeVar
 
-import msgspec
+from msgspec.structs import replace
 
 from daemon.aio.deadlines import Deadlines
 from daemon.aio.throttle import Throttle
-from daemon.api.access import Role, check_node, check_own_key, check_role
+from daemon.api.access import RIGHTS, Caller, InNamespace, Principal, Rights, admit, authenticate
+from daemon.api.base import Request
 from daemon.api.catalog import OPERATIONS
-from daemon.api.keys import KEY_ENROL
 from daemon.api.operation import Operation
 from daemon.model.base import decode, encode
 from daemon.model.errors import Conflict, InvalidInput, NotFound
-from daemon.rpc.stream import Stream
+from daemon.rpc.stream import Stream, splice
 from daemon.rpc.timeouts import ANSWER_S
 
+Q = TypeVar("Q")
+A = TypeVar("A")
 
-class Caller(msgspec.Struct, frozen=True, kw_only=True):
-    """The caller of a request. The listener sets all fields; what the caller says about itself is not used."""
 
-    #: number of the connection on this listener; used to call the peer back.
-    peer: int = 0
-    #: "ipc", "tcp", "inproc".
-    transport: str = "inproc"
-    #: what the caller has proved to be.
-    role: Role = Role.LOCAL
-    #: the public key that the caller has proved; empty where no key is needed.
-    key: str = ""
-    #: when the caller is a node: the only node that it may speak for.
-    node_id: str = ""
-    #: another server relays a request of its own caller, because that server has lost the leader.
-    is_relayed: bool = False
+class Connection(Protocol):
+    """A connection to another agent."""
+
+    async def call(self, operation: Operation[Q, A], request: Q, /, *, timeout_s: float) -> A:
+        """Make a call with one answer."""
+
+    def stream(self, operation: Operation[Q, Any], request: Q, /) -> AbstractAsyncContextManager[Stream]:
+        """Open a stream."""
+
+
+@dataclass(slots=True)
+class Call:
+    """What routers and the handler know about a request besides its fields."""
+
+    operation: Operation[Any, Any]
+    caller: Caller
+    #: how long the caller waits for an answer.
+    timeout_s: float = ANSWER_S
+    _stream: Stream | None = None
+    #: the object that `needs` of the operation names, found and permitted.
+    target: Any = None
 
     @property
-    def is_server(self) -> bool:
-        """True for another server, which may forward a request of its own caller."""
-        return self.role is Role.SERVER
+    def stream(self) -> Stream:
+        """Of an operation that is a stream."""
+        assert self._stream is not None
+        return self._stream
+
+    @property
+    def rights(self) -> Rights:
+        """What the caller may do."""
+        return RIGHTS[self.caller.role]
+
+    def may_see(self, namespace: str) -> bool:
+        """Whether the caller has the operation's capability in a namespace. Lists filter by this before they page."""
+        needs = self.operation.needs
+        return isinstance(needs, InNamespace) and self.rights.has(needs.capability, namespace)
+
+    def on_behalf(self, request: Q) -> Q:
+        """The request with its caller's identity, as the next agent must receive it."""
+        if not isinstance(request, Request):
+            return request
+        return replace(
+            request, on_behalf_of=Principal(self.caller.role, self.caller.node_id, self.caller.key)
+        )
+
+    async def forward(self, to: Connection, request: Any, timeout_s: float = ANSWER_S) -> Any:
+        """Let another agent serve the request. Returns its answer; None at the end of a stream."""
+        if self._stream is None:
+            return await to.call(self.operation, self.on_behalf(request), timeout_s=timeout_s)
+        async with to.stream(self.operation, self.on_behalf(request)) as remote:
+            await splice(self._stream, remote)
+        return None
 
 
-Handler = Callable[[Any, Caller], Awaitable[Any]]
-StreamHandler = Callable[[Any, Stream, Caller], Awaitable[None]]
+Handler = Callable[[Any, Call], Awaitable[Any]]
+#: returns the encoded answer of the region or server to which it has forwarded the request; None: it is for this one.
+Route = Callable[[Any, Call], Awaitable[bytes | None]]
 
 
 class Router(Protocol):
-    """Decides which server answers a request."""
+    """The part of a server that decides which server answers a request."""
 
-    async def route(
-        self, method: Operation[Any, Any], request: Any, body: bytes, caller: Caller, timeout_s: float
-    ) -> bytes | None:
-        """The answer of another server, or None when this server shall answer. `body`: the request in encoded form."""
+    async def route(self, request: Any, call: Call) -> bytes | None:
+        """See `Route`."""
 
-    def answering(self, method: Operation[Any, Any]) -> AbstractAsyncContextManager[None]:
+    def answering(self, operation: Operation[Any, Any]) -> AbstractAsyncContextManager[None]:
         """Surrounds the handler; it raises Unavailable when this server's state has become too old for the answer."""
 
-    def answer_again(self, method: Operation[Any, Any], request: Any, error: Conflict) -> Any:
-        """The first answer to a write that turned out to be a copy. Raises `error` when the write is not a copy."""
+    def answer_again(self, operation: Operation[Any, Any], request: Any, error: Conflict) -> Any:
+        """The first answer to a write that turned out to be a retry. Raises `error` when the write is not one."""
 
     def stamp(self, answer: Any) -> Any:
         """The answer of this server, with a note of how old its data may be."""
 
 
-class Regions(Protocol):
-    """Passes requests on that are meant for another region."""
+def handles(
+    operation: Operation[Q, A],
+) -> Callable[[Callable[[Any, Q, Call], Awaitable[A | None]]], Callable[[Any, Q, Call], Awaitable[Any]]]:
+    """Mark a method as the handler of an operation. `Dispatcher.add` registers it."""
 
-    def elsewhere(self, request: Any, caller: Caller) -> str:
-        """The other region for which the request is meant; "" when it is for this one."""
+    def mark(method: Any) -> Any:
+        method.operation = operation
+        return method
 
-    async def ask(
-        self, region: str, method: Operation[Any, Any], request: Any, caller: Caller, timeout_s: float
-    ) -> bytes:
-        """The answer of that region, encoded."""
+    return mark
 
-    async def open(
-        self, region: str, method: Operation[Any, Any], request: Any, stream: Stream, caller: Caller
-    ) -> None:
-        """Serve a stream from that region."""
+
+def handlers_of(endpoints: object) -> Iterator[tuple[Operation[Any, Any], Handler]]:
+    """The methods of an object that `handles` has marked."""
+    for name, method in vars(type(endpoints)).items():
+        if hasattr(method, "operation"):
+            yield method.operation, getattr(endpoints, name)
 
 
 class Dispatcher:
-    """Table of handlers. Each agent has one; endpoints register their handlers by Method."""
+    """The handlers of one agent, and the pipeline before them."""
 
     def __init__(self) -> None:
-        self._unary: dict[str, Handler] = {}
-        self._streams: dict[str, StreamHandler] = {}
-        self._router: Router | None = None
-        self._regions: Regions | None = None
-        self._turns = Throttle()
+        self._handlers: dict[str, Handler] = {}
+        self._throttle = Throttle()
         #: deadlines of the calls that are being served.
         self.deadlines = Deadlines()
+        #: these are set by a server. Other agents have no state: they only check the role.
+        self.to_region: Route | None = None
+        self.router: Router | None = None
+        #: returns the target, if the caller has the permission in its namespace.
+        self.find_and_authorize: Callable[[Any, Call], Any] = lambda request, call: None
 
-    def use(self, router: Router, regions: Regions) -> None:
-        """Set what decides which region, and which server of this region, answers a request."""
-        self._router = router
-        self._regions = regions
+    def add(self, *endpoints: object) -> None:
+        """Serve the operations that these objects handle."""
+        for each in endpoints:
+            for operation, handler in handlers_of(each):
+                self.serve(operation, handler)
 
-    def serve(self, method: Operation[Any, Any], handler: Handler) -> None:
-        """Serve a unary method. Registering a second handler for a method is an error."""
-        if method.stream or method.name in self._unary:
-            raise ValueError(f"{method.name} is a stream or is served already")
-        self._unary[method.name] = handler
+    def serve(self, operation: Operation[Any, Any], handler: Handler) -> None:
+        """Serve one operation. A second handler for it is an error."""
+        if self._handlers.setdefault(operation.name, handler) is not handler:
+            raise ValueError(f"{operation.name} is served already")
 
-    def serve_stream(self, method: Operation[Any, Any], handler: StreamHandler) -> None:
-        """Serve a streaming method."""
-        if not method.stream or method.name in self._streams:
-            raise ValueError(f"{method.name} is no stream or is served already")
-        self._streams[method.name] = handler
-
-    def is_stream(self, name: str) -> bool:
-        """True when the method is a stream. False for an unknown method; `call` then reports it."""
-        method = OPERATIONS.get(name)
-        return method is not None and method.stream
-
-    async def call(self, name: str, body: bytes, caller: Caller, timeout_s: float = ANSWER_S) -> bytes:
-        """Serve one unary call from bytes to bytes. `timeout_s`: how long the caller waits.
+    async def call(
+        self, name: str, body: bytes, peer: Caller, timeout_s: float = ANSWER_S, stream: Stream | None = None
+    ) -> bytes:
+        """Serve one call from bytes to bytes, or one stream to its end. `timeout_s`: how long the caller waits.
 
         Raises: EncampError subclasses, meant for the caller.
         """
-        if name not in OPERATIONS:
+        operation, handler = OPERATIONS.get(name), self._handlers.get(name)
+        if operation is None:
             raise NotFound(f"no such RPC method: {name!r}; the caller may be newer than this agent")
-        handler = self._unary.get(name)
-        if handler is None:
+        if handler is None or operation.is_stream != (stream is not None):
             raise NotFound(f"this agent does not serve {name}: it has not the role for it")
-        if not OPERATIONS[name].urgent:
-            await self._turns.take()
-        method, request = OPERATIONS[name], self._admitted(name, body, caller)
-        if self._router is None:
-            return encode(await handler(request, caller))
-        region = self._elsewhere(method, request, caller)
-        if region and self._regions is not None:
-            return await self._regions.ask(region, method, request, caller, timeout_s)
-        if method.target == "server":
-            elsewhere = await self._router.route(method, request, body, caller, timeout_s)
-            if elsewhere is not None:
-                return elsewhere
+        if not operation.is_urgent:
+            await self._throttle.take()
+        admit(name, operation.needs, peer.role)
+        request = decode(body, operation.request)
+        call = Call(operation, authenticate(name, operation.needs, peer, request), timeout_s, stream)
+        if (forwarded := await self._route(request, call)) is not None:
+            return forwarded
+        call.target = self.find_and_authorize(request, call)
+        if self.router is None or stream is not None:
+            answer = await handler(request, call)
+            return encode(answer) if stream is None else b""
         try:
-            async with self._router.answering(method):
-                answer = await handler(request, caller)
+            async with self.router.answering(operation):
+                answer = await handler(request, call)
         except Conflict as error:
-            answer = self._router.answer_again(method, request, error)
-        return encode(self._router.stamp(answer))
+            answer = self.router.answer_again(operation, request, error)
+        return encode(self.router.stamp(answer))
 
-    async def open(self, name: str, body: bytes, stream: Stream, caller: Caller) -> None:
-        """Serve one stream to its end."""
-        handler = self._streams.get(name)
-        if handler is None:
-            raise NotFound(f"this agent does not serve {name}: it has not the role for it")
-        await self._turns.take()
-        method, request = OPERATIONS[name], self._admitted(name, body, caller)
-        region = self._elsewhere(method, request, caller)
-        if region and self._regions is not None:
-            await self._regions.open(region, method, request, stream, caller)
-        else:
-            await handler(request, stream, caller)
-
-    def _elsewhere(self, method: Operation[Any, Any], request: Any, caller: Caller) -> str:
-        """The other region that must answer; "": this one. An agent answers for itself."""
-        if self._regions is None or method.target == "agent":
-            return ""
-        return self._regions.elsewhere(request, caller)
-
-    @staticmethod
-    def _admitted(name: str, body: bytes, caller: Caller) -> Any:
-        """The decoded request, if the caller may make it."""
-        method = OPERATIONS[name]
-        check_role(method, caller.role)
-        request = decode(body, method.request)
-        if caller.role is Role.NODE:
-            check_node(method, request, caller.node_id)
-        if method is KEY_ENROL:
-            check_own_key(request.key, caller.key, caller.role)
-        return request
+    async def _route(self, request: Any, call: Call) -> bytes | None:
+        served_by = call.operation.served_by
+        if self.router is None or self.to_region is None or served_by == "agent":
+            return None
+        answer = await self.to_region(request, call)
+        return await self.router.route(request, call) if answer is None and served_by == "server" else answer
 
 
 def require(value: str, what: str) -> str:

@@ -16,10 +16,11 @@ from typing import Any, TypeVar
 
 from daemon.aio.futures import fail
 from daemon.aio.scope import Scope
-from daemon.api.operation import Operation
+from daemon.api.access import Caller, Role
+from daemon.api.operation import OPERATIONS, Operation
 from daemon.model.base import decode, encode
 from daemon.model.errors import DeadlineExceeded, EncampError, PeerFault, Unavailable
-from daemon.rpc.dispatch import Caller, Dispatcher
+from daemon.rpc.dispatch import Dispatcher
 from daemon.rpc.frames import Header, Kind, check_size, decode_failure, encode_failure
 from daemon.rpc.stream import SendFrame, Stream
 from daemon.rpc.timeouts import ANSWER_S
@@ -31,8 +32,8 @@ A = TypeVar("A")
 
 #: the most calls of one peer that may run here at once. A node with many blocking queries needs a few dozen.
 CALLS_MAX = 1024
-#: the same for a server, which passes on the calls of thousands of nodes.
-SERVER_CALLS_MAX = 32 * 1024
+#: a server forwards the calls of thousands of nodes, and the HTTP process those of all its clients.
+_MORE_CALLS = {Role.SERVER: 32 * 1024, Role.HTTP: 10_000}
 #: seconds between pings on the streams that we serve.
 PING_S = 5.0
 
@@ -169,11 +170,11 @@ class Peer:
             return
         if call_id in self._in_tasks:
             raise PeerFault(f"{self.name} used the call id {call_id} twice")
-        if len(self._scope) >= (SERVER_CALLS_MAX if self._caller.is_server else CALLS_MAX):
+        if len(self._scope) >= _MORE_CALLS.get(self._caller.role, CALLS_MAX):
             self._fail(call_id, Unavailable("too many calls at once on this connection", retry_after_s=1))
             return
         stream: Stream | None = None
-        if self._dispatcher.is_stream(header.method):
+        if header.method in OPERATIONS and OPERATIONS[header.method].is_stream:
             # created here and not in the task: DATA may follow the request at once
             stream = self._in_streams[call_id] = Stream(call_id, False, self._send)
         self._in_tasks[call_id] = self._scope.spawn(self._serve(header, body, stream), header.method)
@@ -183,7 +184,7 @@ class Peer:
         try:
             if stream is not None:
                 self._keep_pinging()
-                await self._dispatcher.open(header.method, body, stream, self._caller)
+                await self._dispatcher.call(header.method, body, self._caller, stream=stream)
                 self._send(Header(Kind.ANSWER, False, call_id), b"")
                 return
             timeout_s = header.number / 1000 or ANSWER_S

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import zmq
 
+from daemon.api import operation
 from daemon.api.base import Write
 from daemon.api.operation import Operation
 from daemon.model.base import decode, encode
@@ -195,7 +196,7 @@ class Connection:
 
         Raises: what the agent raised; DeadlineExceeded.
         """
-        if method.write and method.once and isinstance(request, Write):
+        if method.kind is operation.Kind.WRITE and isinstance(request, Write):
             request = self._writer.sign(request)
         call_id = self._request(method.name, encode(request), timeout_s)
         until = time.monotonic() + timeout_s + 0.5

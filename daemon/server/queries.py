@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
 from daemon.api.base import Answer, Query
 from daemon.model.errors import InvalidInput, NotFound
+from daemon.model.job import Job
+from daemon.rpc.dispatch import Call, require
 from daemon.server.context import ServerContext
 from daemon.server.waiters import Topic
 from daemon.state.state import State
@@ -17,6 +19,12 @@ from daemon.state.state import State
 WAIT_MAX_S = 300.0
 ID_PREFIX_MIN = 2
 PAGE_MAX = 10_000
+_TABLES: dict[str, tuple[str, Callable[[State, str], Any]]] = {
+    "allocation": ("allocs", State.alloc),
+    "evaluation": ("evals", State.eval),
+    "deployment": ("deployments", State.deployment),
+    "node": ("nodes", State.node),
+}
 
 A = TypeVar("A", bound=Answer)
 T = TypeVar("T")
@@ -44,22 +52,37 @@ def _lifted(answer: A, index: int) -> A:
     return answer if answer.index >= index else replace(answer, index=index)
 
 
-def resolve(state: State, table: str, text: str, what: str) -> str:
-    """The full id for a unique prefix of at least two characters.
+def find(
+    state: State, kind: str, text: str, is_visible: Callable[[str], bool] = lambda namespace: True
+) -> Any:
+    """The allocation, evaluation, deployment or node with this id, or with this unique prefix of its id.
 
-    Raises: NotFound; InvalidInput listing the candidates when it is ambiguous.
+    Objects in namespaces that are not visible do not count. Raises: NotFound; InvalidInput, when several match.
     """
     if len(text) < ID_PREFIX_MIN:
         raise InvalidInput(
-            f"{text!r} is too short for the id of a {what}: give at least {ID_PREFIX_MIN} characters"
+            f"{text!r} is too short for the id of a {kind}: give at least {ID_PREFIX_MIN} characters"
         )
-    found = state.resolve_prefix(table, text)
+    table, read = _TABLES[kind]
+    exact = read(state, text)
+    rows = [exact] if exact else filter(None, (read(state, id_) for id_ in state.resolve_prefix(table, text)))
+    found = [row for row in rows if kind == "node" or is_visible(row.namespace)]
     if not found:
-        raise NotFound(f"{what} not found: no id begins with {text!r}")
-    if len(found) > 1 and text not in found:
-        shown = ", ".join(found[:5])
-        raise InvalidInput(f"{text!r} begins the ids of {len(found)} {what}s: {shown}", candidates=found[:20])
-    return text if text in found else found[0]
+        raise NotFound(f"{kind} not found: no id begins with {text!r}")
+    if len(found) > 1:
+        ids = [row.id for row in found[:20]]
+        raise InvalidInput(
+            f"{text!r} begins the ids of {len(found)} {kind}s: {', '.join(ids[:5])}", candidates=ids
+        )
+    return found[0]
+
+
+def find_job(state: State, namespace: str, job_id: str) -> Job:
+    """Raises: NotFound; InvalidInput, when the id is empty."""
+    job = state.job(namespace, require(job_id, "a job id"))
+    if job is None:
+        raise NotFound(f"job not found: {job_id!r} in namespace {namespace!r}")
+    return job
 
 
 def page(items: Iterable[T], key: Callable[[T], str], query: Query) -> tuple[Sequence[T], str]:
@@ -80,6 +103,12 @@ def check_namespace(state: State, query: Query) -> None:
     name = namespace_of(query.namespace)
     if name != "*" and state.scopes.namespace(name) is None:
         raise NotFound(f"there is no namespace {name!r}; there are: {', '.join(state.scopes.namespaces())}")
+
+
+def listed(query: Query, call: Call) -> Callable[[str], bool]:
+    """Whether the objects of a namespace belong in the list that the query asks for."""
+    asked = namespace_of(query.namespace)
+    return call.may_see if asked == "*" else asked.__eq__
 
 
 def namespace_of(query_namespace: str) -> str:

@@ -11,6 +11,7 @@ import asyncio
 import gc
 import logging
 from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 
 from daemon.aio.scope import Scope
 from daemon.aio.signal import Signal
@@ -18,6 +19,7 @@ from daemon.consensus.log import Log
 from daemon.consensus.membership import Sources
 from daemon.model.errors import NotLeader
 from daemon.rpc.dispatch import Dispatcher
+from daemon.server.auth.authorize import find_and_authorize
 from daemon.server.auth.keyring import Keyring
 from daemon.server.backups import Backups
 from daemon.server.clock import resume
@@ -35,19 +37,28 @@ from daemon.server.context import ServerContext
 from daemon.server.endpoints.allocs import AllocEndpoints
 from daemon.server.endpoints.cluster import ClusterEndpoints
 from daemon.server.endpoints.departures import Departures
+from daemon.server.endpoints.deployments import DeploymentEndpoints
 from daemon.server.endpoints.disks import DiskEndpoints
+from daemon.server.endpoints.dry_run import DryRunner
+from daemon.server.endpoints.evals import EvalEndpoints
 from daemon.server.endpoints.gossip import GossipEndpoints
 from daemon.server.endpoints.heartbeat import HeartbeatEndpoints
+from daemon.server.endpoints.job_list import JobListEndpoints
+from daemon.server.endpoints.jobs import JobEndpoints
 from daemon.server.endpoints.keys import KeyEndpoints
+from daemon.server.endpoints.launches import LaunchEndpoints
 from daemon.server.endpoints.nodes import NodeEndpoints
 from daemon.server.endpoints.operator import OperatorEndpoints
 from daemon.server.endpoints.regions import RegionEndpoints
+from daemon.server.endpoints.scaling import ScalingEndpoints
 from daemon.server.endpoints.servers import ServerEndpoints
+from daemon.server.endpoints.services import ServiceEndpoints
 from daemon.server.endpoints.snapshots import SnapshotEndpoints
 from daemon.server.endpoints.system import SystemEndpoints
 from daemon.server.endpoints.templates import TemplateEndpoints
 from daemon.server.endpoints.variables import VariableEndpoints
-from daemon.server.endpoints.workloads import register_workloads
+from daemon.server.endpoints.versions import VersionEndpoints
+from daemon.server.endpoints.volumes import VolumeEndpoints
 from daemon.server.events.buffer import ChangeBuffer
 from daemon.server.gc.rules import Ages
 from daemon.server.leader import Leader
@@ -84,7 +95,7 @@ class Server:
         self.directory = Directory(config, self.peers, lambda: self._leader is not None)
         self.departures = Departures(self.links, self.directory.leader, self.get_leader)
         self.context: ServerContext
-        self.forwarder: NodeRouter
+        self.to_node: NodeRouter
         self.lookout: RemovalCheck
         self.formation: Bootstrap | None = None
         #: None: this server does not gossip.
@@ -138,7 +149,7 @@ class Server:
         views = Views(
             self.context, log_, self.config.name, self.directory.all, self.get_leader, self._in_pool
         )
-        views.register_in(dispatcher)
+        dispatcher.add(views)
         log_.attach(
             (
                 self._observe,
@@ -170,26 +181,32 @@ class Server:
             self._scope.spawn(self.lookout.run(), "lookout")
 
     def _register_endpoints(self, dispatcher: Dispatcher, log_: Log) -> None:
-        context = self.context
-        allocs = AllocEndpoints(context)
-        allocs.register_in(dispatcher)
-        register_workloads(dispatcher, context, self.get_leader)
-        OperatorEndpoints(context).register_in(dispatcher)
-        to_leader = self.directory.leader
-        check = self.encrypter.check_backup
-        SnapshotEndpoints(context, log_, to_leader, self.without_services, check).register_in(dispatcher)
-        KeyEndpoints(context, self.keyring).register_in(dispatcher)
-        TemplateEndpoints(context, self.encrypter, self.get_leader).register_in(dispatcher)
-        VariableEndpoints(context, self.encrypter, self.get_leader).register_in(dispatcher)
-        NodeEndpoints(context, self.watch, self._handover).register_in(dispatcher)
-        HeartbeatEndpoints(context, self.get_leader, self.links).register_in(dispatcher)
-        SystemEndpoints(context, self.ring, self.collect, self.directory.leader_address).register_in(
-            dispatcher
+        context, leader = self.context, self.get_leader
+        self.to_node = NodeRouter(context.state, self.links, self.directory.leader)
+        for each in (dispatcher, self.back):
+            each.find_and_authorize = partial(find_and_authorize, context.state)
+            self.to_node.serve_on(each)
+        dispatcher.add(
+            AllocEndpoints(context),
+            DeploymentEndpoints(context),
+            DiskEndpoints(context, self.to_node),
+            EvalEndpoints(context),
+            HeartbeatEndpoints(context, leader, self.links),
+            JobEndpoints(context, DryRunner(context, leader)),
+            JobListEndpoints(context),
+            KeyEndpoints(context, self.keyring),
+            LaunchEndpoints(context, leader),
+            NodeEndpoints(context, self.watch, self._handover),
+            OperatorEndpoints(context),
+            ScalingEndpoints(context),
+            ServiceEndpoints(context),
+            SnapshotEndpoints(context, log_, self.without_services, self.encrypter.check_backup),
+            SystemEndpoints(context, self.ring, self.collect, self.directory.leader_address),
+            TemplateEndpoints(context, self.encrypter, leader),
+            VariableEndpoints(context, self.encrypter, leader),
+            VersionEndpoints(context),
+            VolumeEndpoints(context),
         )
-        self.forwarder = NodeRouter(context.state, allocs, self.links, to_leader)
-        self.forwarder.register_in(dispatcher)
-        self.forwarder.register_in(self.back)
-        DiskEndpoints(context, self.forwarder).register_in(dispatcher)
 
     def _join_cluster(self, dispatcher: Dispatcher, log_: Log) -> None:
         """Make the parts that deal with other servers."""
@@ -208,38 +225,32 @@ class Server:
                 log_, self.peers, self.config.cluster, record, refresh, region, self.pool, self.wan
             )
             self.directory.formation = self.formation
-            ClusterEndpoints(context, log_, self.formation, self.get_leader).register_in(dispatcher)
-        GossipEndpoints(self.pool, self.wan).register_in(dispatcher)
+            dispatcher.add(ClusterEndpoints(context, log_, self.formation, self.get_leader))
         self.regions = RegionRouter(region, self.wan, self.peers, context.ids.new)
-        RegionEndpoints(context, self.regions, self.keyring, dispatcher).register_in(dispatcher)
-        ServerEndpoints(
-            context,
-            log_,
-            self.get_leader,
-            lambda: self.directory.record(log_),
-            self.regions.servers,
-            self._in_pool,
-        ).register_in(dispatcher)
-        Recovery(log_, self.peers, record).register_in(dispatcher)
         self.lookout = RemovalCheck(log_, self.peers, context.clock)
-        detour = Relay(log_, self.peers, dispatcher)
-        detour.register_in(dispatcher)
+        relay = Relay(log_, self.peers, dispatcher)
         beats = self._beats = HeartbeatBatcher(dispatcher)
-        beats.register_in(dispatcher)
-        self.departures.register_in(dispatcher)
+        me = partial(self.directory.record, log_)
+        dispatcher.add(
+            GossipEndpoints(self.pool, self.wan),
+            RegionEndpoints(context, self.regions, self.keyring, dispatcher),
+            ServerEndpoints(context, log_, self.get_leader, me, self.regions.servers, self._in_pool),
+            Recovery(log_, self.peers, record),
+            *(relay, beats, self.departures),
+        )
         router = LeaderRouter(
             log_,
             to_leader,
             self.links,
             context.ids,
-            detour,
+            relay,
             beats,
             lambda: self.lookout.verdict,
             self._served_term,
         )
         self._scope.spawn(router.watch(), "router")
         self._scope.spawn(router.lagging.watch(), "lag")
-        dispatcher.use(router, self.regions)
+        dispatcher.router, dispatcher.to_region = router, self.regions.route
 
     def _in_pool(self) -> Sequence[MemberInfo]:
         """The other servers of this region, as the gossip knows them."""

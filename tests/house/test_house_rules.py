@@ -18,6 +18,7 @@ TESTS = sorted((ROOT / "tests").rglob("*.py"))
 
 #: cores: nothing in them may wait, read a clock or draw randomness.
 PURE = (
+    "daemon/api",
     "daemon/model",
     "daemon/state",
     "daemon/fleet",

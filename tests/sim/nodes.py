@@ -6,7 +6,6 @@ import asyncio
 import uuid
 from pathlib import Path
 
-from daemon.agent.agent import serve_node_methods
 from daemon.api.access import Role
 from daemon.model.errors import Unavailable
 from daemon.node.agent import NodeAgent
@@ -220,7 +219,7 @@ class SimNode:
             on_servers=places.hear,
         )
         await agent.start()
-        serve_node_methods(dispatcher, agent)
+        dispatcher.add(agent.endpoints)
         failing = asyncio.ensure_future(agent.run())
         ending = asyncio.ensure_future(process.terminated.wait())
         try:

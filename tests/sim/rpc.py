@@ -10,10 +10,10 @@ import itertools
 from types import SimpleNamespace
 
 from daemon.aio.scope import Scope
-from daemon.api.access import Role
+from daemon.api.access import Caller, Role
 from daemon.model.errors import Unavailable
 from daemon.rpc.client import Client
-from daemon.rpc.dispatch import Caller, Dispatcher
+from daemon.rpc.dispatch import Dispatcher
 from daemon.rpc.peer import Peer
 from daemon.rpc.transport.idle_timeout import SILENT_S
 from tests.sim.network import Pipe

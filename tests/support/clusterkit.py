@@ -10,13 +10,13 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from daemon.api.access import Role
+from daemon.api.access import Caller, Role
 from daemon.consensus.log import Log
 from daemon.consensus.memory_store import MemoryStore
 from daemon.consensus.raft.messages import decode_message, encode_message
 from daemon.model.base import decode, encode
 from daemon.model.errors import DeadlineExceeded, EncampError, Unavailable
-from daemon.rpc.dispatch import Caller, Dispatcher
+from daemon.rpc.dispatch import Dispatcher
 from daemon.rpc.stream import Stream
 from daemon.server.config import ClusterConfig, ServerConfig
 from daemon.server.server import Server
@@ -95,12 +95,14 @@ class Host:
 
     def stream(self, method: Any, request: Any) -> AbstractAsyncContextManager[Stream]:
         """A stream as commands open it."""
-        return MemoryConnection(self, self.name, Caller()).stream(method, request)
+        return MemoryConnection(self, self.name, Caller(Role.LOCAL)).stream(method, request)
 
     async def call(
         self, method: Any, request: Any, caller: Caller | None = None, timeout_s: float = 15.0
     ) -> Any:
-        body = await self.dispatcher.call(method.name, encode(request), caller or Caller(), timeout_s)
+        body = await self.dispatcher.call(
+            method.name, encode(request), caller or Caller(Role.LOCAL), timeout_s
+        )
         return decode(body, method.response)
 
 
@@ -217,7 +219,9 @@ class MemoryConnection:
         async def serve() -> None:
             error = None
             try:
-                await self._peer().dispatcher.open(method.name, encode(request), ends[False], self._caller)
+                await self._peer().dispatcher.call(
+                    method.name, encode(request), self._caller, stream=ends[False]
+                )
             except EncampError as caught:
                 error = caught
             # after the frames that are on their way

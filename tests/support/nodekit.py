@@ -13,7 +13,10 @@ import msgspec
 
 from daemon.aio.signal import Signal
 from daemon.api import catalog as api
+from daemon.api.access import Caller, Role
+from daemon.api.catalog import OPERATIONS
 from daemon.model.alloc import Allocation
+from daemon.model.base import decode, encode
 from daemon.model.enums import DesiredStatus, JobType
 from daemon.model.errors import NotFound, Unavailable
 from daemon.model.job import Job, Task, TaskGroup
@@ -22,6 +25,7 @@ from daemon.model.resources import AllocatedResources, AllocatedShared, Allocate
 from daemon.model.service import ServiceInstance
 from daemon.node.agent import NodeAgent
 from daemon.node.config import NodeConfig
+from daemon.rpc.dispatch import Dispatcher
 
 DEADLINE_S = 15.0
 #: health that tests can wait for.
@@ -271,3 +275,11 @@ async def running(data_dir: Path, server: Any, **facts: Any) -> Any:
         yield agent
     finally:
         await agent.stop(kill_tasks=True)
+
+
+async def call_node(agent, name, request, stream=None):
+    """Call an operation of the node, as its server does."""
+    dispatcher = Dispatcher()
+    dispatcher.add(agent.endpoints)
+    answer = await dispatcher.call(name, encode(request), Caller(Role.SERVER), stream=stream)
+    return decode(answer, OPERATIONS[name].response) if stream is None else None

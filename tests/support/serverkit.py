@@ -9,6 +9,7 @@ from typing import Any, TypeVar
 import msgspec
 
 from daemon.api import catalog as api
+from daemon.api.access import Caller, Role
 from daemon.api.operation import Operation
 from daemon.model.alloc import Allocation, AllocHealth
 from daemon.model.base import decode, encode
@@ -18,7 +19,7 @@ from daemon.model.node import DriverInfo, Node, NodeNetwork, NodeResources
 from daemon.model.policies import EphemeralDisk, LogRotation
 from daemon.model.resources import Resources
 from daemon.model.tasks import EventType, TaskEvent, TaskState
-from daemon.rpc.dispatch import Caller, Dispatcher
+from daemon.rpc.dispatch import Dispatcher
 from daemon.server.clock import Clock
 from daemon.server.config import ServerConfig, ServerPorts
 from daemon.server.server import Server
@@ -52,7 +53,9 @@ class Kit:
         return self
 
     async def call(self, method: Operation[Q, A], request: Q) -> A:
-        return decode(await self.dispatcher.call(method.name, encode(request), Caller()), method.response)
+        return decode(
+            await self.dispatcher.call(method.name, encode(request), Caller(Role.LOCAL)), method.response
+        )
 
     async def until(self, what: str, read: Callable[[], Any], limit_s: float = 20.0) -> Any:
         """Wait for a true value of `read`, on the state's own changes."""

@@ -10,10 +10,10 @@ from typing import Any
 
 import zmq
 
-from daemon.api.access import Role
+from daemon.api.access import Caller, Role
 from daemon.model.errors import EncampError, PeerFault, Unavailable
 from daemon.rpc.address import Address
-from daemon.rpc.dispatch import Caller, Dispatcher
+from daemon.rpc.dispatch import Dispatcher
 from daemon.rpc.frames import MESSAGE_BYTES_MAX, PARTS_MAX, Header, encode_header, frames_of
 from daemon.rpc.peer import Peer
 from daemon.rpc.transport import handshake

@@ -17,10 +17,10 @@ from pathlib import Path
 import zmq
 
 from daemon.aio.scope import Scope
-from daemon.api.access import Identity, Role
+from daemon.api.access import Caller, Principal, Role
 from daemon.model.errors import EncampError, PeerFault, PermissionDenied, Unavailable
 from daemon.rpc.address import Address
-from daemon.rpc.dispatch import Caller, Dispatcher
+from daemon.rpc.dispatch import Dispatcher
 from daemon.rpc.frames import MESSAGE_BYTES_MAX, PARTS_MAX, Header, Kind, encode_header, frames_of
 from daemon.rpc.peer import Peer
 from daemon.rpc.stream import SendFrame
@@ -37,7 +37,7 @@ LEAVING_S = 0.05
 #: the most bytes in one message from a peer whose key is unknown. Enrolling a key takes less than a kilobyte.
 STRANGER_BYTES_MAX = 16 * 1024
 #: maps a public key to its standing; None: the key may not even connect.
-Judge = Callable[[str], Identity | None]
+Judge = Callable[[str], Principal | None]
 
 
 class _Connection:
@@ -64,12 +64,18 @@ class Listener:
     """Serves a Dispatcher on one address. `peer(number)` returns the Peer for calls back to a caller.
 
     With `credentials`, TCP is encrypted and `judge` maps a key to its standing. Without them, only callers on this
-    machine are served.
+    machine are served, and they have `role`.
     """
 
     def __init__(
-        self, dispatcher: Dispatcher, *, credentials: Credentials | None = None, judge: Judge | None = None
+        self,
+        dispatcher: Dispatcher,
+        *,
+        credentials: Credentials | None = None,
+        judge: Judge | None = None,
+        role: Role = Role.LOCAL,
     ) -> None:
+        self._role = role
         self._dispatcher = dispatcher
         self._credentials = credentials
         self._judge = judge or self._servers_only
@@ -94,9 +100,9 @@ class Listener:
         self._path: Path | None = None
         self.address = ""
 
-    def _servers_only(self, key: str) -> Identity | None:
+    def _servers_only(self, key: str) -> Principal | None:
         known = self._credentials is not None and key in self._credentials.servers
-        return Identity(Role.SERVER) if known else None
+        return Principal(Role.SERVER) if known else None
 
     async def start(self, address: Address) -> str:
         """Bind and serve. Returns the address bound (with the real port when port 0 was requested).
@@ -194,7 +200,7 @@ class Listener:
 
     def _admit(self, identity: bytes, line: bytes) -> _Connection | None:
         number = next(self._numbers)
-        caller, fd = Caller(peer=number, transport=self.transport), -1
+        caller, fd = Caller(self._role, peer=number, transport=self.transport), -1
         if line:
             proof = read_proof(line)
             standing = self._judge(proof.key)
@@ -243,7 +249,7 @@ class Listener:
             if self._pump is not None and not self._pump.send(parts):
                 self._drop(identity, Unavailable("the peer does not read what it is sent"))
 
-    def _caller(self, number: int, key: str, standing: Identity) -> Caller:
+    def _caller(self, number: int, key: str, standing: Principal) -> Caller:
         return Caller(
             peer=number, transport=self.transport, role=standing.role, key=key, node_id=standing.node_id
         )

@@ -10,7 +10,7 @@ import hmac
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from daemon.api.access import Identity, Role
+from daemon.api.access import Principal, Role
 from daemon.model.errors import Unavailable
 from daemon.model.key import EnrolledKey, KeyRole
 from daemon.rpc.keys import join_proof
@@ -25,7 +25,7 @@ _PROOFS_MAX = 8
 
 
 class Keyring:
-    """Judges keys. Without secrets no key is accepted, and only requests that need no key are served."""
+    """Identifies keys. Without secrets no key is accepted, and only requests that need no key are served."""
 
     def __init__(self, state: State) -> None:
         self._state = state
@@ -44,18 +44,18 @@ class Keyring:
         elif changes.keys:
             self._on_change(changes.keys)
 
-    def standing(self, key: str) -> Identity | None:
+    def identify(self, key: str) -> Principal | None:
         """The role of a key; None when it was revoked."""
         if self._secrets is None:
             return None
         if key in self._secrets.credentials.servers:
-            return Identity(Role.SERVER)
+            return Principal(Role.SERVER)
         known = self._state.keys.get(key)
         if known is not None:
             if known.revoked:
                 return None
-            return Identity(Role.READER if known.read_only else Role(known.role.value), known.node_id)
-        return Identity(Role.OPERATOR if key in self._secrets.operators else Role.STRANGER)
+            return Principal(Role.READER if known.read_only else Role(known.role.value), known.node_id)
+        return Principal(Role.OPERATOR if key in self._secrets.operators else Role.STRANGER)
 
     def may_join(self, key: str, node_id: str, proofs: tuple[bytes, ...]) -> bool:
         """True when one of the proofs was made with one of our join keys, for exactly this key and node."""

@@ -18,7 +18,7 @@ from daemon.api import catalog as api
 from daemon.consensus.log import Log
 from daemon.model.errors import Conflict, EncampError
 from daemon.model.server import ServerHealth, ServerRecord
-from daemon.rpc.dispatch import Caller, Dispatcher
+from daemon.rpc.dispatch import Call, handles
 from daemon.server.cluster.health import ALIVE, FAILED, server_health
 from daemon.server.cluster.peers import Peers
 
@@ -37,11 +37,8 @@ class Recovery:
         self._peers = peers
         self._record = record
 
-    def register_in(self, dispatcher: Dispatcher) -> None:
-        """Register the handlers."""
-        dispatcher.serve(api.OPERATOR_RECOVER, self.recover)
-
-    async def recover(self, request: api.RecoverRequest, caller: Caller) -> api.RecoverResponse:
+    @handles(api.OPERATOR_RECOVER)
+    async def recover(self, request: api.RecoverRequest, call: Call) -> api.RecoverResponse:
         """Report what would be lost; if the request is confirmed, continue alone."""
         self._check_lost()
         servers = await self._look()

@@ -11,9 +11,9 @@ from daemon.api import catalog as api
 from daemon.model.alloc import Allocation, DesiredTransition
 from daemon.model.enums import Trigger
 from daemon.model.errors import NotFound
-from daemon.rpc.dispatch import Caller, Dispatcher
+from daemon.rpc.dispatch import Call, handles
 from daemon.server.context import ServerContext
-from daemon.server.queries import blocking, check_namespace, namespace_of, page, resolve
+from daemon.server.queries import blocking, check_namespace, find, listed, page
 from daemon.state.allocs.newest import Found, Wanted, index_of_key
 from daemon.state.commands import AllocTransition
 
@@ -24,21 +24,8 @@ class AllocEndpoints:
     def __init__(self, context: ServerContext) -> None:
         self._context = context
 
-    def register_in(self, dispatcher: Dispatcher) -> None:
-        """Register the handlers."""
-        dispatcher.serve(api.ALLOC_LIST, self.list)
-        dispatcher.serve(api.ALLOC_GET, self.get)
-        dispatcher.serve(api.ALLOC_STOP, self.stop)
-
-    def find(self, text: str) -> Allocation:
-        """The allocation with that id or unique prefix. Raises NotFound, InvalidInput."""
-        state = self._context.state
-        alloc = state.alloc(resolve(state, "allocs", text, "allocation"))
-        if alloc is None:
-            raise NotFound(f"alloc not found: {text!r} was collected just now")
-        return alloc
-
-    async def list(self, request: api.AllocListRequest, caller: Caller) -> api.AllocListResponse:
+    @handles(api.ALLOC_LIST)
+    async def list(self, request: api.AllocListRequest, call: Call) -> api.AllocListResponse:
         """Allocations of a job, a node, an evaluation, or all; newest first."""
         state = self._context.state
         check_namespace(state, request)
@@ -46,9 +33,9 @@ class AllocEndpoints:
         def read() -> api.AllocListResponse:
             found: Iterable[Found]
             if request.eval or request.node:
-                found = self._of_one(request)
+                found = self._of_one(request, call)
             else:
-                found = state.allocs_newest(index_of_key(request.next_token), _wanted(request))
+                found = state.allocs_newest(index_of_key(request.next_token), _wanted(request, call))
             chosen = (each for each in found if each.id.startswith(request.prefix))
             taken, token = page(chosen, lambda each: each.key, request)
             rows = (each.make() for each in taken)
@@ -62,15 +49,15 @@ class AllocEndpoints:
 
         return await blocking(self._context, request, read, "allocs")
 
-    def _of_one(self, request: api.AllocListRequest) -> Sequence[Found]:
+    def _of_one(self, request: api.AllocListRequest, call: Call) -> Sequence[Found]:
         """Allocations of one evaluation or node: few enough to be sorted."""
         state = self._context.state
         if request.eval:
-            allocs = state.allocs_by_eval(resolve(state, "evals", request.eval, "evaluation"))
-            wanted = _wanted(request)
+            allocs = state.allocs_by_eval(find(state, "evaluation", request.eval, call.may_see).id)
+            wanted = _wanted(request, call)
         else:
-            allocs = state.allocs_by_node(resolve(state, "nodes", request.node, "node"))
-            wanted = _wanted(msgspec.structs.replace(request, namespace="*"))
+            allocs = state.allocs_by_node(find(state, "node", request.node).id)
+            wanted = _wanted(msgspec.structs.replace(request, namespace="*"), call)
         found = [
             Found(alloc.create_index, alloc.name, alloc.id, partial(state.alloc, alloc.id))
             for alloc in allocs
@@ -78,20 +65,22 @@ class AllocEndpoints:
         ]
         return sorted(found, key=lambda each: each.key)
 
-    async def get(self, request: api.IdQuery, caller: Caller) -> api.AllocResponse:
+    @handles(api.ALLOC_GET)
+    async def get(self, request: api.IdQuery, call: Call) -> api.AllocResponse:
         """One allocation, with the job version that it runs."""
-        id_ = self.find(request.id).id
+        id_ = call.target.id
 
         def read() -> api.AllocResponse:
-            alloc = self.find(id_)
+            alloc = find(self._context.state, "allocation", id_)
             job = self._context.state.job_version(alloc.namespace, alloc.job_id, alloc.job_version)
             return api.AllocResponse(index=alloc.modify_index, allocation=alloc, job=job)
 
         return await blocking(self._context, request, read, ("allocs", id_))
 
-    async def stop(self, request: api.AllocStopRequest, caller: Caller) -> api.EvalIdResponse:
+    @handles(api.ALLOC_STOP)
+    async def stop(self, request: api.AllocStopRequest, call: Call) -> api.EvalIdResponse:
         """Stop an allocation; the scheduler replaces it."""
-        alloc = self.find(request.id)
+        alloc: Allocation = call.target
         job = self._context.state.job(alloc.namespace, alloc.job_id)
         if job is None:
             raise NotFound(
@@ -110,11 +99,7 @@ class AllocEndpoints:
         return api.EvalIdResponse(index=changes.index, eval_id=evaluation.id, eval_create_index=changes.index)
 
 
-def _wanted(request: api.AllocListRequest) -> Wanted:
+def _wanted(request: api.AllocListRequest, call: Call) -> Wanted:
     """A filter for the jobs whose allocations are asked for."""
-    namespace, job = namespace_of(request.namespace), request.job
-
-    def wanted(its_namespace: str, its_job: str) -> bool:
-        return namespace in ("*", its_namespace) and job in ("", its_job)
-
-    return wanted
+    is_listed = listed(request, call)
+    return lambda namespace, job_id: request.job in ("", job_id) and is_listed(namespace)

@@ -10,8 +10,7 @@ from daemon.consensus.log import Log
 from daemon.consensus.raft.members import ChangeKind, MemberChange
 from daemon.consensus.raft.messages import InstallSnapshot, decode_message
 from daemon.model.errors import InvalidInput, PermissionDenied
-from daemon.rpc.dispatch import Caller, Dispatcher, require
-from daemon.rpc.stream import Stream
+from daemon.rpc.dispatch import Call, handles, require
 from daemon.server.cluster.bootstrap import Bootstrap
 from daemon.server.context import ServerContext
 from daemon.server.leader import Leader
@@ -31,25 +30,18 @@ class ClusterEndpoints:
         self._formation = formation
         self._leader = leader
 
-    def register_in(self, dispatcher: Dispatcher) -> None:
-        """Register the handlers."""
-        dispatcher.serve(api.SERVER_STATUS, self.status)
-        dispatcher.serve(api.SERVER_PLEDGE, self.pledge)
-        dispatcher.serve(api.SERVER_REGISTER, self.register)
-        dispatcher.serve_stream(api.RAFT_SNAPSHOT, self.snapshot)
-        dispatcher.serve_stream(api.WORKER_LEND, self.lend)
-
-    async def status(self, request: api.ServerStatusRequest, caller: Caller) -> api.ServerStatusResponse:
+    @handles(api.SERVER_STATUS)
+    async def status(self, request: api.ServerStatusRequest, call: Call) -> api.ServerStatusResponse:
         """Who this server is, and which cluster it belongs to."""
         return self._formation.status()
 
-    async def pledge(self, request: api.PledgeRequest, caller: Caller) -> api.PledgeResponse:
+    @handles(api.SERVER_PLEDGE)
+    async def pledge(self, request: api.PledgeRequest, call: Call) -> api.PledgeResponse:
         """Whether this server promises to be one of the first members of another server's cluster."""
         return self._formation.pledge(require(request.founder, "the id of the founder"))
 
-    async def register(
-        self, request: api.ServerRegisterRequest, caller: Caller
-    ) -> api.ServerRegisterResponse:
+    @handles(api.SERVER_REGISTER)
+    async def register(self, request: api.ServerRegisterRequest, call: Call) -> api.ServerRegisterResponse:
         """Store where a server is. A new one becomes a member without a vote, and gets one when it has caught up."""
         server, state = request.server, self._context.state
         require(server.id, "a server id")
@@ -80,18 +72,20 @@ class ClusterEndpoints:
         await self._log.change_members(change)
         log.info("server %s joins the cluster", server_id)
 
-    async def snapshot(self, request: api.RaftSnapshotRequest, stream: Stream, caller: Caller) -> None:
+    @handles(api.RAFT_SNAPSHOT)
+    async def snapshot(self, request: api.RaftSnapshotRequest, call: Call) -> None:
         """Receive a snapshot from the leader."""
         head = decode_message(request.head)
         if not isinstance(head, InstallSnapshot):
             raise InvalidInput(f"a snapshot begins with its head, not with a {type(head).__name__}")
 
         async def pieces() -> AsyncIterator[bytes]:
-            while (piece := await stream.recv()) is not None:
+            while (piece := await call.stream.recv()) is not None:
                 yield piece
 
         await self._log.seat.receive_snapshot(head, pieces())
 
-    async def lend(self, request: api.WorkerLendRequest, stream: Stream, caller: Caller) -> None:
+    @handles(api.WORKER_LEND)
+    async def lend(self, request: api.WorkerLendRequest, call: Call) -> None:
         """Let another server's worker evaluate for this leader."""
-        await self._leader().evaluation.pool.borrow(require(request.name, "the worker's name"), stream)
+        await self._leader().evaluation.pool.borrow(require(request.name, "the worker's name"), call.stream)

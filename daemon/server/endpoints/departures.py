@@ -13,10 +13,11 @@ import logging
 from collections.abc import Callable
 
 from daemon.aio.scope import Scope
+from daemon.api.access import Caller
 from daemon.api.base import Empty
 from daemon.api.nodes import NODES_LEFT, Departure, NodesLeftRequest
 from daemon.model.errors import EncampError
-from daemon.rpc.dispatch import Caller, Dispatcher
+from daemon.rpc.dispatch import Call, handles
 from daemon.server.cluster.peers import ToLeader
 from daemon.server.leader import Leader
 from daemon.server.nodes.connections import NodeConnections
@@ -37,10 +38,6 @@ class Departures:
         self._leader = leader
         self._waiting: list[Departure] = []
         self._scope = Scope("departures")
-
-    def register_in(self, dispatcher: Dispatcher) -> None:
-        """Register the handler for what other servers send."""
-        dispatcher.serve(NODES_LEFT, self.receive)
 
     async def close(self) -> None:
         """Send nothing more."""
@@ -67,7 +64,8 @@ class Departures:
         except EncampError as error:
             log.info("the leader does not know that %d nodes have left: %s", len(departures), error)
 
-    async def receive(self, request: NodesLeftRequest, caller: Caller) -> Empty:
+    @handles(NODES_LEFT)
+    async def receive(self, request: NodesLeftRequest, call: Call) -> Empty:
         """Note what another server has seen. Raises: NotLeader."""
         self._leader().expect_back(request.departures)
         return Empty()

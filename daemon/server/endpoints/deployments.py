@@ -1,4 +1,4 @@
-"""Deployment.*, Job.Deployments and Job.LatestDeployment: read and control rollouts."""
+"""Deployment.*, Job.Deployments and Job.LatestDeployment: read and control deployments."""
 
 from __future__ import annotations
 
@@ -7,11 +7,11 @@ import msgspec
 from daemon.api import catalog as api
 from daemon.model.deployment import Deployment, DeploymentChange, words_of
 from daemon.model.enums import DeploymentStatus, Trigger
-from daemon.model.errors import Conflict, InvalidInput, NotFound, Unavailable
+from daemon.model.errors import Conflict, InvalidInput, Unavailable
 from daemon.model.evaluation import Evaluation
-from daemon.rpc.dispatch import Caller, Dispatcher, require
+from daemon.rpc.dispatch import Call, handles
 from daemon.server.context import ServerContext
-from daemon.server.queries import blocking, check_namespace, namespace_of, page, resolve
+from daemon.server.queries import blocking, check_namespace, find, listed, namespace_of, page
 from daemon.state.changes import DeploymentChanged
 from daemon.state.commands import (
     AnyCommand,
@@ -30,31 +30,20 @@ class DeploymentEndpoints:
     def __init__(self, context: ServerContext) -> None:
         self._context = context
 
-    def register_in(self, dispatcher: Dispatcher) -> None:
-        """Register the handlers."""
-        dispatcher.serve(api.DEPLOYMENT_LIST, self.list)
-        dispatcher.serve(api.DEPLOYMENT_GET, self.get)
-        dispatcher.serve(api.DEPLOYMENT_ALLOCS, self.allocations)
-        dispatcher.serve(api.DEPLOYMENT_PROMOTE, self.promote)
-        dispatcher.serve(api.DEPLOYMENT_PAUSE, self.pause)
-        dispatcher.serve(api.DEPLOYMENT_FAIL, self.fail)
-        dispatcher.serve(api.DEPLOYMENT_HEALTH, self.health)
-        dispatcher.serve(api.JOB_DEPLOYMENTS, self.of_job)
-        dispatcher.serve(api.JOB_LATEST_DEPLOYMENT, self.latest)
-
     # ---- reads ----
 
-    async def list(self, request: api.DeploymentListRequest, caller: Caller) -> api.DeploymentListResponse:
+    @handles(api.DEPLOYMENT_LIST)
+    async def list(self, request: api.DeploymentListRequest, call: Call) -> api.DeploymentListResponse:
         """Deployments, newest first."""
         state = self._context.state
         check_namespace(state, request)
 
         def read() -> api.DeploymentListResponse:
-            namespace = namespace_of(request.namespace)
+            is_listed = listed(request, call)
             found = [
                 row
                 for row in state.deployments()
-                if namespace in ("*", row.namespace)
+                if is_listed(row.namespace)
                 and (not request.job or row.job_id == request.job)
                 and (not request.status or row.status == request.status)
                 and row.id.startswith(request.prefix)
@@ -67,20 +56,22 @@ class DeploymentEndpoints:
 
         return await blocking(self._context, request, read, "deployments")
 
-    async def get(self, request: api.IdQuery, caller: Caller) -> api.DeploymentResponse:
+    @handles(api.DEPLOYMENT_GET)
+    async def get(self, request: api.IdQuery, call: Call) -> api.DeploymentResponse:
         """One deployment."""
-        id_ = self._find(request.id).id
+        id_ = call.target.id
 
         def read() -> api.DeploymentResponse:
-            row = self._find(id_)
+            row = find(self._context.state, "deployment", id_)
             return api.DeploymentResponse(index=row.modify_index, deployment=row)
 
         return await blocking(self._context, request, read, ("deployments", id_))
 
-    async def allocations(self, request: api.IdQuery, caller: Caller) -> api.AllocListResponse:
+    @handles(api.DEPLOYMENT_ALLOCS)
+    async def allocations(self, request: api.IdQuery, call: Call) -> api.AllocListResponse:
         """The allocations that belong to a deployment."""
         state = self._context.state
-        row = self._find(request.id)
+        row: Deployment = call.target
 
         def read() -> api.AllocListResponse:
             mine = [a for a in state.allocs_by_job(row.namespace, row.job_id) if a.deployment_id == row.id]
@@ -92,7 +83,8 @@ class DeploymentEndpoints:
 
         return await blocking(self._context, request, read, "allocs")
 
-    async def of_job(self, request: api.IdQuery, caller: Caller) -> api.DeploymentListResponse:
+    @handles(api.JOB_DEPLOYMENTS)
+    async def of_job(self, request: api.IdQuery, call: Call) -> api.DeploymentListResponse:
         """The deployments of a job, newest first."""
         state = self._context.state
 
@@ -104,7 +96,8 @@ class DeploymentEndpoints:
 
         return await blocking(self._context, request, read, "deployments")
 
-    async def latest(self, request: api.IdQuery, caller: Caller) -> api.DeploymentResponse:
+    @handles(api.JOB_LATEST_DEPLOYMENT)
+    async def latest(self, request: api.IdQuery, call: Call) -> api.DeploymentResponse:
         """The newest deployment of a job, if it has one."""
         state = self._context.state
 
@@ -116,13 +109,14 @@ class DeploymentEndpoints:
 
     # ---- writes ----
 
+    @handles(api.DEPLOYMENT_PROMOTE)
     async def promote(
-        self, request: api.DeploymentPromoteRequest, caller: Caller
+        self, request: api.DeploymentPromoteRequest, call: Call
     ) -> api.DeploymentUpdateResponse:
-        """Promote groups whose canaries are healthy, so that their rollout continues."""
+        """Promote groups whose canaries are healthy, so that their deployment continues."""
         if request.all == bool(request.groups):
             raise InvalidInput("say which groups to promote: all of them, or a list of names")
-        row = self._find(request.deployment_id)
+        row: Deployment = call.target
         groups = None if request.all else request.groups
         return await self._propose(
             DeploymentPromote(
@@ -133,11 +127,10 @@ class DeploymentEndpoints:
             )
         )
 
-    async def pause(
-        self, request: api.DeploymentPauseRequest, caller: Caller
-    ) -> api.DeploymentUpdateResponse:
+    @handles(api.DEPLOYMENT_PAUSE)
+    async def pause(self, request: api.DeploymentPauseRequest, call: Call) -> api.DeploymentUpdateResponse:
         """Pause a deployment, or resume it."""
-        row = self._find(request.deployment_id)
+        row: Deployment = call.target
         if row.active and request.pause == (row.status == DeploymentStatus.PAUSED):
             raise Conflict(f"deployment {row.id} is already {row.status}", deployment_id=row.id)
         words = PAUSED if request.pause else words_of(row.task_groups.values())
@@ -148,9 +141,10 @@ class DeploymentEndpoints:
             DeploymentStatusUpdate(time_ns=self._context.clock.now_ns(), change=change, evaluation=evaluation)
         )
 
-    async def fail(self, request: api.DeploymentFailRequest, caller: Caller) -> api.DeploymentUpdateResponse:
+    @handles(api.DEPLOYMENT_FAIL)
+    async def fail(self, request: api.DeploymentFailRequest, call: Call) -> api.DeploymentUpdateResponse:
         """End a deployment as failed."""
-        row = self._find(request.deployment_id)
+        row: Deployment = call.target
         change = DeploymentChange(
             deployment_id=row.id, status=DeploymentStatus.FAILED, status_description=FAILED
         )
@@ -163,11 +157,10 @@ class DeploymentEndpoints:
             )
         )
 
-    async def health(
-        self, request: api.DeploymentHealthRequest, caller: Caller
-    ) -> api.DeploymentUpdateResponse:
+    @handles(api.DEPLOYMENT_HEALTH)
+    async def health(self, request: api.DeploymentHealthRequest, call: Call) -> api.DeploymentUpdateResponse:
         """Store the health that a person has set."""
-        row = self._find(request.deployment_id)
+        row: Deployment = call.target
         both = set(request.healthy_allocation_ids) & set(request.unhealthy_allocation_ids)
         if both or not (request.healthy_allocation_ids or request.unhealthy_allocation_ids):
             raise InvalidInput("name at least one allocation, each as healthy or as unhealthy, not both")
@@ -183,14 +176,6 @@ class DeploymentEndpoints:
         )
 
     # ---- helpers ----
-
-    def _find(self, text: str) -> Deployment:
-        state = self._context.state
-        id_ = resolve(state, "deployments", require(text, "a deployment id"), "deployment")
-        row = state.deployment(id_)
-        if row is None:
-            raise NotFound(f"deployment not found: {text!r} was collected just now")
-        return row
 
     def _evaluation(self, row: Deployment) -> Evaluation | None:
         job = self._context.state.job(row.namespace, row.job_id)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from daemon.api.access import Caller, Role
 from daemon.api.disks import (
     ALLOC_READ_DISK,
     NODE_FETCH_DISK,
@@ -11,7 +12,7 @@ from daemon.api.disks import (
 )
 from daemon.model.enums import NodeStatus
 from daemon.model.errors import NotFound, PermissionDenied
-from daemon.rpc.dispatch import Caller, Dispatcher
+from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import own_alloc
 from daemon.server.context import ServerContext
 from daemon.server.routing.to_node import NodeRouter
@@ -20,15 +21,12 @@ from daemon.server.routing.to_node import NodeRouter
 class DiskEndpoints:
     """The handler."""
 
-    def __init__(self, context: ServerContext, forwarder: NodeRouter) -> None:
+    def __init__(self, context: ServerContext, to_node: NodeRouter) -> None:
         self._context = context
-        self._forwarder = forwarder
+        self._to_node = to_node
 
-    def register_in(self, dispatcher: Dispatcher) -> None:
-        """Register the handler."""
-        dispatcher.serve(NODE_FETCH_DISK, self.fetch)
-
-    async def fetch(self, request: FetchDiskRequest, caller: Caller) -> DiskPage:
+    @handles(NODE_FETCH_DISK)
+    async def fetch(self, request: FetchDiskRequest, call: Call) -> DiskPage:
         """One page. Raises: PermissionDenied; NotFound when the data is lost; Unavailable when it may still come."""
         await self._context.catch_up(request.state_index)
         state = self._context.state
@@ -43,7 +41,8 @@ class DiskEndpoints:
             raise NotFound("the servers have forgotten it, or its node")
         if node.status in (NodeStatus.DOWN, NodeStatus.DISCONNECTED):
             raise NotFound(f"its node {node.name} is {node.status}")
-        page: DiskPage = await self._forwarder.call(
-            ALLOC_READ_DISK, ReadDiskRequest(id=previous.id, start=request.start), caller
-        )
+        # the node that has the data answers this server, and not the node that asks
+        server = Caller(Role.LOCAL, is_forwarded=call.caller.is_from_server)
+        read = ReadDiskRequest(id=previous.id, start=request.start)
+        page: DiskPage = await self._to_node.forward(read, Call(ALLOC_READ_DISK, server, target=previous))
         return page

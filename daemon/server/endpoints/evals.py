@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from daemon.api import catalog as api
 from daemon.model.evaluation import Evaluation
-from daemon.rpc.dispatch import Caller, Dispatcher
+from daemon.rpc.dispatch import Call, handles
 from daemon.server.context import ServerContext
-from daemon.server.queries import blocking, check_namespace, namespace_of, page, resolve
+from daemon.server.queries import blocking, check_namespace, find, listed, namespace_of, page
 from daemon.server.why.job import explanations
 
 
@@ -16,22 +16,18 @@ class EvalEndpoints:
     def __init__(self, context: ServerContext) -> None:
         self._context = context
 
-    def register_in(self, dispatcher: Dispatcher) -> None:
-        """Register the handlers."""
-        dispatcher.serve(api.EVAL_LIST, self.list)
-        dispatcher.serve(api.EVAL_GET, self.get)
-
-    async def list(self, request: api.EvalListRequest, caller: Caller) -> api.EvalListResponse:
+    @handles(api.EVAL_LIST)
+    async def list(self, request: api.EvalListRequest, call: Call) -> api.EvalListResponse:
         """Evaluations, newest first."""
         state = self._context.state
         check_namespace(state, request)
 
         def read() -> api.EvalListResponse:
-            namespace = namespace_of(request.namespace)
+            namespace, is_listed = namespace_of(request.namespace), listed(request, call)
             if request.job and namespace != "*":
                 found = list(state.evals_by_job(namespace, request.job))
             else:
-                found = [e for e in state.evals() if namespace in ("*", e.namespace)]
+                found = [e for e in state.evals() if is_listed(e.namespace)]
             wanted = [e for e in found if self._matches(e, request)]
             wanted.sort(key=lambda e: (-e.create_index, e.id))
             taken, token = page(wanted, lambda e: f"{2**62 - e.create_index:019d}.{e.id}", request)
@@ -49,16 +45,14 @@ class EvalEndpoints:
             and evaluation.id.startswith(request.prefix)
         )
 
-    async def get(self, request: api.IdQuery, caller: Caller) -> api.EvalResponse:
+    @handles(api.EVAL_GET)
+    async def get(self, request: api.IdQuery, call: Call) -> api.EvalResponse:
         """One evaluation, those related to it, and why its groups were not placed."""
         state = self._context.state
-        id_ = resolve(state, "evals", request.id, "evaluation")
+        id_ = call.target.id
 
         def read() -> api.EvalResponse:
-            evaluation = state.eval(id_)
-            if evaluation is None:
-                resolve(state, "evals", id_, "evaluation")
-                raise AssertionError(id_)
+            evaluation = find(state, "evaluation", id_)
             links = (evaluation.previous_eval, evaluation.next_eval, evaluation.blocked_eval)
             related = [e for e in (state.eval(link) for link in links if link) if e is not None]
             return api.EvalResponse(

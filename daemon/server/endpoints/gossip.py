@@ -6,9 +6,9 @@ import base64
 import binascii
 from collections import Counter
 
-from daemon.api import gossip as m
+from daemon.api import catalog as api
 from daemon.model.errors import Conflict, InvalidInput, Unavailable
-from daemon.rpc.dispatch import Caller, Dispatcher, require
+from daemon.rpc.dispatch import Call, handles, require
 from daemon.server.cluster.gossip_pool import GossipPool
 from gossip import GossipError
 
@@ -23,12 +23,6 @@ class GossipEndpoints:
         self._pool = pool
         self._wan = wan
 
-    def register_in(self, dispatcher: Dispatcher) -> None:
-        """Register the handlers."""
-        dispatcher.serve(m.SERVER_JOIN, self.join)
-        dispatcher.serve(m.SERVER_FORCE_LEAVE, self.force_leave)
-        dispatcher.serve(m.GOSSIP_KEYRING, self.keyring)
-
     def _need(self, *, wan: bool) -> GossipPool:
         pool = self._wan if wan else self._pool
         if pool is None:
@@ -39,22 +33,25 @@ class GossipEndpoints:
             )
         return pool
 
-    async def join(self, request: m.ServerJoinRequest, caller: Caller) -> m.ServerJoinResponse:
+    @handles(api.SERVER_JOIN)
+    async def join(self, request: api.ServerJoinRequest, call: Call) -> api.ServerJoinResponse:
         """Find the servers at these addresses. Those without a cluster join that of the others."""
         if not request.addresses:
             raise InvalidInput("the request lacks an address")
         outcomes = await self._need(wan=request.wan).join(request.addresses)
-        return m.ServerJoinResponse(
+        return api.ServerJoinResponse(
             joined=tuple(address for address, problem in outcomes.items() if not problem),
             failures={address: problem for address, problem in outcomes.items() if problem},
         )
 
-    async def force_leave(self, request: m.ForceLeaveRequest, caller: Caller) -> m.ForceLeaveResponse:
+    @handles(api.SERVER_FORCE_LEAVE)
+    async def force_leave(self, request: api.ForceLeaveRequest, call: Call) -> api.ForceLeaveResponse:
         """Declare that a failed server does not return. The leader then removes it from the cluster."""
         record = self._need(wan=request.wan).force_leave(require(request.id, "the server's name"))
-        return m.ForceLeaveResponse(id=record.id, name=record.name)
+        return api.ForceLeaveResponse(id=record.id, name=record.name)
 
-    async def keyring(self, request: m.GossipKeyringRequest, caller: Caller) -> m.GossipKeyringResponse:
+    @handles(api.GOSSIP_KEYRING)
+    async def keyring(self, request: api.GossipKeyringRequest, call: Call) -> api.GossipKeyringResponse:
         """Carry out one step on all servers, and report their keys."""
         keyring = self._need(wan=request.wan).keyring
         try:
@@ -72,7 +69,7 @@ class GossipEndpoints:
                 f"{error}. Every server must be there, and the steps have an order: install a key, use it, and then "
                 "remove the old one"
             ) from error
-        return m.GossipKeyringResponse(
+        return api.GossipKeyringResponse(
             servers=len(found),
             keys=dict(Counter(key for keys in found.values() for key in keys)),
             primary_keys=dict(Counter(keys[0] for keys in found.values() if keys)),

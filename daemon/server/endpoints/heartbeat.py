@@ -8,13 +8,14 @@ from collections.abc import Callable
 import msgspec
 
 from daemon.api import catalog as api
+from daemon.api.access import Caller
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import NodeStatus
 from daemon.model.errors import Conflict, InvalidInput
 from daemon.model.levels import ATTRIBUTE
 from daemon.model.node import Node, NodeEvent
 from daemon.model.scopes import ALL
-from daemon.rpc.dispatch import Caller, Dispatcher, require
+from daemon.rpc.dispatch import Call, handles, require
 from daemon.rpc.timeouts import BEAT_S, report_interval_s
 from daemon.server.auth.node_secret import authenticate
 from daemon.server.context import ServerContext
@@ -39,12 +40,8 @@ class HeartbeatEndpoints:
         self._leader = leader
         self._links = links
 
-    def register_in(self, dispatcher: Dispatcher) -> None:
-        """Register the handlers."""
-        dispatcher.serve(api.NODE_REGISTER, self.register)
-        dispatcher.serve(api.NODE_HEARTBEAT, self.heartbeat)
-
-    async def register(self, request: api.NodeRegisterRequest, caller: Caller) -> api.NodeHeartbeatResponse:
+    @handles(api.NODE_REGISTER)
+    async def register(self, request: api.NodeRegisterRequest, call: Call) -> api.NodeHeartbeatResponse:
         """Register a node. It becomes ready, unless it must report on unknown allocations first."""
         node = request.node
         require(node.id, "a node id")
@@ -56,7 +53,7 @@ class HeartbeatEndpoints:
         before = self._context.state.node(node.id)
         if before is not None:
             authenticate(self._context.state, node.id, node.secret_id)
-        self._hear(node.id, request, caller)
+        self._hear(node.id, request, call.caller)
         now = self._context.clock.now_ns()
         new = before is None or before.status != NodeStatus.READY
         stored = msgspec.structs.replace(node, status=NodeStatus.READY, status_updated_at_ns=now)
@@ -125,13 +122,14 @@ class HeartbeatEndpoints:
             servers=tuple(filter(None, servers)),
         )
 
-    async def heartbeat(self, request: api.NodeHeartbeatRequest, caller: Caller) -> api.NodeHeartbeatResponse:
+    @handles(api.NODE_HEARTBEAT)
+    async def heartbeat(self, request: api.NodeHeartbeatRequest, call: Call) -> api.NodeHeartbeatResponse:
         """Note a heartbeat. A node that is unknown here is told to register again."""
         node = self._context.state.node(request.node_id)
         if node is None:
             return api.NodeHeartbeatResponse(heartbeat_ttl_ns=int(BEAT_S * NS_PER_S), register_again=True)
         authenticate(self._context.state, request.node_id, request.secret_id)
-        self._hear(node.id, request, caller)
+        self._hear(node.id, request, call.caller)
         status = node.status
         if status != NodeStatus.READY:
             status = await self._come_back(node)

@@ -16,15 +16,14 @@ from msgspec.structs import replace
 from daemon.api import catalog as api
 from daemon.model.base import encode
 from daemon.model.enums import JobHealth, JobStatus
-from daemon.model.errors import NotFound
 from daemon.model.job import Job
 from daemon.model.launch import Launches, Run
 from daemon.model.summary import JobSummary
-from daemon.rpc.dispatch import Caller, Dispatcher, require
+from daemon.rpc.dispatch import Call, handles
 from daemon.server.context import ServerContext, is_parent
 from daemon.server.job_health import counts_of, health_of, revert_notice
 from daemon.server.launches.periodic import next_ns
-from daemon.server.queries import PAGE_MAX, blocking, check_namespace, namespace_of
+from daemon.server.queries import PAGE_MAX, blocking, check_namespace, find_job, namespace_of
 from daemon.state.job_index import JobKey
 
 #: separates namespace and id in a page's token; neither can contain it.
@@ -43,12 +42,8 @@ class JobListEndpoints:
         #: the calendar with which the times in these stubs were converted.
         self._calendar = context.state.calendar
 
-    def register_in(self, dispatcher: Dispatcher) -> None:
-        """Register the handlers."""
-        dispatcher.serve(api.JOB_LIST, self.list)
-        dispatcher.serve(api.JOB_GET, self.get)
-
-    async def list(self, request: api.JobListRequest, caller: Caller) -> api.JobListResponse:
+    @handles(api.JOB_LIST)
+    async def list(self, request: api.JobListRequest, call: Call) -> api.JobListResponse:
         """Jobs whose id begins with the prefix, with the counts of their groups."""
         state = self._context.state
         check_namespace(state, request)
@@ -57,7 +52,7 @@ class JobListEndpoints:
             size = request.per_page if 0 < request.per_page <= PAGE_MAX else PAGE_MAX
             taken: list[msgspec.Raw] = []
             token, now_ns = "", self._context.clock.now_ns()
-            for key, job, summary in self._found(request):
+            for key, job, summary in self._found(request, call):
                 if len(taken) == size:
                     token = _JOINT.join(key)
                     break
@@ -67,7 +62,7 @@ class JobListEndpoints:
 
         return await blocking(self._context, request, read, "jobs")
 
-    def _found(self, request: api.JobListRequest) -> Iterator[tuple[JobKey, Job, JobSummary]]:
+    def _found(self, request: api.JobListRequest, call: Call) -> Iterator[tuple[JobKey, Job, JobSummary]]:
         """The jobs asked for, in order, from the page's token on."""
         namespace = None if request.namespace == "*" else namespace_of(request.namespace)
         parent = request.parent
@@ -80,6 +75,8 @@ class JobListEndpoints:
             key, job, _ = found
             if namespace is not None and (key[0] != namespace or key[1][: len(prefix)] > prefix):
                 return
+            if namespace is None and not call.may_see(key[0]):
+                continue
             if (not prefix or key[1].startswith(prefix)) and (not parent or parent == job.parent_id):
                 yield found
 
@@ -138,7 +135,7 @@ class JobListEndpoints:
             return api.JobChildren()
         return api.JobChildren(**{status.value: count for status, count in found.by_status.items()})
 
-    def _as_they_stand(self, row: Launches | None) -> Launches | None:
+    def _with_pending(self, row: Launches | None) -> Launches | None:
         """The launches, with `pending` as the outcome of those that have not begun."""
         if row is None:
             return None
@@ -150,27 +147,25 @@ class JobListEndpoints:
         runs = tuple(replace(run, outcome="pending") if waits(run) else run for run in row.runs)
         return replace(row, runs=runs)
 
-    async def get(self, request: api.IdQuery, caller: Caller) -> api.JobResponse:
+    @handles(api.JOB_GET)
+    async def get(self, request: api.IdQuery, call: Call) -> api.JobResponse:
         """One job."""
         state = self._context.state
-        key = namespace_of(request.namespace), require(request.id, "a job id")
+        key = call.target.key
 
         def read() -> api.JobResponse:
-            job = state.job(*key)
-            if job is None:
-                raise NotFound(f"job not found: {request.id!r} in namespace {key[0]!r}")
+            job = find_job(state, *key)
             launches = state.launches(*job.key) if is_parent(job) else None
             return api.JobResponse(
                 index=max(job.modify_index, launches.modify_index if launches is not None else 0),
                 job=job,
                 summary=state.summary(*job.key).summary,
-                launches=self._as_they_stand(launches),
+                launches=self._with_pending(launches),
                 next_launch_ns=next_ns(job, launches, self._context.clock.wall_ns()),
                 children=self._children(job),
                 health=self._health(job, state.summary(*key), self._context.clock.now_ns()).value,
                 health_description=revert_notice(state, job),
             )
 
-        job = state.job(*key)
-        launches = ("launches",) if job is not None and is_parent(job) else ()
+        launches = ("launches",) if is_parent(call.target) else ()
         return await blocking(self._context, request, read, ("jobs", key), *launches)

@@ -19,7 +19,7 @@ from daemon.model.errors import InvalidInput, NotFound, Unavailable
 from daemon.model.job import Job
 from daemon.model.metrics import AllocMetric
 from daemon.model.plan import GroupAnnotation
-from daemon.rpc.dispatch import Caller, Dispatcher, require
+from daemon.rpc.dispatch import Call, handles, require
 from daemon.server.context import ServerContext, is_parent
 from daemon.server.endpoints.dry_run import DryRunner
 from daemon.server.launches.periodic import next_ns
@@ -41,20 +41,10 @@ class JobEndpoints:
         self._dry_runner = dry_runner
         self._sound = SoundJobs()
 
-    def register_in(self, dispatcher: Dispatcher) -> None:
-        """Register the handlers."""
-        dispatcher.serve(api.JOB_REGISTER, self.register)
-        dispatcher.serve(api.JOB_VALIDATE, self.validate)
-        dispatcher.serve(api.JOB_PLAN, self.plan)
-        dispatcher.serve(api.JOB_VERSIONS, self.versions)
-        dispatcher.serve(api.JOB_SOURCE, self.source)
-        dispatcher.serve(api.JOB_DEREGISTER, self.deregister)
-        dispatcher.serve(api.JOB_EVALUATE, self.evaluate)
-        dispatcher.serve(api.JOB_WHY, self.why)
-
     # ---- writes ----
 
-    async def register(self, request: api.JobRegisterRequest, caller: Caller) -> api.JobRegisterResponse:
+    @handles(api.JOB_REGISTER)
+    async def register(self, request: api.JobRegisterRequest, call: Call) -> api.JobRegisterResponse:
         """Create or change a job, and ask for its evaluation."""
         self._context.admit("the job", False)
         self._context.check_open("the job")
@@ -134,7 +124,8 @@ class JobEndpoints:
             raise InvalidInput(f"job {job.id!r} was refused: " + "; ".join(problems), problems=problems)
         return job
 
-    async def validate(self, request: api.JobValidateRequest, caller: Caller) -> api.JobValidateResponse:
+    @handles(api.JOB_VALIDATE)
+    async def validate(self, request: api.JobValidateRequest, call: Call) -> api.JobValidateResponse:
         """What Register would say, without writing."""
         try:
             self._admit(request.job, request.namespace)
@@ -144,7 +135,8 @@ class JobEndpoints:
             )
         return api.JobValidateResponse(index=self._context.state.index)
 
-    async def plan(self, request: api.JobPlanRequest, caller: Caller) -> api.JobPlanResponse:
+    @handles(api.JOB_PLAN)
+    async def plan(self, request: api.JobPlanRequest, call: Call) -> api.JobPlanResponse:
         """What Register would do: the diff, and the scheduler's plan, nothing written."""
         job = self._admit(request.job, request.namespace)
         state = self._context.state
@@ -173,7 +165,8 @@ class JobEndpoints:
             next_periodic_launch_ns=next_ns(job, None, self._context.clock.wall_ns()),
         )
 
-    async def deregister(self, request: api.JobDeregisterRequest, caller: Caller) -> api.EvalIdResponse:
+    @handles(api.JOB_DEREGISTER)
+    async def deregister(self, request: api.JobDeregisterRequest, call: Call) -> api.EvalIdResponse:
         """Stop a job. An unknown job is no error."""
         self._context.admit("the stop", True)
         namespace = namespace_of(request.namespace)
@@ -202,10 +195,11 @@ class JobEndpoints:
             job_modify_index=_registered(changes.result).job_modify_index,
         )
 
-    async def evaluate(self, request: api.JobEvaluateRequest, caller: Caller) -> api.EvalIdResponse:
+    @handles(api.JOB_EVALUATE)
+    async def evaluate(self, request: api.JobEvaluateRequest, call: Call) -> api.EvalIdResponse:
         """A new evaluation; with force_reschedule failed allocations are replaced now."""
         self._context.admit("the evaluation", False)
-        job = self._job(request.namespace, request.id)
+        job: Job = call.target
         if is_parent(job):
             what = "periodic" if job.periodic is not None else "parameterized"
             raise InvalidInput(f"job {job.id!r} is {what}: only its launches have evaluations")
@@ -229,22 +223,18 @@ class JobEndpoints:
 
     # ---- reads ----
 
-    def _job(self, namespace: str, job_id: str) -> Job:
-        job = self._context.state.job(namespace_of(namespace), require(job_id, "a job id"))
-        if job is None:
-            raise NotFound(f"job not found: {job_id!r} in namespace {namespace_of(namespace)!r}")
-        return job
-
-    async def versions(self, request: api.IdQuery, caller: Caller) -> api.JobVersionsResponse:
+    @handles(api.JOB_VERSIONS)
+    async def versions(self, request: api.IdQuery, call: Call) -> api.JobVersionsResponse:
         """All versions kept, newest first, with what each changed."""
-        job = self._job(request.namespace, request.id)
+        job: Job = call.target
         versions = tuple(self._context.state.job_versions(job.namespace, job.id))
         diffs = tuple(diff_jobs(older, newer) for newer, older in pairwise(versions))
         return api.JobVersionsResponse(index=job.modify_index, versions=versions, diffs=diffs)
 
-    async def source(self, request: api.JobSourceRequest, caller: Caller) -> api.JobSourceResponse:
+    @handles(api.JOB_SOURCE)
+    async def source(self, request: api.JobSourceRequest, call: Call) -> api.JobSourceResponse:
         """The text that a version was made from."""
-        job = self._job(request.namespace, request.id)
+        job: Job = call.target
         version = job.version if request.version < 0 else request.version
         source = self._context.state.job_source(job.namespace, job.id, version)
         if source is None:
@@ -253,11 +243,10 @@ class JobEndpoints:
             )
         return api.JobSourceResponse(index=job.modify_index, submission=source, version=version)
 
-    async def why(self, request: api.IdQuery, caller: Caller) -> api.JobWhyResponse:
+    @handles(api.JOB_WHY)
+    async def why(self, request: api.IdQuery, call: Call) -> api.JobWhyResponse:
         """Say in plain words why the job does not run as it should."""
-        return why(
-            self._context.state, self._job(request.namespace, request.id), self._context.clock.now_ns()
-        )
+        return why(self._context.state, call.target, self._context.clock.now_ns())
 
 
 def _with_counts(job: Job, stored: Job | None) -> Job:

@@ -7,7 +7,7 @@ import re
 from daemon.api import catalog as api
 from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
 from daemon.model.key import EnrolledKey, KeyRole
-from daemon.rpc.dispatch import Caller, Dispatcher, require
+from daemon.rpc.dispatch import Call, handles, require
 from daemon.server.auth.keyring import Keyring
 from daemon.server.context import ServerContext
 from daemon.server.queries import ID_PREFIX_MIN, blocking
@@ -24,14 +24,8 @@ class KeyEndpoints:
         self._context = context
         self._keyring = keyring
 
-    def register_in(self, dispatcher: Dispatcher) -> None:
-        """Register the handlers."""
-        dispatcher.serve(api.KEY_ENROL, self.enrol)
-        dispatcher.serve(api.KEY_ADD, self.add)
-        dispatcher.serve(api.KEY_LIST, self.list)
-        dispatcher.serve(api.KEY_REVOKE, self.revoke)
-
-    async def enrol(self, request: api.KeyEnrolRequest, caller: Caller) -> api.Empty:
+    @handles(api.KEY_ENROL)
+    async def enrol(self, request: api.KeyEnrolRequest, call: Call) -> api.Empty:
         """Enrol a node's key, if the node has proved a join key. Nothing happens when the key is known already."""
         node_id = require(request.node_id, "a node id")
         known = self._context.state.keys.get(request.key)
@@ -46,7 +40,8 @@ class KeyEndpoints:
         key = EnrolledKey(id=_key(request.key), role=KeyRole.NODE, node_id=node_id, name=_name(request.name))
         return await self._enrol(key)
 
-    async def add(self, request: api.KeyAddRequest, caller: Caller) -> api.KeyAddResponse:
+    @handles(api.KEY_ADD)
+    async def add(self, request: api.KeyAddRequest, call: Call) -> api.KeyAddResponse:
         """Enrol the key of another operator."""
         servers = self._keyring.servers()
         name = _name(require(request.name, "a name"))
@@ -57,7 +52,8 @@ class KeyEndpoints:
         changes = await self._context.propose(KeyEnrol(time_ns=self._context.clock.now_ns(), key=key))
         return api.Empty(index=changes.index)
 
-    async def list(self, request: api.Query, caller: Caller) -> api.KeyListResponse:
+    @handles(api.KEY_LIST)
+    async def list(self, request: api.Query, call: Call) -> api.KeyListResponse:
         """All keys but the servers' own."""
 
         def read() -> api.KeyListResponse:
@@ -66,7 +62,8 @@ class KeyEndpoints:
 
         return await blocking(self._context, request, read, "keys")
 
-    async def revoke(self, request: api.KeyRevokeRequest, caller: Caller) -> api.KeyRevokeResponse:
+    @handles(api.KEY_REVOKE)
+    async def revoke(self, request: api.KeyRevokeRequest, call: Call) -> api.KeyRevokeResponse:
         """Revoke a key. Every server closes the key's connections when it applies the entry."""
         key = self._find(request.id)
         if self._context.state.keys.get(key.id) is None:

@@ -6,14 +6,13 @@ from collections.abc import Callable
 
 from daemon.api import catalog as api
 from daemon.model.enums import Trigger
-from daemon.model.errors import InvalidInput, NotFound, Unavailable
+from daemon.model.errors import InvalidInput, Unavailable
 from daemon.model.job import Job
-from daemon.rpc.dispatch import Caller, Dispatcher, require
+from daemon.rpc.dispatch import Call, handles
 from daemon.server.context import ServerContext
 from daemon.server.launches.parameterized import check_dispatch, dispatched_child
 from daemon.server.launches.periodic import Due
 from daemon.server.leader import Leader
-from daemon.server.queries import namespace_of
 from daemon.state.changes import Launched
 from daemon.state.commands import JobDispatch
 
@@ -25,22 +24,12 @@ class LaunchEndpoints:
         self._context = context
         self._leader = leader
 
-    def register_in(self, dispatcher: Dispatcher) -> None:
-        """Register the handlers."""
-        dispatcher.serve(api.JOB_DISPATCH, self.dispatch)
-        dispatcher.serve(api.PERIODIC_FORCE, self.force)
-
-    def _parent(self, namespace: str, job_id: str) -> Job:
-        job = self._context.state.job(namespace_of(namespace), require(job_id, "a job id"))
-        if job is None:
-            raise NotFound(f"job not found: {job_id!r} in namespace {namespace_of(namespace)!r}")
-        return job
-
-    async def dispatch(self, request: api.JobDispatchRequest, caller: Caller) -> api.JobDispatchResponse:
+    @handles(api.JOB_DISPATCH)
+    async def dispatch(self, request: api.JobDispatchRequest, call: Call) -> api.JobDispatchResponse:
         """Launch a parameterized job with payload and meta."""
         self._context.admit("the dispatch", False)
         self._context.check_open("the dispatch")
-        parent = self._parent(request.namespace, request.job_id)
+        parent: Job = call.target
         check_dispatch(parent, request)
         now = self._context.clock.now_ns()
         child = dispatched_child(
@@ -60,11 +49,12 @@ class LaunchEndpoints:
             existing=launched.existing,
         )
 
-    async def force(self, request: api.PeriodicForceRequest, caller: Caller) -> api.PeriodicForceResponse:
+    @handles(api.PERIODIC_FORCE)
+    async def force(self, request: api.PeriodicForceRequest, call: Call) -> api.PeriodicForceResponse:
         """Launch a periodic job now."""
         self._context.admit("the launch", False)
         self._context.check_open("the launch")
-        parent = self._parent(request.namespace, request.job_id)
+        parent: Job = call.target
         if parent.periodic is None or parent.parameterized_job is not None:
             raise InvalidInput(f"job {parent.id!r} is not periodic: there is nothing to force")
         if parent.stop:

@@ -12,12 +12,12 @@ from daemon.fleet.usage import usage_of
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import Eligibility, NodeStatus
-from daemon.model.errors import InvalidInput, NotFound, Unavailable
+from daemon.model.errors import InvalidInput, Unavailable
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
 from daemon.model.node import DrainStrategy, Node
 from daemon.model.service import ServiceInstance
-from daemon.rpc.dispatch import Caller, Dispatcher
+from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate
 from daemon.server.context import ServerContext
 from daemon.server.drain.rules import staying
@@ -25,7 +25,7 @@ from daemon.server.nodes import evals
 from daemon.server.nodes.handover import Handover
 from daemon.server.nodes.reports import is_old_news, translated
 from daemon.server.nodes.watch import NodeWatch
-from daemon.server.queries import WAIT_MAX_S, blocking, page, resolve
+from daemon.server.queries import WAIT_MAX_S, blocking, find, page
 from daemon.server.volumes import VolumesByNode
 from daemon.state.allocs.task_packing import pack_states
 from daemon.state.commands import AllocClientUpdate, ClientUpdate, NodeDrain, NodeEligibility
@@ -40,19 +40,10 @@ class NodeEndpoints:
         self._handover = handover
         self._volumes = VolumesByNode(context.state)
 
-    def register_in(self, dispatcher: Dispatcher) -> None:
-        """Register the handlers."""
-        dispatcher.serve(api.NODE_LIST, self.list)
-        dispatcher.serve(api.NODE_GET, self.get)
-        dispatcher.serve(api.NODE_ELIGIBILITY, self.eligibility)
-        dispatcher.serve(api.NODE_DRAIN, self.drain)
-        dispatcher.serve(api.NODE_ALLOCS, self.allocs)
-        dispatcher.serve(api.NODE_FETCH, self.fetch)
-        dispatcher.serve(api.NODE_UPDATE_ALLOC, self.update_alloc)
-
     # ---- for people ----
 
-    async def list(self, request: api.Query, caller: Caller) -> api.NodeListResponse:
+    @handles(api.NODE_LIST)
+    async def list(self, request: api.Query, call: Call) -> api.NodeListResponse:
         """Nodes in the order of their ids."""
         state = self._context.state
 
@@ -65,13 +56,14 @@ class NodeEndpoints:
 
         return await blocking(self._context, request, read, "nodes")
 
-    async def get(self, request: api.IdQuery, caller: Caller) -> api.NodeResponse:
+    @handles(api.NODE_GET)
+    async def get(self, request: api.IdQuery, call: Call) -> api.NodeResponse:
         """One node with what its allocations hold; its secret is blanked."""
         state = self._context.state
-        id_ = resolve(state, "nodes", request.id, "node")
+        id_ = call.target.id
 
         def read() -> api.NodeResponse:
-            node = self._node(id_)
+            node = find(state, "node", id_)
             held = [a for a in state.allocs_by_node(node.id) if not a.client_terminal]
             usages = [usage_of(alloc.allocated_resources) for alloc in held]
             return api.NodeResponse(
@@ -86,10 +78,10 @@ class NodeEndpoints:
 
         return await blocking(self._context, request, read, ("nodes", id_))
 
-    async def eligibility(self, request: api.NodeEligibilityRequest, caller: Caller) -> api.EvalIdResponse:
+    @handles(api.NODE_ELIGIBILITY)
+    async def eligibility(self, request: api.NodeEligibilityRequest, call: Call) -> api.EvalIdResponse:
         """Allow or forbid new work on a node."""
-        state = self._context.state
-        node = self._node(resolve(state, "nodes", request.node_id, "node"))
+        node: Node = call.target
         try:
             wanted = Eligibility(request.eligibility)
         except ValueError:
@@ -107,9 +99,10 @@ class NodeEndpoints:
         )
         return api.EvalIdResponse(index=changes.index, eval_id=evaluations[0].id if evaluations else "")
 
-    async def drain(self, request: api.NodeDrainRequest, caller: Caller) -> api.NodeDrainResponse:
+    @handles(api.NODE_DRAIN)
+    async def drain(self, request: api.NodeDrainRequest, call: Call) -> api.NodeDrainResponse:
         """Begin, change or end the drain of a node."""
-        node = self._node(resolve(self._context.state, "nodes", request.node_id, "node"))
+        node: Node = call.target
         spec = request.drain_spec
         drain = None
         evaluations: tuple[Evaluation, ...] = ()
@@ -138,9 +131,10 @@ class NodeEndpoints:
 
     # ---- for nodes ----
 
-    async def allocs(self, request: api.NodeAllocsRequest, caller: Caller) -> api.NodeAllocsResponse:
+    @handles(api.NODE_ALLOCS)
+    async def allocs(self, request: api.NodeAllocsRequest, call: Call) -> api.NodeAllocsResponse:
         """The allocations that the node must know, with the index of the servers' last change of each."""
-        self._check_heritage(request.cluster_id)
+        self._check_cluster_id(request.cluster_id)
         await self._context.catch_up(request.known_index)
         authenticate(self._context.state, request.node_id, request.secret_id)
         if request.min_query_index > 0:
@@ -155,7 +149,7 @@ class NodeEndpoints:
             volumes=self._volumes.of(request.node_id),
         )
 
-    def _check_heritage(self, cluster_id: str) -> None:
+    def _check_cluster_id(self, cluster_id: str) -> None:
         """A new cluster without a restored state must not end the work that a node runs for a lost cluster.
 
         Raises: Unavailable.
@@ -169,7 +163,8 @@ class NodeEndpoints:
                 retry_after_s=1,
             )
 
-    async def fetch(self, request: api.FetchAllocsRequest, caller: Caller) -> api.FetchAllocsResponse:
+    @handles(api.NODE_FETCH)
+    async def fetch(self, request: api.FetchAllocsRequest, call: Call) -> api.FetchAllocsResponse:
         """Whole allocations of the node, with the job versions that they refer to."""
         await self._context.catch_up(request.known_index)
         authenticate(self._context.state, request.node_id, request.secret_id)
@@ -187,7 +182,8 @@ class NodeEndpoints:
                 jobs[(*job.key, job.version)] = job
         return api.FetchAllocsResponse(index=state.index, allocations=tuple(found), jobs=tuple(jobs.values()))
 
-    async def update_alloc(self, request: api.NodeUpdateAllocRequest, caller: Caller) -> api.Empty:
+    @handles(api.NODE_UPDATE_ALLOC)
+    async def update_alloc(self, request: api.NodeUpdateAllocRequest, call: Call) -> api.Empty:
         """Task states and health of the node's allocations. Refused while the node counts as down."""
         state = self._context.state
         if any(update.alloc_modify_index > state.index for update in request.updates):
@@ -229,14 +225,6 @@ class NodeEndpoints:
             )
         )
         return api.Empty(index=changes.index)
-
-    # ---- helpers ----
-
-    def _node(self, node_id: str) -> Node:
-        node = self._context.state.node(node_id)
-        if node is None:
-            raise NotFound(f"node not found: {node_id!r}")
-        return node
 
 
 def _owned(

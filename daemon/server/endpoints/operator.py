@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from daemon.api import catalog as api
-from daemon.rpc.dispatch import Caller, Dispatcher
+from daemon.rpc.dispatch import Call, handles
 from daemon.server.context import ServerContext
 from daemon.server.queries import blocking
 from daemon.state.commands import SchedulerConfigSet
@@ -15,12 +15,8 @@ class OperatorEndpoints:
     def __init__(self, context: ServerContext) -> None:
         self._context = context
 
-    def register_in(self, dispatcher: Dispatcher) -> None:
-        """Register the handlers."""
-        dispatcher.serve(api.SCHEDULER_GET_CONFIG, self.get)
-        dispatcher.serve(api.SCHEDULER_SET_CONFIG, self.set)
-
-    async def get(self, request: api.Query, caller: Caller) -> api.SchedulerConfigResponse:
+    @handles(api.SCHEDULER_GET_CONFIG)
+    async def get(self, request: api.Query, call: Call) -> api.SchedulerConfigResponse:
         """The current settings."""
         state = self._context.state
 
@@ -30,7 +26,8 @@ class OperatorEndpoints:
 
         return await blocking(self._context, request, read, "settings")
 
-    async def set(self, request: api.SchedulerConfigRequest, caller: Caller) -> api.SchedulerConfigResponse:
+    @handles(api.SCHEDULER_SET_CONFIG)
+    async def set(self, request: api.SchedulerConfigRequest, call: Call) -> api.SchedulerConfigResponse:
         """Replace the settings; with `cas`, only if they have not changed since that index."""
         changes = await self._context.propose(
             SchedulerConfigSet(

@@ -5,10 +5,9 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
-from daemon.api.access import Role
+from daemon.api.access import Caller, Role
 from daemon.model.errors import NotFound, PermissionDenied
-from daemon.rpc.dispatch import Caller, Dispatcher
-from daemon.rpc.stream import Stream
+from daemon.rpc.dispatch import Call, Dispatcher, handles
 from daemon.server.auth.keyring import Keyring
 from daemon.server.context import ServerContext
 from daemon.server.routing.to_region import RegionRouter
@@ -25,28 +24,25 @@ class RegionEndpoints:
         self._keyring = keyring
         self._dispatcher = dispatcher
 
-    def register_in(self, dispatcher: Dispatcher) -> None:
-        """Register the handlers."""
-        dispatcher.serve(api.REGION_LIST, self.list)
-        dispatcher.serve(api.REGION_ASK, self.ask)
-        dispatcher.serve_stream(api.REGION_STREAM, self.stream)
-        dispatcher.serve(api.KEY_REVOKED, self.revoked)
-
-    async def list(self, request: api.Query, caller: Caller) -> api.RegionListResponse:
+    @handles(api.REGION_LIST)
+    async def list(self, request: api.Query, call: Call) -> api.RegionListResponse:
         """All regions that this server knows, with its own."""
         return api.RegionListResponse(
             index=self._context.state.index, region=self._regions.own, regions=self._regions.counted()
         )
 
-    async def ask(self, request: api.RegionRequest, caller: Caller) -> api.RegionResponse:
+    @handles(api.REGION_ASK)
+    async def ask(self, request: api.RegionRequest, call: Call) -> api.RegionResponse:
         """Answer a request from another region, with the rights that its caller has here."""
-        asking = self._caller(request, caller)
+        asking = self._caller(request, call.caller)
         body = await self._dispatcher.call(request.method, request.body, asking, request.timeout_s)
         return api.RegionResponse(body=body)
 
-    async def stream(self, request: api.RegionRequest, stream: Stream, caller: Caller) -> None:
+    @handles(api.REGION_STREAM)
+    async def stream(self, request: api.RegionRequest, call: Call) -> None:
         """The same for a stream."""
-        await self._dispatcher.open(request.method, request.body, stream, self._caller(request, caller))
+        asking = self._caller(request, call.caller)
+        await self._dispatcher.call(request.method, request.body, asking, stream=call.stream)
 
     def _caller(self, request: api.RegionRequest, caller: Caller) -> Caller:
         """What the caller in the other region may do here. Raises: PermissionDenied, NotFound."""
@@ -55,20 +51,21 @@ class RegionEndpoints:
             raise NotFound(f"this server is of region {own!r}, and not of {request.region!r} any more")
         if not request.key:
             return replace(caller, role=Role.LOCAL, key="", is_relayed=True)
-        standing = self._keyring.standing(request.key)
+        principal = self._keyring.identify(request.key)
         short = request.key[:12]
-        if standing is None:
+        if principal is None:
             raise PermissionDenied(f"the key {short} was revoked in region {own!r}", key=request.key)
-        if standing.role is Role.STRANGER:
+        if principal.role is Role.STRANGER:
             raise PermissionDenied(
                 f"region {own!r} does not know the key {short}, which region {request.sender!r} accepts: an operator "
                 f"whom both know can add it with `encamp operator keys accept -region {own} NAME KEY`",
                 key=request.key,
             )
-        role = Role.LOCAL if standing.role is Role.SERVER else standing.role
-        return replace(caller, role=role, key=request.key, node_id=standing.node_id, is_relayed=True)
+        role = Role.LOCAL if principal.role is Role.SERVER else principal.role
+        return replace(caller, role=role, key=request.key, node_id=principal.node_id, is_relayed=True)
 
-    async def revoked(self, request: api.RevokedKeysRequest, caller: Caller) -> api.RevokedKeysResponse:
+    @handles(api.KEY_REVOKED)
+    async def revoked(self, request: api.RevokedKeysRequest, call: Call) -> api.RevokedKeysResponse:
         """The keys that were revoked here, for other regions."""
         state = self._context.state
         keys = (key for key in state.keys.all() if key.revoked and key.modify_index > request.after_index)

@@ -5,12 +5,12 @@ from __future__ import annotations
 from daemon.api import catalog as api
 from daemon.jobspec.validate import JOB_COUNT_MAX
 from daemon.model.enums import Trigger
-from daemon.model.errors import InvalidInput, NotFound, Unavailable
+from daemon.model.errors import InvalidInput, Unavailable
 from daemon.model.job import Job
-from daemon.rpc.dispatch import Caller, Dispatcher, require
+from daemon.rpc.dispatch import Call, handles
 from daemon.server.context import ServerContext, is_parent
 from daemon.server.launches.periodic import next_ns
-from daemon.server.queries import blocking, namespace_of
+from daemon.server.queries import blocking, find_job
 from daemon.state.changes import JobRegistered
 from daemon.state.commands import JobScale
 
@@ -21,20 +21,10 @@ class ScalingEndpoints:
     def __init__(self, context: ServerContext) -> None:
         self._context = context
 
-    def register_in(self, dispatcher: Dispatcher) -> None:
-        """Register the handlers."""
-        dispatcher.serve(api.JOB_SCALE, self.scale)
-        dispatcher.serve(api.JOB_SCALE_STATUS, self.status)
-
-    def _job(self, namespace: str, job_id: str) -> Job:
-        job = self._context.state.job(namespace_of(namespace), require(job_id, "a job id"))
-        if job is None:
-            raise NotFound(f"job not found: {job_id!r} in namespace {namespace_of(namespace)!r}")
-        return job
-
-    async def scale(self, request: api.JobScaleRequest, caller: Caller) -> api.JobScaleResponse:
+    @handles(api.JOB_SCALE)
+    async def scale(self, request: api.JobScaleRequest, call: Call) -> api.JobScaleResponse:
         """Change the count of a group, or note something about its scaling."""
-        job = self._job(request.namespace, request.job_id)
+        job: Job = call.target
         name = request.group or _only_group(job)
         evaluation = None
         if request.count is not None:
@@ -72,12 +62,13 @@ class ScalingEndpoints:
             version=result.version,
         )
 
-    async def status(self, request: api.IdQuery, caller: Caller) -> api.JobScaleStatusResponse:
+    @handles(api.JOB_SCALE_STATUS)
+    async def status(self, request: api.IdQuery, call: Call) -> api.JobScaleStatusResponse:
         """The counts of a job's groups, and their scaling events, newest first."""
-        state, job = self._context.state, self._job(request.namespace, request.id)
+        state, key = self._context.state, call.target.key
 
         def read() -> api.JobScaleStatusResponse:
-            job = self._job(request.namespace, request.id)
+            job = find_job(state, *key)
             row = state.scaling(*job.key)
             return api.JobScaleStatusResponse(
                 index=max(job.modify_index, row.modify_index if row else 0),
@@ -87,7 +78,7 @@ class ScalingEndpoints:
                 events=row.groups if row else {},
             )
 
-        return await blocking(self._context, request, read, ("jobs", job.key), "scaling")
+        return await blocking(self._context, request, read, ("jobs", key), "scaling")
 
 
 def _only_group(job: Job) -> str:

@@ -11,7 +11,7 @@ from daemon.api import catalog as api
 from daemon.consensus.log import Log
 from daemon.model.errors import Conflict, InvalidInput, NotFound, NotLeader, Unavailable
 from daemon.model.server import ServerHealth, ServerRecord
-from daemon.rpc.dispatch import Caller, Dispatcher
+from daemon.rpc.dispatch import Call, handles
 from daemon.server.autopilot.controller import remove_server
 from daemon.server.cluster.health import ALIVE, server_health
 from daemon.server.cluster.member import MemberInfo, health_of
@@ -44,16 +44,8 @@ class ServerEndpoints:
         self._log = log_
         self._leader = leader
 
-    def register_in(self, dispatcher: Dispatcher) -> None:
-        """Register the handlers."""
-        dispatcher.serve(api.SERVER_MEMBERS, self.members)
-        dispatcher.serve(api.SERVER_HEALTH, self.health)
-        dispatcher.serve(api.AUTOPILOT_GET_CONFIG, self.get_config)
-        dispatcher.serve(api.AUTOPILOT_SET_CONFIG, self.set_config)
-        dispatcher.serve(api.RAFT_REMOVE_PEER, self.remove)
-        dispatcher.serve(api.RAFT_TRANSFER, self.transfer)
-
-    async def members(self, request: api.MembersRequest, caller: Caller) -> api.MembersResponse:
+    @handles(api.SERVER_MEMBERS)
+    async def members(self, request: api.MembersRequest, call: Call) -> api.MembersResponse:
         """All members, with the health that the autopilot finds. A follower knows only its contact with the leader."""
         state = self._context.state
         try:
@@ -80,7 +72,8 @@ class ServerEndpoints:
         records = {server.id: server for server in (*self._context.state.servers(), self._me())}
         return [server_health(member, records.get(member.id)) for member in self._log.members()]
 
-    async def health(self, request: api.Query, caller: Caller) -> api.HealthResponse:
+    @handles(api.SERVER_HEALTH)
+    async def health(self, request: api.Query, call: Call) -> api.HealthResponse:
         """The health that the autopilot finds."""
         pilot = self._leader().pilot
         servers = tuple(pilot.health())
@@ -91,13 +84,15 @@ class ServerEndpoints:
             servers=servers,
         )
 
-    async def get_config(self, request: api.Query, caller: Caller) -> api.AutopilotConfigResponse:
+    @handles(api.AUTOPILOT_GET_CONFIG)
+    async def get_config(self, request: api.Query, call: Call) -> api.AutopilotConfigResponse:
         """The autopilot's settings."""
         config = self._context.state.autopilot
         return api.AutopilotConfigResponse(index=max(config.modify_index, 1), config=config)
 
+    @handles(api.AUTOPILOT_SET_CONFIG)
     async def set_config(
-        self, request: api.AutopilotConfigRequest, caller: Caller
+        self, request: api.AutopilotConfigRequest, call: Call
     ) -> api.AutopilotConfigResponse:
         """Replace the settings; with `cas`, only if they have not changed since that index."""
         changes = await self._context.propose(
@@ -109,7 +104,8 @@ class ServerEndpoints:
         )
         return api.AutopilotConfigResponse(index=changes.index, config=self._context.state.autopilot)
 
-    async def remove(self, request: api.PeerRequest, caller: Caller) -> api.PeerResponse:
+    @handles(api.RAFT_REMOVE_PEER)
+    async def remove(self, request: api.PeerRequest, call: Call) -> api.PeerResponse:
         """Remove a server from the cluster, unless the others could not continue without it."""
         server = self._find(request.id, is_leaving=True)
         others = [each for each in self._seen() if each.voter and each.id != server.id]
@@ -124,7 +120,8 @@ class ServerEndpoints:
         log.warning("server %s (%s) was removed by an operator", server.id, server.name)
         return api.PeerResponse(index=self._context.state.index, server=server)
 
-    async def transfer(self, request: api.PeerRequest, caller: Caller) -> api.PeerResponse:
+    @handles(api.RAFT_TRANSFER)
+    async def transfer(self, request: api.PeerRequest, call: Call) -> api.PeerResponse:
         """Transfer the leadership. Returns when that is done."""
         if len(self._log.core.config.voters) == 1:
             raise InvalidInput("no other server votes, so that none can lead instead of this one")

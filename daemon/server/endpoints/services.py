@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections import Counter
 
-from daemon.api import services as m
+from daemon.api import catalog as api
 from daemon.api.base import Empty, Query
 from daemon.model.errors import InvalidInput
 from daemon.model.service import rank
-from daemon.rpc.dispatch import Caller, Dispatcher, require
+from daemon.rpc.dispatch import Call, handles, require
 from daemon.server.context import ServerContext
-from daemon.server.queries import blocking, namespace_of, page
+from daemon.server.queries import blocking, listed, namespace_of, page
 from daemon.state.commands import ServiceDelete
 
 _DIGITS_MAX = 18
@@ -22,24 +22,19 @@ class ServiceEndpoints:
     def __init__(self, context: ServerContext) -> None:
         self._context = context
 
-    def register_in(self, dispatcher: Dispatcher) -> None:
-        """Register the handlers."""
-        dispatcher.serve(m.SERVICE_LIST, self.list)
-        dispatcher.serve(m.SERVICE_GET, self.get)
-        dispatcher.serve(m.SERVICE_DELETE, self.delete)
-
-    async def list(self, request: Query, caller: Caller) -> m.ServiceListResponse:
+    @handles(api.SERVICE_LIST)
+    async def list(self, request: Query, call: Call) -> api.ServiceListResponse:
         """All services of a namespace, or of all of them (`*`)."""
-        state, wanted = self._context.state, namespace_of(request.namespace)
+        state, is_listed = self._context.state, listed(request, call)
 
-        def read() -> m.ServiceListResponse:
+        def read() -> api.ServiceListResponse:
             keys = (
                 key
                 for key in state.services.names()
-                if wanted in ("*", key[0]) and key[1].startswith(request.prefix)
+                if is_listed(key[0]) and key[1].startswith(request.prefix)
             )
             found, token = page(keys, lambda key: "\0".join(key), request)
-            return m.ServiceListResponse(
+            return api.ServiceListResponse(
                 index=max(state.table_index("services"), 1),
                 services=tuple(self._stub(*key) for key in found),
                 next_token=token,
@@ -47,22 +42,23 @@ class ServiceEndpoints:
 
         return await blocking(self._context, request, read, "services")
 
-    def _stub(self, namespace: str, name: str) -> m.ServiceStub:
+    def _stub(self, namespace: str, name: str) -> api.ServiceStub:
         instances = self._context.state.services.named(namespace, name)
-        return m.ServiceStub(
+        return api.ServiceStub(
             service_name=name,
             namespace=namespace,
             tags=tuple(sorted({tag for each in instances for tag in each.tags})),
             instances=dict(Counter(str(each.status) for each in instances)),
         )
 
-    async def get(self, request: m.ServiceGetRequest, caller: Caller) -> m.ServiceGetResponse:
+    @handles(api.SERVICE_GET)
+    async def get(self, request: api.ServiceGetRequest, call: Call) -> api.ServiceGetResponse:
         """The instances of one service. Raises: InvalidInput, when `choose` cannot be read."""
         state, namespace = self._context.state, namespace_of(request.namespace)
         name = require(request.name, "a service's name")
         choose = _read_choose(request.choose) if request.choose else None
 
-        def read() -> m.ServiceGetResponse:
+        def read() -> api.ServiceGetResponse:
             found = state.services.named(namespace, name)
             if request.passing:
                 found = [each for each in found if each.is_usable]
@@ -71,11 +67,12 @@ class ServiceEndpoints:
                 count, key = choose
                 chosen = sorted(chosen, key=lambda each: rank(each, key))[:count]
             index = max(state.services.index(namespace, name), 1)
-            return m.ServiceGetResponse(index=index, instances=tuple(chosen), next_token=token)
+            return api.ServiceGetResponse(index=index, instances=tuple(chosen), next_token=token)
 
         return await blocking(self._context, request, read, ("services", (namespace, name)))
 
-    async def delete(self, request: m.ServiceDeleteRequest, caller: Caller) -> Empty:
+    @handles(api.SERVICE_DELETE)
+    async def delete(self, request: api.ServiceDeleteRequest, call: Call) -> Empty:
         """Remove one instance. Raises: NotFound."""
         changes = await self._context.propose(
             ServiceDelete(

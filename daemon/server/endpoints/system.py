@@ -7,11 +7,10 @@ from collections.abc import Awaitable, Callable
 from daemon.api import catalog as api
 from daemon.model.base import to_json
 from daemon.model.errors import Unavailable
-from daemon.rpc.dispatch import Caller, Dispatcher
-from daemon.rpc.stream import Stream
+from daemon.rpc.dispatch import Call, handles
 from daemon.server.context import ServerContext
 from daemon.server.events.buffer import ChangeBuffer
-from daemon.server.events.topics import Topics, events_of
+from daemon.server.events.topics import StreamEvent, Topics, events_of
 from daemon.server.gc.rules import Ages
 
 #: seconds without an event after which a heartbeat `{}` is sent.
@@ -33,22 +32,19 @@ class SystemEndpoints:
         self._collect = collect
         self._leader_address = leader_address
 
-    def register_in(self, dispatcher: Dispatcher) -> None:
-        """Register the handlers."""
-        dispatcher.serve(api.STATUS_LEADER, self.leader)
-        dispatcher.serve(api.SYSTEM_GC, self.gc)
-        dispatcher.serve_stream(api.EVENT_STREAM, self.events)
-
-    async def leader(self, request: api.Query, caller: Caller) -> api.LeaderResponse:
+    @handles(api.STATUS_LEADER)
+    async def leader(self, request: api.Query, call: Call) -> api.LeaderResponse:
         """The leader's address."""
         return api.LeaderResponse(index=self._context.state.index, leader=self._leader_address())
 
-    async def gc(self, request: api.Write, caller: Caller) -> api.Empty:
+    @handles(api.SYSTEM_GC)
+    async def gc(self, request: api.Write, call: Call) -> api.Empty:
         """Delete everything that has ended, whatever its age."""
         await self._collect(Ages.now())
         return api.Empty(index=self._context.state.index)
 
-    async def events(self, request: api.EventStreamRequest, stream: Stream, caller: Caller) -> None:
+    @handles(api.EVENT_STREAM)
+    async def events(self, request: api.EventStreamRequest, call: Call) -> None:
         """Send JSON lines, one batch for each log entry: `{"Index": n, "Time": ns, "Events": [...]}`.
 
         `{}` is a heartbeat.
@@ -63,10 +59,14 @@ class SystemEndpoints:
             for changes in self._ring.since(index):
                 index = changes.index
                 calendar = self._context.state.calendar
-                events = list(events_of(changes, topics, calendar))
+                events = [each for each in events_of(changes, topics, calendar) if _may_see(each, call)]
                 if events:
                     batch = {"Index": index, "Time": calendar.day_ns(changes.time_ns), "Events": events}
-                    await stream.send(to_json(batch) + b"\n")
+                    await call.stream.send(to_json(batch) + b"\n")
             index = max(index, seen)
             if not await self._context.index_signal.wait_past(seen, HEARTBEAT_S):
-                await stream.send(b"{}\n")
+                await call.stream.send(b"{}\n")
+
+
+def _may_see(event: StreamEvent, call: Call) -> bool:
+    return "node:read" in call.rights.everywhere if event.topic == "Node" else call.may_see(event.namespace)

@@ -27,7 +27,7 @@ from daemon.api.templates import (
 from daemon.model.alloc import Allocation
 from daemon.model.errors import NotFound
 from daemon.model.variable import SealedVariable
-from daemon.rpc.dispatch import Caller, Dispatcher
+from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate, own_alloc, runs_on
 from daemon.server.context import ServerContext
 from daemon.server.leader import Leader
@@ -51,13 +51,8 @@ class TemplateEndpoints:
         self._encrypter = encrypter
         self._leader = leader
 
-    def register_in(self, dispatcher: Dispatcher) -> None:
-        """Register the handlers."""
-        dispatcher.serve(NODE_SOURCES, self.read)
-        dispatcher.serve(NODE_TURN, self.turn)
-        dispatcher.serve(NODE_TOKENS, self.tokens)
-
-    async def tokens(self, request: TokensRequest, caller: Caller) -> TokensResponse:
+    @handles(NODE_TOKENS)
+    async def tokens(self, request: TokensRequest, call: Call) -> TokensResponse:
         """New tokens for a task that the node runs. Raises: PermissionDenied."""
         await self._context.catch_up(request.state_index)
         state = self._context.state
@@ -84,7 +79,8 @@ class TemplateEndpoints:
             tokens[each.name] = self._encrypter.sign(said, self._context.clock.now_ns())
         return TokensResponse(index=state.index, tokens=tokens)
 
-    async def turn(self, request: TurnRequest, caller: Caller) -> TurnResponse:
+    @handles(NODE_TURN)
+    async def turn(self, request: TurnRequest, call: Call) -> TurnResponse:
         """Whether an allocation may restart now. Returns when it may, or after a while."""
         authenticate(self._context.state, request.node_id, request.secret_id)
         until = self._context.clock.mono_s() + min(WAIT_MAX_S, request.max_query_time_ns / 1e9)
@@ -94,7 +90,8 @@ class TemplateEndpoints:
             await asyncio.sleep(_POLL_S)
         return TurnResponse(index=self._context.state.index, may_restart=may)
 
-    async def read(self, request: SourcesRequest, caller: Caller) -> SourcesResponse:
+    @handles(NODE_SOURCES)
+    async def read(self, request: SourcesRequest, call: Call) -> SourcesResponse:
         """What has changed; empty when nothing did in time."""
         await self._context.catch_up(request.state_index)
         authenticate(self._context.state, request.node_id, request.secret_id)

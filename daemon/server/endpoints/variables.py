@@ -6,7 +6,7 @@ import asyncio
 from collections import Counter
 from collections.abc import Callable
 
-from daemon.api import variables as m
+from daemon.api import catalog as api
 from daemon.api.base import Empty, Query
 from daemon.model.errors import Unavailable
 from daemon.model.variable import (
@@ -15,7 +15,7 @@ from daemon.model.variable import (
     check_lock,
     check_path,
 )
-from daemon.rpc.dispatch import Caller, Dispatcher, require
+from daemon.rpc.dispatch import Call, handles, require
 from daemon.server.context import ServerContext
 from daemon.server.leader import Leader
 from daemon.server.queries import blocking, namespace_of, page
@@ -37,48 +37,39 @@ class VariableEndpoints:
         self._encrypter = encrypter
         self._leader = leader
 
-    def register_in(self, dispatcher: Dispatcher) -> None:
-        """Register the handlers."""
-        dispatcher.serve(m.VARIABLE_LIST, self.list)
-        dispatcher.serve(m.VARIABLE_GET, self.get)
-        dispatcher.serve(m.VARIABLE_PUT, self.put)
-        dispatcher.serve(m.VARIABLE_DELETE, self.delete)
-        dispatcher.serve(m.VARIABLE_ACQUIRE, self.acquire)
-        dispatcher.serve(m.VARIABLE_RELEASE, self.release)
-        dispatcher.serve(m.VARIABLE_RENEW, self.renew)
-        dispatcher.serve(m.ROOT_KEY_LIST, self.keys)
-        dispatcher.serve(m.ROOT_KEY_ROTATE, self.rotate)
-        dispatcher.serve(m.ROOT_KEY_REMOVE, self.remove)
-
-    async def list(self, request: Query, caller: Caller) -> m.VariableListResponse:
+    @handles(api.VARIABLE_LIST)
+    async def list(self, request: Query, call: Call) -> api.VariableListResponse:
         """The variables of a namespace, or of all of them (`*`), without their items."""
         state, wanted = self._context.state, namespace_of(request.namespace)
 
-        def read() -> m.VariableListResponse:
+        def read() -> api.VariableListResponse:
             found = state.variables.below(request.prefix.lstrip("/"), None if wanted == "*" else wanted)
-            rows, token = page(found, lambda each: "\0".join(each.key), request)
+            visible = (each for each in found if call.may_see(each.namespace))
+            rows, token = page(visible, lambda each: "\0".join(each.key), request)
             stubs = tuple(each.stub for each in rows)
-            return m.VariableListResponse(
+            return api.VariableListResponse(
                 index=max(state.table_index("variables"), 1), variables=stubs, next_token=token
             )
 
         return await blocking(self._context, request, read, "variables")
 
-    async def get(self, request: m.VariableGetRequest, caller: Caller) -> m.VariableGetResponse:
+    @handles(api.VARIABLE_GET)
+    async def get(self, request: api.VariableGetRequest, call: Call) -> api.VariableGetResponse:
         """One variable with its items."""
         namespace, path = namespace_of(request.namespace), check_path(request.path)
         variables = self._context.state.variables
 
-        def read() -> m.VariableGetResponse:
+        def read() -> api.VariableGetResponse:
             sealed = variables.get(namespace, path)
-            return m.VariableGetResponse(
+            return api.VariableGetResponse(
                 index=max(variables.index(namespace, path), 1),
                 variable=self._encrypter.open(sealed) if sealed is not None else None,
             )
 
         return await blocking(self._context, request, read, ("variables", (namespace, path)))
 
-    async def put(self, request: m.VariablePutRequest, caller: Caller) -> Empty:
+    @handles(api.VARIABLE_PUT)
+    async def put(self, request: api.VariablePutRequest, call: Call) -> Empty:
         """Write a variable. Raises: InvalidInput; Conflict, when it was changed or is locked."""
         check_items(request.items)
         variable = Variable(
@@ -100,7 +91,8 @@ class VariableEndpoints:
         )
         return Empty(index=changes.index)
 
-    async def delete(self, request: m.VariableDeleteRequest, caller: Caller) -> Empty:
+    @handles(api.VARIABLE_DELETE)
+    async def delete(self, request: api.VariableDeleteRequest, call: Call) -> Empty:
         """Remove a variable. Raises: Conflict, when it was changed or is locked."""
         changes = await self._context.propose(
             VariableDelete(
@@ -113,7 +105,8 @@ class VariableEndpoints:
         )
         return Empty(index=changes.index)
 
-    async def acquire(self, request: m.VariableAcquireRequest, caller: Caller) -> Empty:
+    @handles(api.VARIABLE_ACQUIRE)
+    async def acquire(self, request: api.VariableAcquireRequest, call: Call) -> Empty:
         """Lock a variable. Raises: Conflict, when somebody else holds its lock."""
         require(request.lock.id, "an id for the lock")
         check_lock(request.lock)
@@ -127,7 +120,8 @@ class VariableEndpoints:
         )
         return Empty(index=changes.index)
 
-    async def release(self, request: m.VariableReleaseRequest, caller: Caller) -> Empty:
+    @handles(api.VARIABLE_RELEASE)
+    async def release(self, request: api.VariableReleaseRequest, call: Call) -> Empty:
         """Unlock a variable. Raises: NotFound, when this lock is not held any more."""
         changes = await self._context.propose(
             VariableRelease(
@@ -139,27 +133,31 @@ class VariableEndpoints:
         )
         return Empty(index=changes.index)
 
-    async def renew(self, request: m.VariableRenewRequest, caller: Caller) -> Empty:
+    @handles(api.VARIABLE_RENEW)
+    async def renew(self, request: api.VariableRenewRequest, call: Call) -> Empty:
         """Keep a lock. Raises: NotFound, Conflict."""
         lock_id = require(request.lock_id, "the id of the lock")
         self._leader().locks.renew(namespace_of(request.namespace), check_path(request.path), lock_id)
         return Empty(index=self._context.state.index)
 
-    async def keys(self, request: Query, caller: Caller) -> m.RootKeyListResponse:
+    @handles(api.ROOT_KEY_LIST)
+    async def keys(self, request: Query, call: Call) -> api.RootKeyListResponse:
         """The keys that encrypt variables, without the keys themselves."""
         variables = self._context.state.variables
-        return m.RootKeyListResponse(
+        return api.RootKeyListResponse(
             index=max(variables.root_keys_index, 1),
             keys=tuple(shown(variables.root_keys)),
             variables=dict(Counter(each.key_id for each in variables.below("") if each.data)),
         )
 
-    async def remove(self, request: m.RootKeyRemoveRequest, caller: Caller) -> Empty:
+    @handles(api.ROOT_KEY_REMOVE)
+    async def remove(self, request: api.RootKeyRemoveRequest, call: Call) -> Empty:
         """Forget an old key. Raises: NotFound; Conflict, when it is in use."""
         await self._leader().keeper.remove(require(request.id, "the id of the key"))
         return Empty(index=self._context.state.variables.root_keys_index)
 
-    async def rotate(self, request: m.RootKeyRotateRequest, caller: Caller) -> Empty:
+    @handles(api.ROOT_KEY_ROTATE)
+    async def rotate(self, request: api.RootKeyRotateRequest, call: Call) -> Empty:
         """Encrypt all variables with a new key, and forget the old one."""
         if not self._context.state.variables.root_keys:
             raise Unavailable("there are no variables yet, so there is no key to replace")

@@ -8,10 +8,9 @@ from daemon.api import catalog as api
 from daemon.model.enums import Trigger
 from daemon.model.errors import Conflict, InvalidInput, NotFound, Unavailable
 from daemon.model.job import Job
-from daemon.rpc.dispatch import Caller, Dispatcher, require
+from daemon.rpc.dispatch import Call, handles, require
 from daemon.server.context import ServerContext, is_parent
 from daemon.server.launches.periodic import next_ns
-from daemon.server.queries import namespace_of
 from daemon.state.changes import Changes, JobRegistered
 from daemon.state.commands import JobRegister, JobStable, JobTag
 from daemon.state.job_versions import repeated
@@ -25,23 +24,12 @@ class VersionEndpoints:
     def __init__(self, context: ServerContext) -> None:
         self._context = context
 
-    def register_in(self, dispatcher: Dispatcher) -> None:
-        """Register the handlers."""
-        dispatcher.serve(api.JOB_REVERT, self.revert)
-        dispatcher.serve(api.JOB_STABLE, self.stable)
-        dispatcher.serve(api.JOB_TAG, self.tag)
-
-    def _job(self, namespace: str, job_id: str) -> Job:
-        job = self._context.state.job(namespace_of(namespace), require(job_id, "a job id"))
-        if job is None:
-            raise NotFound(f"job not found: {job_id!r} in namespace {namespace_of(namespace)!r}")
-        return job
-
-    async def revert(self, request: api.JobRevertRequest, caller: Caller) -> api.JobRegisterResponse:
+    @handles(api.JOB_REVERT)
+    async def revert(self, request: api.JobRevertRequest, call: Call) -> api.JobRegisterResponse:
         """Register an earlier version's spec as a new version. One that was stable needs no canaries."""
         self._context.admit("the job", False)
         self._context.check_open("the job")
-        job = self._job(request.namespace, request.job_id)
+        job: Job = call.target
         prior = request.enforce_prior_version
         if prior is not None and prior != job.version:
             # programs match on "enforcing version"
@@ -77,9 +65,10 @@ class VersionEndpoints:
             version=registered.version,
         )
 
-    async def stable(self, request: api.JobStableRequest, caller: Caller) -> api.Empty:
+    @handles(api.JOB_STABLE)
+    async def stable(self, request: api.JobStableRequest, call: Call) -> api.Empty:
         """Store whether a version is known to be good."""
-        job = self._job(request.namespace, request.job_id)
+        job: Job = call.target
         changes = await self._context.propose(
             JobStable(
                 time_ns=self._context.clock.now_ns(),
@@ -91,9 +80,10 @@ class VersionEndpoints:
         )
         return api.Empty(index=changes.index)
 
-    async def tag(self, request: api.JobTagRequest, caller: Caller) -> api.JobTagResponse:
+    @handles(api.JOB_TAG)
+    async def tag(self, request: api.JobTagRequest, call: Call) -> api.JobTagResponse:
         """Set or remove the tag of a version."""
-        job = self._job(request.namespace, request.job_id)
+        job: Job = call.target
         name = require(request.name.strip(), "a tag name")
         if len(name) > TAG_CHARS_MAX or not name.isprintable():
             raise InvalidInput(f"a tag name has at most {TAG_CHARS_MAX} characters, all of them printable")

@@ -6,18 +6,18 @@ import asyncio
 
 from msgspec.structs import replace
 
-from daemon.api import volumes as m
+from daemon.api import catalog as api
 from daemon.api.base import Empty, IdQuery, Query
 from daemon.jobspec.rules.volumes import check_volume
 from daemon.jobspec.validate import errors
 from daemon.model.enums import Trigger
 from daemon.model.errors import Conflict, InvalidInput, NotFound
 from daemon.model.volume import DELETING, READY, UNAVAILABLE, DynamicVolume, settled
-from daemon.rpc.dispatch import Caller, Dispatcher
+from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate
 from daemon.server.context import ServerContext
 from daemon.server.nodes import evals
-from daemon.server.queries import blocking, check_namespace, namespace_of, page, resolve
+from daemon.server.queries import blocking, check_namespace, find, listed, namespace_of, page
 from daemon.server.volumes import changed, out_of_reach, placed
 from daemon.state.commands import VolumesForget, VolumesPut
 
@@ -33,15 +33,8 @@ class VolumeEndpoints:
         #: two new volumes of one name would otherwise choose the same node.
         self._placing = asyncio.Lock()
 
-    def register_in(self, dispatcher: Dispatcher) -> None:
-        """Register the handlers."""
-        dispatcher.serve(m.VOLUME_PUT, self.put)
-        dispatcher.serve(m.VOLUME_DELETE, self.delete)
-        dispatcher.serve(m.VOLUME_LIST, self.list)
-        dispatcher.serve(m.VOLUME_GET, self.get)
-        dispatcher.serve(m.NODE_REPORT_VOLUME, self.report)
-
-    async def put(self, request: m.VolumePutRequest, caller: Caller) -> Empty:
+    @handles(api.VOLUME_PUT)
+    async def put(self, request: api.VolumePutRequest, call: Call) -> Empty:
         """Write what is wanted; the volume is pending until its node has reported. Raises: InvalidInput, Conflict."""
         state = self._context.state
         wanted = replace(request.volume, namespace=namespace_of(request.namespace), state_description="")
@@ -50,7 +43,7 @@ class VolumeEndpoints:
         if state.scopes.namespace(wanted.namespace) is None:
             raise InvalidInput(f"there is no namespace {wanted.namespace!r}")
         if wanted.node_id:
-            wanted = replace(wanted, node_id=resolve(state, "nodes", wanted.node_id, "node"))
+            wanted = replace(wanted, node_id=find(state, "node", wanted.node_id).id)
         if not request.is_new:
             stored = self._find(wanted.namespace, wanted.id)
             if why := out_of_reach(state, stored):
@@ -61,7 +54,8 @@ class VolumeEndpoints:
                 return Empty(index=state.index)  # a copy of this request was here first
             return await self._write(placed(state, wanted))
 
-    async def delete(self, request: m.VolumeDeleteRequest, caller: Caller) -> Empty:
+    @handles(api.VOLUME_DELETE)
+    async def delete(self, request: api.VolumeDeleteRequest, call: Call) -> Empty:
         """Tell the node to remove a volume, or forget it. Raises: NotFound, Conflict."""
         state = self._context.state
         volume = self._find(request.namespace, request.id)
@@ -77,7 +71,8 @@ class VolumeEndpoints:
             replace(volume, state=DELETING, state_description="", revision=volume.revision + 1)
         )
 
-    async def report(self, request: m.VolumeReportRequest, caller: Caller) -> Empty:
+    @handles(api.NODE_REPORT_VOLUME)
+    async def report(self, request: api.VolumeReportRequest, call: Call) -> Empty:
         """Note what a node has done with one of its own volumes."""
         # the node may know the volume from a quicker server
         await self._context.read_barrier()
@@ -107,30 +102,34 @@ class VolumeEndpoints:
         )
         return Empty(index=(await context.propose(command)).index)
 
-    async def list(self, request: Query, caller: Caller) -> m.VolumeListResponse:
+    @handles(api.VOLUME_LIST)
+    async def list(self, request: Query, call: Call) -> api.VolumeListResponse:
         """The volumes of a namespace, or of all of them (`*`)."""
-        state, namespace = self._context.state, namespace_of(request.namespace)
+        state, is_listed = self._context.state, listed(request, call)
         check_namespace(state, request)
 
-        def read() -> m.VolumeListResponse:
+        def read() -> api.VolumeListResponse:
             rows = (
                 each
                 for each in state.volumes.all()
-                if namespace in ("*", each.namespace) and each.id.startswith(request.prefix)
+                if is_listed(each.namespace) and each.id.startswith(request.prefix)
             )
             found, token = page(rows, lambda each: f"{each.namespace}\0{each.name}\0{each.node_id}", request)
             index = max(state.table_index("volumes"), 1)
-            return m.VolumeListResponse(index=index, volumes=tuple(map(self._shown, found)), next_token=token)
+            return api.VolumeListResponse(
+                index=index, volumes=tuple(map(self._shown, found)), next_token=token
+            )
 
         return await blocking(self._context, request, read, "volumes")
 
-    async def get(self, request: IdQuery, caller: Caller) -> m.VolumeResponse:
+    @handles(api.VOLUME_GET)
+    async def get(self, request: IdQuery, call: Call) -> api.VolumeResponse:
         """One volume. Raises: NotFound, InvalidInput."""
         state = self._context.state
 
-        def read() -> m.VolumeResponse:
+        def read() -> api.VolumeResponse:
             volume = self._find(request.namespace, request.id)
-            return m.VolumeResponse(
+            return api.VolumeResponse(
                 index=volume.modify_index,
                 volume=self._shown(volume),
                 allocations=tuple({alloc.id: alloc for alloc, _ in state.volumes.uses(volume)}.values()),

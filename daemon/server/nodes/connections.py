@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import NamedTuple
 
+from daemon.api.access import Caller
 from daemon.model.errors import Unavailable
 from daemon.model.write import WriteId
-from daemon.rpc.dispatch import Caller
 from daemon.rpc.peer import Peer
 
 

@@ -15,9 +15,10 @@ from dataclasses import dataclass, field
 from daemon.aio.futures import fail
 from daemon.aio.scope import Scope
 from daemon.api import catalog as api
+from daemon.api.access import Caller
 from daemon.api.nodes import BeatResult, BeatsRequest, BeatsResponse
 from daemon.model.errors import DeadlineExceeded, EncampError, NotFound, Unavailable, rebuild
-from daemon.rpc.dispatch import Caller, Dispatcher
+from daemon.rpc.dispatch import Call, Dispatcher, handles
 from daemon.rpc.frames import decode_failure, encode_failure
 from daemon.rpc.timeouts import inner_s
 from daemon.server.cluster.peers import Connection
@@ -61,10 +62,6 @@ class HeartbeatBatcher:
         #: the connection to a leader that does not know the method, and until when that is assumed.
         self._old: Connection | None = None
         self._old_until_s = 0.0
-
-    def register_in(self, dispatcher: Dispatcher) -> None:
-        """Register the handler for what followers send."""
-        dispatcher.serve(api.NODE_BEATS, self.receive)
 
     async def close(self) -> None:
         """Send nothing more. Heartbeats that still wait have no answer until their timeouts."""
@@ -130,11 +127,12 @@ class HeartbeatBatcher:
 
     # ---- the leader ----
 
-    async def receive(self, request: BeatsRequest, caller: Caller) -> BeatsResponse:
+    @handles(api.NODE_BEATS)
+    async def receive(self, request: BeatsRequest, call: Call) -> BeatsResponse:
         """Handle each heartbeat as if it had come alone."""
         async with Scope("heartbeats of a follower") as scope:
             tasks = [
-                scope.spawn(self._result(body, caller, request.timeout_s), "heartbeat")
+                scope.spawn(self._result(body, call.caller, request.timeout_s), "heartbeat")
                 for body in request.beats
             ]
             await scope.drain()

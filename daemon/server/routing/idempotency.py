@@ -24,7 +24,7 @@ _SHOWN: dict[str, Callable[[State, Any, int], dict[str, Any]]] = {
 }
 
 
-def first_answer(method: Operation[Any, Any], request: Any, first: Written, state: State) -> Any:
+def first_answer(operation: Operation[Any, Any], request: Any, first: Written, state: State) -> Any:
     """The answer that the caller got, or would have got.
 
     Raises: the error with which the write was refused.
@@ -43,9 +43,11 @@ def first_answer(method: Operation[Any, Any], request: Any, first: Written, stat
         "job_create_index": told.get("create_index", 0),
         "reverted_job_version": version if version >= 0 else None,
     }
-    if method.name in _SHOWN:
-        said |= _SHOWN[method.name](state, request, told.get("version", 0))
-    return method.response(**{name: said[name] for name in method.response.__struct_fields__ if name in said})
+    if operation.name in _SHOWN:
+        said |= _SHOWN[operation.name](state, request, told.get("version", 0))
+    return operation.response(
+        **{name: said[name] for name in operation.response.__struct_fields__ if name in said}
+    )
 
 
 def _tag(state: State, request: Any, version: int) -> VersionTag | None:

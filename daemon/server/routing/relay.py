@@ -13,17 +13,17 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.api.access import Role
-from daemon.api.operation import Operation, may_repeat
+from daemon.api.operation import Operation
 from daemon.consensus.log import Log
 from daemon.model.errors import EncampError, NotFound, Unavailable
-from daemon.rpc.dispatch import Caller, Dispatcher
+from daemon.rpc.dispatch import Call, Dispatcher, handles
 from daemon.rpc.timeouts import inner_s
 from daemon.server.cluster.peers import Peers
 
 log = logging.getLogger("encamp.cluster")
 
 #: a server that can be reached answers within this time, or within a quarter of the caller's timeout.
-LOOK_S = 2.0
+PROBE_S = 2.0
 
 
 class Relay:
@@ -33,51 +33,48 @@ class Relay:
         self._log = log_
         self._peers = peers
         self._dispatcher = dispatcher
-        #: the server that helped last is asked first.
-        self._helped = ""
+        #: the server that was used last is asked first.
+        self._last_used = ""
 
-    def register_in(self, dispatcher: Dispatcher) -> None:
-        """Register the handler for requests that other servers pass on."""
-        dispatcher.serve(api.SERVER_RELAY, self.relay)
-
-    async def ask(self, method: Operation[Any, Any], body: bytes, timeout_s: float) -> bytes | None:
+    async def ask(self, operation: Operation[Any, Any], body: bytes, timeout_s: float) -> bytes | None:
         """The answer from another server; None when none of them can reach a leader.
 
         Raises: what the leader raised.
         """
-        request = api.RelayRequest(method=method.name, body=body, timeout_s=inner_s(timeout_s))
+        request = api.RelayRequest(method=operation.name, body=body, timeout_s=inner_s(timeout_s))
         others = [server for server in self._log.state.servers() if server.id != self._log.server_id]
-        for server in sorted(others, key=lambda server: server.id != self._helped):
+        for server in sorted(others, key=lambda server: server.id != self._last_used):
             try:
                 connection = await self._peers.at(server.rpc_address)
                 # a link may be broken in one direction only: then nothing refuses the connection, and nothing answers
                 await connection.call(
-                    api.SERVER_STATUS, api.ServerStatusRequest(), timeout_s=min(LOOK_S, timeout_s / 4)
+                    api.SERVER_STATUS, api.ServerStatusRequest(), timeout_s=min(PROBE_S, timeout_s / 4)
                 )
             except EncampError:
                 continue
             try:
                 answer = await connection.call(api.SERVER_RELAY, request, timeout_s=timeout_s)
             except (Unavailable, NotFound) as error:
-                if not _is_helpless(method, error):
+                if not _cannot_relay(operation, error):
                     raise
                 log.debug("server %s does not reach the leader for this one: %s", server.name, error)
             else:
-                self._helped = server.id
+                self._last_used = server.id
                 return answer.body
         return None
 
-    async def relay(self, request: api.RelayRequest, caller: Caller) -> api.RelayResponse:
+    @handles(api.SERVER_RELAY)
+    async def relay(self, request: api.RelayRequest, call: Call) -> api.RelayResponse:
         """Answer a request that another server has passed on."""
-        asking = replace(caller, role=Role.LOCAL, is_relayed=True)
+        asking = replace(call.caller, role=Role.LOCAL, is_relayed=True)
         body = await self._dispatcher.call(request.method, request.body, asking, request.timeout_s)
         return api.RelayResponse(body=body)
 
 
-def _is_helpless(method: Operation[Any, Any], error: EncampError) -> bool:
-    """True when that server cannot be reached, has no leader either, or is too old to know the method."""
+def _cannot_relay(operation: Operation[Any, Any], error: EncampError) -> bool:
+    """True when that server cannot be reached, has no leader either, or is too old to know the operation."""
     if isinstance(error, NotFound):
         return api.SERVER_RELAY.name in error.message
     details = error.details
-    is_lost = bool(details.get("lost")) and may_repeat(method, is_known=True)
+    is_lost = bool(details.get("lost")) and operation.may_retry(has_id=True)
     return is_lost or bool(details.get("no_leader") or details.get("unsent"))

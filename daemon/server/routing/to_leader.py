@@ -24,16 +24,15 @@ from msgspec.structs import replace
 from daemon.aio.retry import backoff_s
 from daemon.aio.signal import Signal
 from daemon.api import catalog as api
-from daemon.api.access import Role, speaks_of
+from daemon.api.access import Caller, Role
 from daemon.api.base import Answer
-from daemon.api.operation import Operation, may_repeat
-from daemon.api.templates import NODE_SOURCES, NODE_TOKENS
+from daemon.api.operation import Kind, Operation
 from daemon.consensus.log import Log
 from daemon.model.base import NS_PER_S, encode
 from daemon.model.errors import Conflict, DeadlineExceeded, EncampError, NotLeader, Unavailable
 from daemon.model.write import WriteId
-from daemon.rpc.dispatch import Caller
-from daemon.rpc.timeouts import ANSWER_S, LEADER_WAIT_S, LOST_S, REPLACED_S, SILENT_S, inner_s
+from daemon.rpc.dispatch import Call
+from daemon.rpc.timeouts import LEADER_WAIT_S, LOST_S, REPLACED_S, SILENT_S, inner_s
 from daemon.server.cluster.peers import ToLeader
 from daemon.server.context import Ids, serve_write
 from daemon.server.nodes.connections import NodeConnections
@@ -46,17 +45,13 @@ from daemon.state.commands.base import Command
 from daemon.state.levels import check_level
 from daemon.state.write_table import Repeated
 
-#: requests of nodes that any server answers from its own state.
-_LOCAL = frozenset(
-    each.name for each in (api.NODE_ALLOCS, api.NODE_FETCH, api.NODE_FETCH_DISK, NODE_SOURCES, NODE_TOKENS)
-)
 #: reads of the service catalog. Programs send traffic by them, so a lagging server forwards even the stale ones.
 _CATALOG = frozenset((api.SERVICE_GET.name, api.SERVICE_LIST.name))
 #: the feature level from which on log entries can contain the identity of a write.
 _KNOWN_SINCE = Command.newer["write_id"]
 
 #: callers that cannot go to another server: commands, and the node in this process.
-_CANNOT_LEAVE = (Role.LOCAL, Role.OPERATOR, Role.READER)
+_CANNOT_FAIL_OVER = (Role.LOCAL, Role.OPERATOR, Role.READER, Role.HTTP)
 
 
 class LeaderRouter:
@@ -66,10 +61,10 @@ class LeaderRouter:
         self,
         log: Log,
         leader: ToLeader,
-        links: NodeConnections,
+        connections: NodeConnections,
         ids: Ids,
-        detour: Relay,
-        beats: HeartbeatBatcher,
+        relay: Relay,
+        heartbeats: HeartbeatBatcher,
         verdict: Callable[[], str],
         served_term: Signal,
     ) -> None:
@@ -78,10 +73,10 @@ class LeaderRouter:
         self._served_term = served_term
         self._log = log
         self._leader = leader
-        self._links = links
+        self._connections = connections
         self._ids = ids
-        self._detour = detour
-        self._beats = beats
+        self._relay = relay
+        self._heartbeats = heartbeats
         self._verdict = verdict
         self._random = random.Random()
         self.lagging = FollowerLag(log)
@@ -102,69 +97,73 @@ class LeaderRouter:
                     limit.reschedule(loop.time() + REPLACED_S)
             await log.changed.wait_past(seen)
 
-    async def route(
-        self,
-        method: Operation[Any, Any],
-        request: Any,
-        body: bytes,
-        caller: Caller,
-        timeout_s: float = ANSWER_S,
-    ) -> bytes | None:
+    async def route(self, request: Any, call: Call) -> bytes | None:
         """The leader's answer; None when this server must answer.
 
         Raises: what the leader raised; Unavailable when there is none.
         """
-        if self._is_ours(method, request, caller):
+        operation, caller = call.operation, call.caller
+        if operation.is_stream:
+            return await self._route_stream(request, call)
+        if self._is_ours(operation, request, caller):
             return None
-        until = asyncio.get_running_loop().time() + inner_s(timeout_s)
-        if method.write and method.once and not caller.is_server:
+        until = asyncio.get_running_loop().time() + inner_s(call.timeout_s)
+        if operation.kind is Kind.WRITE and not caller.is_from_server:
             # by this identity the cluster recognizes a copy that is sent later, by any server
             request = replace(request, write_id=self._identity(request.write_id))
-            body = encode(request)
         try:
-            return await self._by_the_leader(method, request, body, caller, until)
+            return await self._by_the_leader(request, call, until)
         except NotLeader as error:
-            if caller.is_server:
+            if caller.is_from_server:
                 # the calling server waits by itself, and may know the leader by then
                 raise
             answer = None
-            if caller.role in _CANNOT_LEAVE and not caller.is_relayed and not self._verdict():
+            if caller.role in _CANNOT_FAIL_OVER and not caller.is_relayed and not self._verdict():
                 left_s = until - asyncio.get_running_loop().time()
-                answer = await self._detour.ask(method, body, left_s)
+                answer = await self._relay.ask(operation, encode(call.on_behalf(request)), left_s)
             if answer is None:
                 raise self._no_leader() from error
             return answer
 
-    def _is_ours(self, method: Operation[Any, Any], request: Any, caller: Caller) -> bool:
+    async def _route_stream(self, request: Any, call: Call) -> bytes | None:
+        if call.operation.kind is Kind.LOCAL_READ or _may_be_stale(call.operation, request):
+            return None
+        if self._log.is_leader:
+            return await self._as_leader(call.operation, request)
+        leader = None if call.caller.is_from_server else await self._leader()
+        if leader is None:
+            raise NotLeader("this server does not lead, and knows nobody who does; ask again in a moment")
+        await call.forward(leader, request)
+        return b""
+
+    def _is_ours(self, operation: Operation[Any, Any], request: Any, caller: Caller) -> bool:
         """True when this server answers without the leader. Raises: Unavailable, for a node that should fail over."""
-        if method is api.KEY_ENROL:
+        if operation is api.KEY_ENROL:
             # a node whose key is enrolled already needs no leader
-            return caller.role is Role.NODE
-        if method is NODE_TOKENS and not self._log.state.variables.root_keys:
+            return caller.role is Role.NODE and not caller.is_forwarded
+        if operation is api.NODE_TOKENS and not self._log.state.variables.root_keys:
             # the leader makes the first key
             return self._log.is_leader
         has_leader = self._log.is_leader or self._log.silence_s < LOST_S
-        if has_leader and self.lagging.is_lagging and _must_be_current(method):
-            if caller.role is Role.NODE:
+        if has_leader and self.lagging.is_lagging and _must_be_current(operation):
+            if caller.role is Role.NODE and not caller.is_forwarded:
                 self.lagging.refuse_once(caller.node_id)
             return False
-        if method.name in _LOCAL:
+        if operation.kind is Kind.LOCAL_READ:
             return has_leader
-        return not method.write and method.stale_ok and bool(request.allow_stale)
+        return _may_be_stale(operation, request)
 
-    def answering(self, method: Operation[Any, Any]) -> AbstractAsyncContextManager[None]:
+    def answering(self, operation: Operation[Any, Any]) -> AbstractAsyncContextManager[None]:
         """Surrounds the handler of a request that this server answers itself."""
-        return self.lagging.local_read() if _must_be_current(method) else nullcontext()
+        return self.lagging.local_read() if _must_be_current(operation) else nullcontext()
 
     def _identity(self, given: WriteId | None) -> WriteId:
         found = given or WriteId(writer=self._ids.new(), number=1)
         return found if found.since else replace(found, since=max(self._log.state.index, 1))
 
-    async def _by_the_leader(
-        self, method: Operation[Any, Any], request: Any, body: bytes, caller: Caller, until: float
-    ) -> bytes | None:
+    async def _by_the_leader(self, request: Any, call: Call, until: float) -> bytes | None:
         """Like `route`. Raises: NotLeader, when there was no leader for too long."""
-        loop = asyncio.get_running_loop()
+        operation, caller, loop = call.operation, call.caller, asyncio.get_running_loop()
         patient_until = min(until, loop.time() + LEADER_WAIT_S)
         tries = 0
         while True:
@@ -172,37 +171,42 @@ class LeaderRouter:
                 if self._log.is_leader:
                     if not await self._served_term.wait_past(self._log.term - 1, SILENT_S):
                         raise NotLeader("this server has just begun to lead")
-                    return await self._as_leader(method, request)
+                    return await self._as_leader(operation, request)
                 check_level(self._log.state, request)
-                answer = await self._ask_leader(method, body, caller, until - loop.time())
-                self._note_node(method, request, caller)
+                body = encode(call.on_behalf(request))
+                answer = await self._ask_leader(operation, body, caller, until - loop.time())
+                self._note_node(operation, request, caller)
                 return answer
             except NotLeader:
                 tries += 1
                 wait_s = backoff_s(tries, first_s=0.05, max_s=0.5, random_=self._random)
                 is_lost = self._log.silence_s > LOST_S
-                if caller.is_server or is_lost or loop.time() + wait_s > patient_until:
+                if caller.is_from_server or is_lost or loop.time() + wait_s > patient_until:
                     raise
                 await asyncio.sleep(wait_s)
 
-    async def _as_leader(self, method: Operation[Any, Any], request: Any) -> bytes | None:
+    async def _as_leader(self, operation: Operation[Any, Any], request: Any) -> bytes | None:
         """None: a handler must answer. A copy of a write gets the first answer, whatever has changed since."""
         state = self._log.state
         serve_write(None)
-        if not method.write:
+        if not operation.is_write:
             await self._log.read_barrier()
-        elif method.once and request.write_id is not None and state.feature_level >= _KNOWN_SINCE:
+        elif (
+            operation.kind is Kind.WRITE
+            and request.write_id is not None
+            and state.feature_level >= _KNOWN_SINCE
+        ):
             fault = state.writes.fault(request.write_id)
             if fault is not None:
-                return encode(self.stamp(self.answer_again(method, request, fault)))
+                return encode(self.stamp(self.answer_again(operation, request, fault)))
             serve_write(request.write_id)
         return None
 
-    def answer_again(self, method: Operation[Any, Any], request: Any, error: Conflict) -> Any:
+    def answer_again(self, operation: Operation[Any, Any], request: Any, error: Conflict) -> Any:
         """The first answer to a write, if the error says that this is a copy. Otherwise raises the error."""
         if not isinstance(error, Repeated):
             raise error
-        return first_answer(method, request, error.first, self._log.state)
+        return first_answer(operation, request, error.first, self._log.state)
 
     def stamp(self, answer: Any) -> Any:
         """Convert the answer's times to the time of day. A follower adds when it last heard from the leader."""
@@ -213,18 +217,18 @@ class LeaderRouter:
         return replace(answer, known_leader=bool(log.leader), last_contact_ns=int(log.silence_s * NS_PER_S))
 
     async def _ask_leader(
-        self, method: Operation[Any, Any], body: bytes, caller: Caller, timeout_s: float
+        self, operation: Operation[Any, Any], body: bytes, caller: Caller, timeout_s: float
     ) -> bytes:
-        if not self._log.leader or self._log.leader == self._log.server_id or caller.is_server:
+        if not self._log.leader or self._log.leader == self._log.server_id or caller.is_from_server:
             raise NotLeader("this server does not lead, and knows nobody who does", leader=self._log.leader)
         try:
-            return await self._answer(method, body, timeout_s)
+            return await self._answer(operation, body, timeout_s)
         except (Unavailable, DeadlineExceeded) as error:
             is_unsent = error.details.get("unsent")
             is_open = error.details.get("lost") or error.details.get("outcome") == "unknown"
             is_silent = isinstance(error, DeadlineExceeded) and self._log.silence_s >= SILENT_S
-            is_known = self._log.state.feature_level >= _KNOWN_SINCE
-            if is_unsent or ((is_open or is_silent) and may_repeat(method, is_known=is_known)):
+            has_id = self._log.state.feature_level >= _KNOWN_SINCE
+            if is_unsent or ((is_open or is_silent) and operation.may_retry(has_id=has_id)):
                 raise NotLeader(f"the leader cannot be reached: {error}") from error
             if error.details.get("lost"):
                 raise Unavailable(
@@ -235,7 +239,7 @@ class LeaderRouter:
                 ) from error
             raise
 
-    async def _answer(self, method: Operation[Any, Any], body: bytes, timeout_s: float) -> bytes:
+    async def _answer(self, operation: Operation[Any, Any], body: bytes, timeout_s: float) -> bytes:
         limit = asyncio.timeout(None)
         try:
             async with limit:
@@ -243,18 +247,19 @@ class LeaderRouter:
                 connection = await self._leader()
                 if connection is None:
                     raise NotLeader("this server has just begun to lead")
-                if method is api.NODE_HEARTBEAT:
-                    return await self._beats.send(connection, body, timeout_s)
-                return await connection.call_raw(method.name, body, timeout_s=timeout_s)
+                if operation is api.NODE_HEARTBEAT:
+                    return await self._heartbeats.send(connection, body, timeout_s)
+                return await connection.call_raw(operation.name, body, timeout_s=timeout_s)
         except TimeoutError:
             raise Unavailable("the leader was given up before it answered", lost=True) from None
         finally:
             self._asked.pop(limit, None)
 
-    def _note_node(self, method: Operation[Any, Any], request: Any, caller: Caller) -> None:
+    def _note_node(self, operation: Operation[Any, Any], request: Any, caller: Caller) -> None:
         """The leader has accepted the node's identity, so the node can be called back over its connection to us."""
-        if method.name in (api.NODE_HEARTBEAT.name, api.NODE_REGISTER.name):
-            self._links.attach(speaks_of(request), caller, request.write_id)
+        if operation is api.NODE_HEARTBEAT or operation is api.NODE_REGISTER:
+            node_id = request.node.id if operation is api.NODE_REGISTER else request.node_id
+            self._connections.attach(node_id, caller, request.write_id)
 
     def _no_leader(self) -> EncampError:
         log = self._log
@@ -271,5 +276,9 @@ class LeaderRouter:
         )
 
 
-def _must_be_current(method: Operation[Any, Any]) -> bool:
-    return method.name in _LOCAL or method.name in _CATALOG
+def _may_be_stale(operation: Operation[Any, Any], request: Any) -> bool:
+    return operation.kind is Kind.READ and bool(request.allow_stale)
+
+
+def _must_be_current(operation: Operation[Any, Any]) -> bool:
+    return operation.kind is Kind.LOCAL_READ or operation.name in _CATALOG

@@ -6,100 +6,58 @@ connected to another server is reached through the leader, which knows the serve
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
-from functools import partial
-from typing import Any, Protocol
+from typing import Any
 
-import msgspec
+from msgspec.structs import replace
 
-from daemon.api import catalog as api
 from daemon.api.catalog import OPERATIONS
-from daemon.api.operation import Operation
 from daemon.model.errors import NotFound, Unavailable
-from daemon.rpc.dispatch import Caller, Dispatcher
-from daemon.rpc.peer import Peer
-from daemon.rpc.stream import Stream, splice
+from daemon.model.node import Node
+from daemon.rpc.dispatch import Call, Connection, Dispatcher, Handler, handlers_of
 from daemon.rpc.timeouts import TO_NODE_CALL_S
-from daemon.server.cluster.peers import Connection, ToLeader
-from daemon.server.endpoints.allocs import AllocEndpoints
+from daemon.server.cluster.peers import ToLeader
 from daemon.server.nodes.connections import NodeConnections
-from daemon.server.queries import resolve
 from daemon.state.state import State
 
 
-class LocalNode(Protocol):
-    """The node role of this agent."""
-
-    @property
-    def node_id(self) -> str:
-        """Its id."""
-
-    @property
-    def handlers(self) -> dict[str, Callable[..., Awaitable[Any]]]:
-        """Handlers by method name: `(request)` or, for streams, `(request, stream)`."""
-
-
 class NodeRouter:
-    """Registers itself for every method whose target is a node."""
+    """On a server, the handler of every operation that nodes serve."""
 
-    def __init__(
-        self, state: State, allocs: AllocEndpoints, links: NodeConnections, leader: ToLeader
-    ) -> None:
+    def __init__(self, state: State, connections: NodeConnections, leader: ToLeader) -> None:
         self._state = state
-        self._allocs = allocs
-        self._links = links
+        self._connections = connections
         self._leader = leader
-        self.local: LocalNode | None = None
+        self._local_id = ""
+        self._local: dict[str, Handler] = {}
 
-    async def _way(self, node_id: str, caller: Caller) -> Peer | Connection:
-        """The connection over which a node is called: its own to this server, or the one to the leader.
+    def serve_on(self, dispatcher: Dispatcher) -> None:
+        """Register as the handler of these operations."""
+        for operation in OPERATIONS.values():
+            if operation.served_by == "node":
+                dispatcher.serve(operation, self.forward)
 
-        Raises: Unavailable.
-        """
+    def use_local(self, node_id: str, endpoints: object) -> None:
+        """Call the node role of this agent directly."""
+        self._local_id = node_id
+        self._local = {operation.name: handler for operation, handler in handlers_of(endpoints)}
+
+    async def forward(self, request: Any, call: Call) -> Any:
+        """The answer of the node that is the call's target, or that runs the allocation which is."""
+        target = call.target
+        node_id = target.id if isinstance(target, Node) else target.node_id
+        if self._state.node(node_id) is None:
+            raise NotFound(f"node {node_id} of allocation {target.id} is gone, and its files with it")
+        request = replace(request, id=target.id)
+        if node_id == self._local_id:
+            return await self._local[call.operation.name](request, call)
+        return await call.forward(await self._connection(node_id, call), request, TO_NODE_CALL_S)
+
+    async def _connection(self, node_id: str, call: Call) -> Connection:
+        """The node's connection to this server, or else the one to the leader. Raises: Unavailable."""
         try:
-            return self._links.peer(node_id)
+            return self._connections.peer(node_id)
         except Unavailable:
-            leader = None if caller.is_server else await self._leader()
+            leader = None if call.caller.is_from_server else await self._leader()
             if leader is None:
                 raise
             return leader
-
-    def register_in(self, dispatcher: Dispatcher) -> None:
-        """Register a handler for every method of nodes."""
-        for method in OPERATIONS.values():
-            if method.target == "node" and method.stream:
-                dispatcher.serve_stream(method, self._stream_handler(method))
-            elif method.target == "node":
-                dispatcher.serve(method, partial(self.call, method))
-
-    def _target(self, method: Operation[Any, Any], request: Any) -> tuple[str, Any]:
-        """(node id, the request with the full id)."""
-        if method is api.NODE_STATS:
-            return resolve(self._state, "nodes", request.id, "node"), request
-        alloc = self._allocs.find(request.id)
-        node = self._state.node(alloc.node_id)
-        if node is None:
-            raise NotFound(f"node {alloc.node_id} of allocation {alloc.id} is gone, and its files with it")
-        return alloc.node_id, msgspec.structs.replace(request, id=alloc.id)
-
-    async def call(self, method: Operation[Any, Any], request: Any, caller: Caller) -> Any:
-        """The answer of the node that the request is about."""
-        node_id, request = self._target(method, request)
-        if self.local is not None and self.local.node_id == node_id:
-            return await self.local.handlers[method.name](request)
-        way = await self._way(node_id, caller)
-        return await way.call(method, request, timeout_s=TO_NODE_CALL_S)
-
-    def _stream_handler(
-        self, method: Operation[Any, Any]
-    ) -> Callable[[Any, Stream, Caller], Awaitable[None]]:
-        async def handle(request: Any, stream: Stream, caller: Caller) -> None:
-            node_id, request = self._target(method, request)
-            if self.local is not None and self.local.node_id == node_id:
-                await self.local.handlers[method.name](request, stream)
-                return
-            way = await self._way(node_id, caller)
-            async with way.stream(method, request) as remote:
-                await splice(stream, remote)
-
-        return handle

@@ -17,14 +17,15 @@ from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
-from daemon.api import regions as m
-from daemon.api.operation import Operation, may_repeat
+from daemon.api import catalog as api
+from daemon.api.access import Caller, Role
+from daemon.api.operation import Kind, Operation
 from daemon.model.base import decode, encode
 from daemon.model.errors import Conflict, EncampError, NotFound, Unavailable
 from daemon.model.job import Job
 from daemon.model.write import WriteId
-from daemon.rpc.dispatch import Caller
-from daemon.rpc.stream import Stream, splice
+from daemon.rpc.dispatch import Call
+from daemon.rpc.stream import splice
 from daemon.rpc.timeouts import inner_s
 from daemon.server.cluster.gossip_pool import GossipPool
 from daemon.server.cluster.member import MemberInfo
@@ -48,7 +49,7 @@ class RegionRouter:
         self._peers = peers
         self._new_id = new_id
         #: region -> the server there that answered last; it is asked first.
-        self._helped: dict[str, str] = {}
+        self._last_used: dict[str, str] = {}
 
     # ---- reading ----
 
@@ -61,16 +62,21 @@ class RegionRouter:
         """The names of the other regions."""
         return sorted({each.region for each in self.servers()})
 
-    def counted(self) -> tuple[m.Region, ...]:
+    def counted(self) -> tuple[api.Region, ...]:
         """All regions with the numbers of their servers. This server is one of them; those that have left are not."""
         known = self._wan.others if self._wan is not None else ()
         count = Counter([self.own, *(each.region for each in known if each.status is not Status.LEFT)])
         alive = Counter([self.own, *(each.region for each in known if each.is_here)])
-        return tuple(m.Region(name=name, servers=count[name], alive=alive[name]) for name in sorted(count))
+        return tuple(api.Region(name=name, servers=count[name], alive=alive[name]) for name in sorted(count))
 
-    # ---- passing on ----
+    # ---- forwarding ----
 
-    def elsewhere(self, request: Any, caller: Caller) -> str:
+    async def route(self, request: Any, call: Call) -> bytes | None:
+        """The answer of another region; None when the request is for this one."""
+        region = self._region_of(request, call.caller)
+        return await self._forward(region, request, call) if region else None
+
+    def _region_of(self, request: Any, caller: Caller) -> str:
         """The other region for which the request is meant; "" when it is for this one.
 
         Raises: NotFound, when there is no such region.
@@ -79,7 +85,7 @@ class RegionRouter:
         if not asked:
             job = getattr(request, "job", None)
             asked = job.region if isinstance(job, Job) and job.region != DEFAULT else ""
-        if not asked or asked == self.own or caller.is_server or caller.is_relayed:
+        if not asked or asked == self.own or caller.is_from_server or caller.is_relayed:
             # another server has decided already
             return ""
         known = self.others()
@@ -93,63 +99,48 @@ class RegionRouter:
             "`encamp server join -wan ADDRESS` joins regions"
         )
 
-    async def call(self, region: str, method: Operation[Q, A], request: Q, *, timeout_s: float) -> A:
+    async def call(self, region: str, operation: Operation[Q, A], request: Q, *, timeout_s: float) -> A:
         """Ask another region in the name of this server."""
-        return decode(await self.ask(region, method, request, Caller(), timeout_s), method.response)
+        return decode(
+            await self._forward(region, request, Call(operation, Caller(Role.LOCAL), timeout_s)),
+            operation.response,
+        )
 
-    async def ask(
-        self, region: str, method: Operation[Any, Any], request: Any, caller: Caller, timeout_s: float
-    ) -> bytes:
-        """The answer of another region. Raises: what it raised; Unavailable, when none of its servers can answer."""
-        if method.write and method.once and request.write_id is None:
-            # by this identity that region recognizes the copy that a second server of it gets
+    async def _forward(self, region: str, request: Any, call: Call) -> bytes:
+        """Raises: what the other region raised; Unavailable, when none of its servers can answer."""
+        operation = call.operation
+        if operation.kind is Kind.WRITE and request.write_id is None:
+            # by this id that region recognizes the retry that a second server of it gets
             request = replace(request, write_id=WriteId(writer=self._new_id(), number=1))
-        passed = self._passed(region, method, encode(request), caller, inner_s(timeout_s))
+        wrapped = api.RegionRequest(
+            region=region,
+            method=operation.name,
+            body=encode(call.on_behalf(request)),
+            key=call.caller.key,
+            sender=self.own,
+            timeout_s=inner_s(call.timeout_s),
+        )
         failures = []
-        for server in self._ways(region):
+        for server in self._candidates(region):
             try:
                 connection = await self._peers.at(server.record.rpc_address)
-                answer = await connection.call(m.REGION_ASK, passed, timeout_s=timeout_s)
+                if operation.is_stream:
+                    async with connection.stream(api.REGION_STREAM, wrapped) as remote:
+                        await splice(call.stream, remote)
+                    return b""
+                answer = await connection.call(api.REGION_ASK, wrapped, timeout_s=call.timeout_s)
             except EncampError as error:
-                if not _may_ask_another(method, error):
+                if not (
+                    error.details.get("unsent") if operation.is_stream else _may_ask_another(operation, error)
+                ):
                     raise
                 failures.append(f"{server.record.name}: {error}")
             else:
-                self._helped[region] = server.record.id
+                self._last_used[region] = server.record.id
                 return answer.body
-        raise self._silent(region, failures)
+        raise self._unreachable(region, failures)
 
-    async def open(
-        self, region: str, method: Operation[Any, Any], request: Any, stream: Stream, caller: Caller
-    ) -> None:
-        """Serve a stream from another region, to its end. Raises: the same as `ask`."""
-        passed = self._passed(region, method, encode(request), caller)
-        failures = []
-        for server in self._ways(region):
-            try:
-                connection = await self._peers.at(server.record.rpc_address)
-                async with connection.stream(m.REGION_STREAM, passed) as far:
-                    await splice(stream, far)
-                return
-            except EncampError as error:
-                if not error.details.get("unsent"):
-                    raise
-                failures.append(f"{server.record.name}: {error}")
-        raise self._silent(region, failures)
-
-    def _passed(
-        self, region: str, method: Operation[Any, Any], body: bytes, caller: Caller, timeout_s: float = 0.0
-    ) -> m.RegionRequest:
-        return m.RegionRequest(
-            region=region,
-            method=method.name,
-            body=body,
-            key=caller.key,
-            sender=self.own,
-            timeout_s=timeout_s,
-        )
-
-    def _ways(self, region: str) -> list[MemberInfo]:
+    def _candidates(self, region: str) -> list[MemberInfo]:
         """The servers of a region that are there, the most promising first.
 
         Raises: Conflict, when two clusters have that name.
@@ -162,16 +153,18 @@ class RegionRouter:
                 f"two clusters are named region {region!r}, those of {found}: change `region` in the configuration of "
                 "one of them, and restart its servers one by one"
             )
-        helped = self._helped.get(region, "")
-        return sorted(here, key=lambda each: (each.record.id != helped, not each.cluster_id, each.is_faulty))
+        last_used = self._last_used.get(region, "")
+        return sorted(
+            here, key=lambda each: (each.record.id != last_used, not each.cluster_id, each.is_faulty)
+        )
 
-    def _silent(self, region: str, failures: list[str]) -> Unavailable:
+    def _unreachable(self, region: str, failures: list[str]) -> Unavailable:
         said = "; ".join(failures) or "all of its servers have failed, or cannot be reached from here"
         return Unavailable(f"region {region!r} does not answer: {said}", retry_after_s=1)
 
 
-def _may_ask_another(method: Operation[Any, Any], error: EncampError) -> bool:
+def _may_ask_another(operation: Operation[Any, Any], error: EncampError) -> bool:
     """True when the request has had no effect, and another server may answer it."""
     details = error.details
-    is_lost = bool(details.get("lost")) and may_repeat(method, is_known=False)
+    is_lost = bool(details.get("lost")) and operation.may_retry(has_id=False)
     return is_lost or bool(details.get("no_leader") or details.get("unsent"))

@@ -27,7 +27,7 @@ from daemon.fleet.tracker import FleetTracker
 from daemon.model.base import decode, encode
 from daemon.model.errors import NotLeader
 from daemon.model.server import ServerRecord
-from daemon.rpc.dispatch import Caller, Dispatcher
+from daemon.rpc.dispatch import Call, handles
 from daemon.rpc.stream import Stream
 from daemon.server.cluster.member import MemberInfo
 from daemon.server.context import ServerContext
@@ -92,10 +92,6 @@ class Views:
         #: when the next frame may be made.
         self._free_at = 0.0
 
-    def register_in(self, dispatcher: Dispatcher) -> None:
-        """Register the handler."""
-        dispatcher.serve_stream(VIEW_STREAM, self.stream)
-
     def observe(self, changes: Changes) -> None:
         """Consumer of changes."""
         if not changes.reset:
@@ -106,14 +102,15 @@ class Views:
             else:
                 self._tracker.observe(changes)
 
-    async def stream(self, request: ViewRequest, stream: Stream, caller: Caller) -> None:
+    @handles(VIEW_STREAM)
+    async def stream(self, request: ViewRequest, call: Call) -> None:
         """Send frames until the client ends the stream."""
-        watcher = _Watcher(request.spec, is_reader=caller.role is Role.READER)
+        watcher = _Watcher(request.spec, is_reader=call.caller.role is Role.READER)
         self._watchers += 1
         try:
             async with Scope("view") as scope:
-                reading = scope.spawn(watcher.read(stream), "specs")
-                sending = scope.spawn(self._send(watcher, stream), "frames")
+                reading = scope.spawn(watcher.read(call.stream), "specs")
+                sending = scope.spawn(self._send(watcher, call.stream), "frames")
                 await asyncio.wait([reading, sending], return_when=asyncio.FIRST_COMPLETED)
                 if sending.done():
                     sending.result()

@@ -18,13 +18,13 @@ import msgspec
 import psutil
 
 from daemon.api import catalog as api
-from daemon.api.access import Identity, Role
+from daemon.api.access import Caller, Principal, Role
 from daemon.consensus.sockets import RaftSockets
 from daemon.model.node import DriverInfo, Node, NodeNetwork, NodeResources
 from daemon.rpc.address import parse_address
 from daemon.rpc.client import Client
 from daemon.rpc.cluster_key import derive
-from daemon.rpc.dispatch import Caller, Dispatcher
+from daemon.rpc.dispatch import Dispatcher
 from daemon.rpc.transport.listener import Listener
 from daemon.server.config import ClusterConfig, ServerConfig, ServerPorts
 from daemon.server.server import Server
@@ -162,10 +162,10 @@ async def serve(seat: Seat) -> None:
 
     dispatcher.serve(api.AGENT_SELF, describe)
 
-    def judge(key: str) -> Identity:
+    def judge(key: str) -> Principal:
         """The loader may do what nodes and operators may."""
         is_server = credentials is not None and key in credentials.servers
-        return Identity(Role.SERVER if is_server else Role.LOCAL)
+        return Principal(Role.SERVER if is_server else Role.LOCAL)
 
     listener = Listener(dispatcher, credentials=credentials, judge=judge)
     server.address = await listener.start(parse_address(f"127.0.0.1:{seat.port}"))

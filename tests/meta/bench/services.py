@@ -6,6 +6,7 @@ import asyncio
 import time
 from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager
+from pathlib import Path
 
 import psutil
 from msgspec.structs import replace
@@ -16,6 +17,7 @@ from daemon.config.settings import AgentConfig, Ports
 from daemon.model.job import Job
 from daemon.model.scheduler_config import SPREAD, SchedulerConfig
 from daemon.model.service import Check, Service
+from daemon.rpc.dispatch import Dispatcher
 from tests.meta.bench.fleet_site import Site, processor_s, site
 from tests.meta.bench.list import COUNT, make_job
 from tests.meta.bench.placing import register_jobs
@@ -82,7 +84,9 @@ async def _offered(here: Site, count: int) -> None:
 async def _followed(here: Site, followers: int, jobs: int) -> Figure:
     """Compare what changes of other services cost, without and with programs that wait."""
     door = HttpListener(AgentConfig(ports=Ports(http=0)))
-    door.open(here.socket)
+    # its process calls the leader, which runs elsewhere
+    door._rpc_socket = lambda: asyncio.sleep(0, here.socket)
+    door.open(Dispatcher(), Path())
     try:
         last = [f"job-{jobs - 1 - at // COUNT:05d}-{at % COUNT}" for at in range(2 * CHANGES)]
         async with _waiting(here, door.port, ["job-00000-0"]):

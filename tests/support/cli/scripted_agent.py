@@ -11,7 +11,7 @@ from daemon.api.catalog import OPERATIONS
 from daemon.api.operation import Operation
 from daemon.model.errors import NotFound
 from daemon.rpc.address import Address
-from daemon.rpc.dispatch import Caller, Dispatcher
+from daemon.rpc.dispatch import Call, Dispatcher
 from daemon.rpc.stream import Stream
 from daemon.rpc.transport.listener import Listener
 
@@ -57,8 +57,8 @@ class ScriptedAgent:
     async def _serve(self) -> None:
         dispatcher = Dispatcher()
         for method in OPERATIONS.values():
-            if method.stream:
-                dispatcher.serve_stream(method, self._stream_of(method.name))
+            if method.is_stream:
+                dispatcher.serve(method, self._stream_of(method.name))
             else:
                 dispatcher.serve(method, self._unary_of(method.name))
         listener = Listener(dispatcher)
@@ -67,8 +67,8 @@ class ScriptedAgent:
         await self._stop.wait()
         await listener.close()
 
-    def _unary_of(self, name: str) -> Callable[[Any, Caller], Awaitable[Any]]:
-        async def handle(request: Any, caller: Caller) -> Any:
+    def _unary_of(self, name: str) -> Callable[[Any, Call], Awaitable[Any]]:
+        async def handle(request: Any, call: Call) -> Any:
             self.calls.append((name, request))
             answer = self._answers.get(name)
             if answer is None:
@@ -77,13 +77,13 @@ class ScriptedAgent:
 
         return handle
 
-    def _stream_of(self, name: str) -> Callable[[Any, Stream, Caller], Awaitable[None]]:
-        async def handle(request: Any, stream: Stream, caller: Caller) -> None:
+    def _stream_of(self, name: str) -> Callable[[Any, Call], Awaitable[None]]:
+        async def handle(request: Any, call: Call) -> None:
             self.calls.append((name, request))
             answer = self._streams.get(name)
             if answer is None:
                 raise NotFound(f"{name} is not scripted")
-            await answer(request, stream)
+            await answer(request, call.stream)
 
         return handle
 

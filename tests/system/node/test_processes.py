@@ -26,7 +26,16 @@ from daemon.node.runner import task_runner
 from plugins.mounts import unmount_below
 from plugins.supervisor import launch
 from tests import ROOT
-from tests.support.nodekit import MemoryStream, Server, make_agent, make_job, make_task, running, until
+from tests.support.nodekit import (
+    MemoryStream,
+    Server,
+    call_node,
+    make_agent,
+    make_job,
+    make_task,
+    running,
+    until,
+)
 
 pytestmark = pytest.mark.slow  # real processes
 
@@ -37,7 +46,7 @@ def shell(script: str, name: str = "web", **facts):
 
 async def read_logs(agent, alloc_id, task="web", **facts):
     stream = MemoryStream()
-    await agent.endpoints.handlers["FileSystem.Logs"](LogsRequest(id=alloc_id, task=task, **facts), stream)
+    await call_node(agent, "FileSystem.Logs", LogsRequest(id=alloc_id, task=task, **facts), stream)
     return stream.data.decode()
 
 
@@ -70,7 +79,6 @@ async def test_signal_restart_exec_and_stats(data_dir):
         script = 'trap "echo got usr1" USR1; echo up; while true; do sleep 0.05; done'
         alloc_id = server.place(make_job(shell(script)))
         await server.status(alloc_id, ClientStatus.RUNNING)
-        calls = agent.endpoints.handlers
 
         async def log_has(text, times=1):
             for _ in range(200):
@@ -80,18 +88,20 @@ async def test_signal_restart_exec_and_stats(data_dir):
             raise AssertionError(f"{text!r} is not in the log: {await read_logs(agent, alloc_id)}")
 
         await log_has("up")
-        await calls["Allocations.Signal"](AllocSignalRequest(id=alloc_id[:8], signal="SIGUSR1"))
+        await call_node(agent, "Allocations.Signal", AllocSignalRequest(id=alloc_id[:8], signal="SIGUSR1"))
         await log_has("got usr1")
-        usage = (await calls["Allocations.Stats"](IdQuery(id=alloc_id))).tasks["web"]
+        usage = (await call_node(agent, "Allocations.Stats", IdQuery(id=alloc_id))).tasks["web"]
         assert usage.memory_rss_bytes > 0
         stream = MemoryStream(encode(ExecInput(stdin=b"typed", close=True)), close=False)
         command = ("/bin/sh", "-c", "cat; echo err >&2; exit 7")
-        await calls["Allocations.Exec"](ExecRequest(id=alloc_id, task="web", command=command), stream)
+        await call_node(
+            agent, "Allocations.Exec", ExecRequest(id=alloc_id, task="web", command=command), stream
+        )
         frames = [decode(frame, ExecOutput) for frame in stream.sent]
         assert b"".join(frame.stdout for frame in frames) == b"typed"
         assert b"".join(frame.stderr for frame in frames) == b"err\n"
         assert (frames[-1].exited, frames[-1].exit_code) == (True, 7)
-        await calls["Allocations.Restart"](AllocRestartRequest(id=alloc_id))
+        await call_node(agent, "Allocations.Restart", AllocRestartRequest(id=alloc_id))
         await log_has("up", times=2)
         state = (await server.status(alloc_id, ClientStatus.RUNNING)).task_states["web"]
         await until(lambda: server.allocs[alloc_id].task_states["web"].restarts == 1)

@@ -26,10 +26,10 @@ from daemon.api import catalog as api
 from daemon.config.settings import AgentConfig, HttpSettings, Ports, TelemetrySettings
 from daemon.http import shape
 from daemon.http.__main__ import Connection
-from daemon.model.errors import InvalidInput
+from daemon.model.errors import InvalidInput, PermissionDenied
 from daemon.model.service import Health, Service, ServiceInstance
 from daemon.rpc.address import Address
-from daemon.rpc.transport.listener import Listener
+from daemon.rpc.client import Client
 from daemon.server.config import ServerConfig
 from tests.support.serverkit import Kit, make_job
 from tests.support.servicekit import instance, new_node, offer
@@ -69,15 +69,12 @@ async def site(tmp_path):
     def describe():
         return api.AgentSelfResponse(server=True, stats=kit.server.stats())
 
-    AgentEndpoints(describe, figures, MonitorHandler()).register_in(kit.dispatcher)
-    listener = Listener(kit.dispatcher)
-    await listener.start(Address("ipc", str(tmp_path / "agent.sock")))
+    kit.dispatcher.add(AgentEndpoints(describe, figures, MonitorHandler()))
     config = AgentConfig(ports=Ports(http=0), telemetry=TelemetrySettings(prometheus_metrics=True))
     door = HttpListener(config)
-    door.open(str(tmp_path / "agent.sock"))
+    door.open(kit.dispatcher, tmp_path)
     yield Site(kit, door)
     await door.close()
-    await listener.close()
     await kit.close()
 
 
@@ -253,3 +250,16 @@ async def test_a_request_that_stays_incomplete_loses_its_connection_and_a_slow_a
         reader, writer = await asyncio.open_connection(sock=client)
         with closing(writer):
             assert (await asyncio.wait_for(reader.read(), 30)).endswith(b"late") == (b"Host" in sent)
+
+
+async def test_the_socket_of_the_http_process_has_only_the_rights_of_its_routes(site):
+    await site.read("/v1/services")
+    client = Client(Address("ipc", str(site.door._rpc_path)))
+    await client.start()
+    try:
+        assert (await client.call(api.SERVICE_LIST, api.Query())).index
+        for operation, request in ((api.JOB_LIST, api.JobListRequest()), (api.SYSTEM_GC, api.Write())):
+            with pytest.raises(PermissionDenied, match="not available over HTTP"):
+                await client.call(operation, request)
+    finally:
+        await client.close()

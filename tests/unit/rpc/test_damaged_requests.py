@@ -8,11 +8,11 @@ import msgspec
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from daemon.api.access import Role
+from daemon.api.access import Caller, Role
 from daemon.api.catalog import OPERATIONS
 from daemon.model.base import decode, encode
 from daemon.model.errors import EncampError, InvalidInput, PeerFault
-from daemon.rpc.dispatch import Caller, Dispatcher
+from daemon.rpc.dispatch import Dispatcher
 from daemon.rpc.frames import Header, Kind, decode_failure, encode_header, frames_of
 from daemon.rpc.peer import CALLS_MAX, Peer
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import stat
+from functools import partial
 
 import pytest
 from msgspec.structs import replace
@@ -16,7 +17,7 @@ from daemon.node import migration
 from daemon.node.disk import transfer
 from daemon.node.disk.layout import AllocLayout
 from tests.support.allocdirs import copied, old
-from tests.support.nodekit import Server, make_agent, make_job, running, until
+from tests.support.nodekit import Server, call_node, make_agent, make_job, running, until
 
 __all__ = ["old"]
 
@@ -143,7 +144,7 @@ async def test_an_allocation_that_is_stopped_during_the_transfer_leaves_nothing(
 async def test_the_old_node_gives_the_data_after_the_end_and_keeps_it_for_a_while(data_dir, monkeypatch):
     server = Server()
     async with running(data_dir, server) as agent:
-        read = agent.endpoints.handlers["Allocations.ReadDisk"]
+        read = partial(call_node, agent, "Allocations.ReadDisk")
         alloc = server.place(MIGRATING)
         await server.status(alloc, "running")
         with pytest.raises(Unavailable, match="not ended"):

@@ -17,13 +17,13 @@ import pytest
 import zmq
 
 from daemon.api import catalog as api
-from daemon.api.access import Identity, Role
+from daemon.api.access import Caller, Principal, Role
 from daemon.consensus.sockets import RaftSockets
 from daemon.model.errors import InvalidInput, PermissionDenied, Unavailable
 from daemon.rpc.address import parse_address
 from daemon.rpc.client import Client
 from daemon.rpc.cluster_key import ClusterSecrets, derive, new_cluster_key, operator_keys
-from daemon.rpc.dispatch import Caller, Dispatcher
+from daemon.rpc.dispatch import Call, Dispatcher
 from daemon.rpc.keys import Kind, key_text, write_private
 from daemon.rpc.sync_client import Connection
 from daemon.rpc.transport import idle_timeout, preauth_limit
@@ -49,11 +49,11 @@ class Server:
         dispatcher.serve(api.AGENT_SELF, self.hang)
         self.listener = Listener(dispatcher, credentials=cluster.credentials, judge=judge)
 
-    async def leader(self, request: api.Query, caller: Caller) -> api.LeaderResponse:
-        self.callers.append(caller)
+    async def leader(self, request: api.Query, call: Call) -> api.LeaderResponse:
+        self.callers.append(call.caller)
         return api.LeaderResponse(leader=self.listener.address)
 
-    async def hang(self, request: api.Query, caller: Caller) -> api.AgentSelfResponse:
+    async def hang(self, request: api.Query, call: Call) -> api.AgentSelfResponse:
         await asyncio.Event().wait()
         raise AssertionError
 
@@ -99,7 +99,7 @@ async def test_servers_know_each_other_by_the_cluster_key(cluster: ClusterSecret
 
 async def test_the_judge_decides_what_a_key_is(cluster: ClusterSecrets) -> None:
     node, other = pair(cluster), pair(cluster)
-    known = {node.public: Identity(Role.OPERATOR)}
+    known = {node.public: Principal(Role.OPERATOR)}
     async with serving(cluster, known.get) as server:
         async with calling(server, credentials=node) as client:
             await ask(client)
@@ -126,7 +126,7 @@ async def test_without_keys_nobody_gets_in(cluster: ClusterSecrets) -> None:
 
 async def test_a_key_that_is_taken_away_ends_the_connection(cluster: ClusterSecrets) -> None:
     node, other = pair(cluster), pair(cluster)
-    known = {key.public: Identity(Role.OPERATOR) for key in (node, other)}
+    known = {key.public: Principal(Role.OPERATOR) for key in (node, other)}
     async with serving(cluster, known.get) as server:
         async with (
             calling(server, credentials=node) as client,
@@ -149,14 +149,14 @@ async def test_a_key_that_is_taken_away_ends_the_connection(cluster: ClusterSecr
 
 async def test_what_a_key_is_may_change_while_it_speaks(cluster: ClusterSecrets) -> None:
     node = pair(cluster)
-    known = {node.public: Identity(Role.STRANGER)}
+    known = {node.public: Principal(Role.STRANGER)}
     async with serving(cluster, known.get) as server, calling(server, credentials=node) as client:
         with pytest.raises(PermissionDenied, match="nobody knows this key"):
             await ask(client)
-        known[node.public] = Identity(Role.OPERATOR)
+        known[node.public] = Principal(Role.OPERATOR)
         server.listener.review()
         await ask(client)
-        known[node.public] = Identity(Role.NODE, "n1")
+        known[node.public] = Principal(Role.NODE, "n1")
         server.listener.review((node.public,))
         with pytest.raises(PermissionDenied, match="speaks for its node only"):
             await ask(client)
@@ -197,7 +197,7 @@ async def test_a_handler_that_is_slow_to_end_keeps_nobody_from_the_next_server(
 ) -> None:
     begun, may_end = asyncio.Event(), asyncio.Event()
 
-    async def stubborn(request: api.Query, caller: Caller) -> api.LeaderResponse:
+    async def stubborn(request: api.Query, call: Call) -> api.LeaderResponse:
         begun.set()
         try:
             await asyncio.Event().wait()
@@ -261,7 +261,7 @@ async def test_a_peer_that_leaves_is_noticed_and_its_calls_end(cluster: ClusterS
 async def test_a_chosen_routing_id_gives_nothing_of_anothers(cluster: ClusterSecrets) -> None:
     """A peer that claims the id of one that has left is judged by its own key."""
     node, thief = pair(cluster), pair(cluster)
-    known = {node.public: Identity(Role.OPERATOR), thief.public: Identity(Role.STRANGER)}
+    known = {node.public: Principal(Role.OPERATOR), thief.public: Principal(Role.STRANGER)}
     async with serving(cluster, known.get) as server:
         context, answers = zmq.Context(), []
         for credentials in (node, thief):
@@ -355,7 +355,7 @@ async def test_hostile_bytes_harm_no_one_else(cluster: ClusterSecrets) -> None:
 async def test_what_a_stranger_sends_harms_no_one(cluster: ClusterSecrets) -> None:
     """Behind the handshake: frames of any shape and number, headers that are nearly right."""
     stranger = pair(cluster)
-    known = {stranger.public: Identity(Role.STRANGER), cluster.credentials.public: Identity(Role.SERVER)}
+    known = {stranger.public: Principal(Role.STRANGER), cluster.credentials.public: Principal(Role.SERVER)}
     dice = random.Random(8)
     header = b"\x96\x01\xc3\x01\xadStatus.Leader\xcd\x13\x88\x01"
     async with (
@@ -391,7 +391,7 @@ async def test_commands_tell_a_wrong_key_from_nobody(cluster: ClusterSecrets, ke
             return connection.call(api.STATUS_LEADER, api.Query()).leader
 
     operator = public_key(operator_keys(cluster).operator[0])
-    async with serving(cluster, {operator: Identity(Role.OPERATOR)}.get) as server:
+    async with serving(cluster, {operator: Principal(Role.OPERATOR)}.get) as server:
         address = server.listener.address
         assert await asyncio.to_thread(call, address, key_file=str(key_file)) == address
         with pytest.raises(PermissionDenied, match="ENCAMP_KEY_FILE"):
@@ -456,7 +456,7 @@ async def test_a_friend_may_send_much_at_once(
 async def test_a_key_that_nobody_knows_sends_its_name_and_no_more(cluster: ClusterSecrets) -> None:
     node = pair(cluster)
     async with (
-        serving(cluster, lambda key: Identity(Role.STRANGER)) as server,
+        serving(cluster, lambda key: Principal(Role.STRANGER)) as server,
         calling(server, credentials=node) as client,
     ):
         with pytest.raises(PermissionDenied, match="is refused"):
@@ -471,7 +471,7 @@ async def test_a_node_that_falls_silent_is_gone_and_comes_back(
 ) -> None:
     monkeypatch.setattr(idle_timeout, "SILENT_S", 0.3)
     node, operator = pair(cluster), pair(cluster)
-    known = {node.public: Identity(Role.NODE, "n1"), operator.public: Identity(Role.OPERATOR)}
+    known = {node.public: Principal(Role.NODE, "n1"), operator.public: Principal(Role.OPERATOR)}
     gone: list[str] = []
     async with serving(cluster, known.get) as server:
         server.listener.on_gone = lambda caller: gone.append(caller.node_id)
@@ -500,7 +500,7 @@ async def test_a_node_that_falls_silent_is_gone_and_comes_back(
 async def test_any_other_caller_that_falls_silent_is_gone_later(cluster, monkeypatch) -> None:
     monkeypatch.setattr(idle_timeout, "IDLE_S", 0.3)
     operator, gone = pair(cluster), asyncio.Event()
-    async with serving(cluster, {operator.public: Identity(Role.OPERATOR)}.get) as server:
+    async with serving(cluster, {operator.public: Principal(Role.OPERATOR)}.get) as server:
         server.listener.on_gone = lambda caller: gone.set()
         async with calling(server, credentials=operator) as client:
             await ask(client)

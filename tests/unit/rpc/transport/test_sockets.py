@@ -12,12 +12,12 @@ from pathlib import Path
 import pytest
 
 from daemon.api import catalog as api
+from daemon.api.access import Caller
 from daemon.model.errors import DeadlineExceeded, InvalidInput, NotFound, Unavailable
 from daemon.rpc.address import Address, candidates, parse_address
 from daemon.rpc.client import Client
-from daemon.rpc.dispatch import Caller, Dispatcher
+from daemon.rpc.dispatch import Call, Dispatcher
 from daemon.rpc.frames import STREAM_CREDIT, Header, Kind
-from daemon.rpc.stream import Stream
 from daemon.rpc.sync_client import Connection
 from daemon.rpc.transport.listener import Listener
 
@@ -34,25 +34,26 @@ class World:
         dispatcher.serve(api.STATUS_LEADER, self.leader)
         dispatcher.serve(api.JOB_GET, self.missing)
         dispatcher.serve(api.AGENT_SELF, self.hang)
-        dispatcher.serve_stream(api.FS_LOGS, self.logs)
-        dispatcher.serve_stream(api.ALLOC_EXEC, self.echo)
+        dispatcher.serve(api.FS_LOGS, self.logs)
+        dispatcher.serve(api.ALLOC_EXEC, self.echo)
         self.listener = Listener(dispatcher)
 
-    async def leader(self, request: api.Query, caller: Caller) -> api.LeaderResponse:
-        self.callers.append(caller)
+    async def leader(self, request: api.Query, call: Call) -> api.LeaderResponse:
+        self.callers.append(call.caller)
         return api.LeaderResponse(leader=self.word, index=7)
 
-    async def missing(self, request: api.IdQuery, caller: Caller) -> api.JobResponse:
+    async def missing(self, request: api.IdQuery, call: Call) -> api.JobResponse:
         raise NotFound(f"no job {request.id!r}", id=request.id)
 
-    async def hang(self, request: api.Query, caller: Caller) -> api.AgentSelfResponse:
+    async def hang(self, request: api.Query, call: Call) -> api.AgentSelfResponse:
         try:
             await asyncio.Event().wait()
         finally:
             self.cancelled.set()
         raise AssertionError
 
-    async def logs(self, request: api.LogsRequest, stream: Stream, caller: Caller) -> None:
+    async def logs(self, request: api.LogsRequest, call: Call) -> None:
+        stream = call.stream
         try:
             for number in range(request.offset):
                 await stream.send(b"%d" % number)
@@ -62,7 +63,8 @@ class World:
         finally:
             self.cancelled.set()
 
-    async def echo(self, request: api.ExecRequest, stream: Stream, caller: Caller) -> None:
+    async def echo(self, request: api.ExecRequest, call: Call) -> None:
+        stream = call.stream
         while (data := await stream.recv()) is not None:
             await stream.send(data)
         stream.end()
@@ -177,7 +179,7 @@ async def test_a_stream_goes_both_ways(client: Client) -> None:
 
 
 async def test_the_server_calls_its_caller_back(world: World) -> None:
-    async def stats(request: api.Query, caller: Caller) -> api.LeaderResponse:
+    async def stats(request: api.Query, call: Call) -> api.LeaderResponse:
         return api.LeaderResponse(leader="the node")
 
     mine = Dispatcher()

@@ -20,6 +20,7 @@ from daemon.rpc.cluster_key import ClusterSecrets, derive, new_cluster_key
 from daemon.rpc.keys import join_proof
 from daemon.rpc.transport.curve import Credentials, public_key
 from daemon.rpc.transport.listener import Listener
+from tests.support.requests import least_request
 from tests.support.serverkit import Kit, make_node
 
 pytestmark = pytest.mark.real_time
@@ -32,7 +33,7 @@ class Guarded(Kit):
 
     def guard(self, cluster: ClusterSecrets) -> Listener:
         keyring = self.server.keyring
-        listener = Listener(self.dispatcher, credentials=cluster.credentials, judge=keyring.standing)
+        listener = Listener(self.dispatcher, credentials=cluster.credentials, judge=keyring.identify)
         keyring.use(cluster, listener.review)
         return listener
 
@@ -200,7 +201,9 @@ async def test_a_key_that_may_only_read(kit: Guarded, cluster: ClusterSecrets) -
             with pytest.raises(PermissionDenied, match="this key may only read"):
                 await client.call(method, request)
         for method in (api.SNAPSHOT_SAVE, api.ALLOC_EXEC):
-            assert method.full_access
+            with pytest.raises(PermissionDenied, match="this key may only read"):
+                async with client.stream(method, least_request(method, "x")) as stream:
+                    await stream.recv()
         async with client.stream(api.VIEW_STREAM, api.ViewRequest()) as stream:
             assert decode(await stream.recv() or b"", api.ViewFrame).read_only
 

@@ -10,12 +10,11 @@ from collections.abc import AsyncIterator
 import pytest
 
 from daemon.api import catalog as api
-from daemon.api.access import Role
+from daemon.api.access import Caller, Role
 from daemon.evaluation.workers import WorkerProcesses
 from daemon.model.base import encode
 from daemon.model.errors import EncampError, Unavailable
 from daemon.model.key import EnrolledKey, KeyRole
-from daemon.rpc.dispatch import Caller
 from daemon.state.commands.base import SCHEMA
 from daemon.state.commands.keys import KeyEnrol
 from tests.support.clusterkit import Host, Network, until

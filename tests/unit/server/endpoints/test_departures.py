@@ -9,11 +9,10 @@ from typing import Any
 import pytest
 
 from daemon.api import catalog as api
-from daemon.api.access import Role
+from daemon.api.access import Caller, Role
 from daemon.model.enums import NodeStatus
 from daemon.model.write import WriteId
 from daemon.rpc import timeouts
-from daemon.rpc.dispatch import Caller
 from tests.support.clusterkit import Host, Network, until
 from tests.support.serverkit import make_node
 

@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
-from daemon.api.access import Role
+from daemon.api.access import Caller, Role
 from daemon.api.templates import (
     NODE_SOURCES,
     NODE_TOKENS,
@@ -18,7 +18,6 @@ from daemon.api.templates import (
 from daemon.api.variables import VARIABLE_PUT, VariablePutRequest
 from daemon.model.levels import ATTRIBUTE, LEVEL
 from daemon.model.template import Identity
-from daemon.rpc.dispatch import Caller
 from tests.support.clusterkit import Network, until
 from tests.support.serverkit import make_job, make_node
 

@@ -9,9 +9,8 @@ from typing import Any
 import pytest
 
 from daemon.api import catalog as api
-from daemon.api.access import Role
+from daemon.api.access import Caller, Role
 from daemon.model.errors import DeadlineExceeded, PermissionDenied, Unavailable
-from daemon.rpc.dispatch import Caller
 from daemon.server.routing import heartbeat_batch
 from tests.support.clusterkit import Host, Network
 from tests.support.serverkit import make_node
@@ -80,7 +79,7 @@ async def test_many_go_in_one_call_and_each_node_gets_its_own_answer_or_error(ne
 async def test_a_leader_that_does_not_know_the_call_gets_each_alone(network: Network) -> None:
     leader, follower = await servers(network)
     await register(leader, "n1", "n2")
-    del leader.dispatcher._unary[TOGETHER]
+    del leader.dispatcher._handlers[TOGETHER]
     calls = received(leader)
     for _ in range(2):
         answers = await asyncio.gather(beat(follower, "n1"), beat(follower, "n2"))
@@ -91,14 +90,14 @@ async def test_a_leader_that_does_not_know_the_call_gets_each_alone(network: Net
 async def test_one_that_takes_long_does_not_keep_the_answers_of_the_others(network: Network) -> None:
     leader, follower = await servers(network)
     await register(leader, "n1", "n2")
-    real, slow = leader.dispatcher._unary[ALONE], make_node("n1").id
+    real, slow = leader.dispatcher._handlers[ALONE], make_node("n1").id
 
     async def heartbeat(request: Any, caller: Caller) -> Any:
         if request.node_id == slow:
             await asyncio.Event().wait()
         return await real(request, caller)
 
-    leader.dispatcher._unary[ALONE] = heartbeat
+    leader.dispatcher._handlers[ALONE] = heartbeat
     late, answered = await asyncio.gather(
         beat(follower, "n1", timeout_s=1.0), beat(follower, "n2", timeout_s=1.0), return_exceptions=True
     )

@@ -10,7 +10,8 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
-from daemon.api.access import Role
+from daemon.api.access import Caller, Role
+from daemon.api.operation import Kind
 from daemon.jobspec.volume_file import read_volume
 from daemon.model.autopilot import AutopilotConfig
 from daemon.model.deployment import Deployment
@@ -22,7 +23,6 @@ from daemon.model.service import ServiceInstance
 from daemon.model.variable import VariableLock
 from daemon.model.volume import MKDIR, plugin_attribute
 from daemon.model.write import WriteId
-from daemon.rpc.dispatch import Caller
 from daemon.rpc.timeouts import NODE_BEAT_CALL_S
 from tests.support.clusterkit import Host, Network, until
 from tests.support.serverkit import Kit, make_job, make_node
@@ -223,8 +223,8 @@ async def test_each_write_gets_its_first_answer_when_it_comes_twice() -> None:
     kit = await Kit().start()
     try:
         asked = await requests(kit)
-        methods_ = {name: method for name, method in api.OPERATIONS.items() if method.write and method.once}
-        methods_ = {name: method for name, method in methods_.items() if method.target == "server"}
+        methods_ = {name: method for name, method in api.OPERATIONS.items() if method.kind is Kind.WRITE}
+        methods_ = {name: method for name, method in methods_.items() if method.served_by == "server"}
         # a sign of life is written only when the node was away; a backup comes in parts that know each other
         assert set(asked) == set(methods_) - {"Node.UpdateStatus", "Operator.SnapshotRestore"}
         state = kit.server.context.state

@@ -11,10 +11,10 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
-from daemon.api.access import Role
+from daemon.api.access import Caller, Role
 from daemon.model.errors import Conflict, NotFound, PermissionDenied, Unavailable
 from daemon.rpc.cluster_key import derive, new_cluster_key
-from daemon.rpc.dispatch import Caller
+from daemon.rpc.dispatch import Call
 from daemon.rpc.timeouts import LOST_S
 from daemon.rpc.transport.curve import public_key
 from daemon.server.cluster.bootstrap_rules import Wait, next_step
@@ -194,7 +194,7 @@ async def test_each_region_judges_a_key_by_itself(network: Network) -> None:
     await here.call(api.JOB_LIST, request, operator(alice))
     await there.call(api.KEY_REVOKE, api.KeyRevokeRequest(id=alice))
     await until(
-        "its end", lambda: all(host.server.keyring.standing(alice) is None for host in network.hosts.values())
+        "its end", lambda: all(host.server.keyring.identify(alice) is None for host in network.hosts.values())
     )
     with pytest.raises(PermissionDenied, match="revoked in region 'west'"):
         await here.call(api.JOB_LIST, request, operator(alice))
@@ -208,7 +208,7 @@ async def test_a_key_that_one_region_revokes_is_refused_in_all(network: Network)
             await here.call(api.KEY_ADD, api.KeyAddRequest(key=key, name="bob", region=region))
         await there.call(api.KEY_REVOKE, api.KeyRevokeRequest(id=key))
     keyring = here.server.keyring
-    await until("both to be refused", lambda: keyring.standing(known) is keyring.standing(unknown) is None)
+    await until("both to be refused", lambda: keyring.identify(known) is keyring.identify(unknown) is None)
     with pytest.raises(PermissionDenied, match="was revoked"):
         await here.call(api.KEY_ADD, api.KeyAddRequest(key=unknown, name="bob"))
 
@@ -252,3 +252,15 @@ async def test_a_region_is_renamed_one_server_after_the_other() -> None:
         assert members.region == "paris" and len(members.servers) == 3
     finally:
         await network.close()
+
+
+async def test_a_request_from_http_has_no_more_rights_in_another_region(network: Network) -> None:
+    seen = []
+
+    async def handler(request: Any, call: Call) -> api.LeaderResponse:
+        seen.append(call.caller.role)
+        return api.LeaderResponse()
+
+    network.hosts["w1"].dispatcher._handlers[api.STATUS_LEADER.name] = handler
+    await network.hosts["g1"].call(api.STATUS_LEADER, api.Query(region="west"), Caller(Role.HTTP))
+    assert seen == [Role.HTTP]

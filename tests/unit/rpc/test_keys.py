@@ -1,4 +1,4 @@
-"""Key files as text, and the table of who may call what."""
+"""Key files as text, and what is derived from the cluster key."""
 
 from __future__ import annotations
 
@@ -8,11 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from daemon.api.access import For, Role, check_node, check_role, whom_for
-from daemon.api.catalog import OPERATIONS
-from daemon.api.keys import KEY_ENROL
-from daemon.api.nodes import NODE_DRAIN, NODE_GET
-from daemon.model.errors import InvalidInput, PermissionDenied
+from daemon.model.errors import InvalidInput
 from daemon.rpc.cluster_key import derive
 from daemon.rpc.keys import Keys, Kind, join_proof, key_text, parse_keys, read_keys, write_private
 
@@ -118,51 +114,3 @@ def test_what_follows_from_the_cluster_key_stays_the_same_and_apart() -> None:
 def test_a_proof_is_of_one_key_and_one_node() -> None:
     proofs = {join_proof(join, key, node) for join in (KEY, KEY[::-1]) for key in "ab" for node in "cd"}
     assert len(proofs) == 8
-
-
-def test_the_table_of_access() -> None:
-    for method in OPERATIONS.values():
-        allowed = set()
-        for role in Role:
-            try:
-                check_role(method, role)
-            except PermissionDenied as error:
-                assert method.name in str(error)
-            else:
-                allowed.add(role)
-        expected = {
-            For.COMMANDS: {Role.LOCAL, Role.SERVER, Role.OPERATOR},
-            For.NODES: {Role.LOCAL, Role.SERVER, Role.NODE},
-            For.SERVERS: {Role.LOCAL, Role.SERVER},
-            For.ANYBODY: set(Role) - {Role.READER},
-        }
-        node = {Role.NODE} if method.own_node else set()
-        looks = whom_for(method) is For.COMMANDS and not (method.write or method.full_access)
-        reader = {Role.READER} if looks else set()
-        assert allowed == expected[whom_for(method)] | node | reader, method.name
-    assert [method for method in OPERATIONS.values() if whom_for(method) is For.ANYBODY] == [KEY_ENROL]
-
-
-def test_a_node_may_ask_about_itself_and_drain_itself_and_no_other() -> None:
-    own = [method for method in OPERATIONS.values() if method.own_node]
-    assert own == [NODE_GET, NODE_DRAIN]
-    for method, name in ((NODE_GET, "id"), (NODE_DRAIN, "node_id")):
-        check_node(method, method.request(**{name: "n1"}), "n1")
-        for other in ("n2", "n", ""):
-            with pytest.raises(PermissionDenied):
-                check_node(method, method.request(**{name: other}), "n1")
-
-
-def test_every_request_of_a_node_names_its_node() -> None:
-    for method in OPERATIONS.values():
-        if method.node_only:
-            fields = method.request.__struct_fields__
-            assert "node_id" in fields or "node" in fields, method.name
-
-
-def test_a_key_that_may_only_read_sees_which_variables_there_are_and_not_what_they_hold() -> None:
-    check_role(OPERATIONS["Variables.List"], Role.READER)
-    # templates write the values into files
-    for name in ("Variables.Read", "FileSystem.Stream"):
-        with pytest.raises(PermissionDenied, match="may only read"):
-            check_role(OPERATIONS[name], Role.READER)

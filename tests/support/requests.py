@@ -1,0 +1,29 @@
+"""The least request of any operation, for tests that walk through all of them."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from msgspec import inspect
+
+from daemon.api.operation import Operation
+
+
+def least_request(operation: Operation[Any, Any], text: str, **fields: Any) -> Any:
+    """A request with its required fields only; each of its strings is `text`."""
+    return _least(inspect.type_info(operation.request), text, fields)
+
+
+def _least(kind: inspect.Type, text: str, given: dict[str, Any]) -> Any:
+    if isinstance(kind, inspect.StructType):
+        required = {each.name: _least(each.type, text, {}) for each in kind.fields if each.required}
+        return kind.cls(**required | given)
+    if isinstance(kind, inspect.EnumType):
+        return next(iter(kind.cls))
+    values = {
+        inspect.StrType: text,
+        inspect.BytesType: b"",
+        inspect.BoolType: False,
+        inspect.VarTupleType: (),
+    }
+    return values.get(type(kind), 1)

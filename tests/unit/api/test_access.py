@@ -1,0 +1,219 @@
+"""Who may call which operation. The table is written by hand, so that a wrong declaration is noticed."""
+
+from __future__ import annotations
+
+import re
+from typing import Any, get_args
+
+import msgspec
+import pytest
+
+from daemon.api import catalog as api
+from daemon.api.access import Caller, Capability, Principal, Role, Servers
+from daemon.api.catalog import OPERATIONS
+from daemon.api.operation import Kind, Operation
+from daemon.model.base import encode
+from daemon.model.errors import PermissionDenied
+from daemon.rpc.dispatch import Call, Dispatcher
+from tests.support.requests import least_request
+
+#: operation, capability, and who may call it besides servers and the agent's own socket. `node`: only about itself.
+TABLE = """
+Agent.Metrics                       metrics:read        operator reader http
+Agent.Monitor                       agent:debug         operator reader
+Agent.Self                          agent:read          operator reader http
+Agent.Stacks                        agent:debug         operator reader
+Alloc.GetAlloc                      read-job            operator reader
+Alloc.GetAllocs                     -                   node
+Alloc.List                          read-job            operator reader
+Alloc.Stop                          alloc-lifecycle     operator
+Allocations.Checks                  read-job            operator reader
+Allocations.Exec                    alloc-exec          operator
+Allocations.ReadDisk                -
+Allocations.Restart                 alloc-lifecycle     operator
+Allocations.Signal                  alloc-lifecycle     operator
+Allocations.Stats                   read-job            operator reader
+ClientStats.Stats                   node:read           operator reader
+Deployment.Allocations              read-job            operator reader
+Deployment.Fail                     submit-job          operator
+Deployment.GetDeployment            read-job            operator reader
+Deployment.List                     read-job            operator reader
+Deployment.Pause                    submit-job          operator
+Deployment.Promote                  submit-job          operator
+Deployment.SetAllocHealth           submit-job          operator
+Eval.GetEval                        read-job            operator reader
+Eval.List                           read-job            operator reader
+Event.Stream                        read-job            operator reader
+FileSystem.List                     list-fs             operator reader
+FileSystem.Logs                     read-logs           operator reader
+FileSystem.Stat                     list-fs             operator reader
+FileSystem.Stream                   read-fs             operator
+Gossip.Keyring                      agent:write         operator
+HostVolume.Delete                   host-volume-delete  operator
+HostVolume.Get                      host-volume-read    operator reader
+HostVolume.List                     host-volume-read    operator reader
+HostVolume.Put                      host-volume-write   operator
+Job.Deployments                     read-job            operator reader
+Job.Deregister                      submit-job          operator
+Job.Dispatch                        dispatch-job        operator
+Job.Evaluate                        submit-job          operator
+Job.GetJob                          read-job            operator reader
+Job.GetJobSubmission                read-job            operator reader
+Job.GetJobVersions                  read-job            operator reader
+Job.LatestDeployment                read-job            operator reader
+Job.List                            list-jobs           operator reader
+Job.Plan                            plan-job            operator reader
+Job.Register                        submit-job          operator
+Job.Revert                          submit-job          operator
+Job.Scale                           scale-job           operator
+Job.ScaleStatus                     read-job-scaling    operator reader
+Job.Stable                          submit-job          operator
+Job.TagVersion                      submit-job          operator
+Job.Validate                        read-job            operator reader
+Job.Why                             read-job            operator reader
+Key.Add                             cluster:manage      operator
+Key.Enrol                           -                   operator node stranger
+Key.List                            operator:read       operator reader
+Key.Revoke                          cluster:manage      operator
+Key.Revoked                         -
+Keyring.Delete                      cluster:manage      operator
+Keyring.List                        keyring:read        operator reader http
+Keyring.Rotate                      cluster:manage      operator
+Node.FetchDisk                      -                   node
+Node.GetClientAllocs                -                   node
+Node.GetNode                        node:read           operator reader node
+Node.Left                           -
+Node.List                           node:read           operator reader
+Node.ReadSources                    -                   node
+Node.Register                       -                   node
+Node.ReportVolume                   -                   node
+Node.SignIdentities                 -                   node
+Node.TakeTurn                       -                   node
+Node.UpdateAlloc                    -                   node
+Node.UpdateDrain                    node:write          operator node
+Node.UpdateEligibility              node:write          operator
+Node.UpdateStatus                   -                   node
+Node.UpdateStatuses                 -
+Operator.AutopilotGetConfiguration  operator:read       operator reader
+Operator.AutopilotSetConfiguration  operator:write      operator
+Operator.RaftRemovePeerByID         cluster:manage      operator
+Operator.Recover                    cluster:manage      operator
+Operator.SchedulerGetConfiguration  operator:read       operator reader
+Operator.SchedulerSetConfiguration  operator:write      operator
+Operator.ServerHealth               operator:read       operator reader
+Operator.SnapshotRestore            cluster:manage      operator
+Operator.SnapshotSave               cluster:manage      operator
+Operator.TransferLeadershipToPeer   cluster:manage      operator
+Periodic.Force                      dispatch-job        operator
+Raft.Snapshot                       -
+Region.Ask                          -
+Region.List                         status:read         operator reader http
+Region.Stream                       -
+Server.ForceLeave                   agent:write         operator
+Server.Join                         agent:write         operator
+Server.Pledge                       -
+Server.Register                     -
+Server.Relay                        -
+Server.Status                       -
+Service.Delete                      submit-job          operator
+Service.Get                         read-services       operator reader http
+Service.List                        read-services       operator reader http
+Status.Leader                       status:read         operator reader http
+Status.Members                      node:read           operator reader
+System.GarbageCollect               cluster:manage      operator
+Variables.AcquireLock               write-variables     operator
+Variables.Apply                     write-variables     operator
+Variables.Delete                    destroy-variables   operator
+Variables.List                      list-variables      operator reader
+Variables.Read                      read-variables      operator
+Variables.ReleaseLock               write-variables     operator
+Variables.RenewLock                 write-variables     operator
+View.Stream                         read-job            operator reader
+Worker.Lend                         -
+"""
+EXPECTED = {
+    name: (capability, {Role.LOCAL, Role.SERVER, *map(Role, roles)})
+    for name, capability, *roles in map(str.split, TABLE.strip().splitlines())
+}
+#: `least_request` puts this into every id, and into the key.
+OWN = "own"
+
+
+async def handled_as(operation: Operation[Any, Any], request: Any, peer: Caller) -> Caller | None:
+    """The caller that the handler sees; None when the request is refused."""
+    seen = []
+
+    async def handler(request: Any, call: Call) -> None:
+        seen.append(call.caller)
+
+    dispatcher = Dispatcher()
+    dispatcher.serve(operation, handler)
+    try:
+        await dispatcher.call(
+            operation.name, encode(request), peer, stream=object() if operation.is_stream else None
+        )
+    except PermissionDenied:
+        assert not seen
+        return None
+    return seen[0]
+
+
+def test_the_table_has_every_operation() -> None:
+    assert sorted(EXPECTED) == sorted(OPERATIONS), "add the operation to TABLE, with those who may call it"
+
+
+@pytest.mark.parametrize("name", EXPECTED)
+async def test_who_may_call(name: str) -> None:
+    operation, (capability, roles) = OPERATIONS[name], EXPECTED[name]
+    assert getattr(operation.needs, "capability", "-") == capability
+    request = least_request(operation, OWN)
+    assert {role for role in Role if await handled_as(operation, request, Caller(role, OWN, OWN))} == roles
+    # a node acts for itself alone, and enrols its own key alone
+    for other in ("other", OWN[:2], ""):
+        assert not await handled_as(operation, request, Caller(Role.NODE, other, other))
+
+
+@pytest.mark.parametrize(
+    "name", [name for name, each in OPERATIONS.items() if issubclass(each.request, api.Request)]
+)
+async def test_a_forwarded_request_has_the_rights_of_its_caller(name: str) -> None:
+    operation, (_, roles) = OPERATIONS[name], EXPECTED[name]
+    for origin in Role:
+        request = least_request(operation, OWN, on_behalf_of=Principal(origin, OWN, OWN))
+        for peer in Role:
+            seen = await handled_as(operation, request, Caller(peer, OWN, OWN))
+            # only a server or a local caller is believed; anybody can give up rights
+            expected = origin if peer in (Role.SERVER, Role.LOCAL) or origin is Role.HTTP else peer
+            assert (seen and seen.role) == (expected if {peer, expected} <= roles else None), (peer, origin)
+
+
+async def test_a_refusal_names_the_operation_and_what_to_do() -> None:
+    dispatcher = Dispatcher()
+    dispatcher.serve(api.VARIABLE_GET, pytest.fail)
+    with pytest.raises(PermissionDenied, match="Variables.Read is refused: this key may only read; `encamp"):
+        await dispatcher.call("Variables.Read", b"not even decoded", Caller(Role.READER))
+
+
+def test_permission_and_route_have_no_default() -> None:
+    for given in ({"needs": Servers()}, {"http": None}):
+        with pytest.raises(TypeError):
+            Operation("New.Read", api.Query, api.Empty, Kind.READ, **given)
+    with pytest.raises(ValueError, match="declared twice"):
+        Operation("Job.List", api.Query, api.Empty, Kind.READ, needs=Servers(), http=None)
+
+
+def test_declarations_fit_their_requests() -> None:
+    routes = [each.http for each in OPERATIONS.values() if each.http]
+    assert len(set(routes)) == len(routes)
+    assert {capability for capability, _ in EXPECTED.values()} == {"-", *get_args(Capability)}
+    for each in OPERATIONS.values():
+        fields = {field.name for field in msgspec.structs.fields(each.request)}
+        target = getattr(each.needs, "of", None)
+        assert each.http is None or re.fullmatch(r"(GET|PUT|DELETE) /v1/\S+", each.http), each.name
+        assert set(re.findall(r"\{(\w+)", each.http or "")) <= fields, each.name
+        assert target.field in fields if target else each.served_by != "node", each.name
+        if each.served_by == "server":
+            assert {Kind.READ: "allow_stale", Kind.WRITE: "write_id"}.get(each.kind, "region") in fields, (
+                each.name
+            )
+        assert not (each.is_write and Role.READER in EXPECTED[each.name][1]), each.name
