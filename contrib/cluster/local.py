@@ -13,7 +13,7 @@ import signal
 import subprocess
 import sys
 from pathlib import Path
-from typing import Any
+from typing import IO, Any
 
 import psutil
 
@@ -53,6 +53,16 @@ plugin "raw_exec" {{
   }}
 }}
 """
+
+
+def spawn(args: list[str], *, stdout: IO[bytes], **options: Any) -> subprocess.Popen[bytes]:
+    """Start a process without input, whose output and errors go to a file."""
+    return subprocess.Popen(args, stdin=subprocess.DEVNULL, stdout=stdout, stderr=subprocess.STDOUT, **options)
+
+
+def execute(args: list[str], **options: Any) -> subprocess.CompletedProcess[str]:
+    """Run a process to its end, and capture its output."""
+    return subprocess.run(args, capture_output=True, text=True, check=False, **options)
 
 
 def relatives(directory: Path) -> list[psutil.Process]:
@@ -114,11 +124,10 @@ class Member:
         if self.is_running:
             return
         with (self.place / "agent.log").open("ab") as log:
-            self.process = subprocess.Popen(
+            self.process = spawn(
                 [*self.prefix, ENCAMP, "agent", "-config", str(self.place / "agent.hcl")],
                 stdout=log,
-                stderr=subprocess.STDOUT,
-                stdin=subprocess.DEVNULL,
+                cwd=self.place,
                 env={**os.environ, "XDG_RUNTIME_DIR": str(self.place), **self.environment},
             )
 
@@ -172,9 +181,7 @@ class LocalCluster:
         """Make keys and configurations, unless they are there."""
         self.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         if not self.keys.exists():
-            subprocess.run(
-                [ENCAMP, "operator", "keygen", str(self.keys)], check=True, stdout=subprocess.DEVNULL
-            )
+            execute([ENCAMP, "operator", "keygen", str(self.keys)]).check_returncode()
         join = _quoted(self)
         # on loopback addresses, the tasks of all nodes share one set of ports
         first_port = 21000 if self.beside is None else 26000
@@ -221,13 +228,10 @@ class LocalCluster:
         environment: dict[str, str] | None = None,
     ) -> subprocess.CompletedProcess[str]:
         """Run a command."""
-        return subprocess.run(
+        return execute(
             [ENCAMP, *arguments],
             env={**os.environ, **self.environment(server), **(environment or {})},
-            capture_output=True,
-            text=True,
             timeout=timeout_s,
-            check=False,
         )
 
     def read(self, *arguments: str, server: str = "server1") -> Any:

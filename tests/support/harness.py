@@ -15,6 +15,7 @@ from typing import Any
 
 import psutil
 
+from contrib.cluster import local
 from contrib.cluster.local import end_relatives, mounts, relatives
 from tests import ROOT
 
@@ -28,13 +29,15 @@ def wait_for(
     """The condition's first true value. Level-triggered and bounded."""
     until = time.monotonic() + limit_s
     while True:
+        began = time.monotonic()
         value = condition()
         if value:
             return value
         if time.monotonic() > until:
             more = f"\n{detail()}" if detail is not None else ""
             raise AssertionError(f"waited {limit_s:g} s for {what}{more}")
-        time.sleep(0.05)
+        # an expensive condition is polled less often, which leaves the CPU to what it waits for
+        time.sleep(min(max(0.05, 5 * (time.monotonic() - began)), 0.3))
 
 
 def with_word(word: str, processes: Iterable[psutil.Process]) -> list[psutil.Process]:
@@ -81,10 +84,9 @@ class Agent:
         if self.dev:
             arguments.append("-dev")
         with self.log.open("ab") as log:
-            self.process = subprocess.Popen(
-                arguments, stdout=log, stderr=subprocess.STDOUT, stdin=subprocess.DEVNULL, cwd=self.directory,
-                env=environment(), start_new_session=True,
-            )  # fmt: skip
+            self.process = local.spawn(
+                arguments, stdout=log, cwd=self.directory, env=environment(), start_new_session=True
+            )
         if wait:
             wait_for("the agent's node to be ready", self.node_ready, detail=self.tail)
         return self
@@ -142,10 +144,10 @@ class Agent:
         self, *arguments: str, check: bool = True, stdin: str | None = None, limit_s: float = LIMIT_S
     ) -> subprocess.CompletedProcess[str]:
         """Run a command against this agent."""
-        done = subprocess.run(
+        done = local.execute(
             [sys.executable, "-m", "daemon.cli.main", *arguments],
             env={**environment(), "ENCAMP_ADDR": f"ipc://{self.socket}"},
-            cwd=self.directory, capture_output=True, text=True, input=stdin, timeout=limit_s, check=False,
+            cwd=self.directory, input=stdin, timeout=limit_s,
         )  # fmt: skip
         if check and done.returncode != 0:
             raise AssertionError(

@@ -15,6 +15,7 @@ from typing import Any
 import psutil
 import pytest
 
+from contrib.cluster import local
 from contrib.cluster.local import ENCAMP, LocalCluster, Member
 from daemon.config.load import load_config
 from tests import ROOT
@@ -61,15 +62,8 @@ class Reader:
         self.directory = directory
 
     def type(self, words: list[str], server: str = "server1") -> subprocess.CompletedProcess[str]:
-        return subprocess.run(
-            [ENCAMP, *words],
-            env={**os.environ, **self.cluster.environment(server)},
-            cwd=self.directory,
-            capture_output=True,
-            text=True,
-            timeout=120,
-            check=False,
-        )
+        environment = {**os.environ, **self.cluster.environment(server)}
+        return local.execute([ENCAMP, *words], env=environment, cwd=self.directory, timeout=120)
 
     def do(self, heading: str, server: str = "server1") -> None:
         """All commands of a section; each must succeed within its time, as a reader would try again."""
