@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from tests.support.harness import Agent, wait_for
+
 
 def service(
     name: str = "web", *, count: int = 1, command: str = "/bin/sh", args: str = '["-c", "exec sleep 300"]',
@@ -37,3 +39,15 @@ job "{name}" {{
   }}
 }}
 """
+
+
+def pid_of(agent: Agent, job: str) -> int:
+    """Pid that the job's one task has written into its directory."""
+    [alloc] = agent.running(job)
+    path = agent.data_dir / "alloc" / alloc["ID"] / "t" / "local" / "pid"
+    return int(wait_for("the pid file", lambda: path.read_text().strip() if path.exists() else ""))
+
+
+def with_pid(script: str) -> str:
+    """Arguments for a shell that writes its pid for `pid_of`, and then runs the script."""
+    return f'["-c", "echo $$ > $NOMAD_TASK_DIR/pid; {script}"]'

@@ -8,60 +8,17 @@ import socket
 import subprocess
 import sys
 import tempfile
-import urllib.request
 
 import pytest
 
 from tests.support.agent_fixtures import AgentFactory
-from tests.support.harness import Agent, port_of, wait_for
+from tests.support.harness import Agent, wait_for
 from tests.support.jobs import service
 
 pytestmark = pytest.mark.slow
 
-PORT = """
-network {
-  port "http" {}
-}
-"""
 
-
-def test_a_service_answers_is_logged_and_goes(dev_agent: Agent) -> None:
-    args = '["-u", "-m", "http.server", "--bind", "127.0.0.1", "${NOMAD_PORT_http}"]'
-    job = dev_agent.job(service("hello", command="python3", args=args, group=PORT))
-    done = dev_agent.run("job", "run", job)
-    assert "is up" in done.stdout
-    [alloc] = dev_agent.running("hello")
-    port = port_of(alloc, "http")
-    assert 20000 <= port <= 32000
-
-    def answers() -> bool:
-        try:
-            with urllib.request.urlopen(f"http://127.0.0.1:{port}/", timeout=5) as answer:
-                return answer.status == 200
-        except OSError:
-            return False
-
-    wait_for("the service to answer", answers)
-    wait_for("its log", lambda: "GET /" in dev_agent.run("job", "logs", "-stderr", "hello").stdout)
-    dev_agent.run("job", "stop", "-yes", "hello")
-    wait_for("the port to be closed", lambda: not listening(port))
-    assert dev_agent.running("hello") == []
-
-
-def listening(port: int) -> bool:
-    with socket.socket() as probe:
-        return probe.connect_ex(("127.0.0.1", port)) == 0
-
-
-def test_a_dev_agent_leaves_nothing_behind(make_agent: AgentFactory) -> None:
-    agent = make_agent().start()
-    agent.run("job", "run", agent.job(service("sleeper", count=2)))
-    assert len(agent.running("sleeper")) == 2
-    assert agent.stop() == 0
-    wait_for("all its processes to be gone", lambda: not agent.relatives(), 10)
-    assert not agent.socket.exists()
-
-
+@pytest.mark.usefixtures("real_executable")
 def test_sigint_ends_an_agent_cleanly_too(make_agent: AgentFactory) -> None:
     agent = make_agent().start()
     assert agent.process is not None
@@ -99,6 +56,7 @@ def test_several_agents_run_side_by_side(make_agent: AgentFactory) -> None:
     wait_for("the first one's processes to be gone", lambda: not one.relatives(), 10)
 
 
+@pytest.mark.usefixtures("real_executable")
 @pytest.mark.parametrize("number", range(6))
 def test_sigterm_during_start_up_ends_clean(make_agent: AgentFactory, number: int) -> None:
     agent = make_agent().start(wait=False)

@@ -1,4 +1,4 @@
-"""Batch, failing and system jobs; a node-only agent; exit codes that scripts can trust."""
+"""Batch, sysbatch and failing jobs, changes of a job, and exit codes that scripts can trust."""
 
 from __future__ import annotations
 
@@ -6,7 +6,6 @@ import re
 
 import pytest
 
-from tests.support.agent_fixtures import AgentFactory
 from tests.support.harness import Agent, wait_for
 from tests.support.jobs import service
 
@@ -43,39 +42,6 @@ def test_a_failing_batch_job_is_rescheduled_after_five_seconds_then_given_up(dev
     wait_for(
         "the job to be dead", lambda: dev_agent.json("job", "inspect", "broken")["Job"]["Status"] == "dead"
     )
-
-
-def test_a_system_job_lands_on_a_node_that_joins_later(make_agent: AgentFactory) -> None:
-    server = make_agent(name="server").start()
-    server.run("job", "run", server.job(service("everywhere", type_="system")))
-    assert len(server.running("everywhere")) == 1
-    address = re.search(r"tcp://127\.0\.0\.1:\d+", server.log.read_text())
-    assert address is not None
-    config = f"""
-client {{
-  enabled = true
-  servers = ["{address.group().removeprefix("tcp://")}"]
-  node_class = "late"
-}}
-plugin "raw_exec" {{
-  config {{
-    enabled = true
-  }}
-}}
-"""
-    late = make_agent(config, dev=False, name="late").start()
-    both = wait_for(
-        "an allocation on each node",
-        lambda: len(server.running("everywhere")) == 2 and server.running("everywhere"),
-        detail=late.tail,
-    )
-    assert len({alloc["NodeID"] for alloc in both}) == 2
-    # commands to the node-only agent are answered through its server, logs of its task through the node
-    assert "everywhere" in late.run("job", "status").stdout
-    for alloc in both:
-        done = server.run("alloc", "exec", alloc["ID"], "/bin/echo", "hello")
-        assert done.stdout.strip() == "hello"
-    server.run("job", "stop", "-yes", "everywhere")
 
 
 def test_a_sysbatch_job_runs_once_on_the_node_and_again_after_a_change(dev_agent: Agent) -> None:
@@ -128,23 +94,3 @@ def test_a_change_of_the_command_replaces_the_task_and_a_count_keeps_it(dev_agen
     assert re.search(r"Version\s+= 2", versions)
     dev_agent.run("job", "stop", "-yes", "app")
     assert dev_agent.running("app") == []
-
-
-def test_a_rolling_update_replaces_one_after_the_other_by_health(dev_agent: Agent) -> None:
-    dev_agent.run("job", "run", dev_agent.job(service("roll", count=3)))
-    changed = service("roll", count=3, args='["-c", "exec sleep 301"]')
-    dev_agent.run("job", "run", "-detach", dev_agent.job(changed))
-    most = 0
-
-    def newest() -> bool:
-        nonlocal most
-        live = [a for a in dev_agent.allocs("roll") if a["DesiredStatus"] == "run"]
-        assert len(live) == 3
-        fresh = [a for a in live if a["JobVersion"] == 1]
-        most = max(most, sum((a["DeploymentStatus"] or {}).get("Healthy") is None for a in fresh))
-        return len(fresh) == 3 and all((a["DeploymentStatus"] or {}).get("Healthy") for a in fresh)
-
-    wait_for("all of them to be of the newest version", newest, detail=dev_agent.tail)
-    assert most <= 1
-    assert len({a["DeploymentID"] for a in dev_agent.running("roll")}) == 1
-    wait_for("a stable version", lambda: dev_agent.json("job", "inspect", "roll")["Job"]["Stable"])

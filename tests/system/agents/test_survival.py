@@ -12,7 +12,7 @@ import pytest
 from plugins.supervisor import launch
 from tests.support.agent_fixtures import BOTH_ROLES, WITH_RAW_EXEC, AgentFactory
 from tests.support.harness import Agent, wait_for, with_word
-from tests.support.jobs import service
+from tests.support.jobs import pid_of, service, with_pid
 
 pytestmark = pytest.mark.slow
 
@@ -20,36 +20,8 @@ pytestmark = pytest.mark.slow
 COUNTER = "i=0; while true; do i=$((i+1)); echo line $i; sleep 0.02; done"
 
 
-def pid_of(agent: Agent, job: str) -> int:
-    """Pid that the job's one task has written into its directory."""
-    [alloc] = agent.running(job)
-    path = agent.data_dir / "alloc" / alloc["ID"] / "t" / "local" / "pid"
-    return int(wait_for("the pid file", lambda: path.read_text().strip() if path.exists() else ""))
-
-
-def with_pid(script: str) -> str:
-    return f'["-c", "echo $$ > $NOMAD_TASK_DIR/pid; {script}"]'
-
-
 def supervisor_of(agent: Agent) -> psutil.Process:
     return psutil.Process(launch.pid_of(agent.data_dir / "supervisor"))
-
-
-def test_tasks_outlive_the_agent_and_are_taken_back(durable_agent: Agent) -> None:
-    agent = durable_agent
-    agent.run("job", "run", agent.job(service("survivor", args=with_pid("exec sleep 600"))))
-    pid = pid_of(agent, "survivor")
-    [before] = agent.running("survivor")
-    agent.kill()
-    assert psutil.pid_exists(pid)
-    agent.start()
-    [after] = wait_for("the allocation to be reported", lambda: agent.running("survivor"))
-    assert after["ID"] == before["ID"]
-    assert pid_of(agent, "survivor") == pid
-    assert psutil.pid_exists(pid)
-    assert after["TaskStates"]["t"]["Restarts"] == 0
-    agent.run("job", "stop", "-yes", "survivor", limit_s=15)
-    wait_for("the task to be gone", lambda: not psutil.pid_exists(pid), 15)
 
 
 def test_a_configured_agent_leaves_its_tasks_running(durable_agent: Agent) -> None:
