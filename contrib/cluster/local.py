@@ -57,7 +57,9 @@ plugin "raw_exec" {{
 
 def spawn(args: list[str], *, stdout: IO[bytes], **options: Any) -> subprocess.Popen[bytes]:
     """Start a process without input, whose output and errors go to a file."""
-    return subprocess.Popen(args, stdin=subprocess.DEVNULL, stdout=stdout, stderr=subprocess.STDOUT, **options)
+    return subprocess.Popen(
+        args, stdin=subprocess.DEVNULL, stdout=stdout, stderr=subprocess.STDOUT, **options
+    )
 
 
 def execute(args: list[str], **options: Any) -> subprocess.CompletedProcess[str]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import compileall
 import subprocess
 import tarfile
 from io import BytesIO
@@ -22,4 +23,6 @@ def unpack(directory: Path, level: int = 1) -> Path | None:
         return None
     with tarfile.open(fileobj=BytesIO(packed.stdout)) as archive:
         archive.extractall(directory, filter="data")
+    # otherwise all agents of a cluster compile the same modules at the same time
+    compileall.compile_dir(directory, quiet=1)
     return directory

@@ -11,8 +11,11 @@ import pytest
 from contrib.cluster.local import LocalCluster
 from tests.released.make import archive_of
 from tests.released.sources import COMMITS
+from tests.support.forkserver import fork_server
 from tests.support.harness import wait_for
 from tests.support.loopback import logs
+
+__all__ = ["fork_server"]
 
 pytestmark = [pytest.mark.slow]
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 #: a driver that starts processes; `TROUBLE` is what it does in `start`.
 _DRIVER = """
-import asyncio, ctypes, os, sys
+import asyncio, ctypes, os, sys, time
 import msgspec
 from encamp import Command, Fingerprint, ProcessDriver, hookimpl
 
@@ -39,7 +39,7 @@ def {hook}():
 IN_START = {
     "raising": "raise ValueError('the sky is green')",
     "hanging": "await asyncio.Event().wait()",
-    "holding": "while True: pass",
+    "holding": "while True: time.sleep(0.05)",
     "exiting": "os._exit(7)",
     "crashing": "ctypes.string_at(0)",
     "flooding": "[print('noise', n, file=sys.stderr) for n in range(50_000)]",
@@ -54,7 +54,7 @@ AT_LOAD = {
         _DRIVER.format(name="misfit", trouble="pass", hook="encamp_drivers").replace("self, task", "self"),
         "it is called as `start(self, task)`",
     ),
-    "stuck": ("while True: pass", "did not answer"),
+    "stuck": ("import time\nwhile True: time.sleep(0.05)", "did not answer"),
     "strange": (
         _DRIVER.format(name="strange", trouble="pass", hook="encamp_drivers").replace('": "1"}', '": 5}'),
         "fingerprint",

@@ -23,8 +23,9 @@ pytestmark = [
     pytest.mark.slow,
     pytest.mark.root,
     pytest.mark.skipif(os.geteuid() != 0, reason="namespaces and disks need root"),
-    pytest.mark.xdist_group("hosts"),
 ]
+# the stories mostly wait, so they run in groups side by side, each group on one cluster
+ELECTIONS, PARTITIONS, NODES = (pytest.mark.xdist_group(f"hosts-{number}") for number in range(3))
 
 
 @pytest.fixture(scope="module")
@@ -61,6 +62,7 @@ def damage(site: Hosts, leader: str, way: str) -> None:
             site.net.cut_one_way(other, site.address(leader))
 
 
+@ELECTIONS
 @pytest.mark.parametrize("way", ["both", "unheard", pytest.param("deaf", marks=pytest.mark.long)])
 def test_a_leader_that_is_cut_off_is_replaced_and_answers_nothing_old(site: Hosts, way: str) -> None:
     leader = wait_for("a leader", site.leader)
@@ -84,6 +86,7 @@ def test_a_leader_that_is_cut_off_is_replaced_and_answers_nothing_old(site: Host
     all_there(site, submitter.acknowledged)
 
 
+@PARTITIONS
 @pytest.mark.parametrize("lost_is_leader", [False, True], ids=["one link", "the leader alone"])
 def test_servers_lose_each_other_and_no_node_goes_down(site: Hosts, lost_is_leader: bool) -> None:
     """Nodes leave the server that has lost the others, before they count as silent; no task runs twice."""
@@ -126,6 +129,7 @@ def test_servers_lose_each_other_and_no_node_goes_down(site: Hosts, lost_is_lead
     site.stop_jobs("calm")
 
 
+@NODES
 def test_a_write_whose_answer_is_lost_does_not_undo_a_later_one(site: Hosts) -> None:
     leader = wait_for("a leader", site.leader)
     asked = site.followers()[0]
@@ -152,6 +156,7 @@ def test_a_write_whose_answer_is_lost_does_not_undo_a_later_one(site: Hosts) -> 
     site.stop_jobs("late")
 
 
+@ELECTIONS
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGSTOP], ids=lambda number: number.name)
 def test_a_leader_that_dies_or_freezes_is_replaced(site: Hosts, number: signal.Signals) -> None:
     leader = wait_for("a leader", site.leader)
@@ -166,6 +171,7 @@ def test_a_leader_that_dies_or_freezes_is_replaced(site: Hosts, number: signal.S
     all_there(site, submitter.acknowledged)
 
 
+@NODES
 def test_one_server_left_refuses_writes_and_tells_what_it_knows(site: Hosts) -> None:
     left, *dead = site.followers() + [site.leader()]
     before = site.submit(left)
@@ -179,6 +185,7 @@ def test_one_server_left_refuses_writes_and_tells_what_it_knows(site: Hosts) -> 
     assert not answer.known_leader and answer.last_contact_ns > 0
 
 
+@ELECTIONS
 def test_what_is_written_over_a_lossy_link_is_there(site: Hosts) -> None:
     leader = wait_for("a leader", site.leader)
     term = site.log_of(leader)["term"]
@@ -192,6 +199,7 @@ def test_what_is_written_over_a_lossy_link_is_there(site: Hosts) -> None:
     all_there(site, written)
 
 
+@ELECTIONS
 def test_a_leader_on_a_narrow_link_goes_on_leading(site: Hosts) -> None:
     leader = wait_for("a leader", site.leader)
     term = site.log_of(leader)["term"]
@@ -204,6 +212,7 @@ def test_a_leader_on_a_narrow_link_goes_on_leading(site: Hosts) -> None:
     all_there(site, written)
 
 
+@ELECTIONS
 def test_a_leader_with_a_full_disk_hands_over_and_comes_back(site: Hosts) -> None:
     leader = wait_for("a leader", site.leader)
     other = site.followers()[0]
@@ -223,6 +232,7 @@ def test_a_leader_with_a_full_disk_hands_over_and_comes_back(site: Hosts) -> Non
     wait_for("the full one to follow", lambda: after in site.jobs(leader, stale=True), 40, site.told)
 
 
+@ELECTIONS
 def test_a_leader_whose_disk_fails_is_not_trusted_until_it_is_restarted(site: Hosts) -> None:
     leader = wait_for("a leader", site.leader)
     other = site.followers()[0]
@@ -262,6 +272,7 @@ disconnect {
 """
 
 
+@NODES
 def test_work_on_a_node_that_is_cut_off_goes_on_or_is_replaced_as_its_job_says(site: Hosts) -> None:
     site.run_job(service("stays", count=3, group=STAYS))
     site.run_job(service("moves", count=2, group="constraint {\n  distinct_hosts = true\n}"))
@@ -287,6 +298,7 @@ def test_work_on_a_node_that_is_cut_off_goes_on_or_is_replaced_as_its_job_says(s
     site.stop_jobs("stays", "moves")
 
 
+@NODES
 def test_nodes_whose_server_dies_move_to_another(site: Hosts) -> None:
     dead = site.server_of("node1")
     left = next(name for name in site.cluster.servers if name != dead)
@@ -309,6 +321,7 @@ def test_nodes_whose_server_dies_move_to_another(site: Hosts) -> None:
     print(f"{len(moving)} nodes moved to another server in {time.monotonic() - began:.1f} s")
 
 
+@NODES
 def test_nodes_get_a_new_kernel_one_after_the_other_and_enough_stays_up(site: Hosts) -> None:
     migrate = 'migrate {\n  max_parallel = 1\n  min_healthy_time = "100ms"\n}'
     site.run_job(service("always", count=3, group=migrate))
