@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import asynccontextmanager, suppress
+from unittest import mock
 
 from textual.worker import WorkerCancelled
 
@@ -72,7 +73,9 @@ class Hands:
 async def stage(size=(80, 24), **settings):
     """The UI on its stage, at work."""
     app = StageTui(**settings)
-    async with app.run_test(size=size, notifications=True) as pilot:
-        hands = Hands(app, pilot)
-        await hands.settle()
-        yield hands
+    # Textual's timers sleep on the loop, so they must read its clock too
+    with mock.patch("textual._time.get_time", asyncio.get_running_loop().time):
+        async with app.run_test(size=size, notifications=True) as pilot:
+            hands = Hands(app, pilot)
+            await hands.settle()
+            yield hands

@@ -19,6 +19,8 @@ from tests.support.serverkit import Kit, make_job
 from tests.support.tuikit import seen
 from tui.app import Tui
 
+pytestmark = pytest.mark.real_time
+
 
 @pytest.fixture
 async def kit(tmp_path):
