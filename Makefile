@@ -13,7 +13,7 @@ SOURCES := encamp.py daemon plugins gossip tui
 INSTALL := $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile
 PYTEST = $(BIN)/python -m pytest -q -n $(JOBS) --dist loadgroup -rsfE
 
-.PHONY: help demo cluster test test-system test-guest test-pythons long check sim soak bench pictures format clean
+.PHONY: help demo cluster test test-system test-interop test-guest test-pythons long check sim soak bench pictures format clean
 
 help:  ## what can be made
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /  make \1\t/'
@@ -49,6 +49,10 @@ test: $(VENV)/.test  ## units, simulations and a few stories with real agents; n
 test-system: $(VENV)/.dev  ## engines, namespaces, systemd, upgrades and planted bugs; as root it installs system packages
 	@contrib/dev/prepare-machine
 	@$(PYTEST) -m "not long" tests/system tests/released tests/meta
+
+test-interop: $(VENV)/.test  ## against other people's programs, which micromamba installs; SHORT=1: the selection for CI
+	@contrib/dev/interop-tools "$(CACHE)/interop"
+	@ENCAMP_TEST_CACHE="$(CACHE)" $(BIN)/python -m pytest -q -rsfE $(if $(SHORT),-m "not long") tests/interop
 
 test-guest: $(VENV)/.dev  ## the service on Debian 13 with cgroup v2, under QEMU; needs root on Debian
 	@contrib/dev/guest-tree "$(CACHE)/guest/tree"
