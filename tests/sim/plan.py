@@ -24,6 +24,8 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
     scenario: str = ""
 
 
+#: scenarios that `make test` runs with fewer users and operations, as the plan NAME_light.
+LIGHT = ("lost_quorum", "rolling_restart", "clock_jumps", "late_copies", "data_on_the_move")
 #: a whole cluster is at least 120 virtual seconds, 3 servers, 5 nodes, 20 faults and 200 operations.
 PLANS = {
     "cluster": Plan(),
@@ -31,6 +33,7 @@ PLANS = {
     "short": Plan(virtual_s=40.0, faults=8, operations=60),
     "tight": Plan(node_size=4000),
     **{name: Plan(scenario=name, faults=3) for name in SCENARIOS},
+    **{f"{name}_light": Plan(scenario=name, faults=3, operations=60, users=2) for name in LIGHT},
     "catalog": Plan(scenario="catalog", faults=0, operations=0),
     "mass_loss": Plan(scenario="mass_loss", nodes=12, faults=0, operations=60),
     "servers_part_often": Plan(scenario="servers_part_often", virtual_s=200.0, faults=0, operations=10),

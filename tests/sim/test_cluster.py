@@ -9,14 +9,15 @@ import sys
 import pytest
 
 from tests import ROOT
-from tests.sim.plan import PLANS
+from tests.sim.plan import LIGHT, PLANS
 from tests.sim.run import run_seed
 from tests.sim.scenarios import SCENARIOS
+from tests.support.banks import bank
 
 pytestmark = pytest.mark.timeout(600)
 
 #: seeds of whole clusters; among them those that found something once.
-BANK = (0, 2, 3, 12, 16)
+BANK = bank([3], [0, 2, 12, 16])
 
 
 def check(seed, plan="cluster"):
@@ -32,19 +33,14 @@ def test_a_cluster_keeps_its_promises(seed):
     assert report.virtual_s >= 120 and report.faults == 20 and report.operations == 200
 
 
-@pytest.mark.parametrize(
-    "name",
-    [
-        "lost_quorum",
-        "rolling_restart",
-        "clock_jumps",
-        "late_copies",
-        "mass_loss",
-        "data_on_the_move",
-        "catalog",
-    ],
-)
+@pytest.mark.parametrize("name", [*(f"{name}_light" for name in LIGHT), "mass_loss", "catalog"])
 def test_a_cluster_survives(name):
+    check(0, name)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("name", LIGHT)
+def test_a_cluster_survives_under_full_load(name):
     check(0, name)
 
 

@@ -13,6 +13,7 @@ from gossip.config import LAN, PRESETS
 from gossip.memory.world import World
 from gossip.model import Status
 from tests import ROOT
+from tests.support.banks import bank
 from tests.support.gossip.checkers import Watcher
 from tests.support.gossip.cluster import address_of, all_see, config_of, joined, warm
 from tests.support.gossip.measure import (
@@ -27,28 +28,29 @@ from tests.support.gossip.measure import (
 from tests.support.gossip.schedule import story
 
 
-@pytest.mark.parametrize("block", range(4))
+@pytest.mark.parametrize("block", bank([0], range(1, 4)))
 def test_three_members_keep_the_invariants(block: int) -> None:
     for seed in range(block * 25, block * 25 + 25):
         story(seed, 3)
 
 
-@pytest.mark.parametrize("block", range(4))
+@pytest.mark.parametrize("block", bank([0], range(1, 4)))
 def test_ten_members_keep_the_invariants(block: int) -> None:
     for seed in range(block * 5, block * 5 + 5):
         story(seed, 10, keys=(b"k" * 32,) if seed % 2 else ())
 
 
-@pytest.mark.parametrize("seed", range(2))
+@pytest.mark.parametrize("seed", bank([0], [1]))
 def test_a_hundred_members_keep_the_invariants(seed: int) -> None:
     story(seed, 100, faults=8)
 
 
 @pytest.mark.timeout(400)
-def test_a_thousand_members_hear_of_news_and_of_a_death() -> None:
+@pytest.mark.parametrize("size", bank([200], [1000]))
+def test_many_members_hear_of_news_and_of_a_death(size: int) -> None:
     world = World(1)
     watcher = Watcher(world)
-    hosts = warm(world, 1000)
+    hosts = warm(world, size)
     watcher.adopt()
     world.run(0.5)
     source, victim = hosts[3], hosts[7]
@@ -135,7 +137,10 @@ def test_no_false_death_with_a_starved_member_and_loss(seed: int, hours: float) 
 
 @pytest.mark.parametrize(
     ("preset", "size", "count"),
-    [("lan", 3, 300), ("lan", 5, 200), ("lan", 10, 120), ("lan", 25, 30), ("wan", 3, 200), ("wan", 10, 120)],
+    bank(
+        [("lan", 3, 300), ("lan", 5, 200), ("wan", 3, 200)],
+        [("lan", 10, 120), ("lan", 25, 30), ("wan", 10, 120)],
+    ),
 )
 def test_times_are_within_the_reference(preset: str, size: int, count: int) -> None:
     """Within the reference's figures, or, where its few trials fell short of what can be, within the best possible.

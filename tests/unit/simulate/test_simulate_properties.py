@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 from daemon.simulate.report import NodeUse
 from daemon.simulate.simulate import simulate
 from tests import ROOT
+from tests.support.banks import examples
 from tests.support.simkit import kinds_in, make_job, make_world
 
 
@@ -42,7 +43,7 @@ def sound(usage: tuple[NodeUse, ...]) -> None:
         assert node.disk_used_mb <= node.disk_mb
 
 
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=examples(20, 60), deadline=None)
 @given(fleets(), jobs, st.integers(0, 5))
 def test_never_over_committed_and_nothing_is_forgotten(
     fleet: str, asked: list[tuple[int, int, int, str, int]], seed: int

@@ -21,6 +21,7 @@ from daemon.state.allocs.newest import index_of_key
 from daemon.state.commands import Envelope
 from daemon.state.state import State
 from tests import ROOT
+from tests.support.banks import examples
 from tests.support.state.random_commands import JOBS, Commands
 from tests.support.state.slow_twin import SlowTwin
 
@@ -120,7 +121,7 @@ def picture(state: State) -> list[bytes]:
     return list(state.snapshot().pieces())
 
 
-@settings(max_examples=80, deadline=None)
+@settings(max_examples=examples(25, 80), deadline=None)
 @given(seed=st.integers(0, 2**32), steps=st.integers(1, 60))
 @example(seed=80529, steps=46)  # several deployments of one job from one entry: whichever is under way counts
 def test_against_a_slow_twin(seed, steps):

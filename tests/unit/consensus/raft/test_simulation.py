@@ -9,10 +9,11 @@ import sys
 import pytest
 
 from tests import ROOT
+from tests.support.banks import bank
 from tests.support.raft.story import story
 
 
-@pytest.mark.parametrize("block", range(4))
+@pytest.mark.parametrize("block", bank([0], range(1, 4)))
 def test_seeds_keep_the_properties(block):
     commits = reads = 0
     for seed in range(block * 50, block * 50 + 50):
