@@ -44,7 +44,7 @@ cluster: $(VENV)/.base  ## three servers and two nodes on this machine, to play 
 	@$(BIN)/python contrib/cluster/cluster.py -regions $(or $(REGIONS),1)
 
 test: $(VENV)/.test  ## units, simulations and a few stories with real agents; needs no root, takes under 5 minutes
-	@$(PYTEST) -m "not long" $(wildcard tests/stories) tests/sim tests/unit
+	@$(PYTEST) -m "not long" tests/stories tests/sim tests/unit
 
 test-system: $(VENV)/.dev  ## engines, namespaces, systemd, upgrades and planted bugs; as root it installs system packages
 	@contrib/dev/prepare-machine

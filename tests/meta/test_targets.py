@@ -16,13 +16,11 @@ def test_every_test_file_is_in_a_folder_with_a_target():
     assert folders <= set(TARGETS)
 
 
-@pytest.mark.parametrize("target", ["check", "test", "test-system"])
+@pytest.mark.parametrize("target", sorted(set(TARGETS.values())))
 def test_a_target_runs_its_folders_and_ci_calls_it(target):
     recipe = subprocess.run(
         ["make", "--dry-run", target], cwd=ROOT, capture_output=True, text=True, check=True
     )
     named = re.findall(r"(?<= )tests/(\w+)(?=\s)", recipe.stdout)
-    assert sorted(named) == sorted(
-        folder for folder in TARGETS if TARGETS[folder] == target and (ROOT / "tests" / folder).is_dir()
-    )
-    assert f"make {target}" in (ROOT / ".ci/run").read_text().splitlines()
+    assert sorted(named) == sorted(folder for folder in TARGETS if TARGETS[folder] == target)
+    assert target in re.findall(r"^make (\S+)", (ROOT / ".ci/run").read_text(), re.MULTILINE)

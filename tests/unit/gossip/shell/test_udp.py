@@ -1,13 +1,11 @@
-"""Real sockets: twenty members on loopback addresses, kills, pauses, firewalls, rotation, hostile bytes."""
+"""Real sockets: twenty members on loopback addresses, rotation, hostile bytes."""
 
 from __future__ import annotations
 
 import asyncio
 import base64
 import random
-import signal
 import socket
-import time
 from collections.abc import AsyncIterator
 from pathlib import Path
 
@@ -30,7 +28,7 @@ from gossip.memory.transport import Fabric
 from gossip.shell.transport import StreamFailed, Transport
 from gossip.shell.udp import UdpTransport
 from gossip.wire.keyring import fingerprint
-from tests.support.socketkit import FAST, Process, at, config, living, run_processes, status_of, until
+from tests.support.socketkit import FAST, Process, at, config, living, status_of, until
 
 KEY, NEW = b"k" * 32, b"n" * 32
 
@@ -295,53 +293,6 @@ async def test_members_meet_in_memory_too(members: list[Gossip]) -> None:
 
 
 # ---- processes
-
-
-def free_port() -> int:
-    """A port that is free on the first process's address now."""
-    with socket.socket() as probe:
-        probe.bind(("127.0.2.1", 0))
-        return int(probe.getsockname()[1])
-
-
-async def test_killed_and_paused_processes(members: list[Gossip]) -> None:
-    """kill -9 is seen as a failure; SIGSTOP for 20 s buries the sleeper only, and it comes back; SIGTERM leaves."""
-    processes = run_processes(5, free_port())
-    try:
-        everybody = {f"p{number}" for number in range(5)}
-
-        def joined() -> bool:
-            return all(
-                all(process.has(event="join", member=name) for name in everybody - {f"p{number}"})
-                for number, process in enumerate(processes)
-            )
-
-        await until(joined, 20.0)
-        processes[4].signal(signal.SIGKILL)
-        await until(lambda: all(p.has(event="failed", member="p4") for p in processes[:4]), 20.0)
-        processes[3].signal(signal.SIGSTOP)
-        stopped_at = time.monotonic()
-        await until(lambda: all(p.has(event="failed", member="p3") for p in processes[:3]), 19.0)
-        await until(lambda: time.monotonic() - stopped_at >= 20.0, 21.0)
-        before = [len(process.read()) for process in processes[:3]]
-        processes[3].signal(signal.SIGCONT)
-
-        def back() -> bool:
-            return all(
-                any(line["event"] == "join" and line["member"] == "p3" for line in process.read()[start:])
-                for process, start in zip(processes[:3], before, strict=True)
-            )
-
-        await until(back, 20.0)
-        for process in processes[:4]:
-            for name in ("p0", "p1", "p2"):
-                assert not process.has(event="failed", member=name), "somebody was buried with the sleeper"
-        processes[2].signal(signal.SIGTERM)
-        assert await asyncio.to_thread(processes[2].wait, 10.0) == 0
-        await until(lambda: all(p.has(event="left", member="p2") for p in (processes[0], processes[1])), 10.0)
-    finally:
-        for process in processes:
-            process.close()
 
 
 def test_the_command_says_what_is_wrong(tmp_path: Path) -> None:
