@@ -17,8 +17,6 @@ from tests.support.loopback import logs
 
 __all__ = ["fork_server"]
 
-pytestmark = [pytest.mark.slow]
-
 
 @pytest.fixture(params=COMMITS)
 def level(request: pytest.FixtureRequest) -> int:

@@ -16,8 +16,6 @@ from tests.support.harness import Agent, wait_for, with_word
 from tests.support.jobs import service
 from tests.support.webkit import Web, git_server, repository, serving
 
-pytestmark = [pytest.mark.slow]
-
 JOB = """
 job "shop" {
   group "web" {

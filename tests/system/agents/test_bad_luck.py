@@ -19,7 +19,7 @@ from tests.support.harness import wait_for
 from tests.support.hosts import Hosts, Place, hosts
 from tests.support.jobs import service
 
-pytestmark = [pytest.mark.root, pytest.mark.slow, pytest.mark.long, pytest.mark.xdist_group("bad luck")]
+pytestmark = [pytest.mark.root, pytest.mark.long, pytest.mark.xdist_group("bad luck")]
 
 NODES = 12
 PAUSE_S = 20

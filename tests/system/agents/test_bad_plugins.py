@@ -17,7 +17,7 @@ from tests.support.harness import wait_for
 from tests.support.loopback import logs
 from tests.support.third_party_plugins import troubles
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.timeout(400)]
 
 JOB = """
 job "{name}" {{

@@ -5,11 +5,8 @@ from __future__ import annotations
 import re
 from typing import Any
 
-import pytest
-
 from tests.support.harness import ROOT, Agent, wait_for
 
-pytestmark = [pytest.mark.slow]
 JOBS = ROOT / "contrib" / "jobs"
 
 

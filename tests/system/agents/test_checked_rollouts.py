@@ -15,8 +15,6 @@ import pytest
 from tests.support.harness import LIMIT_S, Agent, wait_for
 from tests.support.meanwhile import Meanwhile
 
-pytestmark = [pytest.mark.slow]
-
 #: serves its status and its version; a file named `sick` in its directory makes it fail.
 PROGRAM = """
 import http.server, os, signal, sys, threading

@@ -137,7 +137,6 @@ def yield_for(seconds: float) -> None:
         signal.sigtimedwait([], min(0.1, max(0.0, until - time.monotonic())))
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(1200)
 @pytest.mark.parametrize("seconds", [30, pytest.param(600, marks=pytest.mark.long)])
 def test_whoever_is_killed_every_job_ends_as_it_was_acknowledged(cluster: LocalCluster, seconds: int) -> None:

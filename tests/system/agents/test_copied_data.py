@@ -4,14 +4,10 @@ from __future__ import annotations
 
 import shutil
 
-import pytest
-
 from tests.support.agent_fixtures import AgentFactory
 from tests.support.harness import Agent, wait_for, with_word
 from tests.support.jobs import service
 from tests.system.agents.test_drain_nodes import joined, own_id
-
-pytestmark = pytest.mark.slow
 
 
 def state_of(agent: Agent) -> tuple[str, int]:

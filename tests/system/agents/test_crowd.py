@@ -19,7 +19,6 @@ from tests.support.hosts import DESK, Hosts, hosts
 from tests.support.meanwhile import Meanwhile
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.root,
     pytest.mark.skipif(os.geteuid() != 0, reason="namespaces and disks need root"),
     pytest.mark.timeout(900),

@@ -14,8 +14,6 @@ from tests.support.harness import wait_for
 from tests.support.jobs import service
 from tests.support.loopback import logs
 
-pytestmark = [pytest.mark.slow]
-
 
 @pytest.fixture
 def cluster(tmp_path):

@@ -11,8 +11,6 @@ from tests.support.agent_fixtures import AgentFactory
 from tests.support.harness import Agent, wait_for
 from tests.support.jobs import service
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture
 def gadget(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:

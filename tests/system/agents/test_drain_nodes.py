@@ -4,12 +4,8 @@ from __future__ import annotations
 
 import re
 
-import pytest
-
 from tests.support.agent_fixtures import AgentFactory
 from tests.support.harness import ROOT, Agent, wait_for
-
-pytestmark = pytest.mark.slow
 
 CLIENT = """
 client {

@@ -16,7 +16,6 @@ from tests.support.harness import Agent, wait_for
 from tests.support.jobs import service
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.runc,
     pytest.mark.root,
     pytest.mark.skipif(os.geteuid() != 0 or shutil.which("runc") is None, reason="needs root and runc"),

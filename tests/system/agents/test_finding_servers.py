@@ -7,13 +7,9 @@ import sqlite3
 from contextlib import closing
 from pathlib import Path
 
-import pytest
-
 from contrib.cluster.local import LocalCluster
 from tests.support.harness import wait_for
 from tests.support.loopback import logs
-
-pytestmark = [pytest.mark.slow]
 
 
 def test_the_servers_that_are_left_are_found(tmp_path: Path) -> None:

@@ -15,8 +15,6 @@ from tests.support.agent_fixtures import AgentFactory
 from tests.support.harness import Agent, wait_for
 from tests.support.jobs import service
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.mark.usefixtures("real_executable")
 def test_sigint_ends_an_agent_cleanly_too(make_agent: AgentFactory) -> None:

@@ -14,7 +14,6 @@ from tests.support.harness import Agent, wait_for
 from tests.support.jobs import service
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.root,
     pytest.mark.skipif(os.geteuid() != 0, reason="mounting a small disk needs root"),
 ]

@@ -14,7 +14,7 @@ from tests.support.harness import wait_for
 from tests.support.loopback import logs
 from tests.support.machines import Network, network
 
-pytestmark = [pytest.mark.root, pytest.mark.slow, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.root, pytest.mark.timeout(400)]
 
 
 class Place:

@@ -20,7 +20,6 @@ from tests.support.hosts import Fewest, Hosts, Submitter, hosts, small_job
 from tests.support.jobs import service
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.root,
     pytest.mark.skipif(os.geteuid() != 0, reason="namespaces and disks need root"),
 ]

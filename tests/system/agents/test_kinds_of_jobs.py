@@ -4,12 +4,8 @@ from __future__ import annotations
 
 import re
 
-import pytest
-
 from tests.support.harness import Agent, wait_for
 from tests.support.jobs import service
-
-pytestmark = pytest.mark.slow
 
 
 def test_a_batch_job_completes_with_its_exit_code_and_is_not_rerun(dev_agent: Agent) -> None:

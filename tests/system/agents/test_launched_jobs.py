@@ -6,11 +6,7 @@ import time
 from pathlib import Path
 from typing import Any
 
-import pytest
-
 from tests.support.harness import ROOT, Agent, wait_for
-
-pytestmark = pytest.mark.slow
 
 AWAY_S = 7.0
 

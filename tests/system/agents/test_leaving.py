@@ -14,8 +14,6 @@ from contrib.cluster.local import LocalCluster
 from tests.support.harness import wait_for
 from tests.support.jobs import service
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[LocalCluster]:

@@ -11,7 +11,7 @@ from tests.support.harness import wait_for
 from tests.support.loopback import logs
 from tests.support.machines import network
 
-pytestmark = [pytest.mark.root, pytest.mark.slow]
+pytestmark = [pytest.mark.root]
 
 
 def test_a_server_with_another_address_finds_its_cluster_again(tmp_path: Path) -> None:

@@ -2,12 +2,8 @@
 
 from __future__ import annotations
 
-import pytest
-
 from tests.support.harness import Agent, wait_for
 from tests.support.jobs import service
-
-pytestmark = pytest.mark.slow
 
 
 def test_a_system_job_takes_the_room_of_a_service(dev_agent: Agent) -> None:

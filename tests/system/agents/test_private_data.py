@@ -5,12 +5,8 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
-import pytest
-
 from tests.support.agent_fixtures import BOTH_ROLES, WITH_RAW_EXEC, AgentFactory
 from tests.support.jobs import service
-
-pytestmark = pytest.mark.slow
 
 
 def readable(path: Path, *, entered: bool = True) -> list[str]:

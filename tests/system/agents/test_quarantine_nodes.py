@@ -5,13 +5,9 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-import pytest
-
 from tests.support.agent_fixtures import AgentFactory
 from tests.support.harness import ROOT, Agent, wait_for
 from tests.support.jobs import service
-
-pytestmark = pytest.mark.slow
 
 CLIENT = """
 client {

@@ -15,7 +15,7 @@ from tests.support.images import REDIS
 
 __all__ = ["docker_engine"]
 
-pytestmark = [pytest.mark.slow, pytest.mark.docker]
+pytestmark = [pytest.mark.docker]
 
 JOB = (ROOT / "contrib/demo/redis.nomad.hcl").read_text().replace("redis:3.2", REDIS)
 

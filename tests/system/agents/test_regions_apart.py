@@ -16,7 +16,7 @@ from tests.support.harness import wait_for
 from tests.support.loopback import logs
 from tests.support.machines import Network, network
 
-pytestmark = [pytest.mark.root, pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.root, pytest.mark.timeout(600)]
 
 JOB = """
 job "{name}" {{

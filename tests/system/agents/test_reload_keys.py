@@ -14,8 +14,6 @@ from daemon.cli.commands.keygen import CLUSTER, OPERATOR, key_files
 from daemon.rpc.keys import write_private
 from tests.support.harness import wait_for
 
-pytestmark = pytest.mark.slow
-
 
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[LocalCluster]:

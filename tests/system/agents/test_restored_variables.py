@@ -11,8 +11,6 @@ import pytest
 from contrib.cluster.local import ENCAMP
 from tests.support.agent_fixtures import AgentFactory
 
-pytestmark = pytest.mark.slow
-
 SERVER = f"""
 key_file  = "%s"
 bind_addr = "127.0.{os.getpid() % 200 + 20}.9"

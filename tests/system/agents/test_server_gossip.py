@@ -13,8 +13,6 @@ from contrib.cluster.local import LocalCluster
 from daemon.cli.commands.keygen import CLUSTER, key_files
 from tests.support.harness import wait_for
 
-pytestmark = pytest.mark.slow
-
 #: seconds for what takes one search of the pool, or the detection of a death.
 LONG_S = 60
 

@@ -5,13 +5,9 @@ from __future__ import annotations
 import json
 import re
 
-import pytest
-
 from tests.support.agent_fixtures import WITH_RAW_EXEC, AgentFactory
 from tests.support.harness import wait_for
 from tests.support.jobs import service
-
-pytestmark = pytest.mark.slow
 
 
 def test_losing_a_rack_is_simulated_on_the_live_cluster(make_agent: AgentFactory) -> None:

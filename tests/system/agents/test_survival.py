@@ -7,14 +7,11 @@ import signal
 from pathlib import Path
 
 import psutil
-import pytest
 
 from plugins.supervisor import launch
 from tests.support.agent_fixtures import BOTH_ROLES, WITH_RAW_EXEC, AgentFactory
 from tests.support.harness import Agent, wait_for, with_word
 from tests.support.jobs import pid_of, service, with_pid
-
-pytestmark = pytest.mark.slow
 
 #: writes a line every 20 ms, numbered, for as long as it lives.
 COUNTER = "i=0; while true; do i=$((i+1)); echo line $i; sleep 0.02; done"

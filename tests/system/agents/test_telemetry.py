@@ -16,8 +16,6 @@ import pytest
 from daemon.agent.metrics.names import METRICS
 from tests.support.harness import Agent, wait_for
 
-pytestmark = pytest.mark.slow
-
 SECRET = "hunter2hunter2"
 JOB = f"""
 job "teller" {{

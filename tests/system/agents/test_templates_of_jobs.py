@@ -16,8 +16,6 @@ from daemon.rpc.sync_client import Connection
 from daemon.server.views.tables import TABLES
 from tests.support.harness import Agent, wait_for
 
-pytestmark = [pytest.mark.slow]
-
 JOB = """
 job "app" {
   group "web" {

@@ -15,8 +15,6 @@ from contrib.cluster.local import LocalCluster
 from tests.support.harness import wait_for
 from tests.support.loopback import logs
 
-pytestmark = [pytest.mark.slow]
-
 SHOP = """
 job "shop" {
   group "g" {

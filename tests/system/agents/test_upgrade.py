@@ -36,7 +36,7 @@ NEWER: dict[str, tuple[dict[str, str], str]] = {
     "serving": ({"group": 'service {\n name = "found"\n port = "8080"\n}'}, "services"),
 }
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.timeout(400)]
 
 
 class Upgrade:

@@ -15,7 +15,7 @@ from tests.support.agent_fixtures import BOTH_ROLES, WITH_RAW_EXEC
 from tests.support.harness import Agent, wait_for
 from tests.support.jobs import service
 
-pytestmark = [pytest.mark.slow, pytest.mark.root, pytest.mark.runc]
+pytestmark = [pytest.mark.root, pytest.mark.runc]
 
 #: nobody but the task's user can write these files.
 SCRIPT = (

@@ -15,7 +15,7 @@ import pytest
 from tests.support.harness import ROOT, wait_for
 from tests.support.jobs import service
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.timeout(400)]
 
 
 def test_the_wheel_runs_jobs_and_plugins(tmp_path: Path) -> None:

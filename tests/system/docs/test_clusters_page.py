@@ -136,7 +136,6 @@ def test_the_configurations_of_the_page_are_read(tmp_path: Path) -> None:
     assert node.client.enabled and not node.server.enabled and len(node.client.servers) == 3
 
 
-@pytest.mark.slow
 @pytest.mark.timeout(600)
 def test_the_page_is_true(reader: Reader) -> None:
     cluster = reader.cluster

@@ -18,8 +18,6 @@ from plugins.fingerprint.base import ProbeContext
 from plugins.manager import PluginManager
 from tests.support.harness import ROOT, Agent
 
-pytestmark = pytest.mark.slow
-
 PAGE = (ROOT / "docs/drivers.md").read_text()
 #: the drivers that start processes and none, the tests of the second, the fingerprinter and the device plugin.
 NICE, SLEEPER, SLEEPER_TESTS, RACK, SERIAL = re.findall(r"```python\n(.*?)```", PAGE, re.DOTALL)

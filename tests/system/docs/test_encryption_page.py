@@ -76,7 +76,6 @@ def reached(desk: Desk) -> bool:
     return "Host Resource Utilization" in done.stdout
 
 
-@pytest.mark.slow
 @pytest.mark.root
 def test_the_page_from_top_to_bottom(places: tuple[Agent, Agent, Desk]) -> None:
     server, node, desk = places
@@ -128,7 +127,6 @@ def test_the_page_from_top_to_bottom(places: tuple[Agent, Agent, Desk]) -> None:
         assert not [secret for secret in secrets if secret in agent.log.read_text()]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "setting"), [("server", "bind_addr"), ("node", "the server 10.0.0.5:4647 is another machine")]
 )

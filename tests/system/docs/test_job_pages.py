@@ -89,7 +89,6 @@ def _why(agent: Agent, job_id: str, words: str) -> str:
     return said if words in said else ""
 
 
-@pytest.mark.slow
 @pytest.mark.root
 @pytest.mark.runc
 @needs_networks

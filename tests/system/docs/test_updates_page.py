@@ -56,7 +56,6 @@ def test_the_job_files_are_read_without_a_word(job: str) -> None:
     assert result.job is not None and not result.diagnostics
 
 
-@pytest.mark.slow
 def test_a_rolling_update_goes_back_by_its_tag(agent: Agent) -> None:
     for release in (1, 2):
         agent.run("job", "run", written(agent, "web", release), limit_s=90)
@@ -69,7 +68,6 @@ def test_a_rolling_update_goes_back_by_its_tag(agent: Agent) -> None:
     assert "Latest Deployment" in agent.run(*typed("job", "status")).stdout
 
 
-@pytest.mark.slow
 def test_blue_and_green_run_beside_each_other_until_promoted_or_failed(agent: Agent) -> None:
     for release in (1, 2):
         agent.run("job", "run", written(agent, "shop", release), limit_s=90)

@@ -99,7 +99,6 @@ def shell(script: str, **facts):
 
 
 @pytest.mark.runc
-@pytest.mark.slow
 async def test_one_job_reads_nothing_of_another_even_with_all_processes_in_sight(data_dir):
     from plugins.exec_driver.driver import ExecDriver
 
@@ -155,7 +154,6 @@ async def test_one_job_reads_nothing_of_another_even_with_all_processes_in_sight
 
 
 @pytest.mark.runc
-@pytest.mark.slow
 async def test_jobs_that_share_a_volume_or_name_a_user_run_as_before(data_dir):
     from plugins.exec_driver.driver import ExecDriver
 
@@ -180,7 +178,6 @@ async def test_jobs_that_share_a_volume_or_name_a_user_run_as_before(data_dir):
 
 
 @pytest.mark.runc
-@pytest.mark.slow
 async def test_a_sticky_replacement_writes_what_its_predecessor_wrote(data_dir):
     from plugins.exec_driver.driver import ExecDriver
 

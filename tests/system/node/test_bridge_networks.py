@@ -283,7 +283,6 @@ async def test_an_exec_task_has_the_name_servers_and_the_hostname_of_its_group(d
 
 @pytest.mark.docker
 @pytest.mark.runc
-@pytest.mark.slow
 async def test_tasks_of_raw_exec_exec_and_docker_share_one_network_and_talk_over_localhost(
     data_dir, machine, docker_engine
 ):
@@ -311,7 +310,6 @@ async def test_tasks_of_raw_exec_exec_and_docker_share_one_network_and_talk_over
 
 
 @pytest.mark.docker
-@pytest.mark.slow
 async def test_containers_of_a_group_have_one_address_and_hostname_and_extra_hosts_of_their_own(
     data_dir, docker_engine
 ):
@@ -334,7 +332,6 @@ async def test_containers_of_a_group_have_one_address_and_hostname_and_extra_hos
     client.close()
 
 
-@pytest.mark.slow
 @pytest.mark.skipif(not shutil.which("javac"), reason="needs a JDK (Debian: default-jdk-headless)")
 async def test_a_java_task_joins_the_network_too(data_dir, machine):
     source = """class Echo { public static void main(String[] args) throws Exception {
@@ -355,7 +352,6 @@ async def test_a_java_task_joins_the_network_too(data_dir, machine):
         await answers("java", HERE, 20001, at=machine)
 
 
-@pytest.mark.slow
 async def test_a_podman_task_joins_the_network_too(data_dir, machine, podman_engine):
     from plugins.podman_driver.driver import PodmanDriver
 
@@ -471,7 +467,6 @@ async def test_a_service_at_an_ipv6_address_that_does_not_exist_fails_with_advic
 
 @pytest.mark.docker
 @pytest.mark.runc
-@pytest.mark.slow
 async def test_mode_none_leaves_only_the_loopback_interface_and_dns_needs_no_bridge(data_dir, docker_engine):
     text = "grep -c : /proc/net/dev; grep nameserver /etc/resolv.conf; echo end; exec sleep 60"
     network = Network(mode="none", dns=DNSConfig(servers=("10.1.1.1",)))

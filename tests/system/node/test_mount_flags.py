@@ -19,7 +19,6 @@ __all__ = ["podman_engine"]
 
 pytestmark = [
     pytest.mark.root,
-    pytest.mark.slow,
     pytest.mark.skipif(os.geteuid() != 0, reason="only root mounts"),
 ]
 

@@ -213,7 +213,6 @@ def test_a_payload_takes_the_place_of_what_is_no_directory(data_dir, outside):
         remove(layout)
 
 
-@pytest.mark.slow
 async def test_a_task_that_plants_a_pipe_for_its_next_attempt_harms_itself_at_most(data_dir):
     script = 'cat "$NOMAD_TASK_DIR/in"; rm "$NOMAD_TASK_DIR/in"; mkfifo "$NOMAD_TASK_DIR/in"; exit 1'
     task = make_task(

@@ -10,7 +10,7 @@ from tests.support.nodekit import make_job
 from tests.support.templatekit import Sources, template
 from tests.system.node.test_bridge_networks import containers, isolated, node, script, wait_for_output
 
-pytestmark = [pytest.mark.root, pytest.mark.slow]
+pytestmark = [pytest.mark.root]
 
 READS = "cd /secrets; stat -c %a nomad_token file; cat nomad_token file; echo end; exec sleep 60"
 

@@ -37,8 +37,6 @@ from tests.support.nodekit import (
     until,
 )
 
-pytestmark = pytest.mark.slow  # real processes
-
 
 def shell(script: str, name: str = "web", **facts):
     return make_task(name, driver="raw_exec", config={"command": "/bin/sh", "args": ["-c", script]}, **facts)

@@ -21,7 +21,7 @@ from plugins.kit import Bench, DriverContract, ScriptedIO, eventually
 from plugins.supervisor.users import find_account
 from tests.support.supervisorkit import is_dead, reconnected
 
-pytestmark = [pytest.mark.root, pytest.mark.runc, pytest.mark.slow]
+pytestmark = [pytest.mark.root, pytest.mark.runc]
 
 
 class Exec(DriverContract):

@@ -70,7 +70,6 @@ class Java(DriverContract):
 
 @pytest.mark.root
 @pytest.mark.runc
-@pytest.mark.slow
 class TestJavaContract(Java):
     @pytest.fixture(autouse=True)
     def _classes(self, classes: Path) -> None:

@@ -13,7 +13,6 @@ from tests.system.service.page import block, single_server
 SOURCE = "/srv/encamp"
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.root,
     pytest.mark.skipif(bool(why_not()), reason=why_not()),
     pytest.mark.timeout(400),

@@ -12,7 +12,6 @@ from tests.support.harness import wait_for
 from tests.system.service.booted import Booted, booted, why_not
 
 pytestmark = [
-    pytest.mark.slow,
     pytest.mark.root,
     pytest.mark.skipif(bool(why_not()), reason=why_not()),
     pytest.mark.xdist_group("systemd"),

@@ -15,7 +15,7 @@ from plugins.mounts import mounts_below
 from tests.support.dockerkit import Drivers, MakeTask, log_text
 from tests.system.plugins.docker_driver.test_features import END_S, output
 
-pytestmark = [pytest.mark.docker, pytest.mark.root, pytest.mark.slow]
+pytestmark = [pytest.mark.docker, pytest.mark.root]
 
 
 @pytest.fixture(autouse=True)

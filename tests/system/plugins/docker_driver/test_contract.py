@@ -11,7 +11,7 @@ from plugins.driver import Driver
 from plugins.kit import DriverContract, Scenario
 from tests.support.images import BUSYBOX
 
-pytestmark = [pytest.mark.docker, pytest.mark.slow]
+pytestmark = [pytest.mark.docker]
 
 
 def shell(script: str) -> Scenario:

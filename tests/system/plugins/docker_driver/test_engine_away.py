@@ -18,7 +18,7 @@ from tests.support.dockerkit import Drivers, MakeTask, log_text
 from tests.support.engine import Dockerd, api, end_private
 from tests.support.images import ensure_busybox
 
-pytestmark = [pytest.mark.docker, pytest.mark.root, pytest.mark.slow]
+pytestmark = [pytest.mark.docker, pytest.mark.root]
 END_S = 60.0
 
 

@@ -28,7 +28,7 @@ from plugins.driver import (
 from tests.support.dockerkit import Drivers, MakeTask, log_text
 from tests.support.images import BUSYBOX, REDIS
 
-pytestmark = [pytest.mark.docker, pytest.mark.slow]
+pytestmark = [pytest.mark.docker]
 END_S = 30.0
 
 

@@ -24,7 +24,7 @@ from plugins.driver import DriverError
 from tests.support.dockerkit import Drivers, MakeTask
 from tests.support.images import BUSYBOX
 
-pytestmark = [pytest.mark.docker, pytest.mark.slow]
+pytestmark = [pytest.mark.docker]
 END_S = 30.0
 USER, PASSWORD = "ada", "s3cret:with colon"
 AUTH = {"username": USER, "password": PASSWORD}

@@ -16,7 +16,7 @@ from plugins.driver import TaskConfig, TaskHandle
 from tests import ROOT
 from tests.support.dockerkit import Drivers, MakeTask, log_text
 
-pytestmark = [pytest.mark.docker, pytest.mark.slow]
+pytestmark = [pytest.mark.docker]
 END_S = 60.0
 
 

@@ -17,7 +17,7 @@ from plugins.driver import DriverError, Limits, TaskNotFound
 from tests.support.dockerkit import Drivers, MakeTask, log_text
 from tests.support.images import BUSYBOX
 
-pytestmark = [pytest.mark.docker, pytest.mark.slow]
+pytestmark = [pytest.mark.docker]
 END_S = 30.0
 
 

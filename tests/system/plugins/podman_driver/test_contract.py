@@ -11,7 +11,7 @@ from plugins.podman_driver.driver import PodmanDriver
 from tests.support.podman import Podman
 from tests.system.plugins.docker_driver import test_contract as docker
 
-pytestmark = [pytest.mark.root, pytest.mark.slow]
+pytestmark = [pytest.mark.root]
 
 
 class TestPodmanContract(docker.TestDockerContract):

@@ -19,7 +19,7 @@ from tests.support.images import BUSYBOX, BUSYBOX_LATEST
 from tests.support.podman import Podman
 from tests.system.plugins.docker_driver.test_images import AUTH, Registry
 
-pytestmark = [pytest.mark.root, pytest.mark.slow]
+pytestmark = [pytest.mark.root]
 Story = Callable[[Bench], Awaitable[None]]
 Play = Callable[..., None]
 

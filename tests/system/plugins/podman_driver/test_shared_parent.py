@@ -13,7 +13,7 @@ from tests.support.engine import docker_engine
 from tests.support.images import BUSYBOX
 
 __all__ = ["docker_engine"]
-pytestmark = [pytest.mark.root, pytest.mark.slow]
+pytestmark = [pytest.mark.root]
 
 
 @pytest.mark.parametrize("kind", [pytest.param(DockerDriver, marks=pytest.mark.docker), PodmanDriver])
