@@ -18,7 +18,7 @@ from pathlib import Path
 
 import msgspec
 
-from daemon.node.disk import gate, memory
+from daemon.node.disk import memory, permissions
 from daemon.node.disk.layout import SHARED, AllocLayout, kept_folders
 from daemon.node.network.programs import NetworkProblem
 from plugins import alloc_user, mounts
@@ -60,8 +60,8 @@ def prepare(layout: AllocLayout, tasks: tuple[TaskDirs, ...]) -> None:
     with Folder.at(layout.root.parent) as allocs, allocs.make(layout.root.name, 0o700) as root:
         on_host = [task for task in tasks if not task.isolated]
         # an open directory was created by an older agent, or opened by a task that needs it open
-        if not (gate.is_open(root) and on_host):
-            gate.admit(root, [_owner(task.user)[0] for task in on_host])
+        if not (permissions.is_open(root) and on_host):
+            permissions.admit(root, [_owner(task.user)[0] for task in on_host])
         if any(task.has_volumes for task in tasks):
             alloc_user.share(root)
         with root.make("alloc", 0o777) as shared:
@@ -119,7 +119,7 @@ def tear_down(layout: AllocLayout) -> None:
     memory.forget(layout)
     mounts.unmount_below(layout.root)
     with suppress(FileNotFoundError), Folder.at(layout.root) as root:
-        gate.admit(root, ())
+        permissions.admit(root, ())
 
 
 def remove(layout: AllocLayout) -> None:

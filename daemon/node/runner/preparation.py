@@ -11,11 +11,11 @@ from collections.abc import Callable
 
 from daemon.model.payload import unpack_payload
 from daemon.node.disk.layout import AllocLayout
-from daemon.node.disk.payload import write_payload
+from daemon.node.runner.delivered import Delivered
 from daemon.node.runner.hooks.artifacts import ArtifactHook
+from daemon.node.runner.hooks.payload import write_payload
 from daemon.node.runner.hooks.templates import TemplateHook
 from daemon.node.runner.taskconfig import NodeView, Placed, Rendered, environment_of
-from daemon.node.templates.delivered import Delivered
 from plugins.driver import Capabilities
 
 

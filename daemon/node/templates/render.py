@@ -23,7 +23,7 @@ from daemon.node.disk.layout import AllocLayout
 from daemon.node.services.loopback import substituted
 from daemon.node.templates.data import Data
 from daemon.node.templates.files import read_file
-from daemon.node.templates.own import OwnServices
+from daemon.node.templates.own_services import OwnServices
 from daemon.node.templates.watcher import Key, Reader, Watcher, secrets_in
 from daemon.template import envfile
 from daemon.template.faults import TemplateFault, Waits

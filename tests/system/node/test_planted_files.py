@@ -22,9 +22,9 @@ from daemon.node.artifacts import staging
 from daemon.node.disk import transfer
 from daemon.node.disk.contain import list_directory, open_file
 from daemon.node.disk.layout import AllocLayout
-from daemon.node.disk.payload import write_payload
 from daemon.node.disk.prepare import TaskDirs, move_sticky, prepare, remove, tear_down
 from daemon.node.disk.volumes import show
+from daemon.node.runner.hooks.payload import write_payload
 from daemon.node.serve.logs import LogReader
 from daemon.node.templates import files
 from plugins import mounts

@@ -22,15 +22,15 @@ from daemon.model.task_paths import CHROOT_DRIVERS
 from daemon.model.template import Template
 from daemon.node.disk.layout import AllocLayout
 from daemon.node.drivers.remote import RemoteDriver
+from daemon.node.runner import delivered, task_events
 from daemon.node.runner import inputs as i
-from daemon.node.runner import task_events
+from daemon.node.runner.delivered import Delivered
 from daemon.node.runner.deps import RunnerDeps
 from daemon.node.runner.hooks.change_notify import ChangeNotifier
 from daemon.node.runner.hooks.identity import IdentityHook
 from daemon.node.runner.taskconfig import Placed, Rendered, environment_of, task_user
 from daemon.node.services.loopback import substitutes
-from daemon.node.templates import delivered, files
-from daemon.node.templates.delivered import Delivered
+from daemon.node.templates import files
 from daemon.node.templates.machine import interfaces
 from daemon.node.templates.render import Renderer, Surroundings, TemplateTrouble
 from daemon.node.templates.watcher import Reader

@@ -14,10 +14,10 @@ from daemon.model.job import Task, TaskGroup, VolumeMount, VolumeRequest
 from daemon.model.node import HostVolume
 from daemon.node.disk.contain import list_directory, open_file, stat_path
 from daemon.node.disk.layout import AllocLayout
-from daemon.node.disk.payload import write_payload
 from daemon.node.disk.prepare import TaskDirs, explain, move_sticky, prepare, remove, tear_down
 from daemon.node.disk.volumes import show, volume_mounts
 from daemon.node.env.interpolate import Interpolator, NodeFacts
+from daemon.node.runner.hooks.payload import write_payload
 from plugins.driver import Capabilities, DriverError, Mount
 from tests.support.allocdirs import layout
 

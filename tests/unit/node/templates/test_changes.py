@@ -15,10 +15,10 @@ from daemon.model.template import Identity, Secret
 from daemon.node.disk import memory
 from daemon.node.disk.layout import AllocLayout
 from daemon.node.runner import last_lines
+from daemon.node.runner.delivered import black_out
 from daemon.node.runner.hooks import templates as hand
 from daemon.node.runner.hooks.identity import IdentityHook
 from daemon.node.templates import files
-from daemon.node.templates.delivered import black_out
 from daemon.node.templates.render import _missing
 from tests.support.nodekit import make_job, make_task, running, until
 from tests.support.templatekit import NEVER, VARIABLE, events, restarts, sources, started, template
