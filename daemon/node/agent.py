@@ -2,7 +2,7 @@
 
 Theory: `start` works in a fixed order: lock, identity, state, drivers, probes. Then it resumes every allocation in the
 local state, before it asks any server. So a node that starts without a connection runs what it ran last. After that the
-loops start: presence (register, heartbeat), watch (what to run), reports, collection, driver health, probes. `stop`
+loops start: registration and heartbeats, watch (what to run), reports, collection, driver health, probes. `stop`
 undoes all this in the opposite order. It leaves tasks running unless the caller tells it to end them.
 
 Not here: what becomes of each allocation (allocations.py), the list of servers (ServerPort), the parsing of the
@@ -88,7 +88,7 @@ class NodeAgent:
         self._machine = machine or Machine(config)
         self._store = self._machine.store
         self._servers = KnownServers(self._store, on_servers)
-        self._devices = DeviceManager(config, devices, self._machine, lambda: self._presence.changed())
+        self._devices = DeviceManager(config, devices, self._machine, lambda: self._heartbeat.changed())
         self._loops = Scope("node", on_failure=self._loop_failed)
         self._failure: asyncio.Future[None] | None = None
         self._stopped = False
@@ -150,11 +150,11 @@ class NodeAgent:
             await self.names.open(*self.config.dns, self._machine.networks, self._view().host_ip)
         await self._restore()
         for name, loop in (
-            ("presence", self._speak()),
+            ("heartbeat", self._run_heartbeat()),
             ("servers", self._servers.run()),
             ("reports", self._reporter.run()),
-            ("watch", self._follow()),
-            ("templates", self._sources.run()),
+            ("watch", self._run_watch()),
+            ("templates", self._watcher.run()),
             ("client stop", self._client_stop.run()),
             ("collection", self._collector.run()),
             ("driver health", self._drivers.run()),
@@ -169,13 +169,13 @@ class NodeAgent:
     def _make_parts(self) -> None:
         config, identity = self.config, self.identity
         self._reporter = Reporter(identity, self._server, self._machine.clock.now_ns)
-        self._presence = Heartbeat(
-            self._server, lambda: self.node, on_answer=self._answered, ready=self.ready
+        self._heartbeat = Heartbeat(
+            self._server, lambda: self.node, on_answer=self._on_heartbeat, ready=self.ready
         )
         self._client_stop = ClientStop(
-            self.runners.values, lambda: self._presence.silent_s, heard=self.ready, machine=self._machine
+            self.runners.values, lambda: self._heartbeat.silent_s, heard=self.ready, machine=self._machine
         )
-        self._probes = Fingerprints(config, self._probe_kinds, self._presence.changed)
+        self._probes = Fingerprints(config, self._probe_kinds, self._heartbeat.changed)
         self._migration = Migration(identity, self._server, self.runners, self._machine)
         self.names = Responder(Lookup(identity, self._server))
         self._collector = Collector(
@@ -194,7 +194,7 @@ class NodeAgent:
             config,
             self._driver_kinds,
             node_id=identity.node_id,
-            on_change=self._presence.changed,
+            on_change=self._heartbeat.changed,
             on_event=self._allocations.driver_event,
             is_known=self._allocations.holds,
             heard=self.ready,
@@ -207,10 +207,10 @@ class NodeAgent:
             known=self._allocations.known,
             arrived=self._allocations.arrived,
             vanished=self._allocations.vanished,
-            held=self._allocations.elsewhere.heard,
+            held=self._allocations.handover.update,
             volumes=self._volumes.heard,
         )
-        self._sources = Watcher(identity, self._server, lambda: self._watch.state_index)
+        self._watcher = Watcher(identity, self._server, lambda: self._watch.state_index)
         self._allocations.deps = RunnerDeps(
             store=self._store,
             drivers=self._drivers,
@@ -226,7 +226,7 @@ class NodeAgent:
             predecessors=self._allocations.predecessors,
             max_kill_timeout_ns=int(config.max_kill_timeout_s * 1e9),
             prober=self._machine.prober,
-            sources=self._sources,
+            watcher=self._watcher,
             fetcher=Fetcher(config),
             rebooted=self._machine.rebooted,
             now_ns=self._machine.clock.now_ns,
@@ -247,23 +247,23 @@ class NodeAgent:
 
     # callbacks of the parts
 
-    async def _speak(self) -> None:
+    async def _run_heartbeat(self) -> None:
         """Register and send heartbeats. If another agent turns out to have this node's identity, end all tasks here:
         the work belongs to that agent."""
         try:
-            await self._presence.run()
-        except DuplicateAgent as twin:
+            await self._heartbeat.run()
+        except DuplicateAgent as error:
             why = (
-                f"{twin}: {self.config.data_dir} is a copy of its data_dir. Move it away and start this agent again; "
+                f"{error}: {self.config.data_dir} is a copy of its data_dir. Move it away and start this agent again; "
                 "it becomes a node of its own"
             )
             log.critical("%s. All tasks are ended here", why)
             await asyncio.to_thread(self._machine.refuse, why)
             self._reporter.mute()
             await self._allocations.end_tasks()
-            raise Unavailable(why) from twin
+            raise Unavailable(why) from error
 
-    def _answered(self, answer: NodeHeartbeatResponse) -> None:
+    def _on_heartbeat(self, answer: NodeHeartbeatResponse) -> None:
         self._servers.heard(answer.servers)
         if answer.report_interval_ns > 0:
             self._reporter.interval_s = answer.report_interval_ns / 1e9
@@ -271,7 +271,7 @@ class NodeAgent:
             for runner in self.runners.values():
                 runner.report_again()
 
-    async def _follow(self) -> None:
+    async def _run_watch(self) -> None:
         await self.ready.wait()
         await self._watch.run()
 

@@ -40,7 +40,7 @@ class Allocations:
 
     def __init__(self, runners: dict[str, AllocRunner], reporter: Reporter, collector: Collector) -> None:
         self.runners = runners
-        self.elsewhere = Handover()
+        self.handover = Handover()
         #: set before the first allocation comes; some of its parts need this object.
         self.deps: RunnerDeps
         self._reporter = reporter
@@ -84,7 +84,7 @@ class Allocations:
         living = [runner for runner in self.runners.values() if not runner.done.is_set()]
         ids = followed(alloc, ((runner.placed.alloc, runner.is_leaving) for runner in living))
         here = [self.runners[alloc_id].done for alloc_id in ids]
-        return here + self.elsewhere.ends_before(alloc.id, placed.group.stop_limit_ns / NS_PER_S)
+        return here + self.handover.wait_events(alloc.id, placed.group.stop_limit_ns / NS_PER_S)
 
     def user_of(self, volume: DynamicVolume) -> str:
         """The id of an allocation that has this volume and has not ended; "": none."""
@@ -98,7 +98,7 @@ class Allocations:
         runner = self.runners.get(alloc_id)
         if runner is not None and task in runner.core.tasks:
             note = task_events.driver_note(self.deps.now_ns(), event.message, event.details)
-            runner.feed(i.ForTask(task=task, input=i.Note(event=note)))
+            runner.post(i.ForTask(task=task, input=i.Note(event=note)))
 
     # changes from the servers
 
@@ -138,7 +138,7 @@ class Allocations:
             runner.placed = placed
             runner.report_again()
         else:
-            runner.feed(placed)
+            runner.post(placed)
 
     async def vanished(self, alloc_ids: list[str]) -> None:
         """End and remove allocations that the servers do not know any more."""

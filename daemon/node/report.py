@@ -60,7 +60,7 @@ class Reporter:
         self.is_mute = False
 
     def put(self, update: Allocation, services: Services = None) -> None:
-        """Queue the latest state of an allocation. `services`: all that it offers; None when its group has none."""
+        """Queue the latest state of an allocation. `services`: all its instances; None when its group has none."""
         self._waiting.pop(update.id, None)
         self._waiting[update.id] = _State(update, services)
         self._woken.set()

@@ -1,4 +1,4 @@
-"""The artifacts of one task without an agent: the hand, the processes that download, and a folder of an allocation."""
+"""The artifacts of one task without an agent: the hook, the processes that download, and a folder of an allocation."""
 
 from __future__ import annotations
 
@@ -19,8 +19,10 @@ from daemon.node.config import ArtifactLimits, NodeConfig
 from daemon.node.disk.layout import AllocLayout
 from daemon.node.disk.prepare import TaskDirs, prepare
 from daemon.node.env.interpolate import NodeFacts
+from daemon.node.runner.delivered import Delivered
 from daemon.node.runner.hooks.artifacts import ArtifactHook
-from daemon.node.runner.taskconfig import NodeView, Placed
+from daemon.node.runner.hooks.base import TaskContext
+from daemon.node.runner.taskconfig import NodeView, Placed, Start
 from plugins.driver import Capabilities
 from plugins.mounts import unmount_below
 from tests.support.nodekit import make_job, make_task
@@ -48,14 +50,11 @@ class Place:
             view=lambda: NodeView(facts=NodeFacts(id="n", name="n", attributes={"cpu.arch": "amd64"})),
             now_ns=lambda: 1,
         )
-        hand = ArtifactHook(
-            "web",
-            placed=lambda: Placed.of(alloc, job),
-            layout=self.layout,
-            deps=deps,
-            note=lambda event: self.events.append(event.display_message),
-        )
-        await hand.fetch(capabilities, secrets)
+        context = TaskContext("web", lambda: Placed.of(alloc, job), self.layout, deps, self._record)
+        await ArtifactHook(context).prestart(Start(capabilities, Delivered(secrets=secrets)))
+
+    def _record(self, posted: Any) -> None:
+        self.events.append(posted.input.event.display_message)
 
     def read(self, name: str) -> str:
         return (self.task / name).read_text()

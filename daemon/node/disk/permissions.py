@@ -25,8 +25,8 @@ log = logging.getLogger("encamp.node")
 _ACL = "system.posix_acl_access"
 _VERSION = 2
 _OWNER, _USER, _GROUP, _MASK, _OTHER = 0x01, 0x02, 0x04, 0x10, 0x20
-_NOBODY = 0xFFFF_FFFF
-_PASS = 1
+_NO_ID = 0xFFFF_FFFF
+_SEARCH = 1
 
 
 def is_open(folder: Folder) -> bool:
@@ -42,8 +42,8 @@ def admit(folder: Folder, uids: Iterable[int]) -> None:
     if not users:
         os.fchmod(folder.fd, 0o700)
         return
-    entries = [(_OWNER, 7, _NOBODY), *((_USER, _PASS, uid) for uid in users)]
-    entries += [(_GROUP, 0, _NOBODY), (_MASK, _PASS, _NOBODY), (_OTHER, 0, _NOBODY)]
+    entries = [(_OWNER, 7, _NO_ID), *((_USER, _SEARCH, uid) for uid in users)]
+    entries += [(_GROUP, 0, _NO_ID), (_MASK, _SEARCH, _NO_ID), (_OTHER, 0, _NO_ID)]
     data = struct.pack("<I", _VERSION) + b"".join(struct.pack("<HHI", *entry) for entry in entries)
     try:
         os.setxattr(folder.fd, _ACL, data)

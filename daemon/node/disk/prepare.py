@@ -1,9 +1,9 @@
 """Creates and removes the directories of an allocation and its tasks. Blocking; run in a thread.
 
 Theory: every step can be repeated, because a crash may come between any two lines. Only the agent and the users of the
-tasks may enter the root directory of an allocation (see `gate`). Inside, shared directories are open to all (0777).
-`private` belongs to the agent. `secrets` belongs to the task's user. But a task with its own file system (an image)
-chooses its user itself, so its `secrets` is open inside the allocation.
+tasks may enter the root directory of an allocation (see `permissions`). Inside, shared directories are open to all
+(0777). `private` belongs to the agent. `secrets` belongs to the task's user. But a task with its own file system (an
+image) chooses its user itself, so its `secrets` is open inside the allocation.
 """
 
 from __future__ import annotations

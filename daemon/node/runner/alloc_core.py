@@ -16,7 +16,7 @@ from typing import Any
 import msgspec
 
 from daemon.model.errors import InvariantBroken
-from daemon.model.tasks import TaskEvent
+from daemon.model.tasks import EventType, TaskEvent
 from daemon.node.runner import inputs as i
 from daemon.node.runner import task_events
 from daemon.node.runner.effects import (
@@ -123,7 +123,7 @@ class AllocCore:
             case i.PrepareFailed():
                 if phase == AllocPhase.PREPARING:
                     self._set(failed=True, description=input.message)
-                    event = task_events.setup_failure(now_ns, input.message)
+                    event = task_events.note(EventType.SETUP_FAILURE, now_ns, input.message)
                     self._begin_kill(event, why="", no_delay=True)
                 return []
             case i.Stop():
@@ -135,7 +135,7 @@ class AllocCore:
                 if input.statuses != self.record.checks:
                     self._set(checks=input.statuses)
                 return []
-            case i.Unwell():
+            case i.CheckFailed():
                 may = phase == AllocPhase.RUNNING and self.record.restart is None
                 return fail(self.tasks.values(), input, now_ns) if may else []
             case i.GroupDelayOver():

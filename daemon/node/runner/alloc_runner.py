@@ -36,6 +36,7 @@ from daemon.node.runner.effects import (
     Timer,
 )
 from daemon.node.runner.hooks.alloc_setup import AllocSetupHook
+from daemon.node.runner.hooks.base import TaskContext
 from daemon.node.runner.hooks.services import ServiceHook
 from daemon.node.runner.records import AllocPhase, AllocRecord, Phase
 from daemon.node.runner.specs import AllocSpec, alloc_spec
@@ -67,10 +68,10 @@ class AllocRunner:
         self._inputs: deque[i.AllocInput | Placed] = deque()
         self._woken = asyncio.Event()
         self._scope = Scope(f"alloc {placed.alloc.id[:8]}")
-        self._hands: dict[str, TaskRunner] = {}
+        self._task_runners: dict[str, TaskRunner] = {}
         self._timers = Timers(self._timer)
-        self._place = AllocSetupHook(self.layout, deps, self.feed)
-        self._services = ServiceHook(self.core, deps, self.feed)
+        self._setup = AllocSetupHook(self.layout, deps, self.post)
+        self._services = ServiceHook(self.core, deps, self.post)
         self._reported: tuple[Allocation, tuple[ServiceInstance, ...] | None] | None = None
         #: the last state that was written to the agent's log. For a restored allocation, an earlier agent has logged
         #: it.
@@ -83,7 +84,7 @@ class AllocRunner:
         self.done = asyncio.Event()
         if self.core.record.phase == AllocPhase.DONE:
             self.done.set()
-        self._is_told_to_end = placed.alloc.server_terminal
+        self._stop_requested = placed.alloc.server_terminal
 
     @property
     def alloc_id(self) -> str:
@@ -94,7 +95,7 @@ class AllocRunner:
     def is_leaving(self) -> bool:
         """True when the allocation is stopping, or shall stop. Its name is free for the next one as soon as it is
         done."""
-        return self._is_told_to_end or self.core.ending
+        return self._stop_requested or self.core.ending
 
     def _spec(self, placed: Placed) -> AllocSpec:
         return alloc_spec(
@@ -103,19 +104,19 @@ class AllocRunner:
 
     # inputs
 
-    def feed(self, input: i.AllocInput | Placed) -> None:
+    def post(self, input: i.AllocInput | Placed) -> None:
         """Queue an input. A Placed is an update of the allocation by the servers."""
         note = isinstance(input, i.ForTask) and isinstance(input.input, i.Note)
         if note and len(self._inputs) >= _NOTES_MAX:
             return
         if isinstance(input, i.Stop) or (isinstance(input, Placed) and input.alloc.server_terminal):
-            self._is_told_to_end = True
+            self._stop_requested = True
         self._inputs.append(input)
         self._woken.set()
 
     def stop(self, reason: str, *, no_delay: bool = False, force: bool = False) -> None:
         """Request the end of the allocation."""
-        self.feed(i.Stop(reason=reason, no_delay=no_delay, force=force))
+        self.post(i.Stop(reason=reason, no_delay=no_delay, force=force))
 
     def _timer(self, task: str, timer: Timer) -> None:
         inputs: dict[Timer, i.AllocInput] = {
@@ -126,7 +127,7 @@ class AllocRunner:
             Timer.HEALTH_DEADLINE: i.HealthDeadline(),
             Timer.MAX_RUN: i.RunTooLong(),
         }
-        self.feed(inputs[timer])
+        self.post(inputs[timer])
 
     # main loop
 
@@ -135,43 +136,31 @@ class AllocRunner:
         try:
             if self.done.is_set():
                 # an older agent may have left the directory open to other users
-                await self._place.tear_down(self.placed)
+                await self._setup.tear_down(self.placed)
             else:
-                self._make_hands()
+                for name in self.core.tasks:
+                    context = TaskContext(name, lambda: self.placed, self.layout, self._deps, self.post)
+                    self._task_runners[name] = TaskRunner(context, self._scope)
                 self._inputs.appendleft(self._first_input())
                 self._woken.set()
                 while not self.done.is_set():
-                    await self._turn()
+                    await self._step()
             self._report()
         finally:
             self._timers.close()
             self._services.close()
-            for hand in self._hands.values():
-                hand.close()
             try:
-                await self._place.close()
+                await self._setup.close()
             finally:
                 await self._scope.close()
 
     def _first_input(self) -> i.AllocInput:
         if self._restored:
             return i.Resume()
-        return i.Begin(waits=self._place.must_wait(self.placed))
+        return i.Begin(waits=self._setup.must_wait(self.placed))
 
-    def _make_hands(self) -> None:
-        for name in self.core.tasks:
-            self._hands[name] = TaskRunner(
-                name,
-                placed=lambda: self.placed,
-                layout=self.layout,
-                deps=self._deps,
-                feed=lambda input, task=name: self.feed(i.ForTask(task=task, input=input)),  # type: ignore[misc]
-                feed_alloc=self.feed,
-                scope=self._scope,
-            )
-
-    async def _turn(self) -> None:
-        """One turn: wait for inputs, pass them to the core, store the record, execute the effects, report."""
+    async def _step(self) -> None:
+        """One iteration: wait for inputs, pass them to the core, store the record, execute the effects, report."""
         try:
             async with asyncio.timeout(_DIRTY_S if self._dirty else None):
                 await self._woken.wait()
@@ -225,7 +214,7 @@ class AllocRunner:
         allowed: list[Effect] = []
         for effect in effects:
             if isinstance(effect, Launch):
-                self._hands[effect.task].refuse(effect, message)
+                self._task_runners[effect.task].refuse(effect, message)
             else:
                 allowed.append(effect)
         return allowed
@@ -235,49 +224,51 @@ class AllocRunner:
     async def _do(self, effect: Effect) -> None:
         match effect:
             case TaskEffect():
-                self._hands[effect.task].do(effect)
+                self._task_runners[effect.task].do(effect)
             case SetTimer():
                 self._timers.set(effect.task, effect.timer, (effect.at_ns - self._deps.now_ns()) / 1e9)
             case CancelTimer():
                 self._timers.cancel(effect.task, effect.timer)
             case AwaitPredecessor():
-                self._place.wait(self.placed)
+                self._setup.wait(self.placed)
             case Prepare():
                 await self._prepare(again=effect.again)
             case TearDown():
-                await self._place.tear_down(self.placed)
-                self.feed(i.TornDown())
+                for runner in self._task_runners.values():
+                    await runner.hooks.stop()
+                await self._setup.tear_down(self.placed)
+                self.post(i.TornDown())
             case _:
-                raise TypeError(f"no hand for {type(effect).__name__}")
+                raise TypeError(f"unknown effect {type(effect).__name__}")
 
     async def _prepare(self, *, again: bool) -> None:
         try:
-            if network := await self._place.prepare(self.placed, again=again):
+            if network := await self._setup.prepare(self.placed, again=again):
                 self.placed = self.placed.connected(network)
         except (OSError, LookupError, NetworkProblem) as error:
             message = explain(error, self.layout)
             if again:
                 log.error("allocation %s: %s", self.alloc_id, message)
             else:
-                self.feed(i.PrepareFailed(message=message))
+                self.post(i.PrepareFailed(message=message))
             return
         if not again:
-            self.feed(i.Prepared())
+            self.post(i.Prepared())
 
     def _report(self) -> None:
         update = client_update(self.core, self.placed.alloc)
         if update != self._logged:
             self._log(update)
-        rendered = {name: hand.rendered_env for name, hand in self._hands.items()}
-        now = update, self._services.look(self.placed, rendered)
+        rendered = {name: runner.context.delivered.env for name, runner in self._task_runners.items()}
+        now = update, self._services.sync(self.placed, rendered)
         if now != self._reported:
             self._reported = now
             self._deps.report(*now)
 
     def _log(self, update: Allocation) -> None:
-        status, told = news(self._logged, update)
+        status, events = news(self._logged, update)
         self._logged = update
-        for each in told:
+        for each in events:
             log.debug("allocation %s (%s): %s", self.alloc_id, update.name, each)
         if status:
             log.info("allocation %s (%s) is %s", self.alloc_id, update.name, status)
@@ -291,19 +282,19 @@ class AllocRunner:
 
     @property
     def checks(self) -> Checks:
-        """What the checks of its services say."""
+        """The checks of the allocation's services."""
         return self._services.checks
 
     def running(self, task: str) -> tuple[TaskRunner, str]:
-        """The hand of a running task, and the driver's id of its current attempt. Raises NotFound, Conflict."""
+        """The runner of a running task, and the driver's id of its current attempt. Raises NotFound, Conflict."""
         core = self.core.tasks.get(task)
         if core is None:
             known = ", ".join(sorted(self.core.tasks))
             raise NotFound(f"allocation {self.alloc_id} has no task {task!r} (it has: {known})")
-        hand = self._hands.get(task)
-        if hand is None or core.record.phase not in (Phase.RUNNING, Phase.DELAYING):
+        runner = self._task_runners.get(task)
+        if runner is None or core.record.phase not in (Phase.RUNNING, Phase.DELAYING):
             raise Conflict(f"task {task!r} of allocation {self.alloc_id} is not running")
-        return hand, hand.id_of(core.record.attempt)
+        return runner, runner.id_of(core.record.attempt)
 
     def restart(self, task: str, *, all_tasks: bool, reason: str) -> None:
         """Restart one task, all running tasks except sidecars (""), or all tasks. Raises NotFound, Conflict."""
@@ -311,7 +302,7 @@ class AllocRunner:
             raise Conflict(f"allocation {self.alloc_id} is ending or has ended; it cannot be restarted")
         if task and (task not in self.core.tasks or self.core.tasks[task].record.phase != Phase.BACKOFF):
             self.running(task)
-        self.feed(i.RestartTasks(reason=reason, task=task, all_tasks=all_tasks))
+        self.post(i.RestartTasks(reason=reason, task=task, all_tasks=all_tasks))
 
     async def signal(self, task: str, signal: str, reason: str) -> None:
         """Send a signal to one running task, or to all. Raises NotFound, Conflict, InvalidInput."""
@@ -319,14 +310,14 @@ class AllocRunner:
         if not names:
             raise Conflict(f"no task of allocation {self.alloc_id} is running")
         for name in names:
-            hand, id_ = self.running(name)
-            if not hand.driver().capabilities.send_signals:
-                raise InvalidInput(f"driver {hand.driver().name!r} of task {name!r} cannot send signals")
+            runner, id_ = self.running(name)
+            if not runner.driver().capabilities.send_signals:
+                raise InvalidInput(f"driver {runner.driver().name!r} of task {name!r} cannot send signals")
             try:
-                await hand.driver().signal(id_, signal)
+                await runner.driver().signal(id_, signal)
             except DriverError as error:
                 raise InvalidInput(
                     f"signal {signal} was not sent to task {name!r}: {error.message}"
                 ) from error
             event = task_events.signaling(self._deps.now_ns(), signal, reason)
-            self.feed(i.ForTask(task=name, input=i.Note(event=event)))
+            self.post(i.ForTask(task=name, input=i.Note(event=event)))

@@ -33,7 +33,7 @@ class RunnerDeps(msgspec.Struct, frozen=True, kw_only=True):
     disk: AllocDisk
     networks: AllNetworks
     volumes: VolumeManager
-    #: gets the data of an allocation's predecessor from its node, and tells the function how that goes.
+    #: fetches the data of an allocation's predecessor from its node, and reports progress to the callback.
     fetch_disk: Callable[[Placed, AllocLayout, Callable[[str], None]], Awaitable[None]]
     #: whether an allocation is on this node.
     holds: Callable[[str], bool]
@@ -43,8 +43,8 @@ class RunnerDeps(msgspec.Struct, frozen=True, kw_only=True):
     #: reports a state to the servers, with the services if there are any.
     report: Callable[[Allocation, tuple[ServiceInstance, ...] | None], None]
     prober: Prober
-    #: what templates read.
-    sources: Watcher
+    #: watches the variables and services that templates read.
+    watcher: Watcher
     #: downloads artifacts.
     fetcher: Fetcher
     #: events that must be set before the allocation may start.

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import msgspec
 
-from daemon.model.tasks import TaskEvent
+from daemon.model.tasks import EventType, TaskEvent
 from plugins.driver import ExitResult, TaskHandle
 
 
@@ -40,8 +40,8 @@ class LaunchFailed(Input, frozen=True, kw_only=True):
     message: str
     recoverable: bool = False
     setup: bool = False
-    #: an artifact could not be downloaded.
-    download: bool = False
+    #: the type of the event that reports a failure of the setup.
+    event_type: str = EventType.SETUP_FAILURE
     ended_agent: bool = False
     #: random number from 0 to 1; it extends the restart delay.
     jitter: float = 0.0
@@ -195,7 +195,7 @@ class RestartTasks(Input, frozen=True, kw_only=True):
 
 
 class Checked(Input, frozen=True, kw_only=True):
-    """The checks of the services say something else than before."""
+    """The status of the services' checks has changed."""
 
     #: the status of each check by its id, kept for the next agent.
     statuses: dict[str, str]
@@ -204,8 +204,9 @@ class Checked(Input, frozen=True, kw_only=True):
     why_not: str = ""
 
 
-class Unwell(Input, frozen=True, kw_only=True):
-    """A check has failed too often: restart this task, or all tasks that run (""), as after a failure."""
+class CheckFailed(Input, frozen=True, kw_only=True):
+    """A check has reached its `check_restart` limit, or a change script has failed: restart this task, or all running
+    tasks (""), as after a failure."""
 
     reason: str
     task: str = ""
@@ -241,7 +242,7 @@ AllocInput = (
     | Stop
     | RestartTasks
     | Checked
-    | Unwell
+    | CheckFailed
     | GroupDelayOver
     | HealthyLongEnough
     | HealthDeadline

@@ -15,7 +15,7 @@ from daemon.node.serve.logs import LogReader, Place
 
 LINES_MAX = 10
 CHARS_MAX = 1000
-#: a character has at most four bytes; the rest is room for escape sequences.
+#: a character has at most four bytes; the rest leaves space for escape sequences.
 _BYTES = 8 * CHARS_MAX
 #: colours and cursor movements; titles and links, which end with BEL or ESC \\.
 _ESCAPES = re.compile(r"\x1b(?:\[[0-?]*[ -/]*[@-~]|\][^\x07\x1b]*(?:\x07|\x1b\\)?)")
@@ -28,7 +28,7 @@ def end(root: Path, task: str) -> Place:
 
 
 def read(root: Path, task: str, after: Place | None, redact: Callable[[str], str] | None = None) -> str:
-    """The last lines that were written after a place in the log. `redact` blacks out secrets. Blocking."""
+    """The last lines that were written after a place in the log. `redact` removes secrets. Blocking."""
     with closing(LogReader(root, task, "stderr")) as reader:
         data = reader.last(_BYTES, after or Place(-1, 0))
     if redact is None:

@@ -53,8 +53,8 @@ def take_down(tasks: Iterable[TaskCore], round: Round, now_ns: int) -> tuple[lis
     return effects, True
 
 
-def fail(tasks: Iterable[TaskCore], unwell: i.Unwell, now_ns: int) -> list[Effect]:
+def fail(tasks: Iterable[TaskCore], failure: i.CheckFailed, now_ns: int) -> list[Effect]:
     """Stop the running tasks that a failing check belongs to, as if they had failed."""
     running = [task for task in tasks if task.record.phase == Phase.RUNNING]
-    concerned_ = [task for task in running if unwell.task in ("", task.spec.name)]
-    return [effect for task in concerned_ for effect in task.step(i.Fail(reason=unwell.reason), now_ns)]
+    affected = [task for task in running if failure.task in ("", task.spec.name)]
+    return [effect for task in affected for effect in task.step(i.Fail(reason=failure.reason), now_ns)]

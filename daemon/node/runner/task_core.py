@@ -180,7 +180,7 @@ class TaskCore:
 
     def _launch_failed(self, input: i.LaunchFailed, now_ns: int) -> list[Effect]:
         if input.setup:
-            self._event(task_events.setup_failure(now_ns, input.message, download=input.download))
+            self._event(task_events.note(input.event_type, now_ns, input.message))
         else:
             self._event(task_events.driver_failure(now_ns, input.message, ended_agent=input.ended_agent))
         return self._ended(

@@ -14,8 +14,7 @@ REBOOTED = "The machine was restarted; the task starts again"
 
 
 def with_event(state: TaskState, event: TaskEvent) -> tuple[TaskEvent, ...]:
-    """The state's events and a new one. The oldest ones are dropped. Only the newest end keeps the last lines of
-    standard error."""
+    """The state's events plus a new one, without the oldest. Only the newest exit keeps its standard error."""
     before = state.events
     if event.type == EventType.TERMINATED:
         before = tuple(_without_stderr(each) if STDERR in each.details else each for each in before)
@@ -27,7 +26,7 @@ def _without_stderr(event: TaskEvent) -> TaskEvent:
 
 
 def ended_ns(state: TaskState) -> int:
-    """When its last process ended; 0 when that is unknown."""
+    """When the task's last process ended; 0 when that is unknown."""
     ends = (event.time_ns for event in reversed(state.events) if event.type == EventType.TERMINATED)
     at_ns = next(ends, 0)
     return at_ns if at_ns >= state.started_at_ns else 0
@@ -54,17 +53,6 @@ def setup(now_ns: int) -> TaskEvent:
     )
 
 
-def setup_failure(now_ns: int, message: str, *, download: bool = False) -> TaskEvent:
-    """The node could not prepare the task. `download`: an artifact is missing."""
-    return TaskEvent(
-        type=EventType.FAILED_DOWNLOAD if download else EventType.SETUP_FAILURE,
-        time_ns=now_ns,
-        message=message,
-        display_message=message,
-        fails_task=False,
-    )
-
-
 def driver_failure(now_ns: int, message: str, *, ended_agent: bool = False) -> TaskEvent:
     """The driver could not start the task. `ended_agent`: no other node tries it either."""
     details = {"driver_error": message}
@@ -79,19 +67,9 @@ def driver_failure(now_ns: int, message: str, *, ended_agent: bool = False) -> T
     )
 
 
-def downloading(now_ns: int, message: str) -> TaskEvent:
-    """The task's artifacts are on their way."""
-    return TaskEvent(type=EventType.DOWNLOADING, time_ns=now_ns, message=message, display_message=message)
-
-
-def template_note(now_ns: int, message: str) -> TaskEvent:
-    """Something about the task's templates."""
-    return TaskEvent(type=EventType.TEMPLATE, time_ns=now_ns, message=message, display_message=message)
-
-
-def disk_note(now_ns: int, message: str) -> TaskEvent:
-    """How the data of the allocation's predecessor comes from another node."""
-    return TaskEvent(type=EventType.TASK_SETUP, time_ns=now_ns, message=message, display_message=message)
+def note(event_type: str, now_ns: int, message: str) -> TaskEvent:
+    """An event that consists of a message."""
+    return TaskEvent(type=event_type, time_ns=now_ns, message=message, display_message=message)
 
 
 def driver_note(now_ns: int, message: str, details: dict[str, str] | None = None) -> TaskEvent:
@@ -163,7 +141,7 @@ def not_restarting(now_ns: int, reason: str, *, fails: bool) -> TaskEvent:
 
 def restart_signaled(now_ns: int, reason: str) -> TaskEvent:
     """A user asked for a restart."""
-    return TaskEvent(type=EventType.RESTART_SIGNALED, time_ns=now_ns, message=reason, display_message=reason)
+    return note(EventType.RESTART_SIGNALED, now_ns, reason)
 
 
 def signaling(now_ns: int, signal: str, reason: str) -> TaskEvent:
@@ -240,4 +218,4 @@ def max_run(now_ns: int, limit_ns: int) -> TaskEvent:
 
 def unhealthy(now_ns: int, reason: str) -> TaskEvent:
     """The allocation counts as unhealthy."""
-    return TaskEvent(type=EventType.ALLOC_UNHEALTHY, time_ns=now_ns, message=reason, display_message=reason)
+    return note(EventType.ALLOC_UNHEALTHY, now_ns, reason)

@@ -10,35 +10,28 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import random
 import time
-from collections.abc import Callable, Mapping
+from typing import Any
 
 from daemon.aio.retry import backoff_s
 from daemon.aio.scope import Scope
 from daemon.model.errors import EncampError, NotFound
-from daemon.model.resources import AllocatedTask
-from daemon.model.tasks import TaskEvent
-from daemon.node.disk.layout import AllocLayout
 from daemon.node.drivers.remote import RemoteDriver
 from daemon.node.drivers.starts import EndedAgent
 from daemon.node.runner import inputs as i
 from daemon.node.runner import last_lines, task_events
-from daemon.node.runner.deps import RunnerDeps
 from daemon.node.runner.effects import Abort, Destroy, Launch, Recover, StopTask, TaskEffect
-from daemon.node.runner.hooks.artifacts import ArtifactHook, ArtifactTrouble
-from daemon.node.runner.hooks.templates import TemplateHook
-from daemon.node.runner.preparation import Preparation
-from daemon.node.runner.taskconfig import Placed, build, environment_of, task_id
+from daemon.node.runner.hooks.base import HookError, Running, TaskContext
+from daemon.node.runner.hooks.chain import HookChain
+from daemon.node.runner.taskconfig import build, task_id
 from daemon.node.serve.logs import Place
-from daemon.node.templates.render import TemplateTrouble
 from plugins.driver import ConfigError, DriverError, ExitResult, TaskNotFound
 
 log = logging.getLogger("encamp.node")
 
 _RETRY_FIRST_S = 0.2
 _RETRY_MAX_S = 15.0
-#: if an attempt ended longer ago than this, the agent was away at that time.
+#: if an attempt ended longer ago than this, the agent was down at that time.
 _MISSED_NS = 1_000_000_000
 #: the most effects in the queue. The core never has more than a few in progress.
 _QUEUE_MAX = 64
@@ -47,38 +40,21 @@ _QUEUE_MAX = 64
 class TaskRunner:
     """Owned by the allocation's runner. Its asyncio tasks run in the runner's scope."""
 
-    def __init__(
-        self,
-        name: str,
-        *,
-        placed: Callable[[], Placed],
-        layout: AllocLayout,
-        deps: RunnerDeps,
-        feed: Callable[[i.TaskInput], None],
-        feed_alloc: Callable[[i.AllocInput], None],
-        scope: Scope,
-    ) -> None:
-        self._name = name
-        self._placed = placed
-        self._layout = layout
-        self._deps = deps
-        self._feed = feed
+    def __init__(self, context: TaskContext, scope: Scope) -> None:
+        self.context = context
+        self._name = context.name
+        self._layout = context.layout
+        self._deps = context.deps
         self._scope = scope
+        self.hooks = HookChain(context, scope)
         self._queue: asyncio.Queue[TaskEffect] = asyncio.Queue(_QUEUE_MAX)
         self._launch: asyncio.Task[None] | None = None
         self._waiter: asyncio.Task[None] | None = None
         #: end of the standard error log when the attempt started; None: the whole log may belong to the attempt.
-        self._wrote: Place | None = None
+        self._stderr_start: Place | None = None
         #: the attempt whose launch has been answered.
         self._answered = 0
-        self._templates = TemplateHook(
-            name, placed=placed, layout=layout, deps=deps, feed=feed_alloc, scope=scope
-        )
-        artifacts = ArtifactHook(name, placed=placed, layout=layout, deps=deps, note=self._event)
-        self._preparation = Preparation(
-            name, placed=placed, layout=layout, node=deps.view, artifacts=artifacts, templates=self._templates
-        )
-        scope.spawn(self._work(), f"{name}/hand")
+        scope.spawn(self._work(), f"{context.name}/effects")
 
     def do(self, effect: TaskEffect) -> None:
         """Execute this effect after all earlier ones."""
@@ -89,44 +65,31 @@ class TaskRunner:
     def refuse(self, effect: Launch, why: str) -> None:
         """Answer a launch with a failure, without trying it. An Abort that follows then needs no answer."""
         self._answered = effect.attempt
-        self._feed(self._failed(effect.attempt, why, recoverable=True, setup=True))
+        self._post(self._failed(effect.attempt, why, recoverable=True, setup=True))
 
     def driver(self) -> RemoteDriver:
         """The task's driver, whatever its health. Raises DriverError when the node does not have it (any more)."""
-        name = self._placed().task(self._name).driver
+        name = self.context.task.driver
         driver = self._deps.drivers.held(name)
         if driver is None:
             raise DriverError(f"this node has no driver {name!r} (any more)")
         return driver
 
-    @property
-    def rendered_env(self) -> Mapping[str, str]:
-        """The variables that its templates have set at the task's last start."""
-        return self._templates.env
-
     def action(self, name: str) -> list[str]:
         """The command of one of the task's actions. Raises: NotFound."""
-        task = self._placed().task(self._name)
+        task = self.context.task
         found = next((each for each in task.actions if each.name == name), None)
         if found is None:
             known = ", ".join(sorted(each.name for each in task.actions)) or "none"
             raise NotFound(f"task {self._name!r} has no action {name!r}; it has: {known}")
-        capabilities, node = self.driver().capabilities, self._deps.view()
-        rendered = self._templates.rendered
-        _, names = environment_of(
-            self._placed(),
-            task,
-            layout=self._layout,
-            node=node,
-            capabilities=capabilities,
-            secrets=rendered.secrets,
-        )
-        names = names.with_env(rendered.env)
-        return [names.text(word) for word in (found.command, *found.args)]
+        delivered = self.context.delivered
+        names = self.context.interpolator(self.driver().capabilities, delivered)
+        names = names.with_env({**delivered.tokens, **delivered.env})
+        return [names.text(arg) for arg in (found.command, *found.args)]
 
     def id_of(self, attempt: int) -> str:
         """The driver's id of an attempt."""
-        return task_id(self._placed().alloc.id, self._name, attempt)
+        return task_id(self.context.placed().alloc.id, self._name, attempt)
 
     async def _work(self) -> None:
         while True:
@@ -139,20 +102,16 @@ class TaskRunner:
                 case Abort():
                     if self._answered != effect.attempt:
                         await self._destroy(effect.attempt)
-                        self._feed(i.Aborted(attempt=effect.attempt))
+                        self._post(i.Aborted(attempt=effect.attempt))
                 case Recover():
                     await self._recover(effect)
                 case StopTask():
                     await self._stop(effect)
                 case Destroy():
                     await self._destroy(effect.attempt)
-                    self._feed(i.Destroyed(attempt=effect.attempt))
+                    self._post(i.Destroyed(attempt=effect.attempt))
                 case _:
-                    raise TypeError(f"no hand for {type(effect).__name__}")
-
-    def close(self) -> None:
-        """The allocation is over."""
-        self._templates.close()
+                    raise TypeError(f"unknown effect {type(effect).__name__}")
 
     # launch
 
@@ -169,43 +128,29 @@ class TaskRunner:
         self._answered = attempt
         if isinstance(answer, i.Launched):
             self._wait_for_end(attempt)
-            self._templates.follow(self.driver(), self.id_of(attempt), is_new=True)
-        self._feed(answer)
+            self.hooks.poststart(Running(self.driver(), self.id_of(attempt), recovered=False))
+        self._post(answer)
 
     async def _try_start(self, attempt: int) -> i.Launched | i.LaunchFailed:
-        placed = self._placed()
+        placed = self.context.placed()
         try:
             driver = self._deps.drivers.get(placed.task(self._name).driver)
         except DriverError as error:
             return self._failed(attempt, error.message, recoverable=error.recoverable)
         try:
-            given = placed.alloc.allocated_resources.tasks.get(self._name, AllocatedTask())
-            devices = await self._deps.devices.reserve(given.devices)
-            volumes = await self._deps.volumes.of(placed.alloc, placed.group)
-            rendered = await self._preparation.run(driver.capabilities)
+            start = await self.hooks.prestart(driver.capabilities)
             config = await asyncio.to_thread(
-                build,
-                placed,
-                self._name,
-                attempt,
-                layout=self._layout,
-                node=self._deps.view(),
-                capabilities=driver.capabilities,
-                rendered=rendered,
-                devices=devices,
-                volumes=volumes,
+                build, placed, self._name, attempt, start, layout=self._layout, node=self._deps.view()
             )
-        except ArtifactTrouble as error:
+        except HookError as error:
             return self._failed(
-                attempt, str(error), recoverable=not error.is_final, setup=True, download=True
+                attempt, str(error), recoverable=error.recoverable, setup=True, event_type=error.event_type
             )
-        except TemplateTrouble as error:
-            return self._failed(attempt, str(error), recoverable=not error.is_final, setup=True)
         except (OSError, EncampError, DriverError) as error:
-            may_pass = isinstance(error, OSError) or (isinstance(error, DriverError) and error.recoverable)
-            return self._failed(attempt, str(error), recoverable=may_pass, setup=True)
+            recoverable = isinstance(error, OSError) or (isinstance(error, DriverError) and error.recoverable)
+            return self._failed(attempt, str(error), recoverable=recoverable, setup=True)
         # output of earlier attempts does not belong to this one
-        self._wrote = (
+        self._stderr_start = (
             await asyncio.to_thread(last_lines.end, self._layout.root, self._name) if attempt > 1 else None
         )
         try:
@@ -220,24 +165,12 @@ class TaskRunner:
         except EncampError as error:
             return self._failed(attempt, error.message, recoverable=True)
 
-    def _failed(
-        self,
-        attempt: int,
-        message: str,
-        *,
-        recoverable: bool = False,
-        setup: bool = False,
-        download: bool = False,
-        ended_agent: bool = False,
-    ) -> i.LaunchFailed:
+    def _failed(self, attempt: int, message: str, **fields: Any) -> i.LaunchFailed:
         return i.LaunchFailed(
             attempt=attempt,
-            message=self._templates.redact(message),
-            recoverable=recoverable,
-            setup=setup,
-            download=download,
-            ended_agent=ended_agent,
+            message=self.context.redact(message),
             jitter=self._deps.random_.random(),
+            **fields,
         )
 
     # end
@@ -247,7 +180,7 @@ class TaskRunner:
         self._waiter = self._scope.spawn(self._watch(attempt, rebooted), f"{self._name}/wait")
 
     def _end_wait(self) -> None:
-        self._templates.rest()
+        self.hooks.cancel_poststart()
         if self._waiter is not None:
             self._waiter.cancel()
             self._waiter = None
@@ -263,11 +196,11 @@ class TaskRunner:
                 break
             except Exception as error:
                 tries += 1
-                await self._again(f"waiting for the end of {self.id_of(attempt)}", error, tries)
+                await self._back_off(f"waiting for the end of {self.id_of(attempt)}", error, tries)
         ago_ns = time.monotonic_ns() - result.ended_mono_ns if result.ended_mono_ns else 0
         ended_ns = self._deps.now_ns() - ago_ns if ago_ns > _MISSED_NS else 0
         stderr = "" if result.successful else await self._last_lines()
-        self._feed(
+        self._post(
             i.Exited(
                 attempt=attempt,
                 result=result,
@@ -279,14 +212,15 @@ class TaskRunner:
         )
 
     async def _last_lines(self) -> str:
-        """The last lines that the attempt wrote to standard error; "" when its job does not allow to report them,
-        or when its secrets could not be blacked out."""
-        if not self._placed().task(self._name).log_config.quote or not self._templates.knows_secrets:
+        """The last lines that the attempt wrote to standard error; "" if the job forbids reporting them, or if its
+        secrets cannot be redacted."""
+        if not self.context.task.log_config.quote or not self.hooks.can_redact:
             return ""
-        redact = self._templates.redact if self._templates.has_secrets else None
+        delivered = self.context.delivered
+        redact = self.context.redact if delivered.first or delivered.later else None
         try:
             return await asyncio.to_thread(
-                last_lines.read, self._layout.root, self._name, self._wrote, redact
+                last_lines.read, self._layout.root, self._name, self._stderr_start, redact
             )
         except (OSError, EncampError) as error:
             log.warning("task %s: its standard error cannot be read: %s", self._name, error)
@@ -307,19 +241,19 @@ class TaskRunner:
                 tries += 1
                 if tries == 1:
                     self._note(f"The driver cannot take the task back yet: {error}")
-                await self._again(f"taking {self.id_of(attempt)} back", error, tries)
+                await self._back_off(f"taking {self.id_of(attempt)} back", error, tries)
             except Exception as error:
                 log.exception("recovering task %s failed", self.id_of(attempt))
                 self._lost(attempt, f"unexpected {type(error).__name__}: {error}")
                 return
-        self._feed(i.Recovered(attempt=attempt))
+        self._post(i.Recovered(attempt=attempt))
         self._wait_for_end(attempt, rebooted=self._deps.rebooted)
-        self._templates.follow(self.driver(), self.id_of(attempt), is_new=False)
+        self.hooks.poststart(Running(self.driver(), self.id_of(attempt), recovered=True))
 
     def _is_final(self, error: DriverError) -> bool:
         """Whether the driver's answer is reliable. It is not while the driver cannot work (no supervisor, no
         engine)."""
-        name = self._placed().task(self._name).driver
+        name = self.context.task.driver
         info = self._deps.drivers.infos.get(name)
         has_driver = self._deps.drivers.held(name) is not None
         return isinstance(error, TaskNotFound) or not has_driver or (info is not None and info.healthy)
@@ -331,7 +265,7 @@ class TaskRunner:
             if rebooted
             else f"exit status unknown: the task was gone when the agent came back ({why})"
         )
-        self._feed(
+        self._post(
             i.Lost(attempt=attempt, message=message, rebooted=rebooted, jitter=self._deps.random_.random())
         )
 
@@ -346,7 +280,7 @@ class TaskRunner:
                 tries += 1
                 if tries == 1:
                     self._note(f"The driver could not stop the task and tries again: {error}")
-                await self._again(f"stopping {self.id_of(effect.attempt)}", error, tries)
+                await self._back_off(f"stopping {self.id_of(effect.attempt)}", error, tries)
 
     async def _destroy(self, attempt: int) -> None:
         self._end_wait()
@@ -358,23 +292,21 @@ class TaskRunner:
             except TaskNotFound:
                 return
             except Exception as error:
-                if self._deps.drivers.held(self._placed().task(self._name).driver) is None:
+                if self._deps.drivers.held(self.context.task.driver) is None:
                     log.error("task %s: %s; what it left cannot be removed", self.id_of(attempt), error)
                     return
                 tries += 1
                 if tries == 1:
                     self._note(f"The driver could not remove what the task left and tries again: {error}")
-                await self._again(f"removing {self.id_of(attempt)}", error, tries)
+                await self._back_off(f"removing {self.id_of(attempt)}", error, tries)
 
     def _note(self, text: str) -> None:
-        self._event(task_events.driver_note(self._deps.now_ns(), text))
+        self.context.emit(task_events.driver_note(self._deps.now_ns(), text))
 
-    def _event(self, event: TaskEvent) -> None:
-        self._feed(i.Note(event=event))
+    def _post(self, input: i.TaskInput) -> None:
+        self.context.post(i.ForTask(task=self._name, input=input))
 
-    async def _again(self, what: str, error: BaseException, tries: int) -> None:
-        wait_s = backoff_s(
-            tries, first_s=_RETRY_FIRST_S, max_s=_RETRY_MAX_S, random_=self._deps.random_ or random.Random()
-        )
+    async def _back_off(self, what: str, error: BaseException, tries: int) -> None:
+        wait_s = backoff_s(tries, first_s=_RETRY_FIRST_S, max_s=_RETRY_MAX_S, random_=self._deps.random_)
         log.warning("%s failed (try %d): %s; again in %.1f s", what, tries, error, wait_s)
         await asyncio.sleep(wait_s)

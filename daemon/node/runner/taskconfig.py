@@ -7,6 +7,7 @@ Theory: this is pure, except for two things that must be on disk before a start:
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import dataclass, field
 from types import MappingProxyType
 from typing import Any
 
@@ -24,6 +25,7 @@ from daemon.node.env.interpolate import Interpolator, NodeFacts
 from daemon.node.env.taskenv import INSIDE, EnvInput, TaskPaths, task_environment
 from daemon.node.network.networks import AllocNetwork
 from daemon.node.network.view import resolver_mount, task_network, with_address
+from daemon.node.runner.delivered import Delivered
 from plugins.driver import Capabilities, DriverError, Limits, LogConfig, PortMapping, Reservation, TaskConfig
 
 
@@ -85,17 +87,18 @@ class Placed(msgspec.Struct, frozen=True, kw_only=True):
         return task
 
 
-class Rendered(msgspec.Struct, frozen=True, kw_only=True):
-    """What a task's configuration gets from its templates and secrets."""
+@dataclass(slots=True)
+class Start:
+    """One start of a task: what its prestart hooks contribute to its configuration."""
 
-    #: variables for the environment.
-    env: Mapping[str, str] = {}
-    #: `NAME.KEY` -> value.
-    secrets: Mapping[str, str] = {}
-
-    def __repr__(self) -> str:
-        """Without the values."""
-        return f"Rendered({len(self.env)}, {len(self.secrets)})"
+    #: the capabilities of the task's driver.
+    capabilities: Capabilities
+    delivered: Delivered
+    devices: Reservation = field(default_factory=Reservation)
+    #: dynamic host volumes by name.
+    volumes: dict[str, HostVolume] = field(default_factory=dict)
+    #: a hook has written files, one of which may be the task's command.
+    wrote_files: bool = False
 
 
 def task_id(alloc_id: str, task: str, attempt: int) -> str:
@@ -104,40 +107,34 @@ def task_id(alloc_id: str, task: str, attempt: int) -> str:
 
 
 def build(
-    placed: Placed,
-    name: str,
-    attempt: int,
-    *,
-    layout: AllocLayout,
-    node: NodeView,
-    capabilities: Capabilities,
-    rendered: Rendered,
-    devices: Reservation,
-    volumes: Mapping[str, HostVolume] = MappingProxyType({}),
+    placed: Placed, name: str, attempt: int, start: Start, *, layout: AllocLayout, node: NodeView
 ) -> TaskConfig:
-    """The complete configuration for the driver. `volumes`: the dynamic ones. Blocking (see the module docstring).
+    """The complete configuration for the driver. Blocking (see the module docstring).
 
     Raises: DriverError, OSError, InvalidInput.
     """
     alloc, task = placed.alloc, placed.task(name)
+    capabilities, delivered, devices = start.capabilities, start.delivered, start.devices
     env, interpolator = environment_of(
         placed,
         task,
         layout=layout,
         node=node,
         capabilities=capabilities,
-        secrets=rendered.secrets,
+        secrets=delivered.secrets,
         devices=devices.env,
     )
     # the task's files belong to this user already, so templates cannot change it
     user = interpolator.text(task.user)
     # a task must not give itself other devices, so these variables win over those of the job
-    added = {**rendered.env, **devices.env}
+    added = {**delivered.tokens, **delivered.env, **devices.env}
     interpolator = interpolator.with_env(added)
-    wanted = volume_mounts(task, placed.group, {**volumes, **node.host_volumes}, interpolator, alloc.index)
+    wanted = volume_mounts(
+        task, placed.group, {**start.volumes, **node.host_volumes}, interpolator, alloc.index
+    )
     mounts = show(wanted, layout.task(name), capabilities, task.driver)
     config = interpolator.value(task.config)
-    if task.artifacts or task.templates or task.dispatch_payload is not None:
+    if start.wrote_files:
         make_executable(layout, name, config.get("command"), capabilities)
     mode = _network_mode(placed.group, task, capabilities)
     network = None
@@ -252,14 +249,14 @@ def port_mappings(placed: Placed, task: Task) -> tuple[PortMapping, ...]:
     )
 
 
-def _limits(given: AllocatedTask | None, task: Task, cpu_total_mhz: int) -> Limits:
-    given = given or AllocatedTask(cpu_shares=task.resources.cpu, memory_mb=task.resources.memory_mb)
+def _limits(allocated: AllocatedTask | None, task: Task, cpu_total_mhz: int) -> Limits:
+    allocated = allocated or AllocatedTask(cpu_shares=task.resources.cpu, memory_mb=task.resources.memory_mb)
     return Limits(
-        cpu_mhz=given.cpu_shares,
+        cpu_mhz=allocated.cpu_shares,
         cpu_total_mhz=cpu_total_mhz,
-        cores=given.reserved_cores,
-        memory_mb=given.memory_mb,
-        memory_max_mb=given.memory_max_mb,
+        cores=allocated.reserved_cores,
+        memory_mb=allocated.memory_mb,
+        memory_max_mb=allocated.memory_max_mb,
     )
 
 

@@ -15,18 +15,18 @@ _WORDS = {Health.PASSING: "success", Health.FAILING: "failure"}
 def results(checks: Checks) -> dict[str, CheckResult]:
     """By the id of the check."""
     found = {}
-    for watched, status, result, at_ns in checks.results():
-        id_ = hashlib.sha256(watched.id.encode()).hexdigest()
+    for spec, status, result, at_ns in checks.results():
+        id_ = hashlib.sha256(spec.id.encode()).hexdigest()
         found[id_] = CheckResult(
             id=id_,
-            mode="readiness" if watched.check.may_fail else "healthiness",
+            mode="readiness" if spec.check.may_fail else "healthiness",
             status=_WORDS.get(status, "pending"),
             status_code=result.code if result is not None else 0,
             output=result.output if result is not None else "encamp: waiting to run",
             timestamp=at_ns // NS_PER_S,
-            group=watched.group,
-            task=watched.task,
-            service=watched.service,
-            check=watched.check.name,
+            group=spec.group,
+            task=spec.task,
+            service=spec.service,
+            check=spec.check.name,
         )
     return found

@@ -159,6 +159,6 @@ class NodeEndpoints:
             raise InvalidInput(
                 f"allocation {runner.alloc_id} has several tasks, name one: {', '.join(names)}"
             )
-        hand, id_ = runner.running(request.task or names[0])
-        command = hand.action(request.action) if request.action else [*request.command]
-        await run_command(hand.driver(), id_, command, tty=request.tty, stream=call.stream)
+        task_runner, id_ = runner.running(request.task or names[0])
+        command = task_runner.action(request.action) if request.action else [*request.command]
+        await run_command(task_runner.driver(), id_, command, tty=request.tty, stream=call.stream)

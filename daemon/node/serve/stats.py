@@ -28,8 +28,8 @@ async def task_usage(runner: AllocRunner, core_mhz: int) -> dict[str, TaskUsage]
         if core.record.phase != Phase.RUNNING:
             continue
         try:
-            hand, id_ = runner.running(name)
-            stats = await hand.driver().stats(id_)
+            task_runner, id_ = runner.running(name)
+            stats = await task_runner.driver().stats(id_)
         except (DriverError, EncampError, TimeoutError) as error:
             log.debug("no statistics of task %s of allocation %s: %s", name, runner.alloc_id, error)
             continue
@@ -49,10 +49,10 @@ async def with_devices(
     tasks: dict[str, TaskUsage], runner: AllocRunner, devices: DeviceManager
 ) -> dict[str, TaskUsage]:
     """The same, with what is measured on the devices of each task."""
-    given = runner.placed.alloc.allocated_resources.tasks
+    allocated = runner.placed.alloc.allocated_resources.tasks
     return {
-        name: msgspec.structs.replace(used, devices=await devices.usage(given[name].devices))
-        if name in given
+        name: msgspec.structs.replace(used, devices=await devices.usage(allocated[name].devices))
+        if name in allocated
         else used
         for name, used in tasks.items()
     }

@@ -2,7 +2,7 @@
 
 Theory: checks must never delay the node's heartbeats, so they do not run in the agent's loop. The thread starts with
 the first check. Each check has a task, which goes on as long as its probe stays the same: an allocation that is updated
-in place keeps its checks. A check is first made after half its interval, so that a new allocation has time to start.
+in place keeps its checks. A check is first run after half its interval, so that a new allocation has time to start.
 """
 
 from __future__ import annotations
@@ -14,24 +14,24 @@ from collections.abc import Callable, Mapping
 from daemon.node.services.probe import run
 from daemon.node.services.probes import Probe, Result
 
-#: called in the agent's loop: (id of the check, what came of it).
+#: called in the agent's loop with the id of a check and its result.
 OnResult = Callable[[str, Result], None]
 #: seconds until the thread has ended.
 _END_S = 5.0
 
 
 class Prober:
-    """Owned by the node agent. `keep` may be called as long as it is not closed."""
+    """Owned by the node agent. `set_checks` may be called as long as it is not closed."""
 
     def __init__(self) -> None:
-        self._home: asyncio.AbstractEventLoop | None = None
+        self._agent_loop: asyncio.AbstractEventLoop | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
         self._thread: threading.Thread | None = None
         #: allocation -> check -> its probe and its task. Only the thread uses it.
         self._running: dict[str, dict[str, tuple[Probe, asyncio.Task[None]]]] = {}
 
-    def keep(self, alloc_id: str, probes: Mapping[str, Probe], on_result: OnResult) -> None:
-        """Make exactly these checks for an allocation from now on."""
+    def set_checks(self, alloc_id: str, probes: Mapping[str, Probe], on_result: OnResult) -> None:
+        """Replace the running checks of an allocation."""
         if self._loop is None:
             if not probes:
                 return
@@ -40,13 +40,15 @@ class Prober:
         self._loop.call_soon_threadsafe(self._apply, alloc_id, dict(probes), on_result)
 
     def _start(self) -> None:
-        self._home = asyncio.get_running_loop()
+        self._agent_loop = asyncio.get_running_loop()
         self._loop = asyncio.new_event_loop()
-        self._thread = threading.Thread(target=self._live, args=(self._loop,), name="checks", daemon=True)
+        self._thread = threading.Thread(
+            target=self._run_thread, args=(self._loop,), name="checks", daemon=True
+        )
         self._thread.start()
 
     @staticmethod
-    def _live(loop: asyncio.AbstractEventLoop) -> None:
+    def _run_thread(loop: asyncio.AbstractEventLoop) -> None:
         asyncio.set_event_loop(loop)
         loop.run_forever()
         left = asyncio.all_tasks(loop)
@@ -70,12 +72,12 @@ class Prober:
             del self._running[alloc_id]
 
     async def _repeat(self, check_id: str, probe: Probe, on_result: OnResult) -> None:
-        assert self._home is not None
+        assert self._agent_loop is not None
         await asyncio.sleep(probe.interval_s / 2)
         while True:
             result = await run(probe)
             try:
-                self._home.call_soon_threadsafe(on_result, check_id, result)
+                self._agent_loop.call_soon_threadsafe(on_result, check_id, result)
             except RuntimeError:
                 return  # the agent's loop is closed
             await asyncio.sleep(probe.interval_s)

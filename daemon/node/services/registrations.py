@@ -1,8 +1,8 @@
-"""Which services an allocation has, with their addresses and with all texts interpolated for its node. Pure.
+"""Builds the service registrations of an allocation, with addresses and interpolated texts. Pure.
 
-Theory: a group's services stand from the moment when its network exists until it is told to stop, and a task's services
-as long as the task runs. So what an allocation offers follows from its state alone
-(`daemon.node.runner.hooks.services`); this module computes the rest once for each version of the allocation.
+Theory: a group's services are registered from the creation of its network until it is told to stop, and a task's
+services while the task runs. `daemon.node.runner.hooks.services` derives that from the allocation's state; this module
+computes the rest, once for each version of the allocation.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from daemon.model.base import NS_PER_S
 from daemon.model.job import Task
 from daemon.model.resources import AllocatedPort
 from daemon.model.service import ALLOC_MODES, Check, Service, ServiceInstance
@@ -22,11 +23,10 @@ from daemon.node.services.probes import Probe
 
 #: the environment of a group's services needs a task, but none is meant.
 _NO_TASK = Task(name="group", driver="")
-_SECOND = 1_000_000_000
 
 
-class Watched(NamedTuple):
-    """One check of a service. `group`, `service`: for people."""
+class ServiceCheck(NamedTuple):
+    """One check of a service instance. `group` and `service` are for display."""
 
     id: str
     group: str
@@ -40,17 +40,19 @@ class Registration(NamedTuple):
     """One service. `needs_task_address`: its address is that of the task itself, which is known when the task runs."""
 
     instance: ServiceInstance
-    checks: tuple[Watched, ...]
+    checks: tuple[ServiceCheck, ...]
     needs_task_address: bool = False
 
 
-def offers(
+def registrations_of(
     placed: Placed, node: NodeView, rendered: Mapping[str, Mapping[str, str]]
 ) -> tuple[Registration, ...]:
     """All services of the group and of its tasks. `rendered`: by task, the variables that its templates have set."""
-    found = [_offer(placed, None, each, node, {}) for each in placed.group.services]
+    found = [_registration(placed, None, each, node, {}) for each in placed.group.services]
     for task in placed.group.tasks:
-        found += [_offer(placed, task, each, node, rendered.get(task.name, {})) for each in task.services]
+        found += [
+            _registration(placed, task, each, node, rendered.get(task.name, {})) for each in task.services
+        ]
     return tuple(found)
 
 
@@ -59,20 +61,20 @@ def still_listed(before: Collection[ServiceInstance], after: Collection[Registra
 
     An instance gets another id when the update moves it to another port label, or between a task and its group.
     """
-    ids = {offer.instance.id for offer in after}
+    ids = {each.instance.id for each in after}
     known = {each.id for each in before}
     kept = {each.id for each in before if each.is_usable}
     moved = {each.service_name for each in before if each.is_usable and each.id not in ids}
     return {
-        watched.id
+        check.id
         for instance, checks, _ in after
         if instance.id in kept or (instance.id not in known and instance.service_name in moved)
-        for watched in checks
+        for check in checks
     }
 
 
-def texts_of(placed: Placed, task: Task | None, node: NodeView) -> Interpolator:
-    """What fills in the variables in texts of a task, or of the group."""
+def interpolator_of(placed: Placed, task: Task | None, node: NodeView) -> Interpolator:
+    """The interpolator for the texts of a task, or of the group."""
     source = EnvInput(
         alloc=placed.alloc,
         job=placed.job,
@@ -86,18 +88,18 @@ def texts_of(placed: Placed, task: Task | None, node: NodeView) -> Interpolator:
     return task_environment(source)[1]
 
 
-def _offer(
+def _registration(
     placed: Placed, task: Task | None, service: Service, node: NodeView, rendered: Mapping[str, str]
 ) -> Registration:
-    texts, alloc = texts_of(placed, task, node).with_env(rendered), placed.alloc
-    name, label = texts.text(service.name), texts.text(service.port_label)
+    names, alloc = interpolator_of(placed, task, node).with_env(rendered), placed.alloc
+    name, label = names.text(service.name), names.text(service.port_label)
     is_canary = alloc.deployment_status is not None and alloc.deployment_status.canary
     tags = service.canary_tags if is_canary and service.canary_tags else service.tags
     meta = service.canary_meta if is_canary and service.canary_meta else service.meta
     port = _port(placed, task, label)
     of_task = service.address_mode == "driver"
     of_alloc = service.address_mode in ALLOC_MODES
-    address = texts.text(service.address) or (
+    address = names.text(service.address) or (
         own_address(placed, service.address_mode) if of_alloc else _host_ip(port, node)
     )
     owner = task.name if task is not None else f"group-{placed.group.name}"
@@ -110,35 +112,35 @@ def _offer(
         job_id=alloc.job_id,
         alloc_id=alloc.id,
         task=task.name if task is not None else "",
-        tags=tuple(map(texts.text, tags)),
-        meta={texts.text(key): texts.text(value) for key, value in meta.items()},
+        tags=tuple(map(names.text, tags)),
+        meta={names.text(key): names.text(value) for key, value in meta.items()},
         address=address,
         port=port_in_task(task, port, label) if of_task else _number(port, label, inside=of_alloc),
     )
     checks = []
     for at, check in enumerate(service.checks):
-        own = texts.text(check.port_label)
-        tested = _port(placed, task, own) if own else port
+        check_label = names.text(check.port_label)
+        tested = _port(placed, task, check_label) if check_label else port
         inside = check.address_mode in ALLOC_MODES
         probe = _probe(
             check,
-            texts,
+            names,
             host=own_address(placed, check.address_mode)
             if inside
-            else texts.text(service.address) or _host_ip(tested, node),
-            port=port_in_task(task, tested, own or label)
+            else names.text(service.address) or _host_ip(tested, node),
+            port=port_in_task(task, tested, check_label or label)
             if check.address_mode == "driver"
-            else _number(tested, own or label, inside=inside),
+            else _number(tested, check_label or label, inside=inside),
         )
         # checks without a name of their own share one
-        twins = sum(check.name == other.name for other in service.checks[:at])
+        duplicates = sum(check.name == other.name for other in service.checks[:at])
         checks.append(
-            Watched(
-                id=f"{instance.id}/{check.name}" + (f"#{twins + 1}" if twins else ""),
+            ServiceCheck(
+                id=f"{instance.id}/{check.name}" + (f"#{duplicates + 1}" if duplicates else ""),
                 group=alloc.name,
                 task=instance.task,
                 service=name,
-                check=replace(check, name=texts.text(check.name)),
+                check=replace(check, name=names.text(check.name)),
                 probe=probe,
             )
         )
@@ -176,17 +178,17 @@ def port_in_task(task: Task | None, port: AllocatedPort | None, label: str) -> i
     return mapped.get(label) or _number(port, label, inside=True)
 
 
-def _probe(check: Check, texts: Interpolator, *, host: str, port: int) -> Probe:
+def _probe(check: Check, names: Interpolator, *, host: str, port: int) -> Probe:
     return Probe(
         type=check.type,
         host=host,
         port=port,
-        interval_s=check.interval_ns / _SECOND,
-        timeout_s=check.timeout_ns / _SECOND,
-        protocol=texts.text(check.protocol).lower(),
-        method=texts.text(check.method).upper(),
-        path=texts.text(check.path),
-        header=tuple((name, texts.text(value)) for name, values in check.header.items() for value in values),
+        interval_s=check.interval_ns / NS_PER_S,
+        timeout_s=check.timeout_ns / NS_PER_S,
+        protocol=names.text(check.protocol).lower(),
+        method=names.text(check.method).upper(),
+        path=names.text(check.path),
+        header=tuple((name, names.text(value)) for name, values in check.header.items() for value in values),
         body=check.body,
         verifies=not check.tls_skip_verify,
     )

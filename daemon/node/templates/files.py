@@ -26,13 +26,13 @@ Owner = tuple[int, int]
 
 #: the largest template, and the largest file that a template reads.
 FILE_BYTES_MAX = 4 * 1024 * 1024
-#: file in the task's private directory: what was rendered last. So a task may change its files without being told that
-#: they have changed, also after a restart of the agent.
-_MARKS = "templates"
+#: file in the task's private directory with the digests of the last render. Changes are detected by it, so a task may
+#: edit its own files without being notified, also after a restart of the agent.
+_DIGESTS = "templates"
 
 
 def parts_of(layout: AllocLayout, task: str, path: str) -> tuple[str, ...]:
-    """Names from the allocation's directory to a file. Raises: InvalidInput, when the path leads out of it."""
+    """A file's path components, relative to the allocation's directory. Raises: InvalidInput, if it is outside."""
     root = f"{layout.root}/"
     if path.startswith(root):
         shown = posixpath.normpath(path.removeprefix(root))
@@ -86,23 +86,23 @@ def exists(layout: AllocLayout, task: str, path: str) -> bool:
     return True
 
 
-def mark(text: str) -> str:
-    """Names a text without revealing it."""
+def digest(text: str) -> str:
+    """Identifies a text without revealing it."""
     return hashlib.sha256(bytes_of(text)).hexdigest()
 
 
-def read_marks(layout: AllocLayout, task: str) -> dict[str, str]:
-    """Destination -> mark of what was written there last; {}: unknown."""
+def read_digests(layout: AllocLayout, task: str) -> dict[str, str]:
+    """Destination -> digest of the text that was written there last; {} if unknown."""
     try:
         with Folder.at(layout.root) as root, root.reach((task, "private")) as folder:
-            with open(folder.file(_MARKS), "rb") as file:
+            with open(folder.file(_DIGESTS), "rb") as file:
                 found = json.load(file)
     except (OSError, ValueError):
         return {}
     return found if isinstance(found, dict) else {}
 
 
-def write_marks(layout: AllocLayout, task: str, marks: Mapping[str, str]) -> None:
-    """Keep the marks. Raises: OSError."""
+def write_digests(layout: AllocLayout, task: str, digests: Mapping[str, str]) -> None:
+    """Store the digests. Raises: OSError."""
     with Folder.at(layout.root) as root, root.reach((task, "private")) as folder:
-        folder.write(_MARKS, json.dumps(dict(marks)).encode(), 0o600)
+        folder.write(_DIGESTS, json.dumps(dict(digests)).encode(), 0o600)

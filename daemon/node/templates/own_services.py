@@ -1,7 +1,7 @@
-"""Keeps the services of a task's own allocation in the data of templates that restart it. Pure.
+"""Pins the services of a task's own allocation in the data of templates that restart the task. Pure.
 
-Theory: a restart takes the task's services away for a moment. A template that lists them would change by that, and
-restart the task again, for ever. So once they have worked, such a template goes on seeing them.
+Theory: a restart deregisters the task's services for a moment. That would change a template that lists them, which
+would restart the task again, for ever. So such a template keeps seeing them once they have been healthy.
 """
 
 from __future__ import annotations
@@ -16,17 +16,17 @@ from daemon.node.templates.watcher import Key
 
 
 class OwnServices:
-    """Of one allocation."""
+    """The pinned services of one allocation."""
 
     def __init__(self, alloc_id: str) -> None:
         self._alloc_id = alloc_id
         self._version = -1
-        #: name -> id -> the instance as it was when it last worked.
+        #: service name -> id -> the instance when it was last healthy.
         self._instances: dict[str, dict[str, ServiceInstance]] = {}
         self._tags: dict[str, tuple[str, ...]] = {}
 
-    def steady(self, known: Mapping[Key, Found], names: Collection[str], version: int) -> dict[Key, Found]:
-        """The data with the own services in it. `names`: those that this version of the job gives them."""
+    def pinned(self, known: Mapping[Key, Found], names: Collection[str], version: int) -> dict[Key, Found]:
+        """The data with the pinned services added. `names`: the allocation's services in this version of the job."""
         if version != self._version:
             self._version, self._instances, self._tags = version, {}, {}
         found = dict(known)

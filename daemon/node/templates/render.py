@@ -1,5 +1,6 @@
-"""Renders the templates of one task, as often as it takes until all that they ask for is known. Blocking parts run in
-threads; the language itself has limits for time and memory.
+"""Renders the templates of one task, repeatedly, until all the data that they read is known.
+
+Rendering runs in threads; the template language itself limits time and memory.
 """
 
 from __future__ import annotations
@@ -20,22 +21,27 @@ from daemon.model.errors import EncampError
 from daemon.model.template import Secret, Template
 from daemon.model.variable import item_of_key, path_of_secret
 from daemon.node.disk.layout import AllocLayout
-from daemon.node.services.loopback import substituted
+from daemon.node.runner.delivered import Delivered
+from daemon.node.runner.hooks.base import HookError, TaskContext
+from daemon.node.runner.taskconfig import Start
+from daemon.node.services.loopback import substituted, substitutes
 from daemon.node.templates.data import Data
 from daemon.node.templates.files import read_file
+from daemon.node.templates.machine import interfaces
 from daemon.node.templates.own_services import OwnServices
-from daemon.node.templates.watcher import Key, Reader, Watcher, secrets_in
+from daemon.node.templates.watcher import Key, Reader, secrets_in
 from daemon.template import envfile
 from daemon.template.faults import TemplateFault, Waits
 from daemon.template.render import Options, read, render
 from daemon.template.sources import Interface
+from plugins.driver import Capabilities
 
 T = TypeVar("T")
 
 #: how long data may be missing before an event says so.
-PATIENCE_S = 3.0
-#: how the language names what is missing, and how people do.
-_LACKS = re.compile(r"([a-z.]+)\(([^@]*)(?:@.*)?\)")
+REPORT_AFTER_S = 3.0
+#: how the template language names a missing dependency; `_KINDS` has the words for users.
+_DEPENDENCY = re.compile(r"([a-z.]+)\(([^@]*)(?:@.*)?\)")
 _KINDS = {
     "nomad.var.block": "variable",
     "nomad.var.list": "variables below",
@@ -45,16 +51,8 @@ _KINDS = {
 }
 
 
-class TemplateTrouble(Exception):
-    """A template cannot be rendered. `is_final`: other data would not help."""
-
-    def __init__(self, message: str, *, is_final: bool) -> None:
-        super().__init__(message)
-        self.is_final = is_final
-
-
-class Surroundings(NamedTuple):
-    """What templates know of their task, besides variables and services."""
+class RenderInputs(NamedTuple):
+    """The inputs of a render, besides variables and services."""
 
     layout: AllocLayout
     task: str
@@ -63,7 +61,7 @@ class Surroundings(NamedTuple):
     region: str
     env: Mapping[str, str]
     now_ns: int
-    #: as in `Given`; new keys are added to `keys`.
+    #: as in `Delivered`; new keys are added to `keys`.
     seed: bytes
     keys: dict[str, str]
     interfaces: Callable[[], Sequence[Interface]]
@@ -78,107 +76,143 @@ class Surroundings(NamedTuple):
     rendered_ns: Mapping[str, int] = MappingProxyType({})
 
 
-#: makes something of the data. Raises: Waits, TemplateTrouble.
+#: renders a template or reads a secret. Raises: Waits, HookError.
 Work = Callable[[Data], T]
 
 
-class _Made(NamedTuple, Generic[T]):
-    """What was made of the data that is known."""
+class _Outcome(NamedTuple, Generic[T]):
+    """The outcome of a `Work` with the data that is known so far."""
 
     #: None: something is missing or wrong.
     result: T | None
     asked: frozenset[Key]
     #: names of what does not exist yet.
     missing: Sequence[str] = ()
-    trouble: TemplateTrouble | None = None
+    error: HookError | None = None
 
 
 class Renderer:
-    """Owned by a task. `tell` adds an event to it. Its errors may contain values of variables."""
+    """Renders templates and reads secrets for the hooks of one task. Its errors may contain values of variables."""
 
-    def __init__(self, feed: Watcher, reader: Reader, tell: Callable[[str], None]) -> None:
-        self._feed = feed
-        self._reader = reader
-        self._tell = tell
-        self._own = OwnServices(reader.alloc_id)
-        #: what each template and secret has read last. All of it stays known, so that the next start needs no server.
+    def __init__(self, context: TaskContext) -> None:
+        self._context = context
+        self._watcher = context.deps.watcher
+        self._reader = Reader(context.placed().alloc.id, context.name)
+        #: notified when the data that the task reads changes.
+        self.changed = self._reader.changed
+        self._own = OwnServices(self._reader.alloc_id)
+        context.secret_sources.append(self.values)
+        #: the keys that each template and secret read last. They stay subscribed, so that a restart needs no server.
         self._asked: dict[str, frozenset[Key]] = {}
 
     def values(self) -> set[str]:
         """The values of all variables that the task reads."""
-        return secrets_in(self._feed.values(self._reader))
+        return secrets_in(self._watcher.values(self._reader))
 
-    async def texts(self, templates: Sequence[Template], around: Surroundings) -> dict[str, str]:
-        """The texts of all templates by destination, once everything is there. Raises: TemplateTrouble."""
-        return await self._gather(_texts(templates, around), around)
+    def close(self) -> None:
+        """Stop watching the task's data. Idempotent."""
+        self._watcher.subscribe(self._reader, frozenset())
 
-    async def secrets(self, secrets: Sequence[Secret], around: Surroundings) -> dict[str, str]:
-        """All values by `NAME.KEY`, once everything is there. Raises: TemplateTrouble."""
-        found = await self._gather(_secrets(secrets), around)
+    def resolve(
+        self, capabilities: Capabilities, delivered: Delivered
+    ) -> tuple[list[Template], RenderInputs]:
+        """The task's templates with interpolated paths, and the inputs to render them with."""
+        context, placed, node = self._context, self._context.placed(), self._context.deps.view()
+        job, names = placed.job, context.interpolator(capabilities, delivered)
+        templates = [
+            replace(each, source=names.text(each.source), destination=names.text(each.destination))
+            for each in context.task.templates
+        ]
+        return templates, RenderInputs(
+            layout=context.layout,
+            task=context.name,
+            reader=(placed.alloc.namespace, job.parent_id or job.id, placed.alloc.task_group, context.name),
+            region=node.facts.region,
+            env={**names.names(), **delivered.tokens},
+            now_ns=context.deps.now_ns(),
+            seed=delivered.seed,
+            keys=delivered.keys,
+            interfaces=lambda: interfaces(node.host_ip),
+            restarting=frozenset(each.destination for each in templates if each.change_mode == "restart"),
+            own_services=frozenset(names.text(each.name) for each in placed.group.all_services),
+            job_version=job.version,
+            addresses=substitutes(node.host_ip, placed.network.gateway if placed.network else ""),
+        )
+
+    async def texts(self, templates: Sequence[Template], inputs: RenderInputs) -> dict[str, str]:
+        """Wait for the data of all templates, and return their texts by destination. Raises: HookError."""
+        return await self._wait_for_all(_texts(templates, inputs), inputs)
+
+    async def secrets(self, start: Start) -> dict[str, str]:
+        """Wait for the task's secrets, and return their values by `NAME.KEY`. Raises: HookError."""
+        secrets = self._context.task.secrets
+        found = await self._wait_for_all(
+            _secrets(secrets), self.resolve(start.capabilities, start.delivered)[1]
+        )
         return {
             f"{secret.name}.{key}": value
             for secret, items in zip(secrets, found.values(), strict=True)
             for key, value in items.items()
         }
 
-    async def possible(
-        self, templates: Sequence[Template], around: Surroundings, secrets: Sequence[Secret] = ()
+    async def try_texts(
+        self, templates: Sequence[Template], inputs: RenderInputs, secrets: Sequence[Secret] = ()
     ) -> tuple[dict[str, str], str]:
-        """The texts that can be made now, by destination, and what is wrong with the others or with the secrets."""
-        texts = await self._settle(_texts(templates, around), around)
-        items = await self._settle(_secrets(secrets), around)
-        made: list[_Made[Any]] = [*texts.values(), *items.values()]
-        missing = list(dict.fromkeys(name for each in made for name in each.missing))
-        troubles = [str(each.trouble) for each in made if each.trouble is not None]
-        why = troubles[0] if troubles else missing_words(missing) if missing else ""
+        """The texts that can be rendered now, by destination, and why the others or the secrets fail."""
+        texts = await self._converge(_texts(templates, inputs), inputs)
+        items = await self._converge(_secrets(secrets), inputs)
+        outcomes: list[_Outcome[Any]] = [*texts.values(), *items.values()]
+        missing = list(dict.fromkeys(name for each in outcomes for name in each.missing))
+        errors = [str(each.error) for each in outcomes if each.error is not None]
+        why = errors[0] if errors else _missing_message(missing) if missing else ""
         return {path: each.result for path, each in texts.items() if each.result is not None}, why
 
-    async def _gather(self, works: Mapping[str, Work[T]], around: Surroundings) -> dict[str, T]:
-        told: list[str] = []
+    async def _wait_for_all(self, works: Mapping[str, Work[T]], inputs: RenderInputs) -> dict[str, T]:
+        reported: list[str] = []
         while True:
-            seen = self._reader.changed.value
-            found = await self._settle(works, around)
+            seen = self.changed.value
+            found = await self._converge(works, inputs)
             for each in found.values():
-                if each.trouble is not None:
-                    raise each.trouble
+                if each.error is not None:
+                    raise each.error
             missing = list(dict.fromkeys(name for each in found.values() for name in each.missing))
             if not missing:
                 return {name: each.result for name, each in found.items() if each.result is not None}
-            if not await self._reader.changed.wait_past(
-                seen, timeout_s=PATIENCE_S if missing != told else None
+            if not await self.changed.wait_past(
+                seen, timeout_s=REPORT_AFTER_S if missing != reported else None
             ):
-                told = missing
-                self._tell(missing_words(told))
-                await self._reader.changed.wait_past(seen)
+                reported = missing
+                self._context.note(_missing_message(reported))
+                await self.changed.wait_past(seen)
 
-    async def _settle(self, works: Mapping[str, Work[T]], around: Surroundings) -> dict[str, _Made[T]]:
-        """Do the works again and again, until the servers have answered all that they ask for."""
-        wait_s: float | None = PATIENCE_S
+    async def _converge(self, works: Mapping[str, Work[T]], inputs: RenderInputs) -> dict[str, _Outcome[T]]:
+        """Repeat the works until the servers have answered for every key that they read."""
+        wait_s: float | None = REPORT_AFTER_S
         while works:
-            seen = self._reader.changed.value
+            seen = self.changed.value
             known = {
-                key: replace(found, instances=substituted(found.instances, around.addresses))
-                for key, found in self._feed.values(self._reader).items()
+                key: replace(found, instances=substituted(found.instances, inputs.addresses))
+                for key, found in self._watcher.values(self._reader).items()
             }
-            steady = self._own.steady(known, around.own_services, around.job_version)
-            found = await asyncio.to_thread(_pass, works, around, known, steady)
+            pinned = self._own.pinned(known, inputs.own_services, inputs.job_version)
+            found = await asyncio.to_thread(_render_pass, works, inputs, known, pinned)
             unknown = {key for each in found.values() for key in each.asked} - known.keys()
             for name, each in found.items():
                 self._asked[name] = each.asked.union(self._asked.get(name, ()) if unknown else ())
-            self._feed.read(self._reader, frozenset().union(*self._asked.values()))
+            self._watcher.subscribe(self._reader, frozenset().union(*self._asked.values()))
             if not unknown:
                 return found
-            if unknown & self._feed.values(self._reader).keys():
+            if unknown & self._watcher.values(self._reader).keys():
                 # another task has asked for it before
                 continue
-            if not await self._reader.changed.wait_past(seen, timeout_s=wait_s):
+            if not await self.changed.wait_past(seen, timeout_s=wait_s):
                 wait_s = None
-                self._tell(missing_words(()))
+                self._context.note(_missing_message(()))
         return {}
 
 
-def _texts(templates: Sequence[Template], around: Surroundings) -> dict[str, Work[str]]:
-    return {each.destination: partial(_text, each, around) for each in templates}
+def _texts(templates: Sequence[Template], inputs: RenderInputs) -> dict[str, Work[str]]:
+    return {each.destination: partial(_text, each, inputs) for each in templates}
 
 
 def _secrets(secrets: Sequence[Secret]) -> dict[str, Work[Mapping[str, str]]]:
@@ -186,33 +220,33 @@ def _secrets(secrets: Sequence[Secret]) -> dict[str, Work[Mapping[str, str]]]:
     return {f"\0{each.name}": partial(_items, each) for each in secrets}
 
 
-def _pass(
+def _render_pass(
     works: Mapping[str, Work[T]],
-    around: Surroundings,
+    inputs: RenderInputs,
     known: Mapping[Key, Found],
-    steady: Mapping[Key, Found],
-) -> dict[str, _Made[T]]:
-    found: dict[str, _Made[T]] = {}
+    pinned: Mapping[Key, Found],
+) -> dict[str, _Outcome[T]]:
+    found: dict[str, _Outcome[T]] = {}
     for name, work in works.items():
         data = Data(
-            steady if name in around.restarting else known,
-            env=around.env,
-            now=datetime.fromtimestamp(around.rendered_ns.get(name, around.now_ns) / 1e9, UTC),
-            seed=hmac.digest(around.seed, name.encode(), "sha256"),
-            keys=around.keys,
-            namespace=around.reader[0],
-            region=around.region,
-            reader=around.reader,
-            read_file=lambda path: read_file(around.layout, around.task, path),
-            interfaces=around.interfaces,
+            pinned if name in inputs.restarting else known,
+            env=inputs.env,
+            now=datetime.fromtimestamp(inputs.rendered_ns.get(name, inputs.now_ns) / 1e9, UTC),
+            seed=hmac.digest(inputs.seed, name.encode(), "sha256"),
+            keys=inputs.keys,
+            namespace=inputs.reader[0],
+            region=inputs.region,
+            reader=inputs.reader,
+            read_file=lambda path: read_file(inputs.layout, inputs.task, path),
+            interfaces=inputs.interfaces,
         )
         try:
-            found[name] = _Made(work(data), frozenset(data.asked))
+            found[name] = _Outcome(work(data), frozenset(data.asked))
         except Waits as waits:
             missing = [_missing(each, data.refused) for each in waits.names]
-            found[name] = _Made(None, frozenset(data.asked), missing)
-        except TemplateTrouble as error:
-            found[name] = _Made(None, frozenset(data.asked), trouble=error)
+            found[name] = _Outcome(None, frozenset(data.asked), missing)
+        except HookError as error:
+            found[name] = _Outcome(None, frozenset(data.asked), error=error)
     return found
 
 
@@ -225,40 +259,40 @@ def _items(secret: Secret, data: Data) -> Mapping[str, str]:
     return found
 
 
-def _text(template: Template, around: Surroundings, data: Data) -> str:
-    """One text. Raises: Waits, TemplateTrouble."""
+def _text(template: Template, inputs: RenderInputs, data: Data) -> str:
+    """One text. Raises: Waits, HookError."""
     name = template.source or template.destination
     source = template.data
     try:
         if template.source:
-            source = read_file(around.layout, around.task, template.source)
+            source = read_file(inputs.layout, inputs.task, template.source)
         options = Options(
             left=template.left_delimiter, right=template.right_delimiter, strict=template.error_on_missing_key
         )
         tree = read(source, options)
     except TemplateFault as fault:
-        raise TemplateTrouble(fault.explain(source, name), is_final=True) from None
+        raise HookError(fault.explain(source, name), recoverable=False) from None
     except (OSError, EncampError) as error:
-        raise TemplateTrouble(f"the template {name} cannot be read: {error}", is_final=False) from None
+        raise HookError(f"the template {name} cannot be read: {error}") from None
     try:
         text = render(tree, data, options)
     except TemplateFault as fault:
-        raise TemplateTrouble(fault.explain(source, name), is_final=False) from None
+        raise HookError(fault.explain(source, name)) from None
     except (OSError, EncampError) as error:
-        raise TemplateTrouble(f"the template {name}: {error}", is_final=False) from None
+        raise HookError(f"the template {name}: {error}") from None
     try:
         if template.env:
             envfile.parse(text)
     except TemplateFault as fault:
         # the line itself is not shown: it may have a secret, in a form that is not recognised
         where = f"{template.destination}, line {fault.line(text)} of the rendered text"
-        raise TemplateTrouble(f"{where}: {fault.message}", is_final=False) from None
+        raise HookError(f"{where}: {fault.message}") from None
     return text
 
 
 def _missing(name: str, refused: Collection[str]) -> str:
-    """A thing that a template waits for, in words."""
-    found = _LACKS.fullmatch(name)
+    """Describes a missing dependency to users."""
+    found = _DEPENDENCY.fullmatch(name)
     if found is None:
         return name
     kind, named = _KINDS.get(found[1], found[1]), found[2]
@@ -274,8 +308,8 @@ def _missing(name: str, refused: Collection[str]) -> str:
     return f"{kind} {named} ({'; '.join(notes)})" if notes else f"{kind} {named}"
 
 
-def missing_words(names: Collection[str]) -> str:
-    """Says what a task waits for: three names at most."""
+def _missing_message(names: Collection[str]) -> str:
+    """The message that names up to three missing dependencies."""
     shown = list(names)[:3]
     more = f", and {len(names) - len(shown)} more" if len(names) > len(shown) else ""
     return f"Missing: {', '.join(shown)}{more}" if shown else "Missing: an answer of the servers"

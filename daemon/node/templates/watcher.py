@@ -1,11 +1,11 @@
-"""Watcher: the variables and services that templates of this node read, kept up to date by one query.
+"""Watches the variables and services that the templates of this node read, with one blocking query.
 
-Theory: a reader says after each render what it has read. Tasks of one job share what they read. The query goes again
-at once when there is something new to ask for; else it waits at the servers until something changes. When no server
-answers, the last values stay: a healthy task does not suffer from it.
+Theory: after each render, a reader subscribes to the keys that it has read. Tasks of one job share subscriptions. The
+query is restarted when a key is added; otherwise it blocks on the server until something changes. While no server
+answers, the last values are kept, so that healthy tasks are unaffected.
 
-Variables are read in the name of one allocation, and the servers refuse an allocation that has ended. So an answer with
-a variable in it is shared, but a refusal counts only for the reader in whose name it was asked.
+Variables are read on behalf of one allocation, and the servers refuse an allocation that has ended. So an answer that
+contains a variable is shared, but a refusal applies only to the reader on whose behalf it was requested.
 """
 
 from __future__ import annotations
@@ -39,13 +39,13 @@ from daemon.rpc.timeouts import NODE_WATCH_CALL_S, NODE_WATCH_S
 log = logging.getLogger("encamp.templates")
 
 _RETRY_MAX_S = 15.0
-_TOKENS_S = 10.0
-#: shortest time between two answers, so that busy variables do not keep the node busy.
+_TOKENS_TIMEOUT_S = 10.0
+#: minimum interval of queries, so that frequently changing variables do not keep the node busy.
 _PAUSE_S = 0.1
 
 
 class Key(NamedTuple):
-    """One thing that can be read. `reader`: the job, group and task whose rights count; (): everybody's."""
+    """A variable, service or list to watch. `reader`: the job, group and task whose permissions apply; () if public."""
 
     kind: SourceKind
     namespace: str
@@ -54,7 +54,7 @@ class Key(NamedTuple):
 
 
 class Reader:
-    """A task whose templates read something. `changed` rises with each new value."""
+    """A task that subscribes to keys. `changed` is notified of each new value."""
 
     def __init__(self, alloc_id: str, task: str) -> None:
         self.alloc_id = alloc_id
@@ -63,8 +63,8 @@ class Reader:
         self.keys: frozenset[Key] = frozenset()
 
 
-class _Row:
-    """The readers of one key, each with its last answer; None: it has had none."""
+class _Subscription:
+    """The readers of one key, each with its last answer, or None before the first."""
 
     __slots__ = ("answers", "shared")
 
@@ -73,89 +73,87 @@ class _Row:
         #: the newest answer, if it holds for every reader.
         self.shared: Found | None = None
 
-    def askers(self, *, again: bool) -> Iterator[tuple[Reader, int]]:
-        """In whose names to ask, with the index that each one knows: one of those that know most, and all that know
-        less. `again`: refusals are asked anew, since rights can change while the variable does not."""
+    def requesters(self, *, retry_refused: bool) -> Iterator[tuple[Reader, int]]:
+        """The readers on whose behalf to query, with their indexes: one that is up to date, and all that are behind.
+        `retry_refused`: query refused keys again, since permissions can change while the variable does not."""
         known = {
-            reader: -1 if found is None or (again and found.is_refused) else found.index
+            reader: -1 if found is None or (retry_refused and found.is_refused) else found.index
             for reader, found in self.answers.items()
         }
         newest = max(known.values())
         yield next(each for each in known.items() if each[1] == newest)
         yield from (each for each in known.items() if each[1] < newest)
 
-    def answered(self, key: Key, asker: Reader, found: Found) -> None:
-        """Store an answer, and wake the readers for which it is news."""
+    def store(self, key: Key, requester: Reader, found: Found) -> None:
+        """Store an answer, and wake the readers whose data it changes."""
         # a list leaves out what its reader may not read, so an empty one may be a refusal
-        is_own = found.is_refused or (key.kind == SourceKind.VARIABLES and not found.variables)
+        is_private = found.is_refused or (key.kind == SourceKind.VARIABLES and not found.variables)
         if any(old is not None and old.index > found.index for old in self.answers.values()):
-            # of a server that lags: other readers have seen newer data
-            is_own = True
+            # a stale answer from a lagging server: other readers have seen newer data
+            is_private = True
         else:
-            self.shared = None if is_own else found
+            self.shared = None if is_private else found
         content = _content(found)
-        #: by identity: most readers have the same answer.
-        is_news = {id(None): True}
+        #: keyed by object identity, since most readers share one answer.
+        is_changed = {id(None): True}
         for reader, old in self.answers.items():
-            if reader is asker or not is_own:
+            if reader is requester or not is_private:
                 self.answers[reader] = found
-                if old is not None and id(old) not in is_news:
-                    is_news[id(old)] = _content(old) != content
-                if is_news[id(old)]:
+                if old is not None and id(old) not in is_changed:
+                    is_changed[id(old)] = _content(old) != content
+                if is_changed[id(old)]:
                     reader.changed.notify()
 
 
 class Watcher:
-    """One per node. `run` is its loop."""
+    """The node's only watcher. `run` is its loop."""
 
-    def __init__(self, identity: Identity, server: ServerPort, known: Callable[[], int]) -> None:
-        """`known`: the index of the servers' state that this node knows of."""
+    def __init__(self, identity: Identity, server: ServerPort, state_index: Callable[[], int]) -> None:
+        """`state_index` returns the newest index of the servers' state that this node has seen."""
         self._identity = identity
         self._server = server
-        self._known = known
-        self._rows: dict[Key, _Row] = {}
-        #: raised when there is something new to ask for.
-        self._asked = Signal()
-        #: the last query has failed or brought nothing.
-        self._again = False
+        self._state_index = state_index
+        self._subscriptions: dict[Key, _Subscription] = {}
+        #: notified when a key must be queried.
+        self._new_keys = Signal()
+        #: the last query has failed or returned nothing.
+        self._retry_refused = False
         self._random = random.Random()
 
     def values(self, reader: Reader) -> dict[Key, Found]:
-        """What is known of the keys that a reader follows."""
-        answers = ((key, self._rows[key].answers[reader]) for key in reader.keys)
+        """The known values of the keys to which a reader subscribes."""
+        answers = ((key, self._subscriptions[key].answers[reader]) for key in reader.keys)
         return {key: found for key, found in answers if found is not None}
 
-    def read(self, reader: Reader, keys: frozenset[Key]) -> None:
-        """Follow exactly these for the reader from now on."""
+    def subscribe(self, reader: Reader, keys: frozenset[Key]) -> None:
+        """Replace the reader's subscriptions."""
         for key in keys - reader.keys:
-            row = self._rows.setdefault(key, _Row())
-            if not row.answers or (row.shared is None and any(row.answers.values())):
-                self._asked.notify()
-            row.answers[reader] = row.shared
+            subscription = self._subscriptions.setdefault(key, _Subscription())
+            if not subscription.answers or (
+                subscription.shared is None and any(subscription.answers.values())
+            ):
+                self._new_keys.notify()
+            subscription.answers[reader] = subscription.shared
         for key in reader.keys - keys:
-            row = self._rows[key]
-            del row.answers[reader]
-            if not row.answers:
-                del self._rows[key]
+            subscription = self._subscriptions[key]
+            del subscription.answers[reader]
+            if not subscription.answers:
+                del self._subscriptions[key]
         reader.keys = keys
-
-    def leave(self, reader: Reader) -> None:
-        """Follow nothing for this reader any more."""
-        self.read(reader, frozenset())
 
     async def tokens(self, alloc_id: str, task: str) -> dict[str, str]:
         """New tokens for the identities of a task. Raises: EncampError."""
         request = TokensRequest(
             node_id=self._identity.node_id,
             secret_id=self._identity.secret_id,
-            state_index=self._known(),
+            state_index=self._state_index(),
             alloc_id=alloc_id,
             task=task,
         )
-        return (await self._server.call(NODE_TOKENS, request, timeout_s=_TOKENS_S)).tokens
+        return (await self._server.call(NODE_TOKENS, request, timeout_s=_TOKENS_TIMEOUT_S)).tokens
 
-    async def turn(self, alloc_id: str) -> None:
-        """Return when the allocation may restart for new files. Without an answer of the servers, it waits."""
+    async def acquire_restart_slot(self, alloc_id: str) -> None:
+        """Wait until the leader lets the allocation restart for its new files. Retries while no server answers."""
         tries = 0
         while True:
             request = TurnRequest(
@@ -174,19 +172,19 @@ class Watcher:
                 await asyncio.sleep(backoff_s(tries, first_s=0.2, max_s=_RETRY_MAX_S, random_=self._random))
 
     async def run(self) -> None:
-        """Follow for ever."""
+        """Watch until cancelled."""
         tries = 0
         while True:
-            seen = self._asked.value
-            if not self._rows:
-                await self._asked.wait_past(seen)
+            seen = self._new_keys.value
+            if not self._subscriptions:
+                await self._new_keys.wait_past(seen)
                 continue
-            asking = asyncio.ensure_future(self._ask())
-            more = asyncio.ensure_future(self._asked.wait_past(seen))
+            query = asyncio.ensure_future(self._query())
+            more = asyncio.ensure_future(self._new_keys.wait_past(seen))
             try:
-                await asyncio.wait([asking, more], return_when=asyncio.FIRST_COMPLETED)
-                if asking.done():
-                    asking.result()
+                await asyncio.wait([query, more], return_when=asyncio.FIRST_COMPLETED)
+                if query.done():
+                    query.result()
                     tries = 0
                     await asyncio.sleep(_PAUSE_S)
             except EncampError as error:
@@ -195,25 +193,29 @@ class Watcher:
                     log.warning("templates keep their data, because no server answers: %s", error)
                 await asyncio.sleep(backoff_s(tries, first_s=0.2, max_s=_RETRY_MAX_S, random_=self._random))
             finally:
-                for each in (asking, more):
+                for each in (query, more):
                     each.cancel()
-                await asyncio.wait([asking, more])
+                await asyncio.wait([query, more])
 
-    async def _ask(self) -> None:
-        again, self._again = self._again, True
-        asked = [(key, row, *each) for key, row in self._rows.items() for each in row.askers(again=again)]
+    async def _query(self) -> None:
+        retry_refused, self._retry_refused = self._retry_refused, True
+        asked = [
+            (key, subscription, *each)
+            for key, subscription in self._subscriptions.items()
+            for each in subscription.requesters(retry_refused=retry_refused)
+        ]
         request = SourcesRequest(
             node_id=self._identity.node_id,
             secret_id=self._identity.secret_id,
-            state_index=self._known(),
+            state_index=self._state_index(),
             wants=tuple(_want(key, reader, index) for key, _, reader, index in asked),
             max_query_time_ns=int(NODE_WATCH_S * 1e9),
         )
         answer = await self._server.call(NODE_SOURCES, request, timeout_s=NODE_WATCH_CALL_S)
-        self._again = not answer.found
+        self._retry_refused = not answer.found
         for found in answer.found:
-            key, row, asker, _ = asked[found.at]
-            row.answered(key, asker, found)
+            key, subscription, requester, _ = asked[found.at]
+            subscription.store(key, requester, found)
 
 
 def _want(key: Key, reader: Reader, known_index: int) -> Want:
@@ -228,7 +230,7 @@ def _want(key: Key, reader: Reader, known_index: int) -> Want:
 
 
 def _content(found: Found) -> object:
-    """What templates can see of it."""
+    """The part of an answer that templates can see."""
     variables = [(each.namespace, each.path, each.items) for each in found.variables]
     instances = [replace(each, create_index=0, modify_index=0) for each in found.instances]
     return variables, instances, dict(found.tags), found.is_refused

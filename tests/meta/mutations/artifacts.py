@@ -13,6 +13,8 @@ _GIT = "tests/unit/fetch/test_git.py"
 _PREPARED = "tests/unit/node/runner/hooks/test_order.py"
 _STAGING = "daemon/node/artifacts/staging.py"
 _ARCHIVES = "daemon/fetch/archives.py"
+_PAYLOAD = '    HookEntry(".payload:PayloadHook", lambda c: c.task.dispatch_payload is not None),\n'
+_ARTIFACTS = '    HookEntry(".artifacts:ArtifactHook", lambda c: c.task.artifacts),\n'
 
 #: (file, before, after, test file, word of the test).
 _TEXTS = [
@@ -25,9 +27,8 @@ _TEXTS = [
     ("daemon/fetch/members.py", "if needs_end_marker:", "if False:", _WHOLE, "truncated"),
     ("daemon/fetch/git.py", "credentials.without_credentials(order.url)", "order.url", _GIT, "written_nowhere"),
     ("daemon/fetch/credentials.py", ".{parts.scheme}://{host}.helper", ".helper", _GIT, "not_given"),
-    ("daemon/node/runner/preparation.py", "self._write_payload, self._fetch_artifacts",
-     "self._fetch_artifacts, self._write_payload", _PREPARED, "comes_first"),
-    ("daemon/node/runner/hooks/templates.py", "seed=self._given.seed, ", "", _PREPARED, "outlast"),
+    ("daemon/node/runner/hooks/__init__.py", _PAYLOAD + _ARTIFACTS, _ARTIFACTS + _PAYLOAD, _PREPARED, "comes_first"),
+    ("daemon/node/runner/hooks/chain.py", "seed=last.seed, ", "", _PREPARED, "outlast"),
     ("daemon/fetch/confine.py", "    os.setgroups([])\n", "", _GUARDS, "no_rights"),
     (_ARCHIVES, '".." in parts or ', "", _GUARDS, "leads_out"),
     (_ARCHIVES, "if self._bytes > self._limits.unpacked_bytes:", "if False:", _GUARDS, "unfold"),
@@ -36,7 +37,7 @@ _TEXTS = [
     ("daemon/node/disk/command.py", " and facts.st_nlink == 1", "", _GUARDS, "executable"),
     (_STAGING, "if facts.st_uid != self._made_by:", "if False:", _GUARDS, "second_name"),
     ("daemon/node/artifacts/cache.py", 'if kind in ("md5", "sha1"):', "if False:", _CACHED, "never_change"),
-    ("daemon/node/runner/hooks/artifacts.py", " if _mark(each) not in has]", "]", _CASES, "not_fetched_again"),
+    ("daemon/node/runner/hooks/artifacts.py", " if _digest(each) not in done]", "]", _CASES, "not_fetched_again"),
 ]  # fmt: skip
 
 MUTATIONS = [

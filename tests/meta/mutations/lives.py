@@ -15,10 +15,10 @@ _CLIENT_STOP = ("daemon/node/client_stop.py", ("tests/unit/node/test_store.py",)
 _HEARTBEAT = ("daemon/server/nodes/heartbeat.py", ("tests/unit/server/nodes/test_heartbeat.py",))
 _HANDOVER = ("daemon/server/nodes/handover.py", ("tests/unit/server/nodes/test_handover.py",))
 _DEVICES = ("daemon/node/devices/manager.py", ("tests/unit/node/devices/test_manager.py",))
-_GIVEN = ("daemon/node/runner/taskconfig.py", ("tests/unit/node/devices/test_manager.py",))
+_TASK_CONFIG = ("daemon/node/runner/taskconfig.py", ("tests/unit/node/devices/test_manager.py",))
 _NETWORK = ("daemon/node/network/plan.py", ("tests/unit/node/network/test_plan.py",))
 _NETWORKS = ("daemon/node/network/networks.py", ("tests/system/node/test_network_upkeep.py",))
-_HAND = ("daemon/node/runner/task_runner.py", ("tests/unit/node/test_store.py",))
+_TASK_RUNNER = ("daemon/node/runner/task_runner.py", ("tests/unit/node/test_store.py",))
 _BATCHES = ("daemon/aio/batches.py", ("tests/unit/aio/test_batches.py",))
 _LOGS = ("plugins/logs/rotate.py", ("tests/unit/plugins/logs/test_rotate.py",))
 
@@ -41,8 +41,8 @@ _TEXTS: list[tuple[tuple[str, tuple[str, ...]], str, str]] = [
     (_HANDOVER, "other != node_id for other", "True for other"),
     (_DEVICES, "if not device.healthy:", "if False:"),
     (_DEVICES, "found, failure = (), error.message", "return False"),
-    (_GIVEN, "**rendered.env, **devices.env}", "**rendered.env}"),
-    (_HAND, "        self._answered = effect.attempt\n", ""),
+    (_TASK_CONFIG, "**delivered.env, **devices.env}", "**delivered.env}"),
+    (_TASK_RUNNER, "        self._answered = effect.attempt\n", ""),
     (_BATCHES, "if len(batch) == 1:", "if True:"),
     (_NETWORKS, "self._mark(new, is_complete=False)", "pass"),
     (_NETWORK, "(start + step) % count", "step"),

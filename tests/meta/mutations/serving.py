@@ -6,20 +6,21 @@ from tests.meta.mutations.mutate import Mutation
 
 _RULES = ("tests/unit/node/services/test_checks.py",)
 _CHECKS = ("daemon/node/services/checks.py", _RULES)
+_RESTART = ("daemon/node/services/check_restart.py", _RULES)
 _PROBE = ("daemon/node/services/probe.py", _RULES)
-_OFFERS = ("daemon/node/services/registrations.py", ("tests/unit/node/runner/hooks/test_services.py",))
+_REGISTRATIONS = ("daemon/node/services/registrations.py", ("tests/unit/node/runner/hooks/test_services.py",))
 _FOUND = ("tests/unit/server/endpoints/test_services.py",)
 _DRAFT = ("daemon/state/apply/draft.py", _FOUND)
 _TABLE = ("daemon/state/service_table.py", _FOUND)
 
 _TEXTS: list[tuple[tuple[str, tuple[str, ...]], str, str]] = [
-    (_CHECKS, "now_ns - seen.began_ns < rule.grace_ns", "False"),
-    (_CHECKS, "seen.failures, seen.began_ns = 0, now_ns", "seen.failures = 0"),
-    (_CHECKS, " and seen.streak >= needed", ""),
+    (_RESTART, "now_ns - self.began_ns < rule.grace_ns", "False"),
+    (_RESTART, "self.failures, self.began_ns = 0, now_ns", "self.failures = 0"),
+    (_CHECKS, " and state.streak >= needed", ""),
     (_CHECKS, "if all(times) else 0", "if any(times) else 0"),
     (_PROBE, "0 < code < 400", "0 < code < 300"),
-    (_OFFERS, "if is_canary and service.canary_tags", "if service.canary_tags"),
-    (_OFFERS, "if twins else", "if False else"),
+    (_REGISTRATIONS, "if is_canary and service.canary_tags", "if service.canary_tags"),
+    (_REGISTRATIONS, "if duplicates else", "if False else"),
     (_DRAFT, "if after.client_terminal and after.id in self.tables.services.rows:", "if False:"),
     (_TABLE, "changed |= {each.key for each in before.values()}", "pass"),
 ]

@@ -173,10 +173,10 @@ async def test_ended_allocations_are_collected_but_the_last_failed_are_kept(data
 async def test_a_start_that_a_full_disk_prevents_while_it_is_called_off_ends_the_allocation(
     data_dir, monkeypatch
 ):
-    real_feed, real_put = AllocRunner.feed, NodeStore.put_record
+    real_post, real_put = AllocRunner.post, NodeStore.put_record
 
-    def feed(runner, input):
-        real_feed(runner, input)
+    def post(runner, input):
+        real_post(runner, input)
         if isinstance(input, Prepared):
             runner.stop("not needed")
 
@@ -185,7 +185,7 @@ async def test_a_start_that_a_full_disk_prevents_while_it_is_called_off_ends_the
             raise sqlite3.OperationalError("database or disk is full")
         await real_put(store, alloc_id, record)
 
-    monkeypatch.setattr(AllocRunner, "feed", feed)
+    monkeypatch.setattr(AllocRunner, "post", post)
     monkeypatch.setattr(NodeStore, "put_record", put_record)
     server = Server()
     async with running(data_dir, server):

@@ -1,1 +1,36 @@
-"""Hooks: the steps that run before a task or allocation starts, while it runs, and when it stops."""
+"""Hooks: the steps that run before a task or allocation starts, while it runs, and when it stops.
+
+`TASK_HOOKS` lists the hooks of tasks. `base.py` has their interface, and `chain.py` calls them. The two hooks of a
+whole allocation, `alloc_setup.py` and `services.py`, are called by the allocation's runner.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import NamedTuple
+
+from daemon.node.runner.hooks.base import TaskContext
+
+
+class HookEntry(NamedTuple):
+    """Registers a task hook. Its module is imported when the first task that uses it starts."""
+
+    #: `module:class`; a module that begins with a dot is in this package.
+    path: str
+    #: true if the task uses the hook.
+    applies: Callable[[TaskContext], object]
+    #: the hook adds to `Start.delivered`, which is then saved for the next agent.
+    delivers: bool = False
+
+
+#: in the order of their `prestart`; each may use what the earlier ones produced. Tokens and secrets precede all files,
+#: because paths and URLs may refer to them.
+TASK_HOOKS = [
+    HookEntry(".resources:DeviceHook", lambda c: c.resources.devices),
+    HookEntry(".resources:VolumeHook", lambda c: c.placed().group.volumes),
+    HookEntry(".identity:IdentityHook", lambda c: c.task.identities, delivers=True),
+    HookEntry(".secrets:SecretHook", lambda c: c.task.secrets, delivers=True),
+    HookEntry(".payload:PayloadHook", lambda c: c.task.dispatch_payload is not None),
+    HookEntry(".artifacts:ArtifactHook", lambda c: c.task.artifacts),
+    HookEntry(".templates:TemplateHook", lambda c: c.task.templates, delivers=True),
+]

@@ -1,4 +1,4 @@
-"""Makes and removes what the tasks of an allocation share: directories, the data of its predecessor, the network."""
+"""Sets up and tears down what the tasks of an allocation share: directories, migrated data, the network."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ import logging
 from collections.abc import Callable
 
 from daemon.aio.scope import Scope
+from daemon.model.tasks import EventType
 from daemon.node.disk.layout import AllocLayout
 from daemon.node.disk.prepare import TaskDirs
 from daemon.node.network.networks import AllocNetwork
@@ -15,21 +16,21 @@ from daemon.node.runner import inputs as i
 from daemon.node.runner import task_events
 from daemon.node.runner.deps import RunnerDeps
 from daemon.node.runner.taskconfig import NodeView, Placed, task_user
-from daemon.node.services.registrations import texts_of
+from daemon.node.services.registrations import interpolator_of
 from plugins.driver import Capabilities
 
 log = logging.getLogger("encamp.node")
 
 
 class AllocSetupHook:
-    """Owned by the allocation's runner."""
+    """The hook of an allocation for its disk and network. Owned by the allocation's runner."""
 
-    def __init__(self, layout: AllocLayout, deps: RunnerDeps, feed: Callable[[i.AllocInput], None]) -> None:
+    def __init__(self, layout: AllocLayout, deps: RunnerDeps, post: Callable[[i.AllocInput], None]) -> None:
         self._layout = layout
         self._deps = deps
-        self._feed = feed
+        self._post = post
         self._waiting = Scope("predecessor")
-        #: why only a part of the predecessor's data is here; the tasks must not start on it.
+        #: the error that left the migrated data incomplete; the tasks must not start on it.
         self._failure: OSError | None = None
 
     def must_wait(self, placed: Placed) -> bool:
@@ -41,26 +42,27 @@ class AllocSetupHook:
         return placed.group.ephemeral_disk.migrate and bool(previous) and not self._deps.holds(previous)
 
     def wait(self, placed: Placed) -> None:
-        """Tell the runner when that is over."""
+        """Wait for them in the background, then post `PredecessorDone`."""
         self._waiting.spawn(self._wait(placed), placed.alloc.id)
 
     async def _wait(self, placed: Placed) -> None:
-        def tell(message: str) -> None:
-            note = i.Note(event=task_events.disk_note(self._deps.now_ns(), message))
+        def report(message: str) -> None:
+            note = i.Note(event=task_events.note(EventType.TASK_SETUP, self._deps.now_ns(), message))
             for task in placed.group.tasks:
-                self._feed(i.ForTask(task=task.name, input=note))
+                self._post(i.ForTask(task=task.name, input=note))
 
         for done in self._deps.predecessors(placed):
             await done.wait()
         if self._migrates(placed):
             try:
-                await self._deps.fetch_disk(placed, self._layout.incoming, tell)
+                await self._deps.fetch_disk(placed, self._layout.incoming, report)
             except OSError as error:
                 self._failure = error
-        self._feed(i.PredecessorDone())
+        self._post(i.PredecessorDone())
 
     async def prepare(self, placed: Placed, *, again: bool) -> AllocNetwork | None:
-        """Make what is missing. Returns the allocation's own network. Raises: OSError, LookupError, NetworkProblem."""
+        """Create what is missing. Returns the allocation's own network. Raises: OSError, LookupError,
+        NetworkProblem."""
         if self._failure is not None:
             raise self._failure
         node = self._deps.view()
@@ -68,7 +70,7 @@ class AllocSetupHook:
         if not placed.group.has_own_network:
             return None
         return await self._deps.networks.attach(
-            placed.alloc, placed.job, placed.group, lambda: texts_of(placed, None, node)
+            placed.alloc, placed.job, placed.group, lambda: interpolator_of(placed, None, node)
         )
 
     def _task_dirs(self, placed: Placed, node: NodeView) -> tuple[TaskDirs, ...]:
@@ -100,7 +102,7 @@ class AllocSetupHook:
             disk.remove(self._layout.incoming)
 
     async def tear_down(self, placed: Placed) -> None:
-        """Remove mounts, the network, and data that was on its way. Failures are logged."""
+        """Remove mounts, the network, and partly migrated data. Failures are logged."""
         await self.close()
         try:
             await asyncio.to_thread(self._deps.disk.tear_down, self._layout)

@@ -1,107 +1,126 @@
-"""IdentityHook: gives a task its tokens, and renews them while it runs.
+"""The task hook for workload identities: delivers a task's tokens, and renews them while it runs.
 
-Theory: a token is renewed after half of its time, so that a task has a valid one even when no server answers for a
-while. The environment of a running process cannot change; its file does.
+Theory: a token is renewed after half of its TTL, so that the task still has a valid one when no server answers for a
+while. The environment of a running process cannot change; the token's file does.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
-import random
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
+from itertools import count
 
 from daemon.aio.retry import backoff_s
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import EncampError
 from daemon.model.template import Identity, Template
-from daemon.node.disk.layout import AllocLayout
+from daemon.node.runner.hooks.base import HookError, Running, TaskHook
+from daemon.node.runner.hooks.change_notify import send_signal
+from daemon.node.runner.taskconfig import Start
 from daemon.node.templates.files import Owner, write_file
-from daemon.node.templates.render import TemplateTrouble
 
 log = logging.getLogger("encamp.templates")
 
 #: how long a start waits for its first tokens.
-START_S = 60.0
-_SOONEST_S = 10.0
-_RETRY_MAX_S = 15.0
+_START_TIMEOUT_S = 60.0
+_RENEW_MIN_S = 10.0
+#: interval of retries when a token cannot be written.
+_RETRY_S = 10.0
+_BACKOFF_MAX_S = 15.0
 
-Sign = Callable[[], Awaitable[Mapping[str, str]]]
 
+class IdentityHook(TaskHook):
+    """Has the servers sign the identities of one task."""
 
-class IdentityHook:
-    """The tokens of one task. `sign` asks a server for new ones."""
+    async def prestart(self, start: Start) -> None:
+        """Get new tokens, for the task's files and its environment."""
+        identities, delivered = self.context.task.identities, start.delivered
+        owner = await self.context.owner(start.capabilities)
+        tokens = await self.renew(identities, owner, delivered.renew_ns, timeout_s=_START_TIMEOUT_S)
+        delivered.first += tokens.values()
+        delivered.tokens |= {each.variable: tokens[each.name] for each in identities if each.env}
 
-    def __init__(
-        self, layout: AllocLayout, task: str, sign: Sign, random_: random.Random, now_ns: Callable[[], int]
-    ) -> None:
-        self._layout = layout
-        self._task = task
-        self._sign = sign
-        self._random = random_
-        self._now_ns = now_ns
+    async def poststart(self, running: Running) -> None:
+        """Renew tokens before they expire, and apply their `change_mode`."""
+        context, delivered, why = self.context, self.context.delivered, "Its identity was renewed"
+        while any(each.ttl_ns for each in context.task.identities):
+            due = await self.wait_until_due(context.task.identities, delivered.renew_ns)
+            try:
+                owner = await context.owner(running.driver.capabilities)
+                tokens = await self.renew(due, owner, delivered.renew_ns)
+            except HookError as error:
+                context.note(str(error))
+                await asyncio.sleep(_RETRY_S)
+                continue
+            delivered.add(tokens.values())
+            context.save()
+            if any(each.change_mode == "restart" for each in due):
+                context.restart(why)
+            for each in due:
+                if each.change_mode == "signal":
+                    await send_signal(context, running, each.change_signal, why)
 
     async def renew(
         self,
         identities: Sequence[Identity],
         owner: Owner | None,
         renew_ns: dict[str, int],
-        *,
-        is_start: bool = False,
+        timeout_s: float | None = None,
     ) -> dict[str, str]:
-        """Get tokens, write their files, and note in `renew_ns` when the next ones are due. Returns the tokens by name.
+        """Get tokens, write their files, and record in `renew_ns` when they are due. Returns the tokens by name.
 
-        Raises: TemplateTrouble.
+        Raises: HookError.
         """
-        if not identities:
-            return {}
+        context, deps = self.context, self.context.deps
         try:
-            async with asyncio.timeout(START_S if is_start else None):
-                tokens = await self._signed()
+            async with asyncio.timeout(timeout_s):
+                tokens = await self._sign()
         except TimeoutError:
-            raise TemplateTrouble(
-                f"no server has signed its identities within {START_S:g} s", is_final=False
-            ) from None
+            raise HookError(f"no server has signed its identities within {_START_TIMEOUT_S:g} s") from None
+        # the user of an image is not known, and must be able to read its token
+        mode = Template(perms="0600") if owner is not None else Template()
         for each in identities:
             if each.file:
-                # the user of an image is not known, and must be able to read its token
-                mode = Template(perms="0600") if owner is not None else Template()
                 try:
                     await asyncio.to_thread(
-                        write_file, self._layout, self._task, each.path, tokens[each.name], mode, owner
+                        write_file, context.layout, context.name, each.path, tokens[each.name], mode, owner
                     )
                 except (OSError, EncampError) as error:
-                    raise TemplateTrouble(f"{each.path} cannot be written: {error}", is_final=False) from None
+                    raise HookError(f"{each.path} cannot be written: {error}") from None
         for each in identities:
-            renew_ns[each.name] = self._now_ns() + _wait_ns(each, 1 + 0.1 * self._random.random())
+            renew_ns[each.name] = deps.now_ns() + _interval_ns(each, 1 + 0.1 * deps.random_.random())
         return {each.name: tokens[each.name] for each in identities}
 
-    async def _signed(self) -> Mapping[str, str]:
-        """New tokens, as soon as a server answers."""
-        tries = 0
+    async def _sign(self) -> Mapping[str, str]:
+        """Ask for new tokens until a server answers."""
+        name, deps, tries = self.context.name, self.context.deps, count(1)
         while True:
             try:
-                return await self._sign()
+                return await deps.watcher.tokens(self.context.placed().alloc.id, name)
             except EncampError as error:
-                tries += 1
-                log.warning("task %s: its identities are signed later: %s", self._task, error)
-                await asyncio.sleep(backoff_s(tries, first_s=0.2, max_s=_RETRY_MAX_S, random_=self._random))
+                log.warning("task %s: its identities are signed later: %s", name, error)
+                await asyncio.sleep(
+                    backoff_s(next(tries), first_s=0.2, max_s=_BACKOFF_MAX_S, random_=deps.random_)
+                )
 
-    async def due(self, identities: Sequence[Identity], renew_ns: Mapping[str, int]) -> list[Identity]:
+    async def wait_until_due(
+        self, identities: Sequence[Identity], renew_ns: Mapping[str, int]
+    ) -> list[Identity]:
         """Wait until tokens must be renewed. Returns their identities."""
-        now_ns = self._now_ns()
+        now_ns = self.context.deps.now_ns()
         # a clock that was set back must not let a token expire
         left_ns = {
-            each: min(renew_ns.get(each.name, 0) - now_ns, _wait_ns(each, 1.1))
+            each: min(renew_ns.get(each.name, 0) - now_ns, _interval_ns(each, 1.1))
             for each in identities
             if each.ttl_ns
         }
         first_ns = max(0, min(left_ns.values()))
         await asyncio.sleep(first_ns / NS_PER_S)
-        # those that are nearly due come along, so that tokens of one ttl make one restart
+        # tokens that are nearly due are renewed too, so that tokens with the same TTL cause one restart
         return [each for each, ns in left_ns.items() if ns - first_ns <= each.ttl_ns // 10]
 
 
-def _wait_ns(identity: Identity, factor: float) -> int:
-    """From one token to the next."""
-    return int(max(_SOONEST_S * NS_PER_S, identity.ttl_ns / 2 * factor))
+def _interval_ns(identity: Identity, jitter: float) -> int:
+    """The time between two renewals."""
+    return int(max(_RENEW_MIN_S * NS_PER_S, identity.ttl_ns / 2 * jitter))

@@ -1,14 +1,32 @@
-"""Writes a dispatch payload into a task's local directory, safely even if a task has created links there."""
+"""The task hook for `dispatch_payload`."""
 
 from __future__ import annotations
 
+import asyncio
+
+from daemon.model.payload import unpack_payload
 from daemon.node.disk.layout import AllocLayout
+from daemon.node.runner.hooks.base import TaskHook
+from daemon.node.runner.taskconfig import Start
 from plugins.driver import DriverError
 from plugins.folder import Folder
 
 
+class PayloadHook(TaskHook):
+    """Writes the payload of a dispatched job into the task's local directory."""
+
+    async def prestart(self, start: Start) -> None:
+        """Write the file again for each attempt."""
+        context, block = self.context, self.context.task.dispatch_payload
+        assert block is not None
+        file = context.interpolator(start.capabilities, start.delivered).text(block.file)
+        payload = unpack_payload(context.placed().job.payload)
+        await asyncio.to_thread(write_payload, context.layout, context.name, file, payload)
+        start.wrote_files = True
+
+
 def write_payload(layout: AllocLayout, task: str, name: str, payload: bytes) -> None:
-    """Write `payload` to the file `name` below the task's local directory. Missing directories are created. Blocking.
+    """Write `payload` to the file `name` below the task's local directory, without following links. Blocking.
 
     Raises: DriverError for a name that leads out of the directory; OSError.
     """

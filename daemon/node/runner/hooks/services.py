@@ -1,7 +1,7 @@
-"""Keeps the services and checks of an allocation: what it offers now, and what follows from its checks.
+"""Registers the services of running tasks, starts their checks, and restarts tasks whose checks keep failing.
 
-Theory: after each turn of the runner, `look` derives from the core's state which services stand, and has the checks of
-those made whose tasks run. A result of a check reaches the core only if it changes something.
+Theory: after each iteration of the runner, `sync` derives the registered services and their checks from the core's
+state. A check's result reaches the core only if it changes something.
 """
 
 from __future__ import annotations
@@ -20,120 +20,133 @@ from daemon.node.runner.specs import Role
 from daemon.node.runner.taskconfig import Placed
 from daemon.node.services.checks import Checks
 from daemon.node.services.probes import Result
-from daemon.node.services.registrations import Registration, Watched, offers, own_address, still_listed
+from daemon.node.services.registrations import (
+    Registration,
+    ServiceCheck,
+    own_address,
+    registrations_of,
+    still_listed,
+)
 
 
 class ServiceHook:
-    """Owned by the allocation's runner."""
+    """The hook of an allocation for its services. Owned by the allocation's runner."""
 
-    def __init__(self, core: AllocCore, deps: RunnerDeps, feed: Callable[[i.AllocInput], None]) -> None:
+    def __init__(self, core: AllocCore, deps: RunnerDeps, post: Callable[[i.AllocInput], None]) -> None:
         self._core = core
         self._deps = deps
-        self._feed = feed
+        self._post = post
         self.checks = Checks(core.record.checks)
         self._placed: Placed | None = None
         self._rendered: Mapping[str, Mapping[str, str]] = {}
-        self._offers: tuple[Registration, ...] = ()
+        self._registrations: tuple[Registration, ...] = ()
         #: the instances that were reported last.
         self._instances: tuple[ServiceInstance, ...] = ()
-        #: ids of the checks that are being made.
-        self._made: dict[str, Watched] = {}
-        #: services that cannot be announced, of which an event tells.
-        self._told: set[str] = set()
-        self._said = i.Checked(statuses=core.record.checks, good_since_ns=0)
+        #: the running checks by id.
+        self._running: dict[str, ServiceCheck] = {}
+        #: ids of the instances whose missing address was reported in an event.
+        self._reported_unreachable: set[str] = set()
+        self._reported = i.Checked(statuses=core.record.checks, good_since_ns=0)
 
-    def look(
+    def sync(
         self, placed: Placed, rendered: Mapping[str, Mapping[str, str]]
     ) -> tuple[ServiceInstance, ...] | None:
-        """All instances that the allocation offers now; None when its group has no services.
+        """Update the checks, and return the instances to register; None if the group has no services.
 
         `rendered`: by task, the variables that its templates have set.
         """
         if placed is not self._placed or rendered != self._rendered:
             self._placed, self._rendered = placed, rendered
-            self._offers = offers(placed, self._deps.view(), rendered) if placed.group.all_services else ()
-        if not self._offers and not self._instances and not self._made:
+            self._registrations = (
+                registrations_of(placed, self._deps.view(), rendered) if placed.group.all_services else ()
+            )
+        if not self._registrations and not self._instances and not self._running:
             return None
-        up = filter(self._is_up, self._offers)
-        self._make(tuple(self._aimed(watched) for offer in up for watched in offer.checks))
-        self._instances = tuple(
-            replace(instance, status=self.checks.health(offer.checks))
-            for offer in self._offers
-            if self._stands(offer) and (instance := self._reachable(offer)) is not None
+        checked = filter(self._should_check, self._registrations)
+        self._set_checks(
+            tuple(self._with_task_address(check) for registration in checked for check in registration.checks)
         )
-        return self._instances if self._offers else None
+        self._instances = tuple(
+            replace(instance, status=self.checks.health(registration.checks))
+            for registration in self._registrations
+            if self._is_registered(registration)
+            and (instance := self._with_address(registration)) is not None
+        )
+        return self._instances if self._registrations else None
 
-    def _stands(self, offer: Registration) -> bool:
-        """Whether the service is announced."""
+    def _is_registered(self, registration: Registration) -> bool:
+        """Whether the service is registered now."""
         record = self._core.record
-        if offer.instance.task:
-            return self._core.tasks[offer.instance.task].record.phase == Phase.RUNNING
-        is_away = record.restart is not None and record.restart.is_whole
-        return record.phase == AllocPhase.RUNNING and not is_away
+        if registration.instance.task:
+            return self._core.tasks[registration.instance.task].record.phase == Phase.RUNNING
+        is_restarting = record.restart is not None and record.restart.is_whole
+        return record.phase == AllocPhase.RUNNING and not is_restarting
 
-    def _is_up(self, offer: Registration) -> bool:
-        """Whether its checks are made: not before its tasks run, so that slow preparations do not count."""
-        if not self._stands(offer):
+    def _should_check(self, registration: Registration) -> bool:
+        """Whether the service's checks run: not before its tasks do, so that a slow prestart does not fail them."""
+        if not self._is_registered(registration):
             return False
         tasks = [task for task in self._core.tasks.values() if task.spec.role == Role.MAIN]
-        return bool(offer.instance.task) or all(task.record.phase == Phase.RUNNING for task in tasks)
+        return bool(registration.instance.task) or all(task.record.phase == Phase.RUNNING for task in tasks)
 
-    def _reachable(self, offer: Registration) -> ServiceInstance | None:
-        """The instance with its address. None when that is the task's own, and the task has none."""
-        instance = offer.instance
-        if not offer.needs_task_address:
+    def _with_address(self, registration: Registration) -> ServiceInstance | None:
+        """The instance with its address; None if it needs the task's own address and the task has none."""
+        instance = registration.instance
+        if not registration.needs_task_address:
             return instance
         if address := self._address_of(instance.task):
             return replace(instance, address=address)
-        if instance.id not in self._told:
-            self._told.add(instance.id)
+        if instance.id not in self._reported_unreachable:
+            self._reported_unreachable.add(instance.id)
             text = f'Service "{instance.service_name}" is not announced: the task has no address of its own'
             note = i.Note(event=task_events.driver_note(self._deps.now_ns(), text))
-            self._feed(i.ForTask(task=instance.task, input=note))
+            self._post(i.ForTask(task=instance.task, input=note))
         return None
 
     def _address_of(self, task: str) -> str:
         """The task's own address; "": it has none."""
         handle = self._core.tasks[task].record.handle
         address = handle.ip if handle is not None else ""
-        # in the network of its allocation, a task has the address of that
+        # a task in its allocation's network has the allocation's address
         return address or (own_address(self._placed) if self._placed else "")
 
-    def _aimed(self, watched: Watched) -> Watched:
-        """The check, at the task's own address if it asks for that. A task without one listens at the node's."""
-        if watched.check.address_mode == "driver" and (address := self._address_of(watched.task)):
-            return watched._replace(probe=replace(watched.probe, host=address))
-        return watched
+    def _with_task_address(self, check: ServiceCheck) -> ServiceCheck:
+        """The check, aimed at the task's own address if it asks for that. A task without one listens on the node's."""
+        if check.check.address_mode == "driver" and (address := self._address_of(check.task)):
+            return check._replace(probe=replace(check.probe, host=address))
+        return check
 
-    def _make(self, watched: tuple[Watched, ...]) -> None:
-        wanted = {each.id: each for each in watched}
-        if wanted == self._made:
+    def _set_checks(self, checks: tuple[ServiceCheck, ...]) -> None:
+        wanted = {each.id: each for each in checks}
+        if wanted == self._running:
             return
-        self._made = wanted
-        self.checks.keep(watched, self._deps.now_ns(), still_listed(self._instances, self._offers))
-        self._deps.prober.keep(
-            self._core.spec.alloc_id, {id_: each.probe for id_, each in wanted.items()}, self._take
+        self._running = wanted
+        self.checks.set_checks(
+            checks, self._deps.now_ns(), still_listed(self._instances, self._registrations)
         )
-        self._tell()
+        self._deps.prober.set_checks(
+            self._core.spec.alloc_id, {id_: each.probe for id_, each in wanted.items()}, self._on_result
+        )
+        self._report()
 
-    def _take(self, check_id: str, result: Result) -> None:
-        """A check was made."""
-        unwell = self.checks.take(check_id, result, self._deps.now_ns())
-        self._tell()
-        if unwell is not None:
-            self._feed(i.Unwell(task=unwell.task, reason=unwell.reason))
+    def _on_result(self, check_id: str, result: Result) -> None:
+        """Record the result of a check, and restart tasks if `check_restart` says so."""
+        failure = self.checks.record(check_id, result, self._deps.now_ns())
+        self._report()
+        if failure is not None:
+            self._post(failure)
 
-    def _tell(self) -> None:
-        """Tell the core what the checks say, if that is news."""
-        all_checks = [watched for offer in self._offers for watched in offer.checks]
+    def _report(self) -> None:
+        """Report the status of the checks to the core, if it has changed."""
+        all_checks = [check for registration in self._registrations for check in registration.checks]
         good_ns = self.checks.good_since_ns(all_checks)
         why_not = "" if good_ns else self.checks.why_not()
-        said = i.Checked(statuses=self.checks.statuses, good_since_ns=good_ns, why_not=why_not)
-        if said != self._said:
-            self._said = said
-            self._feed(said)
+        checked = i.Checked(statuses=self.checks.statuses, good_since_ns=good_ns, why_not=why_not)
+        if checked != self._reported:
+            self._reported = checked
+            self._post(checked)
 
     def close(self) -> None:
-        """End all checks."""
-        if self._made:
-            self._deps.prober.keep(self._core.spec.alloc_id, {}, self._take)
+        """Stop all checks."""
+        if self._running:
+            self._deps.prober.set_checks(self._core.spec.alloc_id, {}, self._on_result)

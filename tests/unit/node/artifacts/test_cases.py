@@ -14,7 +14,7 @@ import pytest
 
 from daemon.fetch.compression import zstd
 from daemon.model.artifact import Artifact
-from daemon.node.runner.hooks.artifacts import ArtifactTrouble
+from daemon.node.runner.hooks.artifacts import ArtifactError
 from plugins.driver import Capabilities
 from tests.support.artifactkit import a_node, mode_of, node, tarball, web
 from tests.support.webkit import Answer, Web, git_server, repository, serving
@@ -28,7 +28,7 @@ def place(node):
 
 
 async def trouble(place, *artifacts):
-    with pytest.raises(ArtifactTrouble) as caught:
+    with pytest.raises(ArtifactError) as caught:
         await place.fetch(*artifacts)
     return str(caught.value)
 
@@ -275,14 +275,14 @@ async def test_the_node_itself_is_no_source_unless_its_agent_allows_it(tmp_path,
     web.pages["/x"] = b"only for this machine"
     with (
         a_node(tmp_path, allow_loopback=False) as node,
-        pytest.raises(ArtifactTrouble, match="allow_loopback = true"),
+        pytest.raises(ArtifactError, match="allow_loopback = true"),
     ):
         await node.place().fetch(Artifact(source=f"{web.url}/x"))
 
 
 async def test_a_cut_off_file_of_zstandard_is_an_error(place, web):
     web.pages["/x.zst"] = zstd.compress(bytes(range(256)) * 100)[:-5]
-    with pytest.raises(ArtifactTrouble, match="cannot be unpacked"):
+    with pytest.raises(ArtifactError, match="cannot be unpacked"):
         await place.fetch(Artifact(source=f"{web.url}/x.zst", mode="file"))
 
 

@@ -17,7 +17,7 @@ from daemon.model.artifact import Artifact
 from daemon.model.errors import InvalidInput
 from daemon.node.artifacts.staging import Inspection, leaves
 from daemon.node.disk.command import make_executable
-from daemon.node.runner.hooks.artifacts import ArtifactTrouble
+from daemon.node.runner.hooks.artifacts import ArtifactError
 from plugins.driver import Capabilities
 from plugins.folder import Folder
 from tests.support.artifactkit import EXEC, a_node, mode_of, tarball
@@ -42,7 +42,7 @@ def place(tmp_path):
 
 async def trouble(place, source, **facts):
     """What is told; nothing may be left of the download."""
-    with pytest.raises(ArtifactTrouble) as caught:
+    with pytest.raises(ArtifactError) as caught:
         await place.fetch(Artifact(source=source, **facts))
     assert place.names() == [] and set(os.listdir(place.task / "private")) <= {"artifacts"}
     return str(caught.value)
@@ -107,7 +107,7 @@ async def test_a_job_may_allow_external_links_where_its_task_could_create_them(p
     assert "needs a destination in local" in await trouble(place, url, options=allow, destination=".")
     await place.fetch(Artifact(source=url, options=allow))
     assert os.readlink(place.task / "local/bin/python") == "/usr/bin/python3"
-    with pytest.raises(ArtifactTrouble, match="data is a file at the destination"):
+    with pytest.raises(ArtifactError, match="data is a file at the destination"):
         await place.fetch(Artifact(source=f"{web.url}/b.tgz"))
     assert not (tmp_path / "planted").exists()
 
@@ -137,10 +137,10 @@ async def test_a_link_that_a_task_has_put_at_the_destination_is_not_followed(pla
     (place.task / "local/link").symlink_to(tmp_path)
     web.pages["/a.tgz"] = tarball(("link/file", b"x"))
     with pytest.raises(
-        ArtifactTrouble, match="link is a file at the destination, and a folder in the artifact"
+        ArtifactError, match="link is a file at the destination, and a folder in the artifact"
     ):
         await place.fetch(Artifact(source=f"{web.url}/a.tgz"))
-    with pytest.raises(ArtifactTrouble, match="Not a directory"):
+    with pytest.raises(ArtifactError, match="Not a directory"):
         await place.fetch(Artifact(source=f"{web.url}/app.txt", destination="local/link/deeper"))
     assert not (tmp_path / "file").exists() and not (tmp_path / "deeper").exists()
 
@@ -295,7 +295,7 @@ def test_only_a_file_of_the_allocation_itself_is_made_executable(tmp_path):
 @pytest.mark.parametrize("member", [("private/artifacts", b"[]"), ("way", "-> private/x")])
 async def test_an_archive_in_the_directory_of_the_task_keeps_out_of_its_private_folder(place, web, member):
     web.pages["/a.tgz"] = tarball(("good", b""), member)
-    with pytest.raises(ArtifactTrouble, match="private"):
+    with pytest.raises(ArtifactError, match="private"):
         await place.fetch(Artifact(source=f"{web.url}/a.tgz", destination="."))
     assert not (place.task / "good").exists()
     await place.fetch(Artifact(source=f"{web.url}/a.tgz"))

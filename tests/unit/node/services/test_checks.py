@@ -11,7 +11,7 @@ from daemon.model.service import Check, CheckRestart, Health
 from daemon.node.services import probe, prober
 from daemon.node.services.checks import Checks
 from daemon.node.services.probes import Probe, Result
-from daemon.node.services.registrations import Watched
+from daemon.node.services.registrations import ServiceCheck
 
 GOOD, BAD = Result(good=True, code=200), Result(good=False, code=503, output="no database")
 PROBE = Probe(type="http", host="127.0.0.1", port=1, interval_s=2, timeout_s=1)
@@ -19,26 +19,26 @@ PROBE = Probe(type="http", host="127.0.0.1", port=1, interval_s=2, timeout_s=1)
 
 def watched(id_="a", probe=PROBE, **facts):
     facts = {"name": id_, "type": "http", "interval_ns": 2 * SECOND, "timeout_ns": SECOND, **facts}
-    return Watched(id=id_, group="job.web[0]", task="", service="web", check=Check(**facts), probe=probe)
+    return ServiceCheck(id=id_, group="job.web[0]", task="", service="web", check=Check(**facts), probe=probe)
 
 
 def made(*each, before=None):
     checks = Checks(before or {})
-    checks.keep(each, 0)
+    checks.set_checks(each, 0)
     return checks
 
 
 def restarts(checks, results, every_s=2, start_s=1):
     """The seconds at which tasks restart, if these results come one by one."""
     times = (start_s + at * every_s for at in range(len(results)))
-    return [at for at, result in zip(times, results, strict=True) if checks.take("a", result, at * SECOND)]
+    return [at for at, result in zip(times, results, strict=True) if checks.record("a", result, at * SECOND)]
 
 
 def test_a_check_is_pending_until_it_has_run():
     check = watched()
     checks = made(check)
     assert checks.health([check]) == Health.PENDING and checks.why_not().endswith("has not run yet")
-    checks.take("a", GOOD, SECOND)
+    checks.record("a", GOOD, SECOND)
     assert checks.health([check]) == Health.PASSING and checks.good_since_ns([check]) == SECOND
 
 
@@ -56,12 +56,12 @@ def test_the_grace_holds_again_after_each_restart():
 def test_a_rollout_counts_from_the_check_that_became_good_last():
     first, second = watched("a"), watched("b")
     checks = made(first, second)
-    checks.take("a", GOOD, SECOND)
+    checks.record("a", GOOD, SECOND)
     assert checks.good_since_ns([first, second]) == 0
-    checks.take("b", GOOD, 3 * SECOND)
-    checks.take("a", GOOD, 4 * SECOND)
+    checks.record("b", GOOD, 3 * SECOND)
+    checks.record("a", GOOD, 4 * SECOND)
     assert checks.good_since_ns([first, second]) == 3 * SECOND
-    checks.take("a", BAD, 5 * SECOND)
+    checks.record("a", BAD, 5 * SECOND)
     assert checks.good_since_ns([first, second]) == 0
     assert "HTTP status 503: no database" in checks.why_not()
 
@@ -70,7 +70,7 @@ def test_a_rollout_waits_for_the_first_result_of_a_check_that_it_ignores():
     check = watched(on_update="ignore")
     checks = made(check)
     assert checks.good_since_ns([check]) == 0
-    checks.take("a", BAD, SECOND)
+    checks.record("a", BAD, SECOND)
     assert checks.good_since_ns([check]) == SECOND and checks.health([check]) == Health.FAILING
 
 
@@ -78,7 +78,7 @@ def test_several_results_may_be_needed_for_a_change():
     check = watched(success_before_passing=2, failures_before_critical=3)
     checks, seen = made(check), []
     for at, result in enumerate([GOOD, GOOD, BAD, BAD, GOOD, BAD, BAD, BAD]):
-        checks.take("a", result, at * SECOND)
+        checks.record("a", result, at * SECOND)
         seen.append(checks.health([check]))
     assert seen == [Health.PENDING, *[Health.PASSING] * 6, Health.FAILING]
 
@@ -87,9 +87,9 @@ def test_a_changed_check_begins_anew_and_others_keep_their_status():
     first, second = watched("a"), watched("b")
     checks = made(first, second)
     for each in "ab":
-        checks.take(each, GOOD, SECOND)
+        checks.record(each, GOOD, SECOND)
     changed = watched("a", probe=Probe(type="tcp", host="h", port=2, interval_s=2, timeout_s=1))
-    checks.keep([changed, second], 2 * SECOND)
+    checks.set_checks([changed, second], 2 * SECOND)
     assert checks.statuses == {"a": Health.PENDING, "b": Health.PASSING}
 
 
@@ -130,7 +130,7 @@ def test_a_check_that_does_not_verify_leaves_the_others_alone():
     assert not loose.check_hostname and strict.check_hostname and strict.verify_mode.name == "CERT_REQUIRED"
 
 
-async def test_a_check_is_first_made_after_half_its_interval_and_then_at_each(monkeypatch):
+async def test_a_check_is_first_run_after_half_its_interval_and_then_at_each(monkeypatch):
     waits, results = [], []
 
     async def sleep(seconds):
@@ -142,7 +142,7 @@ async def test_a_check_is_first_made_after_half_its_interval_and_then_at_each(mo
         return GOOD
 
     made = prober.Prober()
-    made._home = asyncio.get_running_loop()
+    made._agent_loop = asyncio.get_running_loop()
     monkeypatch.setattr(prober, "run", run)
     monkeypatch.setattr(prober, "asyncio", type("Clock", (), {"sleep": staticmethod(sleep)}))
     with pytest.raises(asyncio.CancelledError):
@@ -153,8 +153,8 @@ async def test_a_check_is_first_made_after_half_its_interval_and_then_at_each(mo
 def test_an_edited_check_of_a_listed_instance_keeps_it_listed_and_holds_up_the_deployment():
     edited = watched(probe=Probe(type="tcp", host="127.0.0.1", port=2, interval_s=2, timeout_s=1))
     checks = made(watched())
-    checks.take("a", GOOD, SECOND)
-    checks.keep([edited], 2 * SECOND, listed={"a"})
+    checks.record("a", GOOD, SECOND)
+    checks.set_checks([edited], 2 * SECOND, listed={"a"})
     # also for an agent that is restarted meanwhile
     for each in (checks, made(edited, before=checks.statuses)):
         assert (each.health([edited]), each.good_since_ns([edited])) == (Health.UNCHECKED, 0)

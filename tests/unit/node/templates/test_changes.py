@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import errno
 import random
+from types import SimpleNamespace as Stub
 
 import pytest
 
@@ -15,8 +16,8 @@ from daemon.model.template import Identity, Secret
 from daemon.node.disk import memory
 from daemon.node.disk.layout import AllocLayout
 from daemon.node.runner import last_lines
-from daemon.node.runner.delivered import black_out
-from daemon.node.runner.hooks import templates as hand
+from daemon.node.runner.delivered import redact
+from daemon.node.runner.hooks import templates as template_hook
 from daemon.node.runner.hooks.identity import IdentityHook
 from daemon.node.templates import files
 from daemon.node.templates.render import _missing
@@ -30,8 +31,8 @@ async def test_a_value_that_breaks_a_file_of_variables_does_not_end_the_task(tmp
     server, env = sources(), template(f"WORD={VARIABLE}", env=True)
     async with started(tmp_path, server, env) as (_, alloc, folder):
         server.write("nomad/jobs/job", word="it's")
-        (told,) = await until(lambda: events(server, alloc))
-        assert told.startswith("The last files stay in place: local/file, line 1") and "toJSON" in told
+        (message,) = await until(lambda: events(server, alloc))
+        assert message.startswith("The last files stay in place: local/file, line 1") and "toJSON" in message
         assert (folder / "local/file").read_text() == "WORD=one"
         server.write("nomad/jobs/job", word="two")
         await until(lambda: restarts(server, alloc))
@@ -54,7 +55,7 @@ def no_space(*args):
 
 
 async def test_a_file_that_found_no_space_is_written_when_there_is_some(tmp_path, monkeypatch):
-    monkeypatch.setattr(hand, "_AGAIN_S", 0.01)
+    monkeypatch.setattr(template_hook, "_RETRY_S", 0.01)
     server = sources()
     async with started(tmp_path, server, template(VARIABLE)) as (_, alloc, folder):
         with monkeypatch.context() as full:
@@ -71,7 +72,7 @@ async def test_a_change_that_is_taken_back_while_the_disk_is_full_leaves_the_fil
     server = sources()
     async with started(tmp_path, server, template(VARIABLE, "secrets/file")) as (_, alloc, folder):
         with monkeypatch.context() as full:
-            full.setattr(files, "write_marks", no_space)
+            full.setattr(files, "write_digests", no_space)
             server.write("nomad/jobs/job", word="two")
             await until(lambda: events(server, alloc))
             assert (folder / "secrets/file").read_text() == "two"
@@ -87,8 +88,8 @@ async def test_a_task_is_not_restarted_while_it_could_not_start_again(tmp_path, 
     async with started(tmp_path, server, template(VARIABLE), *once, secrets=secrets) as (_, alloc, _folder):
         del server.variables["other"]
         server.write("nomad/jobs/job", word="two")
-        (told,) = await until(lambda: events(server, alloc))
-        assert told.endswith("it could not start: Missing: variable other")
+        (message,) = await until(lambda: events(server, alloc))
+        assert message.endswith("it could not start: Missing: variable other")
         assert not events(server, alloc, "Restart Signaled")
         server.write("other", word="back")
         await until(lambda: restarts(server, alloc))
@@ -186,7 +187,7 @@ async def test_an_error_of_the_driver_does_not_tell_a_secret(tmp_path):
         assert await until(lambda: events(server, alloc, "Driver Failure")) == ["no [secret]"]
 
 
-async def test_old_values_are_blacked_out_also_by_an_agent_that_has_not_read_them(tmp_path):
+async def test_old_values_are_redacted_also_by_an_agent_that_has_not_read_them(tmp_path):
     server = sources("old-password")
     script = "cat local/file >&2; until test -e local/end; do sleep 0.05; done; exit 1"
     config = {"command": "/bin/sh", "args": ["-c", script]}
@@ -222,7 +223,7 @@ async def test_old_values_are_blacked_out_also_by_an_agent_that_has_not_read_the
 def test_the_last_lines_show_no_part_of_a_secret(tmp_path, secret, written):
     (tmp_path / "alloc/logs").mkdir(parents=True)
     (tmp_path / "alloc/logs/web.stderr.0").write_text(written.format(secret) + "\nthe end\n")
-    found = last_lines.read(tmp_path, "web", None, lambda text: black_out(text, [secret]))
+    found = last_lines.read(tmp_path, "web", None, lambda text: redact(text, [secret]))
     assert "hidden" not in found and found.endswith("the end")
 
 
@@ -230,16 +231,19 @@ async def test_each_token_is_renewed_at_its_own_time(tmp_path):
     hour, now_ns = 3600 * SECOND, 0
     short, long = Identity(name="short", ttl_ns=hour), Identity(name="long", ttl_ns=24 * hour)
 
-    async def sign():
+    async def sign(_alloc_id, _task):
         return {"short": "a", "long": "b"}
 
     def agent():
-        return IdentityHook(AllocLayout(tmp_path, "id"), "web", sign, random.Random(1), lambda: now_ns)
+        deps = Stub(watcher=Stub(tokens=sign), random_=random.Random(1), now_ns=lambda: now_ns)
+        return IdentityHook(Stub(name="web", deps=deps, placed=lambda: Stub(alloc=Stub(id="id"))))
 
     renew_ns = {}
     await agent().renew((short, long), None, renew_ns)
     now_ns = hour * 6 // 10
-    assert await agent().due((short, long), renew_ns) == [short], "an agent that starts does not wait anew"
+    assert await agent().wait_until_due((short, long), renew_ns) == [short], (
+        "an agent that starts does not wait anew"
+    )
 
 
 @pytest.mark.parametrize(

@@ -45,17 +45,17 @@ class Servers:
 class Node:
     def __init__(self, kind):
         self.servers = Servers()
-        self.feed = Watcher(Identity(node_id="n", secret_id="s"), self.servers, lambda: 0)
+        self.watcher = Watcher(Identity(node_id="n", secret_id="s"), self.servers, lambda: 0)
         self.key = Key(kind, "default", "p", ("job",))
 
     def reader(self, alloc_id):
         reader = Reader(alloc_id, "t")
-        self.feed.read(reader, frozenset({self.key}))
+        self.watcher.subscribe(reader, frozenset({self.key}))
         return reader
 
     async def sees(self, reader, value):
         def seen():
-            found = self.feed.values(reader).get(self.key)
+            found = self.watcher.values(reader).get(self.key)
             return found and (found.variables[0].items["v"] if found.variables else "nothing")
 
         await until(lambda: seen() == value, f"{reader.alloc_id} to see {value}")
@@ -65,7 +65,7 @@ class Node:
 async def node(request, monkeypatch):
     monkeypatch.setattr(watcher, "_PAUSE_S", 0)
     node = Node(request.param)
-    running = asyncio.ensure_future(node.feed.run())
+    running = asyncio.ensure_future(node.watcher.run())
     yield node
     running.cancel()
     await asyncio.wait([running])
@@ -86,7 +86,7 @@ async def test_the_refusal_of_an_allocation_that_has_ended_is_not_that_of_the_ot
     node.servers.refused.add("old")
     node.servers.written.notify()
     await node.sees(other, "1")
-    node.feed.leave(old)
+    node.watcher.subscribe(old, frozenset())
     await node.sees(node.reader("next"), "1")
 
 

@@ -67,7 +67,7 @@ async def test_a_template_renders_from_an_artifact_and_a_restart_downloads_nothi
 async def test_a_long_download_tells_how_far_it_is_and_ends_when_the_task_is_stopped(
     tmp_path, web, monkeypatch
 ):
-    monkeypatch.setattr("daemon.node.runner.hooks.artifacts.FIRST_NEWS_S", 0.7)
+    monkeypatch.setattr("daemon.node.runner.hooks.artifacts.FIRST_PROGRESS_S", 0.7)
 
     def slow(handler):
         handler.send_response(200)

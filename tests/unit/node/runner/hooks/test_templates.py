@@ -30,7 +30,7 @@ async def placed(tmp_path, *templates, server=None, **group):
 async def test_a_task_waits_until_all_that_its_templates_need_is_there_and_says_for_what(
     tmp_path, monkeypatch
 ):
-    monkeypatch.setattr("daemon.node.templates.render.PATIENCE_S", 0.05)
+    monkeypatch.setattr("daemon.node.templates.render.REPORT_AFTER_S", 0.05)
     async with placed(tmp_path, template(VARIABLE)) as (server, _agent, alloc, folder):
         await until(lambda: events(server, alloc))
         assert events(server, alloc) == ["Missing: variable nomad/jobs/job"]
@@ -160,7 +160,7 @@ async def test_a_template_with_an_error_fails_the_task_with_the_place(tmp_path):
 async def test_tokens_come_as_files_and_variables_and_are_renewed_after_half_their_time(
     tmp_path, monkeypatch
 ):
-    monkeypatch.setattr("daemon.node.runner.hooks.identity._SOONEST_S", 0.01)
+    monkeypatch.setattr("daemon.node.runner.hooks.identity._RENEW_MIN_S", 0.01)
     server = Sources()
     identities = (
         Identity(env=True, aud=("a",)),
@@ -212,10 +212,10 @@ async def test_nothing_is_asked_for_any_more_when_the_allocation_is_over(tmp_pat
     server.write("nomad/jobs/job", word="one")
     async with placed(tmp_path, template(VARIABLE), server=server) as (_, agent, alloc, _folder):
         await server.status(alloc, "running")
-        assert agent._sources._rows
+        assert agent._watcher._subscriptions
         server.stop(alloc)
         await server.status(alloc, "complete")
-        await until(lambda: not agent._sources._rows)
+        await until(lambda: not agent._watcher._subscriptions)
 
 
 @pytest.mark.parametrize(

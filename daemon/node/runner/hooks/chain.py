@@ -1,0 +1,70 @@
+"""Calls the hooks of one task, in the order of `TASK_HOOKS`."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from importlib import import_module
+
+from daemon.aio.scope import Scope
+from daemon.node.runner import delivered
+from daemon.node.runner.hooks import TASK_HOOKS, HookEntry
+from daemon.node.runner.hooks.base import Running, TaskContext, TaskHook
+from daemon.node.runner.taskconfig import Start
+from plugins.driver import Capabilities
+
+log = logging.getLogger("encamp.node")
+
+
+class HookChain:
+    """The hooks that a task uses. They are chosen once, because a change to their blocks replaces the allocation."""
+
+    def __init__(self, context: TaskContext, scope: Scope) -> None:
+        self._context = context
+        self._scope = scope
+        self._entries = [entry for entry in TASK_HOOKS if entry.applies(context)]
+        self._poststarts: list[asyncio.Task[None]] = []
+        self._delivers = any(entry.delivers for entry in self._entries)
+        saved = delivered.load(context.layout, context.name) if self._delivers else None
+        context.delivered = saved or context.delivered
+        #: whether all secrets of the task are known. False after a reboot, until the task starts again.
+        self.can_redact = saved is not None or not self._delivers
+
+    def _hook(self, entry: HookEntry) -> TaskHook:
+        module, _, name = entry.path.partition(":")
+        hook_class: type[TaskHook] = getattr(import_module(module, __package__), name)
+        return self._context.shared(hook_class)
+
+    async def prestart(self, capabilities: Capabilities) -> Start:
+        """Prepare an attempt. The context keeps the values of the last start until all hooks have succeeded."""
+        context, last = self._context, self._context.delivered
+        start = Start(capabilities, delivered.Delivered(seed=last.seed, keys=last.keys))
+        for entry in self._entries:
+            await self._hook(entry).prestart(start)
+        if self._delivers:
+            context.delivered, self.can_redact = start.delivered, True
+            context.save()
+        return start
+
+    def poststart(self, running: Running) -> None:
+        """Start the background work of all hooks."""
+
+        async def run(entry: HookEntry) -> None:
+            await self._hook(entry).poststart(running)
+
+        self._poststarts += [
+            self._scope.spawn(run(entry), f"{self._context.name}/{entry.path}") for entry in self._entries
+        ]
+
+    def cancel_poststart(self) -> None:
+        """Cancel the background work of all hooks."""
+        while self._poststarts:
+            self._poststarts.pop().cancel()
+
+    async def stop(self) -> None:
+        """Stop all hooks, in reverse order. A failure is logged, and does not keep the others from stopping."""
+        for entry in reversed(self._entries):
+            try:
+                await self._hook(entry).stop()
+            except Exception:
+                log.exception("task %s: hook %s failed to stop", self._context.name, entry.path)

@@ -1,0 +1,23 @@
+"""Task hooks that obtain the devices and dynamic host volumes which the scheduler has allocated."""
+
+from __future__ import annotations
+
+from daemon.node.runner.hooks.base import TaskHook
+from daemon.node.runner.taskconfig import Start
+
+
+class DeviceHook(TaskHook):
+    """Reserves the task's devices with their plugins."""
+
+    async def prestart(self, start: Start) -> None:
+        """Raises: DriverError."""
+        start.devices = await self.context.deps.devices.reserve(self.context.resources.devices)
+
+
+class VolumeHook(TaskHook):
+    """Waits until the group's dynamic host volumes have been created."""
+
+    async def prestart(self, start: Start) -> None:
+        """Raises: DriverError."""
+        placed = self.context.placed()
+        start.volumes |= await self.context.deps.volumes.of(placed.alloc, placed.group)
