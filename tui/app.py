@@ -26,8 +26,8 @@ from tui.actions import by_id, call_of, possible
 from tui.commands import Runner
 from tui.dialogs import Confirm, Menu, help_text, keys_of
 from tui.events import EventsPage
-from tui.feed import Feed
 from tui.files import FilesPage
+from tui.formatting import ON_LIGHT
 from tui.frame import counts_of
 from tui.grid import Grid
 from tui.keyboard import Keyboard
@@ -40,7 +40,7 @@ from tui.palette import Actions
 from tui.servers import ServersPage
 from tui.switching import choose_region, choose_server
 from tui.topology import TopologyPage
-from tui.words import ON_LIGHT
+from tui.view_stream import Feed
 
 #: seconds between two points of a trend, and how many there are.
 TREND_S = 5.0

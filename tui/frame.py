@@ -13,7 +13,7 @@ from daemon.cli.text import clean, span
 from daemon.model.enums import JobHealth
 from tui.actions import ACTIONS, Action
 from tui.dialogs import keys_of
-from tui.words import status, trend
+from tui.formatting import status, trend
 
 #: keys in the footer, at most.
 FOOT_MAX = 8

@@ -19,8 +19,8 @@ from textual.strip import Strip
 
 from daemon.cli.text import clean
 from tui.actions import bindings_of
+from tui.formatting import fit
 from tui.tables import Column, Row, lay_out
-from tui.words import fit
 
 if TYPE_CHECKING:
     from tui.app import Tui

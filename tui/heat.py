@@ -10,8 +10,8 @@ from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from daemon.cli.text import clean, many
+from tui.formatting import Look, bar, fit, status
 from tui.tables import Row
-from tui.words import Look, bar, fit, status
 
 #: load in percent -> sign and colour, from low to high. The signs alone tell the steps apart.
 STEPS = ((10, "·", "green"), (40, "░", "green"), (70, "▒", "yellow"), (90, "▓", "yellow"), (101, "█", "red"))

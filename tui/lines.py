@@ -13,7 +13,7 @@ from textual.scroll_view import ScrollView
 from textual.strip import Strip
 
 from tui.actions import bindings_of
-from tui.words import pattern_of
+from tui.formatting import pattern_of
 
 #: lines that are kept of what a task goes on writing.
 KEPT = 20_000

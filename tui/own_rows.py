@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from daemon.api.views import ViewFrame, ViewSpec
+from tui.formatting import pattern_of
 from tui.page import NO_ROWS, Page
 from tui.tables import Row
-from tui.words import pattern_of
 
 
 def chosen(rows: Sequence[Row], spec: ViewSpec) -> list[Row]:

@@ -8,7 +8,7 @@ from daemon.api.regions import REGION_LIST
 from daemon.cli.text import clean
 from daemon.model.errors import EncampError
 from tui.dialogs import Menu
-from tui.words import fit
+from tui.formatting import fit
 
 if TYPE_CHECKING:
     from tui.app import Tui

@@ -6,8 +6,8 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from daemon.cli.text import clean, size
-from tui import words
-from tui.words import Look
+from tui import formatting
+from tui.formatting import Look
 
 Row = Mapping[str, Any]
 
@@ -30,15 +30,17 @@ def _text(source: str, title: str, width: int, rank: int = 0, *, grows: bool = F
 
 
 def _status(title: str = "Status") -> Column:
-    return Column("status", title, 14, lambda row, now: words.status(row["status"]))
+    return Column("status", title, 14, lambda row, now: formatting.status(row["status"]))
 
 
 def _age(source: str, title: str, rank: int = 0) -> Column:
-    return Column(source, title, 5, lambda row, now: words.age(row[source], now), rank, right=True)
+    return Column(source, title, 5, lambda row, now: formatting.age(row[source], now), rank, right=True)
 
 
 def _count(source: str, title: str, width: int, style: str = "", rank: int = 0) -> Column:
-    return Column(source, title, width, lambda row, now: words.count(row[source], style), rank, right=True)
+    return Column(
+        source, title, width, lambda row, now: formatting.count(row[source], style), rank, right=True
+    )
 
 
 def _short(rank: int = 0) -> Column:
@@ -47,12 +49,12 @@ def _short(rank: int = 0) -> Column:
 
 def _running(row: Row, now: int) -> Look:
     if not row["wanted"]:
-        return words.count(row["running"])
-    return words.share(row["running"], row["wanted"])
+        return formatting.count(row["running"])
+    return formatting.share(row["running"], row["wanted"])
 
 
 def _drivers_bar(source: str, title: str) -> Column:
-    return Column(source, title, 15, lambda row, now: words.bar(row[source]), 1)
+    return Column(source, title, 15, lambda row, now: formatting.bar(row[source]), 1)
 
 
 #: table -> its columns. Rows have the cells that daemon/server/views/tables.py names.
@@ -104,7 +106,7 @@ TABLES: dict[str, tuple[Column, ...]] = {
         _text("job", "Job", 14, grows=True),
         _count("version", "Version", 7, rank=2),
         _status(),
-        Column("healthy", "Healthy", 18, lambda row, now: words.progress(row["healthy"], row["wanted"])),
+        Column("healthy", "Healthy", 18, lambda row, now: formatting.progress(row["healthy"], row["wanted"])),
         _count("unhealthy", "Unhealthy", 9, "red", 1),
         _text("description", "Description", 28, 3),
         _age("created", "Age"),
@@ -118,7 +120,7 @@ TABLES: dict[str, tuple[Column, ...]] = {
             "working",
             "Working",
             9,
-            lambda row, now: words.share(row["working"], row["instances"]),
+            lambda row, now: formatting.share(row["working"], row["instances"]),
             right=True,
         ),
         _text("tags", "Tags", 24, 2),
@@ -147,7 +149,7 @@ TABLES: dict[str, tuple[Column, ...]] = {
         _text("region", "Region", 10),
         _text("datacenter", "DC", 8, 2),
         _text("address", "Address", 21),
-        Column("gossip", "Gossip", 10, lambda row, now: words.status(row["gossip"])),
+        Column("gossip", "Gossip", 10, lambda row, now: formatting.status(row["gossip"])),
         _text("role", "Role", 7, 1),
         _text("version", "Version", 8, 3),
     ),

@@ -16,11 +16,11 @@ from daemon.api.views import ViewFrame
 from daemon.cli.text import many
 from tui import heat
 from tui.actions import bindings_of
+from tui.formatting import Look
 from tui.output import Pane
 from tui.page import Page
 from tui.tables import Row
 from tui.targets import target_of
-from tui.words import Look
 
 #: lines above the map: the legend, the node under the cursor, and a gap.
 _ABOVE = 3
