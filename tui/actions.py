@@ -1,4 +1,4 @@
-"""The registry of actions: keys, words, and what they need. Help, footer, palette and menus are made from it. Pure.
+"""The registry of actions: keys, labels, and what they need. Help, footer, palette and menus are made from it. Pure.
 
 Theory: most actions are commands of the command line, with the selected object filled in. So they do exactly what
 people know, with the same checks and messages. A dangerous action asks first, with the object's name.
@@ -17,7 +17,7 @@ class Action(NamedTuple):
 
     id: str
     keys: str
-    words: str
+    label: str
     where: str = ""
     #: kind of the object that must be selected: job, alloc, node, eval or deployment.
     needs: str = ""
@@ -32,17 +32,17 @@ class Action(NamedTuple):
 
 
 def _change(
-    id_: str, keys: str, words: str, needs: str, command: str, asks: str = "", foot: str = ""
+    id_: str, keys: str, label: str, needs: str, command: str, asks: str = "", foot: str = ""
 ) -> Action:
-    return Action(id_, keys, words, "", needs, tuple(command.split()), asks, changes=True, foot=foot)
+    return Action(id_, keys, label, "", needs, tuple(command.split()), asks, changes=True, foot=foot)
 
 
 ACTIONS: tuple[Action, ...] = (
     # moving, in tables and in text
     *(
-        Action(id_, keys, words, where)
+        Action(id_, keys, label, where)
         for where in ("grid", "lines")
-        for id_, keys, words in (
+        for id_, keys, label in (
             ("line_down", "j,down", "one line down"),
             ("line_up", "k,up", "one line up"),
             ("view_down", "ctrl+f,pagedown,ctrl+d", "one screen down"),
@@ -139,7 +139,7 @@ def bindings_of(where: str) -> list[BindingType]:
         Binding(
             action.keys or f"none_{action.id}",
             call_of(action),
-            action.words,
+            action.label,
             show=False,
             id=action.id,
             priority=action.id in TAKE_TEXT,

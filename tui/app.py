@@ -1,4 +1,4 @@
-"""The application: pages, the feed, and what happens to the whole screen."""
+"""The application: its pages, the view stream, and the actions on the whole screen. It implements `Host`."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ from tui.palette import Actions
 from tui.servers import ServersPage
 from tui.switching import choose_region, choose_server
 from tui.topology import TopologyPage
-from tui.view_stream import Feed
+from tui.view_stream import ViewStream
 
 #: seconds between two points of a trend, and how many there are.
 TREND_S = 5.0
@@ -70,7 +70,7 @@ class Tui(App[None]):
     def __init__(self, settings: Settings, *, read_only: bool = False, first: str = "overview") -> None:
         super().__init__()
         self.runner = self.make_runner(settings)
-        self.read_only = self._shall_only_read = read_only
+        self.read_only = self._read_only_flag = read_only
         #: the address and the key file with which it was started.
         self.first_connection = settings.address, settings.key_file
         #: action -> the user's own keys.
@@ -82,18 +82,18 @@ class Tui(App[None]):
         self.is_paused = False
         self.trends: dict[str, list[int]] = {}
         self._first = first
-        self._heard_at = time.monotonic()
+        self._received_at = time.monotonic()
         self._points: dict[str, deque[int]] = {}
-        self.feed = self.make_feed(settings)
+        self.stream = self.make_stream(settings)
         self.keyboard = Keyboard(self)
 
     def make_runner(self, settings: Settings) -> Runner:
         """What runs commands."""
         return Runner(settings)
 
-    def make_feed(self, settings: Settings) -> Feed:
+    def make_stream(self, settings: Settings) -> ViewStream:
         """Where the data comes from."""
-        return Feed(settings, self.on_frame, self.on_lost)
+        return ViewStream(settings, self.on_frame, self.on_lost)
 
     # ---- life ----
 
@@ -102,13 +102,13 @@ class Tui(App[None]):
         self.theme, self.ansi_theme_light = "textual-dark", ON_LIGHT
         self._read_keys()
         self.push_screen(PAGES[self._first]())
-        self.feed.start()
+        self.stream.start()
         self.set_interval(1.0, self._tick)
         self.set_interval(TREND_S, self._note_trends)
 
     def on_unmount(self) -> None:
-        """End the thread of the feed."""
-        self.feed.close()
+        """End the thread of the view stream."""
+        self.stream.close()
         self.runner.close()
 
     async def on_event(self, event: Event) -> None:
@@ -120,7 +120,7 @@ class Tui(App[None]):
         """Use the keys of the user's own file."""
         self.own_keys, problem = read_keys()
         if problem:
-            self.tell(problem, is_error=True)
+            self.toast(problem, is_error=True)
         self.set_keymap(self.own_keys)
 
     def now_ns(self) -> int:
@@ -129,13 +129,13 @@ class Tui(App[None]):
 
     @property
     def index(self) -> int:
-        """Of the cluster's state, as far as it is known."""
+        """The newest known index of the cluster's state."""
         return self.frame.index if self.frame is not None else 0
 
     @property
     def age_s(self) -> float:
         """How old the data on the screen is."""
-        return time.monotonic() - self._heard_at
+        return time.monotonic() - self._received_at
 
     @property
     def page(self) -> Page | None:
@@ -147,11 +147,11 @@ class Tui(App[None]):
         page = self.page
         return page.check_action(action, parameters) if page is not None else True
 
-    def listen(self, page: EventsPage) -> None:
-        """Give the page all events, from a thread of its own."""
-        threading.Thread(target=page.listen, args=(self.runner.settings,), name="events", daemon=True).start()
+    def listen(self, listener: Callable[[Settings], None]) -> None:
+        """Run a listener for events in a thread of its own."""
+        threading.Thread(target=listener, args=(self.runner.settings,), name="events", daemon=True).start()
 
-    # ---- from the feed's thread ----
+    # ---- from the view stream's thread ----
 
     def on_frame(self, frame: ViewFrame) -> None:
         """New data has come. From any thread."""
@@ -167,9 +167,9 @@ class Tui(App[None]):
         self.lost = ""
         if self.is_paused:
             return
-        self._heard_at = time.monotonic()
+        self._received_at = time.monotonic()
         self.frame = frame
-        self.read_only = self._shall_only_read or frame.read_only
+        self.read_only = self._read_only_flag or frame.read_only
         page = self.page
         # a page that is being closed has lost its widgets
         if page is not None and page.is_mounted and page.query(".body > *"):
@@ -194,13 +194,13 @@ class Tui(App[None]):
 
     # ---- what pages ask for ----
 
-    def tell(self, text: str, *, is_error: bool = False) -> None:
-        """A short message, as plain text."""
+    def toast(self, text: str, *, is_error: bool = False) -> None:
+        """Show a short message, as plain text."""
         self.notify(
             text, severity="error" if is_error else "information", timeout=8 if is_error else 4, markup=False
         )
 
-    def ask(self, question: str, answered: Callable[[bool | None], Any]) -> None:
+    def confirm(self, question: str, answered: Callable[[bool | None], Any]) -> None:
         """Ask before something dangerous."""
         self.push_screen(Confirm(question), answered)
 
@@ -209,9 +209,14 @@ class Tui(App[None]):
         if (page := page_of(target)) is not None:
             self.push_screen(page)
 
+    def open_prompt(self, text: str) -> None:
+        """Open the command prompt with this text."""
+        if self.page is not None:
+            self.page.prompt.open("command", "", text)
+
     def connect(self, address: str, key_file: str, region: str = "") -> None:
-        """Look somewhere else. What is on the screen would not be true there."""
-        self.feed.reconnect(address, key_file, region)
+        """Connect to another server or region, and discard the data of the previous one."""
+        self.stream.reconnect(address, key_file, region)
         self.frame, self.lost, self.is_paused, self.trends, self._points = None, "", False, {}, {}
         self.action_page("overview")
 
@@ -224,12 +229,12 @@ class Tui(App[None]):
         """What can be typed besides commands."""
         return [*sorted(PAGES), "connect"]
 
-    def order(self, line: str) -> None:
-        """A typed page with what to search for there, another connection, or a command."""
+    def execute(self, line: str) -> None:
+        """Execute a line of the prompt: a page with an optional search, `connect`, or a command."""
         try:
             first, *rest = shlex.split(line) or [""]
         except ValueError as error:
-            self.tell(f"this cannot be read: {error}", is_error=True)
+            self.toast(f"this cannot be read: {error}", is_error=True)
             return
         if first in PAGES:
             self.action_page(first, " ".join(rest))
@@ -238,9 +243,9 @@ class Tui(App[None]):
         elif first == "connect" and len(rest) in (1, 2):
             self.connect(rest[0], expanduser(rest[1]) if rest[1:] else self.runner.settings.key_file)
         elif first == "connect":
-            self.tell("write it as: connect ADDRESS [KEY_FILE]", is_error=True)
+            self.toast("write it as: connect ADDRESS [KEY_FILE]", is_error=True)
         elif first and self.read_only:
-            self.tell("read only: `:` opens pages here, and runs no commands", is_error=True)
+            self.toast("read only: `:` opens pages here, and runs no commands", is_error=True)
         elif first:
             self.push_screen(Page(line, [Pane(line, command=(first, *rest), again="never")]))
 
@@ -292,9 +297,9 @@ class Tui(App[None]):
         try:
             path.write_text(f"{text}\n")
         except OSError as error:
-            self.tell(f"nothing was saved: {error}", is_error=True)
+            self.toast(f"nothing was saved: {error}", is_error=True)
         else:
-            self.tell(f"saved as {path}")
+            self.toast(f"saved as {path}")
 
     def action_menu(self) -> None:
         """All that can be done with the selected object."""
@@ -303,11 +308,11 @@ class Tui(App[None]):
             return
         target = page.target
         choices = [
-            (action.id, f"{action.words:<42} {keys_of(action, self.own_keys)}")
+            (action.id, f"{action.label:<42} {keys_of(action, self.own_keys)}")
             for action in possible(target, read_only=self.read_only)
         ]
         if not choices:
-            self.tell("nothing is selected")
+            self.toast("nothing is selected")
             return
 
         async def chosen(id_: str | None) -> None:
@@ -338,7 +343,7 @@ class Tui(App[None]):
         try:
             found = await self.runner.ask(ALLOC_GET, target["namespace"], id=target["alloc"])
         except EncampError as error:
-            self.tell(str(error), is_error=True)
+            self.toast(str(error), is_error=True)
             return
         names, states = task_names(found.allocation, found.job), found.allocation.task_states
         if len(names) == 1:
@@ -386,6 +391,6 @@ class Tui(App[None]):
                     self.runner.command(command, target["namespace"]), check=False
                 ).returncode
             if code:
-                self.tell(f"the shell has ended with {code}", is_error=True)
+                self.toast(f"the shell has ended with {code}", is_error=True)
 
         self.run_worker(self._with_task(target, in_task), group="menu", exclusive=True)

@@ -91,12 +91,12 @@ class Runner:
         #: those of all threads, to be closed at the end.
         self._open: set[ConnectionPort] = set()
 
-    def call(self, words: Sequence[str], namespace: str = "") -> str:
+    def call(self, argv: Sequence[str], namespace: str = "") -> str:
         """The output of a command that uses nothing but its session. `namespace`: that of its object. Blocking.
 
         Raises: EncampError with what went wrong.
         """
-        entry, rest = _split(words)
+        entry, rest = _split(argv)
         command = load(entry)
         recorder, settings = Recorder(), self._settings(namespace)
         try:
@@ -128,9 +128,9 @@ class Runner:
             self._open.add(held[1])
         return Session(held[1], settings, recorder)
 
-    async def read(self, words: Sequence[str], namespace: str = "") -> str:
+    async def read(self, argv: Sequence[str], namespace: str = "") -> str:
         """The same in a thread."""
-        return await self._in_thread(lambda: self.call(words, namespace))
+        return await self._in_thread(lambda: self.call(argv, namespace))
 
     async def ask(self, method: Operation[Any, A], namespace: str = "", **fields: Any) -> A:
         """The answer to one call. Raises: EncampError."""
@@ -164,20 +164,20 @@ class Runner:
 
     # ---- as processes ----
 
-    def command(self, words: Sequence[str], namespace: str = "") -> list[str]:
-        """The words that run `encamp` with these settings as a process."""
+    def command(self, argv: Sequence[str], namespace: str = "") -> list[str]:
+        """The arguments that run `encamp` with these settings as a process."""
         mine = self.settings
         namespace = namespace or (mine.namespace if mine.namespace != "*" else "")
         flags = [("-address", mine.address), ("-key-file", mine.key_file), ("-region", mine.region)]
         flags += [("-namespace", namespace)]
-        given = [word for name, value in flags if value for word in (name, value)]
-        return [sys.executable, "-m", "daemon.cli.main", *given, *words]
+        options = [arg for name, value in flags if value for arg in (name, value)]
+        return [sys.executable, "-m", "daemon.cli.main", *options, *argv]
 
-    async def follow(self, words: Sequence[str], namespace: str = "") -> AsyncIterator[list[str]]:
+    async def follow(self, argv: Sequence[str], namespace: str = "") -> AsyncIterator[list[str]]:
         """Lines of a command's output as they come, in batches; the process ends with the iteration."""
         environment: Mapping[str, str] = {**os.environ, "ENCAMP_CLI_FORCE_COLOR": "1"}
         process = await asyncio.create_subprocess_exec(
-            *self.command(words, namespace),
+            *self.command(argv, namespace),
             stdin=asyncio.subprocess.DEVNULL,
             stdout=asyncio.subprocess.PIPE,
             stderr=asyncio.subprocess.STDOUT,
@@ -200,11 +200,11 @@ class Runner:
             await process.wait()
 
 
-def _split(words: Sequence[str]) -> tuple[Entry, Sequence[str]]:
-    """The command that these words begin with, and its arguments."""
-    for length in range(min(4, len(words)), 0, -1):
-        path = " ".join(words[:length])
+def _split(argv: Sequence[str]) -> tuple[Entry, Sequence[str]]:
+    """The command that these arguments begin with, and its arguments."""
+    for length in range(min(4, len(argv)), 0, -1):
+        path = " ".join(argv[:length])
         for entry in TABLE:
             if entry.path == path and entry.target:
-                return entry, words[length:]
-    raise Failed(f"there is no command {' '.join(words[:2])!r}")
+                return entry, argv[length:]
+    raise Failed(f"there is no command {' '.join(argv[:2])!r}")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, ClassVar, TypeVar
+from typing import ClassVar, TypeVar
 
 from rich.text import Text
 from textual.app import ComposeResult
@@ -15,9 +15,7 @@ from textual.widgets import OptionList, Static
 from textual.widgets.option_list import Option
 
 from tui.actions import ACTIONS, Action
-
-if TYPE_CHECKING:
-    from tui.app import Tui
+from tui.host import Host
 
 T = TypeVar("T")
 
@@ -33,7 +31,7 @@ _BOX = """
 class Dialog(ModalScreen[T]):
     """A modal screen with one result."""
 
-    app: Tui
+    app: Host  # type: ignore[assignment]
 
     def answer(self, result: T) -> None:
         """Close the dialog. Only the first answer counts: a second one would close the page below."""
@@ -78,7 +76,7 @@ class Menu(Dialog[str]):
     ]
 
     def __init__(self, title: str, choices: Sequence[tuple[str, str]]) -> None:
-        """`choices`: (id, words)."""
+        """`choices`: (id, label)."""
         super().__init__()
         self._title = title
         self._choices = choices
@@ -87,7 +85,7 @@ class Menu(Dialog[str]):
         """The title and the list."""
         with Vertical():
             yield Static(Text(self._title, style="bold"))
-            yield OptionList(*(Option(Text(words), id=id_) for id_, words in self._choices))
+            yield OptionList(*(Option(Text(label), id=id_) for id_, label in self._choices))
 
     def on_option_list_option_selected(self, event: OptionList.OptionSelected) -> None:
         """The choice."""
@@ -138,7 +136,7 @@ def help_text(keymap: Mapping[str, str], *, read_only: bool) -> str:
             continue
         seen.add(action.id)
         of_all = "Pages" if "page(" in action.id else "The selected object" if action.needs else "Everywhere"
-        line = f"  {keys_of(action, keymap):<19} {action.words:<36} \x1b[2m{action.id}\x1b[0m"
+        line = f"  {keys_of(action, keymap):<19} {action.label:<36} \x1b[2m{action.id}\x1b[0m"
         groups.setdefault(titles.get(action.where, of_all), []).append(line)
     lines = [line for title, found in groups.items() for line in (f"\x1b[1m{title}\x1b[0m", *found, "")]
     lines += [

@@ -72,7 +72,7 @@ class EditorPage(Page):
 
     def begin(self) -> None:
         """Read the job's source once."""
-        self.look(NO_ROWS)
+        self.subscribe(NO_ROWS)
         self.draw()
         self.query_one(TextArea).focus()
         if not self._written:
@@ -82,14 +82,14 @@ class EditorPage(Page):
     def foot(self) -> Text:
         """Here, letters are text."""
         text = Text()
-        for key, words in (
+        for key, label in (
             ("F2", "check"),
             ("F3", "plan"),
             ("F4", "run"),
             ("F7", "select all"),
             ("esc", "back"),
         ):
-            text.append(key, "bold cyan").append(f" {words}  ")
+            text.append(key, "bold cyan").append(f" {label}  ")
         return text
 
     async def _open(self) -> None:
@@ -180,12 +180,12 @@ class EditorPage(Page):
         async for lines in self._command(text, command, *options):
             said.add(lines)
 
-    async def _command(self, text: str, *words: str) -> AsyncIterator[list[str]]:
+    async def _command(self, text: str, *args: str) -> AsyncIterator[list[str]]:
         """What `encamp job ...` prints about this text."""
         flags = ("-json",) if text.lstrip().startswith("{") else self._flags
         with tempfile.NamedTemporaryFile(prefix="encamp-", suffix=".hcl", buffering=0) as file:
             file.write(text.encode())
-            command = ("job", *words, *flags, file.name)
+            command = ("job", *args, *flags, file.name)
             async for lines in self.app.runner.follow(command, self.subject.get("namespace", "")):
                 yield [line.replace(file.name, "the text") for line in lines]
 

@@ -21,7 +21,7 @@ from tui.tables import Row
 KEPT = 2000
 PERIOD_S = 0.25
 #: seconds without a sign of life after which the page connects again; the server sends one every 10 s.
-SILENCE_S = 25.0
+IDLE_TIMEOUT_S = 25.0
 
 
 _TABLES = {
@@ -80,7 +80,7 @@ class EventsPage(OwnRowsPage):
 
     def on_mount(self) -> None:
         """Begin to listen."""
-        self.app.listen(self)
+        self.app.listen(self.listen)
         self.call_after_refresh(self._show)
         self.set_interval(PERIOD_S, self._show)
 
@@ -117,7 +117,7 @@ class EventsPage(OwnRowsPage):
                                     raise Unavailable("the server has ended the stream")
                                 heard_at = time.monotonic()
                                 self.take(data)
-                            elif time.monotonic() - heard_at > SILENCE_S:
+                            elif time.monotonic() - heard_at > IDLE_TIMEOUT_S:
                                 raise Unavailable("the agent does not answer any more")
                 finally:
                     connection.close()

@@ -29,9 +29,9 @@ class FilesPage(OwnRowsPage):
         self.run_worker(self._list(), group="files", exclusive=True)
 
     async def _list(self) -> None:
-        words = ("alloc", "fs", "-json", self.subject["alloc"], self._path)
+        argv = ("alloc", "fs", "-json", self.subject["alloc"], self._path)
         try:
-            found = json.loads(await self.app.runner.read(words, self.subject.get("namespace", "")))
+            found = json.loads(await self.app.runner.read(argv, self.subject.get("namespace", "")))
         except EncampError as error:
             self.have((), "", str(error))
             return

@@ -15,8 +15,8 @@ from rich.terminal_theme import TerminalTheme
 from daemon.cli.text import clean, span
 
 
-class Look(NamedTuple):
-    """A piece of text, and its style in the words of Rich."""
+class Styled(NamedTuple):
+    """A piece of text with its Rich style."""
 
     text: str
     style: str = ""
@@ -56,37 +56,37 @@ _SIGNS = {
 SIGNS = {word: sign for sign, words in _SIGNS.items() for word in words.split()}
 
 
-def status(word: str) -> Look:
+def status(word: str) -> Styled:
     """A status word with its sign."""
     sign, style = SIGNS.get(word, UNKNOWN)
-    return Look(f"{sign} {clean(word)}", style)
+    return Styled(f"{sign} {clean(word)}", style)
 
 
-def age(at_ns: int, now_ns: int) -> Look:
+def age(at_ns: int, now_ns: int) -> Styled:
     """How long ago; "" for never."""
-    return Look(span(max(0, now_ns - at_ns) / 1e9) if at_ns > 0 else "")
+    return Styled(span(max(0, now_ns - at_ns) / 1e9) if at_ns > 0 else "")
 
 
-def count(number: int, style: str = "") -> Look:
+def count(number: int, style: str = "") -> Styled:
     """A number; a zero is not worth a look, and a negative one means that it is not known."""
-    return Look(str(number) if number >= 0 else "", style if number else "dim")
+    return Styled(str(number) if number >= 0 else "", style if number else "dim")
 
 
-def share(part: int, whole: int) -> Look:
+def share(part: int, whole: int) -> Styled:
     """How many of those that are wanted."""
-    return Look(f"{part}/{whole}", "green" if part >= whole else "yellow" if part else "red")
+    return Styled(f"{part}/{whole}", "green" if part >= whole else "yellow" if part else "red")
 
 
-def bar(percent: int, width: int = 10) -> Look:
+def bar(percent: int, width: int = 10) -> Styled:
     """A small bar with its percentage."""
     style = "red" if percent >= 90 else "yellow" if percent >= 70 else "green"
-    return Look(f"{_filled(percent / 100, width)} {percent:>3}%", style)
+    return Styled(f"{_filled(percent / 100, width)} {percent:>3}%", style)
 
 
-def progress(part: int, whole: int, width: int = 10) -> Look:
+def progress(part: int, whole: int, width: int = 10) -> Styled:
     """A small bar for how many of those that are wanted."""
     text, style = share(part, whole)
-    return Look(f"{_filled(part / whole if whole else 1, width)} {text}", style)
+    return Styled(f"{_filled(part / whole if whole else 1, width)} {text}", style)
 
 
 def _filled(part: float, width: int) -> str:

@@ -92,7 +92,7 @@ def ways(keymap: Mapping[str, str], width: int) -> Text:
         parts = []
         for action in pages:
             key = Text(keys_of(action, keymap).split()[0], "bold cyan")
-            parts.append(Text.assemble(key, " ", names.get(action.words, action.words.split()[0])))
+            parts.append(Text.assemble(key, " ", names.get(action.label, action.label.split()[0])))
         text = Text(gap, no_wrap=True, overflow="ellipsis").join(parts)
         if text.cell_len <= width:
             break
@@ -137,8 +137,8 @@ def overview(frame: ViewFrame, trends: Mapping[str, list[int]], width: int) -> l
             text.append(f"{trend(trends.get(table, []), 24):<26}", "cyan")
         shown = [word for word in _ordered(counts, order) if counts[word]]
         for word in shown:
-            look = status(word)
-            text.append(f"{look.text.split()[0]} ", look.style)
+            styled = status(word)
+            text.append(f"{styled.text.split()[0]} ", styled.style)
             text.append(f"{counts[word]:,} {word}   ")
         if not shown:
             text.append("none", "dim")
@@ -152,8 +152,8 @@ def lately(frame: ViewFrame, zone: tzinfo | None) -> list[Text]:
     for each in frame.lately:
         text = Text(no_wrap=True, overflow="ellipsis")
         text.append(datetime.fromtimestamp(each.time_ns // 10**9, zone).strftime("%H:%M:%S "), "dim")
-        look = status(each.status)
-        text.append(f"{look.text.split()[0]} ", look.style)
+        styled = status(each.status)
+        text.append(f"{styled.text.split()[0]} ", styled.style)
         text.append(clean(each.text))
         lines.append(text)
     return lines

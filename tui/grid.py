@@ -7,7 +7,7 @@ where it is on the screen. Rows that are not loaded yet are shown as dots, and a
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any, ClassVar
+from typing import Any, ClassVar
 
 from rich.segment import Segment
 from rich.style import Style
@@ -20,21 +20,19 @@ from textual.strip import Strip
 from daemon.cli.text import clean
 from tui.actions import bindings_of
 from tui.formatting import fit
+from tui.host import Host
 from tui.tables import Column, Row, lay_out
-
-if TYPE_CHECKING:
-    from tui.app import Tui
 
 #: rows that are asked for before and after the visible ones.
 MARGIN = 100
 
 
 class Grid(ScrollView, can_focus=True):
-    """Shows rows; `feed` gives them."""
+    """Shows rows; `show_rows` gives them."""
 
     BINDINGS: ClassVar[list[BindingType]] = bindings_of("grid")
     DEFAULT_CSS = "Grid { height: 1fr; overflow-x: hidden; scrollbar-size-vertical: 1; }"
-    app: Tui
+    app: Host  # type: ignore[assignment]
 
     class Chosen(Message):
         """The user has pressed Enter on a row."""
@@ -67,7 +65,9 @@ class Grid(ScrollView, can_focus=True):
 
     # ---- data ----
 
-    def feed(self, rows: Sequence[Row], start: int, count: int, position: int = -1, note: str = "") -> None:
+    def show_rows(
+        self, rows: Sequence[Row], start: int, count: int, position: int = -1, note: str = ""
+    ) -> None:
         """Show these rows. `position`: where the row of the cursor is now, if that is known."""
         self.rows, self.start, self.count, self.note = rows, start, count, note
         found = next(
@@ -139,10 +139,10 @@ class Grid(ScrollView, can_focus=True):
         if self.marked:
             segments.append(Segment("✓ " if _identity(row) in self.marked else "  ", base))
         for column, size in self._laid:
-            look = column.look(row, now)
+            styled = column.styled(row, now)
             # colours on a reversed row are hard to read; the signs say the same
-            style = base + Style.parse(look.style) if look.style and not base.reverse else base
-            segments.append(Segment(fit(look.text, size, right=column.right), style))
+            style = base + Style.parse(styled.style) if styled.style and not base.reverse else base
+            segments.append(Segment(fit(styled.text, size, right=column.right), style))
             segments.append(Segment("  ", base))
         return Strip(segments).crop_extend(0, self._width, base)
 

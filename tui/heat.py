@@ -10,13 +10,13 @@ from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 from daemon.cli.text import clean, many
-from tui.formatting import Look, bar, fit, status
+from tui.formatting import Styled, bar, fit, status
 from tui.tables import Row
 
 #: load in percent -> sign and colour, from low to high. The signs alone tell the steps apart.
 STEPS = ((10, "·", "green"), (40, "░", "green"), (70, "▒", "yellow"), (90, "▓", "yellow"), (101, "█", "red"))
-BAD = Look("✖", "red")
-CLOSED = Look("◐", "cyan")
+BAD = Styled("✖", "red")
+CLOSED = Styled("◐", "cyan")
 #: the most characters of the name of a place, and of a node.
 _NAME_MAX = 20
 #: widths of cells: a square with a gap, and what a cell with a name needs besides the name.
@@ -26,14 +26,14 @@ _SQUARE, _BESIDE_NAME = 3, 10
 class Cell(NamedTuple):
     """One cell, and the nodes for which it stands."""
 
-    look: Look
+    styled: Styled
     nodes: Sequence[Row]
 
 
 class Line(NamedTuple):
     """One line of the map. Only the first line of a place has words in its label."""
 
-    label: Look
+    label: Styled
     cells: Sequence[Cell] = ()
 
 
@@ -50,14 +50,14 @@ def places(rows: Iterable[Row]) -> dict[str, list[Row]]:
     return dict(sorted(found.items()))
 
 
-def sign_of(nodes: Sequence[Row], source: str) -> Look:
+def sign_of(nodes: Sequence[Row], source: str) -> Styled:
     """The worst news first, else the average load."""
     if any(map(is_away, nodes)):
         return BAD
     if all(node["status"] != "ready" for node in nodes):
         return CLOSED
     load = _load(nodes, source)
-    return next(Look(sign, style) for limit, sign, style in STEPS if load < limit)
+    return next(Styled(sign, style) for limit, sign, style in STEPS if load < limit)
 
 
 def _load(nodes: Sequence[Row], source: str) -> float:
@@ -68,8 +68,8 @@ def _cell(nodes: Sequence[Row], source: str, width: int) -> Cell:
     sign, style = sign_of(nodes, source)
     if width > _SQUARE:
         name = fit(clean(nodes[0]["name"]), width - _BESIDE_NAME)
-        return Cell(Look(f"{sign} {name} {nodes[0][source]:>3}%   ", style), nodes)
-    return Cell(Look(f"{sign}{sign} " if width == _SQUARE else sign, style), nodes)
+        return Cell(Styled(f"{sign} {name} {nodes[0][source]:>3}%   ", style), nodes)
+    return Cell(Styled(f"{sign}{sign} " if width == _SQUARE else sign, style), nodes)
 
 
 def _size(counts: Sequence[int], name_width: int, room: int, height: int) -> tuple[int, int]:
@@ -107,11 +107,11 @@ def heat_map(rows: Sequence[Row], source: str, width: int, height: int) -> list[
         cells = [_cell(nodes[at : at + each], source, cell_width) for at in range(0, len(nodes), each)]
         blocks.append(
             [
-                Line(Look(indent if at else label, "bold"), cells[at : at + in_a_line])
+                Line(Styled(indent if at else label, "bold"), cells[at : at + in_a_line])
                 for at in range(0, len(cells), in_a_line)
             ]
         )
-    gap = [Line(Look(""))] if sum(map(len, blocks)) + len(blocks) - 1 <= height else []
+    gap = [Line(Styled(""))] if sum(map(len, blocks)) + len(blocks) - 1 <= height else []
     return [line for block in blocks for line in (*gap, *block)][len(gap) :]
 
 
@@ -120,25 +120,25 @@ def worst(cell: Cell, source: str) -> Row:
     return max(cell.nodes, key=lambda node: (is_away(node), node[source]))
 
 
-def about(cell: Cell, source: str) -> list[Look]:
+def about(cell: Cell, source: str) -> list[Styled]:
     """The line about the cell under the cursor."""
     node = worst(cell, source)
     others = f"  worst of {len(cell.nodes)} here" if len(cell.nodes) > 1 else ""
     return [
-        Look(f"{clean(node['name'])}  ", "bold"),
+        Styled(f"{clean(node['name'])}  ", "bold"),
         status(node["status"]),
-        Look("  CPU "),
+        Styled("  CPU "),
         bar(node["cpu"], 5),
-        Look("  memory "),
+        Styled("  memory "),
         bar(node["memory"], 5),
-        Look(f"  {many(node['allocs'], 'alloc')}"),
-        Look(others, "dim"),
+        Styled(f"  {many(node['allocs'], 'alloc')}"),
+        Styled(others, "dim"),
     ]
 
 
-def legend(source: str) -> list[Look]:
+def legend(source: str) -> list[Styled]:
     """What the signs mean."""
-    found = [Look(f"{'CPU' if source == 'cpu' else 'Memory'}  ", "bold")]
+    found = [Styled(f"{'CPU' if source == 'cpu' else 'Memory'}  ", "bold")]
     for limit, sign, style in STEPS:
-        found += [Look(f"{sign} ", style), Look(f"<{limit}%  " if limit < 100 else "full  ")]
-    return [*found, CLOSED, Look(" no new work  "), BAD, Look(" away")]
+        found += [Styled(f"{sign} ", style), Styled(f"<{limit}%  " if limit < 100 else "full  ")]
+    return [*found, CLOSED, Styled(" no new work  "), BAD, Styled(" away")]

@@ -3,16 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any, Literal, NamedTuple
+from typing import Any, Literal, NamedTuple
 
 from textual.worker import Worker
 
 from daemon.model.errors import DeadlineExceeded, EncampError, NotLeader, Unavailable
 from tui.commands import Failed
+from tui.host import Host
 from tui.lines import Lines
-
-if TYPE_CHECKING:
-    from tui.app import Tui
 
 #: seconds between two readings of a text that may have changed.
 READ_S = 1.5
@@ -39,7 +37,7 @@ class Pane(NamedTuple):
 class Output(Lines):
     """The text of one pane."""
 
-    app: Tui
+    app: Host  # type: ignore[assignment]
 
     def __init__(self, pane: Pane, namespace: str) -> None:
         super().__init__(follows=pane.follows)
@@ -55,7 +53,7 @@ class Output(Lines):
         self.show(self.pane.text)
         self.restart()
         if self.pane.command and self.pane.again != "never":
-            self.set_interval(READ_S, self.look)
+            self.set_interval(READ_S, self.refresh_if_stale)
 
     def restart(self) -> None:
         """Run the command now."""
@@ -63,7 +61,7 @@ class Output(Lines):
             work = self._follow if self.pane.again == "never" else self._read
             self._reading = self.run_worker(work, exclusive=True)
 
-    def look(self) -> None:
+    def refresh_if_stale(self) -> None:
         """Read the text again if it may have changed, and somebody can see it."""
         app = self.app
         is_busy = self._reading is not None and not self._reading.is_finished

@@ -34,20 +34,20 @@ class OwnRowsPage(Page):
 
     def begin(self) -> None:
         """The stream gives the frame only."""
-        self.app.feed.look(NO_ROWS)
-        self.look(self.spec)
+        self.app.stream.subscribe(NO_ROWS)
+        self.subscribe(self.spec)
 
     def have(self, rows: Sequence[Row], counted: str, empty: str = "") -> None:
         """Show these rows. `counted`: what they are, for the second line; `empty`: the words when there are none."""
         self._rows, self._counted, self._empty = rows, counted, empty
-        self.look(self.spec)
+        self.subscribe(self.spec)
 
-    def look(self, spec: ViewSpec) -> None:
+    def subscribe(self, spec: ViewSpec) -> None:
         """Search and sort."""
         self.spec, grid = spec, self.grid
         if grid is not None:
             rows = chosen(self._rows, spec)
-            grid.feed(rows, 0, len(rows), note="nothing matches" if self._rows else self._empty)
+            grid.show_rows(rows, 0, len(rows), note="nothing matches" if self._rows else self._empty)
             self._note = f"{len(rows):,} of {self._counted}" if spec.search else self._counted
         self.draw()
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, ClassVar
+from typing import ClassVar
 
 from msgspec.structs import replace
 from rich.text import Text
@@ -20,14 +20,12 @@ from daemon.model.errors import EncampError
 from tui import frame as draw
 from tui.actions import ACTIONS, TAKE_TEXT, bindings_of, by_id
 from tui.grid import MARGIN, Grid
+from tui.host import Host
 from tui.lines import Lines
 from tui.output import Output, Pane
 from tui.prompt import Prompt
 from tui.tables import TABLES
 from tui.targets import question_for, target_of
-
-if TYPE_CHECKING:
-    from tui.app import Tui
 
 #: for pages that need only the frame around them.
 NO_ROWS = ViewSpec(table="jobs", count=0)
@@ -44,7 +42,7 @@ class Page(Screen[None]):
     Page > Static { height: 1; }
     Page > .body { height: 1fr; }
     """
-    app: Tui
+    app: Host  # type: ignore[assignment]
     #: the actions that only this page has, as the registry names their place.
     place: ClassVar[str] = ""
 
@@ -91,16 +89,16 @@ class Page(Screen[None]):
         """Look at what the active pane shows. The search and the order stay when the user comes back."""
         pane, found = self.panes[self.active], self.content
         if not pane.table:
-            self.look(NO_ROWS)
+            self.subscribe(NO_ROWS)
         elif self.spec.table == pane.table and self._serial >= 0:
-            self.look(self.spec)
+            self.subscribe(self.spec)
         else:
             # jobs of other namespaces may have the same name
             namespace = self.subject.get("namespace", "") if "job" in pane.spec else ""
             wanted = {"count": 3 * MARGIN, "search": self.spec.search, **pane.spec}
-            self.look(ViewSpec(table=pane.table, namespace=namespace or self.app.namespace, **wanted))
+            self.subscribe(ViewSpec(table=pane.table, namespace=namespace or self.app.namespace, **wanted))
         if isinstance(found, Output):
-            found.look()
+            found.refresh_if_stale()
         self.draw()
 
     @property
@@ -114,10 +112,10 @@ class Page(Screen[None]):
         found = self.content
         return found if isinstance(found, Grid) else None
 
-    def look(self, spec: ViewSpec) -> None:
+    def subscribe(self, spec: ViewSpec) -> None:
         """Ask for rows."""
         self.spec = spec
-        self._serial = self.app.feed.look(spec)
+        self._serial = self.app.stream.subscribe(spec)
 
     # ---- data ----
 
@@ -125,14 +123,14 @@ class Page(Screen[None]):
         """New data has come."""
         grid = self.grid
         if grid is not None and frame.serial == self._serial:
-            self.feed(grid, frame)
+            self.show_rows(grid, frame)
         self.draw()
 
-    def feed(self, grid: Grid, frame: ViewFrame) -> None:
+    def show_rows(self, grid: Grid, frame: ViewFrame) -> None:
         """Show the rows of a frame."""
         rows = [dict(zip(frame.columns, row, strict=False)) for row in frame.rows]
         note = frame.problem or ("nothing matches" if self.spec.search else "there is nothing here yet")
-        grid.feed(rows, frame.start, frame.matching, frame.position, note)
+        grid.show_rows(rows, frame.start, frame.matching, frame.position, note)
         self._note = draw.counted(frame)
 
     def draw(self) -> None:
@@ -146,8 +144,8 @@ class Page(Screen[None]):
         head = draw.head(app.frame, app.lost, app.age_s, is_paused=app.is_paused, read_only=app.read_only)
         self.query_one("#head", Static).update(head)
         way = [each.heading for each in app.screen_stack if isinstance(each, Page)]
-        words = draw.crumbs(way, self._note, self.spec.search, inverted=self.spec.invert)
-        self.query_one("#crumbs", Static).update(words)
+        crumbs = draw.crumbs(way, self._note, self.spec.search, inverted=self.spec.invert)
+        self.query_one("#crumbs", Static).update(crumbs)
         if len(self.panes) > 1:
             self.query_one("#tabs", Static).update(
                 draw.tabs([pane.title for pane in self.panes], self.active)
@@ -209,19 +207,19 @@ class Page(Screen[None]):
         question = question_for(action, targets)
 
         async def work() -> None:
-            said = ""
+            output = ""
             for done, target in enumerate(targets):
                 try:
-                    words = [word.format(**target) for word in action.command]
-                    said = await self.app.runner.read(words, target.get("namespace", ""))
+                    argv = [arg.format(**target) for arg in action.command]
+                    output = await self.app.runner.read(argv, target.get("namespace", ""))
                 except EncampError as error:
                     before = f"{done} of {len(targets)} are done, then: " if len(targets) > 1 else ""
-                    self.app.tell(f"{before}{error}", is_error=True)
+                    self.app.toast(f"{before}{error}", is_error=True)
                     return
             if self.is_attached and self.grid is not None:
                 self.grid.action_unmark()
-            last = said.strip().splitlines()[-1:] if len(targets) == 1 else []
-            self.app.tell(last[0] if last else f"done: {action.words}")
+            last = output.strip().splitlines()[-1:] if len(targets) == 1 else []
+            self.app.toast(last[0] if last else f"done: {action.label}")
 
         def answered(yes: bool | None) -> None:
             if yes:
@@ -229,7 +227,7 @@ class Page(Screen[None]):
                 self.app.run_worker(work(), group="actions")
 
         if question:
-            self.app.ask(question, answered)
+            self.app.confirm(question, answered)
         else:
             answered(True)
 
@@ -240,7 +238,7 @@ class Page(Screen[None]):
         if self.grid is not None and self.grid.marked:
             self.grid.action_unmark()
         elif self.spec.search:
-            self.look(replace(self.spec, search="", invert=False, start=0))
+            self.subscribe(replace(self.spec, search="", invert=False, start=0))
             self.draw()
         else:
             self.app.go_back()
@@ -260,13 +258,13 @@ class Page(Screen[None]):
 
     async def action_next_tab(self) -> None:
         """The next tab."""
-        await self._turn(1)
+        await self._switch_tab(1)
 
     async def action_previous_tab(self) -> None:
         """The tab before."""
-        await self._turn(-1)
+        await self._switch_tab(-1)
 
-    async def _turn(self, step: int) -> None:
+    async def _switch_tab(self, step: int) -> None:
         if len(self.panes) > 1:
             self.active = (self.active + step) % len(self.panes)
             body = self.query_one(".body")
@@ -291,25 +289,25 @@ class Page(Screen[None]):
         sources = ["", *(column.source for column in grid.columns)]
         at = sources.index(self.spec.sort) if self.spec.sort in sources else 0
         chosen = sources[(at + step) % len(sources)]
-        self.look(replace(self.spec, sort=chosen, start=0, key=grid.key))
+        self.subscribe(replace(self.spec, sort=chosen, start=0, key=grid.key))
         self.draw()
 
     def action_reverse(self) -> None:
         """The other way round."""
         key = self.grid.key if self.grid is not None else ""
-        self.look(replace(self.spec, reverse=not self.spec.reverse, start=0, key=key))
+        self.subscribe(replace(self.spec, reverse=not self.spec.reverse, start=0, key=key))
 
     def action_invert(self) -> None:
         """Show what does not match the search."""
         if self.spec.search:
-            self.look(replace(self.spec, invert=not self.spec.invert, start=0))
+            self.subscribe(replace(self.spec, invert=not self.spec.invert, start=0))
             self.draw()
 
     def on_grid_needs(self, message: Grid.Needs) -> None:
         """Load other rows."""
         if message.start != self.spec.start:
             grid = self.grid
-            self.look(replace(self.spec, start=message.start, key=grid.key if grid is not None else ""))
+            self.subscribe(replace(self.spec, start=message.start, key=grid.key if grid is not None else ""))
 
     def on_grid_chosen(self, message: Grid.Chosen) -> None:
         """Open the selected row."""
@@ -325,7 +323,7 @@ class Page(Screen[None]):
         found = self.content
         text = found.key if isinstance(found, Grid) else found.plain if isinstance(found, Lines) else ""
         self.app.copy_to_clipboard(text)
-        self.app.tell(f"copied {text}" if len(text) < 60 else "copied the text")
+        self.app.toast(f"copied {text}" if len(text) < 60 else "copied the text")
 
     # ---- the prompt ----
 
@@ -341,13 +339,13 @@ class Page(Screen[None]):
     def on_input_changed(self, event: Input.Changed) -> None:
         """A table shows the matches while one types."""
         if self.prompt.kind == "search" and self.panes[self.active].table and event.value != self.spec.search:
-            self.look(replace(self.spec, search=event.value, start=0))
+            self.subscribe(replace(self.spec, search=event.value, start=0))
 
     def on_input_submitted(self, event: Input.Submitted) -> None:
         """Search, or run the command."""
         kind, found = self.prompt.kind, self.content
         self.prompt.close()
         if kind == "command":
-            self.app.order(event.value.strip())
+            self.app.execute(event.value.strip())
         elif isinstance(found, Lines):
             found.search(event.value)

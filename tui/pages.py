@@ -135,11 +135,11 @@ class OverviewPage(Page):
         yield self.prompt
         yield Static(id="foot")
 
-    def feed(self, grid: Grid, frame: ViewFrame) -> None:
+    def show_rows(self, grid: Grid, frame: ViewFrame) -> None:
         """Only the jobs that need attention."""
         rows = [dict(zip(frame.columns, row, strict=False)) for row in frame.rows]
         lacking = [row for row in rows if row["missing"] or row["queued"]]
-        grid.feed(lacking, 0, len(lacking), note="all jobs run as they should")
+        grid.show_rows(lacking, 0, len(lacking), note="all jobs run as they should")
         self._note = f"{many(len(lacking), 'job')} to check" if lacking else ""
 
     def draw(self) -> None:

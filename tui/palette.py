@@ -1,17 +1,15 @@
-"""The palette: finds an action by its words."""
+"""The palette: finds an action by its label."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 
 from textual.command import DiscoveryHit, Hit, Hits, Provider
 
 from tui.actions import ACTIONS, call_of
-
-if TYPE_CHECKING:
-    from tui.app import Tui
+from tui.host import Host
 
 
 class Actions(Provider):
@@ -19,23 +17,23 @@ class Actions(Provider):
 
     async def discover(self) -> Hits:
         """Everything, before something is typed."""
-        for words, work in self._all():
-            yield DiscoveryHit(words, work)
+        for label, work in self._all():
+            yield DiscoveryHit(label, work)
 
     async def search(self, query: str) -> Hits:
         """What matches."""
         matcher = self.matcher(query)
-        for words, work in self._all():
-            if (score := matcher.match(words)) > 0:
-                yield Hit(score, matcher.highlight(words), work)
+        for label, work in self._all():
+            if (score := matcher.match(label)) > 0:
+                yield Hit(score, matcher.highlight(label), work)
 
     def _all(self) -> list[tuple[str, Callable[[], Any]]]:
-        page = cast("Tui", self.app).page
+        page = cast(Host, self.app).page
         if page is None:
             return []
         found: list[tuple[str, Callable[[], Any]]] = []
         for action in ACTIONS:
             if action.where or not page.check_action(action.id, ()):
                 continue
-            found.append((action.words, partial(page.run_action, call_of(action))))
+            found.append((action.label, partial(page.run_action, call_of(action))))
         return found

@@ -2,27 +2,23 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from daemon.api.regions import REGION_LIST
 from daemon.cli.text import clean
 from daemon.model.errors import EncampError
 from tui.dialogs import Menu
 from tui.formatting import fit
-
-if TYPE_CHECKING:
-    from tui.app import Tui
+from tui.host import Host
 
 #: choices that are no address.
 _FIRST, _TYPED = "the first one", "a typed one"
 
 
-async def choose_region(app: Tui) -> None:
+async def choose_region(app: Host) -> None:
     """Ask for a region, and look at it."""
     try:
         found = (await app.runner.ask(REGION_LIST)).regions
     except EncampError as error:
-        app.tell(str(error), is_error=True)
+        app.toast(str(error), is_error=True)
         return
     settings = app.runner.settings
 
@@ -36,7 +32,7 @@ async def choose_region(app: Tui) -> None:
     app.push_screen(Menu("Regions", choices), chosen)
 
 
-def choose_server(app: Tui) -> None:
+def choose_server(app: Host) -> None:
     """Ask for a server, and connect to it. Without a key, only agents on this machine answer."""
     settings, (first_address, first_key_file) = app.runner.settings, app.first_connection
     known = app.frame.servers if app.frame is not None and settings.key_file else ()
@@ -44,8 +40,8 @@ def choose_server(app: Tui) -> None:
     def chosen(address: str | None) -> None:
         if address == _FIRST:
             app.connect(first_address, first_key_file)
-        elif address == _TYPED and app.page is not None:
-            app.page.prompt.open("command", "", "connect ")
+        elif address == _TYPED:
+            app.open_prompt("connect ")
         elif address:
             app.connect(address, settings.key_file)
 

@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 from daemon.cli.text import clean, size
 from tui import formatting
-from tui.formatting import Look
+from tui.formatting import Styled
 
 Row = Mapping[str, Any]
 
@@ -18,7 +18,7 @@ class Column(NamedTuple):
     source: str
     title: str
     width: int
-    look: Callable[[Row, int], Look]
+    styled: Callable[[Row, int], Styled]
     rank: int = 0
     #: takes what is left of the width.
     grows: bool = False
@@ -26,7 +26,7 @@ class Column(NamedTuple):
 
 
 def _text(source: str, title: str, width: int, rank: int = 0, *, grows: bool = False) -> Column:
-    return Column(source, title, width, lambda row, now: Look(clean(str(row[source]))), rank, grows)
+    return Column(source, title, width, lambda row, now: Styled(clean(str(row[source]))), rank, grows)
 
 
 def _status(title: str = "Status") -> Column:
@@ -44,10 +44,10 @@ def _count(source: str, title: str, width: int, style: str = "", rank: int = 0) 
 
 
 def _short(rank: int = 0) -> Column:
-    return Column("id", "ID", 8, lambda row, now: Look(str(row["id"])[:8]), rank)
+    return Column("id", "ID", 8, lambda row, now: Styled(str(row["id"])[:8]), rank)
 
 
-def _running(row: Row, now: int) -> Look:
+def _running(row: Row, now: int) -> Styled:
     if not row["wanted"]:
         return formatting.count(row["running"])
     return formatting.share(row["running"], row["wanted"])
@@ -128,7 +128,11 @@ TABLES: dict[str, tuple[Column, ...]] = {
     "files": (
         _text("name", "Name", 30, grows=True),
         Column(
-            "size", "Size", 10, lambda row, now: Look("" if row["is_dir"] else size(row["size"])), right=True
+            "size",
+            "Size",
+            10,
+            lambda row, now: Styled("" if row["is_dir"] else size(row["size"])),
+            right=True,
         ),
         _text("mode", "Mode", 11, 1),
         _age("modified", "Age"),

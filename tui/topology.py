@@ -16,7 +16,7 @@ from daemon.api.views import ViewFrame
 from daemon.cli.text import many
 from tui import heat
 from tui.actions import bindings_of
-from tui.formatting import Look
+from tui.formatting import Styled
 from tui.output import Pane
 from tui.page import Page
 from tui.tables import Row
@@ -40,7 +40,7 @@ class HeatMap(Widget, can_focus=True):
         self._note = "loading ..."
         self._line = self._column = 0
 
-    def feed(self, rows: Sequence[Row], note: str) -> None:
+    def show_rows(self, rows: Sequence[Row], note: str) -> None:
         """Show these nodes. `note`: the words when there are none."""
         self._rows, self._note = rows, note
         self.lay_out()
@@ -79,7 +79,7 @@ class HeatMap(Widget, can_focus=True):
         """The legend, the node under the cursor, or a line of the map."""
         cell = self.cell
         if cell is None:
-            return self._strip([Look(self._note, "dim")] if y == 1 else [])
+            return self._strip([Styled(self._note, "dim")] if y == 1 else [])
         if y < _ABOVE:
             return self._strip((heat.legend(self.source), heat.about(cell, self.source), [])[y])
         # with more places than lines, the map scrolls with the cursor
@@ -87,25 +87,25 @@ class HeatMap(Widget, can_focus=True):
         if at >= len(self._map):
             return self._strip([])
         line = self._map[at]
-        looks = [each.look for each in line.cells]
+        pieces = [each.styled for each in line.cells]
         if at == self._line:
-            text = cell.look.text
-            looks[self._column : self._column + 1] = _with_cursor(text)
-        return self._strip([line.label, *looks])
+            text = cell.styled.text
+            pieces[self._column : self._column + 1] = _with_cursor(text)
+        return self._strip([line.label, *pieces])
 
-    def _strip(self, looks: Iterable[Look]) -> Strip:
+    def _strip(self, pieces: Iterable[Styled]) -> Strip:
         base = self.rich_style + Style(dim=self.is_old)
         segments = [
-            Segment("".join(look.text for look in run), base + Style.parse(style or "none"))
-            for style, run in groupby(looks, lambda look: look.style)
+            Segment("".join(styled.text for styled in run), base + Style.parse(style or "none"))
+            for style, run in groupby(pieces, lambda styled: styled.style)
         ]
         return Strip(segments).crop_extend(0, self.size.width, base)
 
 
-def _with_cursor(text: str) -> list[Look]:
+def _with_cursor(text: str) -> list[Styled]:
     """A cell under the cursor, and its gap. A shaded sign would look like another load when it is reversed."""
     shown = text.rstrip()
-    return [Look(shown if len(shown) > 2 else "+" * len(shown), "reverse bold"), Look(text[len(shown) :])]
+    return [Styled(shown if len(shown) > 2 else "+" * len(shown), "reverse bold"), Styled(text[len(shown) :])]
 
 
 class TopologyPage(Page):
@@ -126,7 +126,7 @@ class TopologyPage(Page):
         """Draw the map again."""
         if frame.serial == self._serial:
             rows = [dict(zip(frame.columns, row, strict=False)) for row in frame.rows]
-            self._map.feed(rows, "nothing matches" if self.spec.search else "there is no node yet")
+            self._map.show_rows(rows, "nothing matches" if self.spec.search else "there is no node yet")
             away = sum(map(heat.is_away, rows))
             self._note = many(len(rows), "node") + (f", {away:,} away" if away else "")
         self.draw()

@@ -1,4 +1,4 @@
-"""Feed: the view stream in a thread of its own, which connects again for as long as the UI runs.
+"""The view stream, read in a thread of its own that reconnects for as long as the UI runs.
 
 Theory: each frame names the servers of its region. When the connection is lost, they are tried in turn, if the user
 has a key for them. The one that answers becomes the address of all commands.
@@ -21,12 +21,12 @@ from daemon.model.base import decode, encode
 from daemon.model.errors import EncampError, Unavailable
 
 #: seconds without a frame after which the connection is given up; the server sends one every 5 s at least.
-SILENCE_S = 15.0
+IDLE_TIMEOUT_S = 15.0
 RETRY_S = 1.0
 
 
-class Feed:
-    """`look` says what to show; `on_frame` and `on_lost` are called in the feed's thread."""
+class ViewStream:
+    """`subscribe` says what to show; `on_frame` and `on_lost` are called in the stream's thread."""
 
     def __init__(
         self, settings: Settings, on_frame: Callable[[ViewFrame], None], on_lost: Callable[[str], None]
@@ -42,14 +42,14 @@ class Feed:
         self._must_reconnect = False
         #: addresses of the servers that the last frame has named.
         self._known: tuple[str, ...] = ()
-        self._thread = threading.Thread(target=self._run, name="feed", daemon=True)
+        self._thread = threading.Thread(target=self._run, name="view stream", daemon=True)
 
     def start(self) -> None:
         """Begin to connect."""
         self._thread.start()
 
-    def look(self, spec: ViewSpec) -> int:
-        """Show something else. Returns the serial number of the frames that will show it."""
+    def subscribe(self, spec: ViewSpec) -> int:
+        """Request another view. Returns the serial number of the frames that will show it."""
         with self._lock:
             self._spec = replace(spec, serial=self._spec.serial + 1)
             serial = self._spec.serial
@@ -130,7 +130,7 @@ class Feed:
                             raise Unavailable("the server has ended the stream")
                         heard_at = time.monotonic()
                         self._take(decode(data, ViewFrame), address)
-                    elif time.monotonic() - heard_at > SILENCE_S:
+                    elif time.monotonic() - heard_at > IDLE_TIMEOUT_S:
                         raise TimeoutError
         finally:
             connection.close()

@@ -22,7 +22,6 @@ from daemon.model.server import ServerHealth
 from daemon.model.tasks import TaskState
 from daemon.server.views.tables import TABLES
 from tui.app import Tui
-from tui.events import EventsPage
 
 NOW_NS = 1_800_000_000 * 10**9
 _MINUTE = 60 * 10**9
@@ -196,8 +195,8 @@ Group "group": 2 of 4 running, 2 missing
   Its deployment is in progress: 1 of 5 healthy."""
 
 
-class StageFeed:
-    """Answers each look at once."""
+class StageStream:
+    """Answers each subscription at once."""
 
     def __init__(self, app: StageTui) -> None:
         self._app = app
@@ -216,7 +215,7 @@ class StageFeed:
         settings = self._app.runner.settings
         settings.address, settings.key_file, settings.region = address, key_file, region
 
-    def look(self, spec: ViewSpec) -> int:
+    def subscribe(self, spec: ViewSpec) -> int:
         """Show something else."""
         self._serial += 1
         self.spec = replace(spec, serial=self._serial)
@@ -346,13 +345,13 @@ class StageTui(Tui):
         """Canned answers."""
         return StageRunner(settings)
 
-    def make_feed(self, settings: Settings) -> Any:
+    def make_stream(self, settings: Settings) -> Any:
         """Fixed tables."""
-        return StageFeed(self)
+        return StageStream(self)
 
-    def listen(self, page: EventsPage) -> None:
+    def listen(self, listener: Any) -> None:
         """A few events."""
-        page.take(_events())
+        listener.__self__.take(_events())
 
     def now_ns(self) -> int:
         """Always the same moment."""

@@ -12,7 +12,7 @@ import hypothesis
 import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
-PACKAGES = [name for name in ("daemon", "plugins", "gossip") if (ROOT / name).is_dir()]
+PACKAGES = [name for name in ("daemon", "plugins", "gossip", "tui") if (ROOT / name).is_dir()]
 SOURCES = sorted(path for name in PACKAGES for path in (ROOT / name).rglob("*.py")) + [ROOT / "encamp.py"]
 TESTS = sorted((ROOT / "tests").rglob("*.py"))
 
@@ -98,7 +98,7 @@ def test_tests_do_not_sleep() -> None:
 
 def test_the_architecture_page_names_folders_and_files_that_exist() -> None:
     text = (ROOT / "ARCHITECTURE.md").read_text()
-    named = set(re.findall(r"`((?:daemon|plugins|gossip|tests|docs)/[\w/.]+)`", text))
+    named = set(re.findall(r"`((?:daemon|plugins|gossip|tui|tests|docs)/[\w/.]+)`", text))
     missing = sorted(name for name in named if not (ROOT / name).exists())
     assert not missing, f"ARCHITECTURE.md names what is not there: {missing}"
     for package in sorted(path for path in (ROOT / "daemon").iterdir() if (path / "__init__.py").exists()):

@@ -14,7 +14,7 @@ ROOT = Path(__file__).resolve().parents[2]
 
 def modules(root: Path) -> dict[str, Path]:
     found = {}
-    for top in ("daemon", "plugins", "gossip", "encamp.py"):
+    for top in ("daemon", "plugins", "gossip", "tui", "encamp.py"):
         for path in [root / top] if top.endswith(".py") else (root / top).rglob("*.py"):
             found[".".join(path.relative_to(root).with_suffix("").parts).removesuffix(".__init__")] = path
     return found

@@ -61,7 +61,7 @@ async def test_the_cursor_follows_its_row():
         assert grid.key == "images"
         jobs = hands.app.tables["jobs"]
         jobs.insert(0, ("aaa", *jobs[0][1:]))
-        hands.app.feed.send()
+        hands.app.stream.send()
         await hands.settle()
         assert (grid.cursor, grid.key) == (3, "images")
         await hands.press("G")
@@ -151,13 +151,13 @@ async def test_typed_pages_and_commands():
 async def test_old_data_stays_while_the_connection_is_lost():
     async with stage() as hands:
         await hands.press("2")
-        hands.app.feed.is_lost = True
+        hands.app.stream.is_lost = True
         hands.app.on_lost("no agent answers at 10.0.0.1:4647")
         await hands.settle()
         assert "no agent answers" in hands.lines[0] and "billing" in hands.lines[3]
         assert hands.app.page.grid.is_old
-        hands.app.feed.is_lost = False
-        hands.app.feed.send()
+        hands.app.stream.is_lost = False
+        hands.app.stream.send()
         await hands.settle()
         assert "no agent answers" not in hands.lines[0] and not hands.app.page.grid.is_old
 
@@ -215,7 +215,7 @@ async def test_pausing_saving_and_leaving(tmp_path, monkeypatch):
         await hands.press("2", "z")
         assert "paused" in hands.lines[0]
         hands.app.tables["jobs"].clear()
-        hands.app.feed.send()
+        hands.app.stream.send()
         await hands.settle()
         assert "billing" in hands.lines[3]
         await hands.press("ctrl+o")
@@ -320,11 +320,11 @@ async def test_jobs_of_one_name_in_two_namespaces_are_told_apart():
         jobs = hands.app.tables["jobs"]
         jobs.insert(1, ("billing", "test", *jobs[0][2:]))
         await hands.press("2", "j")
-        hands.app.feed.send()
+        hands.app.stream.send()
         await hands.settle()
         assert hands.app.page.target["namespace"] == "test"
         await hands.press("enter", "tab", "tab")
-        assert (hands.app.feed.spec.job, hands.app.feed.spec.namespace) == ("billing", "test")
+        assert (hands.app.stream.spec.job, hands.app.stream.spec.namespace) == ("billing", "test")
 
 
 async def test_the_search_stays_while_one_looks_at_a_row():
@@ -351,7 +351,7 @@ async def test_events_are_searched_and_lead_to_their_objects():
 async def test_events_that_come_again_after_a_new_connection_are_shown_once():
     async with stage() as hands:
         await hands.press("9")
-        hands.app.listen(hands.app.page)
+        hands.app.listen(hands.app.page.listen)
         hands.app.page._show()
         assert hands.app.page.grid.count == 4
 
@@ -378,7 +378,7 @@ async def test_the_map_has_a_cursor_that_stays_on_its_node():
         await hands.press("5", "j", "right", "right")
         name = hands.app.page.target["name"]
         assert hands.lines[3].startswith(name) and "worst of" in hands.lines[3]
-        hands.app.feed.send()
+        hands.app.stream.send()
         await hands.press("enter")
         assert hands.lines[1] == f"Topology › {name}"
 
@@ -389,12 +389,12 @@ async def test_what_is_measured_is_read_again_and_stays_when_the_agent_fails(mon
 
     async with stage() as hands:
         await hands.press("2", "enter")
-        hands.app.page.content.look()
+        hands.app.page.content.refresh_if_stale()
         await hands.settle()
         assert len(hands.app.runner.ran) == 1, "nothing has changed"
         await hands.press("3", "enter")
         monkeypatch.setattr(hands.app.runner, "read", fails)
-        hands.app.page.content.look()
+        hands.app.page.content.refresh_if_stale()
         await hands.settle()
         assert hands.lines[3] == "the node does not answer" and "alloc status -stats" in hands.lines[4]
 

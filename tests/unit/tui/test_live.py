@@ -171,7 +171,7 @@ async def test_another_server_takes_over_as_soon_as_the_first_one_has_ended(kit,
     known = (KnownServer(name="other", address=kit.address, status="alive"),)
     monkeypatch.setattr(Views, "_known_servers", lambda self: known)
     # it must not take the silence to find out
-    monkeypatch.setattr("tui.view_stream.SILENCE_S", 3600)
+    monkeypatch.setattr("tui.view_stream.IDLE_TIMEOUT_S", 3600)
     first = Listener(kit.dispatcher)
     app = Tui(Settings(await first.start(Address("ipc", str(tmp_path / "first.sock"))), "operator.key"))
     async with app.run_test(size=(110, 30)) as pilot:
