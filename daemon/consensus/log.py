@@ -32,7 +32,7 @@ from daemon.consensus.sqlite_store import SqliteStore
 from daemon.consensus.transport import Transport
 from daemon.model.errors import DeadlineExceeded, EncampError, InvariantBroken, NotLeader, Unavailable
 from daemon.state.changes import Changes
-from daemon.state.commands import AnyCommand
+from daemon.state.commands import Command
 from daemon.state.levels import check_level
 from daemon.state.state import State
 
@@ -194,7 +194,7 @@ class Log:
             self.seat.engine.applier.consumers = self.seat.consumers
         tell_reset(self.state, self.seat.consumers)
 
-    async def propose(self, command: AnyCommand, *, timeout_s: float = 30.0) -> Changes:
+    async def propose(self, command: Command, *, timeout_s: float = 30.0) -> Changes:
         """Write a command to the log; returns when it is durable and applied.
 
         Raises: the error of the command itself (Conflict, NotFound, ...); NotLeader when nothing was written;
@@ -212,7 +212,7 @@ class Log:
             raise changes.result
         return changes
 
-    def propose_nowait(self, command: AnyCommand) -> asyncio.Future[Changes]:
+    def propose_nowait(self, command: Command) -> asyncio.Future[Changes]:
         """Queue a command. The future returns its Changes, even if `Changes.result` is an error.
 
         Commands take effect in the order in which they are proposed.

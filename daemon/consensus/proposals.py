@@ -15,7 +15,7 @@ from daemon.consensus.options import LogOptions
 from daemon.model.base import encode
 from daemon.model.errors import InvalidInput, Unavailable
 from daemon.state.changes import Changes
-from daemon.state.commands import AnyCommand, Envelope
+from daemon.state.commands import Command, Envelope
 from daemon.state.commands.base import level_of
 from daemon.state.snapshots.strict import decode_strict
 
@@ -23,7 +23,7 @@ from daemon.state.snapshots.strict import decode_strict
 class Proposal(NamedTuple):
     """A command on its way into the log."""
 
-    command: AnyCommand
+    command: Command
     data: bytes
     future: asyncio.Future[Changes]
 
@@ -39,7 +39,7 @@ class ProposalQueue:
     def __len__(self) -> int:
         return len(self._waiting)
 
-    def put(self, command: AnyCommand) -> asyncio.Future[Changes]:
+    def put(self, command: Command) -> asyncio.Future[Changes]:
         """Queue a command; the future returns its Changes when it is durable and applied.
 
         Raises: Unavailable when the queue is full; InvalidInput when the command cannot be encoded.
@@ -76,7 +76,7 @@ class ProposalQueue:
         return batch
 
 
-def encoded(command: AnyCommand) -> bytes:
+def encoded(command: Command) -> bytes:
     """Encode a command as the data of an entry.
 
     Raises: InvalidInput when it has a value that cannot be encoded.

@@ -26,11 +26,11 @@ from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
 from daemon.model.plan import Attempt, Plan
 from daemon.state.changes import Changes, PlanApplied, PlansApplied, Result
-from daemon.state.commands import AnyCommand, EvalsUpsert, PlansApply, plan_apply
+from daemon.state.commands import Command, EvalsUpsert, PlansApply, plan_apply
 
 log = logging.getLogger("encamp.evaluation")
 
-Propose = Callable[[AnyCommand], "asyncio.Future[Changes]"]
+Propose = Callable[[Command], "asyncio.Future[Changes]"]
 
 
 class Commits:
@@ -95,7 +95,7 @@ class Commits:
             PlansApply(time_ns=now_ns, plans=tuple(commands)), [flight for flight, _ in answers], plans
         )
 
-    def _send(self, command: AnyCommand, flights: list[Flight], plans: list[Plan]) -> None:
+    def _send(self, command: Command, flights: list[Flight], plans: list[Plan]) -> None:
         """Propose plans that are checked and reserved."""
         future = self._try_propose(command)
         if future is None:
@@ -227,7 +227,7 @@ class Commits:
         if future is not None:
             future.add_done_callback(_log_failure)
 
-    def _try_propose(self, command: AnyCommand) -> asyncio.Future[Changes] | None:
+    def _try_propose(self, command: Command) -> asyncio.Future[Changes] | None:
         """Propose a command; None when the log does not accept it now, which gives a warning."""
         try:
             return self._propose(command)
@@ -256,7 +256,7 @@ def nodes_of(plan: Plan) -> list[str]:
     return list(nodes)
 
 
-def _command(plan: Plan, outcome: tuple[Evaluation, ...], now_ns: int) -> AnyCommand:
+def _command(plan: Plan, outcome: tuple[Evaluation, ...], now_ns: int) -> Command:
     if plan.empty:
         return EvalsUpsert(time_ns=now_ns, evaluations=outcome)
     return plan_apply(plan, time_ns=now_ns, evaluations=outcome)

@@ -135,7 +135,7 @@ class EvaluationService:
         for old_node, node in changes.nodes:
             if node is not None and node.ready and (old_node is None or old_node.epoch != node.epoch):
                 self._capacity(node, changes.index)
-        for node in filter(None, map(self._state.node, changes.volumes)):
+        for node in filter(None, (self._state.node(key[2]) for key in changes.keys_of("volumes"))):
             self._capacity(node, changes.index)
         for old, alloc in changes.allocs:
             # the allocations of a purged job are removed without a further report from their node

@@ -17,9 +17,9 @@ from daemon.consensus.snapshot_file import FileWriter
 from daemon.model.base import NS_PER_S
 from daemon.server.clock import Clock
 from daemon.server.config import BackupConfig
-from daemon.state.changes import TABLES
 from daemon.state.snapshots.snapshot import StateSnapshot
 from daemon.state.state import State
+from daemon.state.tables import TOPICS
 
 log = logging.getLogger("encamp.backup")
 
@@ -50,7 +50,7 @@ class Backups:
                 await asyncio.sleep(min(LOOK_S, self._config.interval_s))
                 continue
             names = await asyncio.to_thread(self._names)
-            if max(map(self._state.table_index, TABLES)) <= newest_index(names) <= self._state.index:
+            if max(map(self._state.table_index, TOPICS)) <= newest_index(names) <= self._state.index:
                 # nothing has changed: another copy would only push out older ones
                 await asyncio.sleep(self._config.interval_s)
                 continue

@@ -21,7 +21,7 @@ from daemon.rpc.timeouts import CATCH_UP_S
 from daemon.server.clock import Clock
 from daemon.server.waiters import Waiters
 from daemon.state.changes import Changes
-from daemon.state.commands import AnyCommand
+from daemon.state.commands import Command
 from daemon.state.state import State
 
 #: the bits of a UUID that contain its variant and version, and their values in version 4.
@@ -32,7 +32,7 @@ _VERSION_4 = (0x8000 << 48) | (4 << 76)
 class Proposer(Protocol):
     """Writes a command to the log; returns its result once it is on disk and applied."""
 
-    async def __call__(self, command: AnyCommand) -> Changes:
+    async def __call__(self, command: Command) -> Changes:
         """Raises the EncampError with which the command failed, or Unavailable when the log accepts none."""
 
 
@@ -123,7 +123,7 @@ class ServerContext:
         #: blocking queries.
         self.parked = Waiters()
 
-    async def propose(self, command: AnyCommand) -> Changes:
+    async def propose(self, command: Command) -> Changes:
         """Write a command to the log. The first one for a client's write contains the identity of that write.
 
         Raises: the EncampError with which the command failed, or Unavailable when the log accepts none.

@@ -75,7 +75,7 @@ from daemon.server.variables.encrypter import Encrypter
 from daemon.server.variables.sealing import WrappingKeys
 from daemon.server.views.watching import Views
 from daemon.state.changes import Changes
-from daemon.state.commands import AnyCommand
+from daemon.state.commands import Command
 
 log = logging.getLogger("encamp.server")
 
@@ -346,9 +346,9 @@ class Server:
 
     async def collect(self, ages: Ages) -> int:
         """Delete what has ended and is old enough. Returns the number of objects."""
-        return await self.leader.collect(ages)
+        return await self.leader.gc.collect(ages)
 
-    async def propose(self, command: AnyCommand) -> Changes:
+    async def propose(self, command: Command) -> Changes:
         """Write a command to the log."""
         return await self.context.propose(command)
 
@@ -376,7 +376,7 @@ class Server:
         """Use these from now on. Raises: InvalidInput, when they cannot open the variables; then nothing changes."""
         self.encrypter.use(keys)
         if self._leader is not None:
-            self._leader.keeper.wake()
+            self._leader.key_rotation.wake()
 
     def stats(self) -> dict[str, dict[str, object]]:
         """Figures for `Agent.Self`."""

@@ -13,8 +13,7 @@ from contextlib import suppress
 
 from daemon.state.changes import Changes
 
-#: the name of a table, or (table, id of a row); jobs have (namespace, id), services (namespace, name), and
-#: variables (namespace, path).
+#: a topic of the state, or (table name, key of a row); see daemon/state/tables.py.
 Topic = str | tuple[str, object]
 _Waiter = asyncio.Future[None]
 
@@ -60,8 +59,7 @@ class Waiters:
         if self._for_rows:
             # new allocations in a block wake no query: a client that waits for an allocation has seen it before
             self._wake(("jobs", each.key) for pair in changes.jobs for each in pair if each is not None)
-            self._wake(("services", key) for key in changes.services)
-            self._wake(("variables", key) for key in changes.variables)
+            self._wake((table, key) for table, keys in changes.rows.items() for key in keys)
             for table in ("nodes", "evals", "deployments", "allocs"):
                 rows = getattr(changes, table)
                 self._wake((table, each.id) for pair in rows for each in pair if each is not None)

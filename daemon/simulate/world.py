@@ -32,9 +32,9 @@ from daemon.scheduler.schedule import schedule_seeing
 from daemon.state.changes import Changes
 from daemon.state.commands import (
     AllocClientUpdate,
-    AnyCommand,
     ClientUpdate,
     Collect,
+    Command,
     JobRegister,
     NodeRegister,
     NodeStatusUpdate,
@@ -220,7 +220,7 @@ class World:
         for node_id, updates in sorted(by_node.items()):
             self._apply(AllocClientUpdate(time_ns=self.now_ns, node_id=node_id, updates=tuple(updates)))
 
-    def _apply(self, command: AnyCommand) -> Changes:
+    def _apply(self, command: Command) -> Changes:
         changes = self.state.apply(self.state.index + 1, command)
         self.tracker.observe(changes)
         return changes

@@ -30,5 +30,5 @@ def assembled(
         if len(versions) > 1:
             tables.old_versions.put(versions[0].key, versions[1:])
     rows = [pack(NO_SLOT, None, without_states(each), pack_states(each.task_states)) for each in allocs]
-    tables.load_allocs([], rows)
+    tables.allocs.load([], rows)
     return State(tables)

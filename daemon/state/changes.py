@@ -10,7 +10,8 @@ Not here: history; a bounded ring in the server keeps it (daemon/server/events/b
 
 from __future__ import annotations
 
-from collections.abc import Sequence, Set
+from collections.abc import Mapping, Sequence
+from typing import Any
 
 from daemon.model.alloc import Allocation, AllocBlock
 from daemon.model.base import Wire
@@ -19,12 +20,6 @@ from daemon.model.errors import EncampError
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
 from daemon.model.node import Node
-
-#: names of the tables, as `State.table_index` takes them.
-TABLES = (
-    "cluster", "jobs", "nodes", "evals", "allocs", "summaries", "launches", "deployments", "scaling", "settings",
-    "volumes", "keys", "services", "variables",
-)  # fmt: skip
 
 
 class JobRegistered(Wire, frozen=True, kw_only=True):
@@ -70,8 +65,8 @@ class DeploymentChanged(Wire, frozen=True, kw_only=True):
 
 Result = JobRegistered | PlanApplied | PlansApplied | Launched | DeploymentChanged | EncampError | None
 
-#: thousands of changes are kept, and an empty set of its own would be half of a small one.
-_NONE: frozenset[tuple[str, str]] = frozenset()
+#: thousands of changes are kept, and an empty mapping of its own would be half of a small one.
+_NONE: Mapping[str, Sequence[Any]] = {}
 
 
 class Changes:
@@ -85,23 +80,20 @@ class Changes:
         "evals",
         "index",
         "jobs",
-        "keys",
         "nodes",
         "reset",
         "result",
-        "services",
+        "rows",
         "tables",
         "task_states",
         "time_ns",
-        "variables",
-        "volumes",
     )
 
     def __init__(self, index: int, time_ns: int, *, reset: bool = False) -> None:
         self.index = index
         self.time_ns = time_ns
         self.reset = reset
-        #: names of the tables touched, in the order of TABLES.
+        #: the topics of the changed tables, sorted.
         self.tables: tuple[str, ...] = ()
         self.nodes: Sequence[tuple[Node | None, Node | None]] = ()
         self.jobs: Sequence[tuple[Job | None, Job | None]] = ()
@@ -112,18 +104,16 @@ class Changes:
         self.deployments: Sequence[tuple[Deployment | None, Deployment | None]] = ()
         #: new placements, as applied (without the rows that were dropped).
         self.blocks: list[AllocBlock] = []
-        #: ids of keys that were enrolled, revoked or forgotten.
-        self.keys: tuple[str, ...] = ()
-        #: (namespace, name) of services with other instances than before.
-        self.services: Set[tuple[str, str]] = _NONE
-        #: (namespace, path) of variables that were written, locked, unlocked or removed.
-        self.variables: tuple[tuple[str, str], ...] = ()
-        #: ids of nodes whose dynamic volumes have changed.
-        self.volumes: tuple[str, ...] = ()
+        #: table name -> keys of its changed rows, for the other tables. Services are keyed by (namespace, name).
+        self.rows = _NONE
         #: the answer for the proposer; an EncampError: nothing was applied.
         self.result: Result = None
         #: node id, allocation id, evaluation id, or `namespace/job` -> why that part was left out.
         self.dropped: dict[str, str] = {}
+
+    def keys_of(self, table: str) -> Sequence[Any]:
+        """The keys of the rows that were written or removed."""
+        return self.rows.get(table, ())
 
     @property
     def empty(self) -> bool:

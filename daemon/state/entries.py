@@ -11,7 +11,7 @@ from daemon.state.commands.base import SCHEMA
 from daemon.state.snapshots.strict import decode_strict
 
 
-def decode_entry(data: bytes) -> c.AnyCommand:
+def decode_entry(data: bytes) -> c.Command:
     """The command in a log entry's bytes.
 
     Raises: InvalidInput, when it is of a later version, or not an entry.

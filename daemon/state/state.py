@@ -31,7 +31,7 @@ from daemon.state.apply.draft import Draft
 from daemon.state.apply.once import apply_once
 from daemon.state.apply.rules import APPLY
 from daemon.state.calendar import Calendar
-from daemon.state.changes import TABLES, Changes
+from daemon.state.changes import Changes
 from daemon.state.entries import decode_entry
 from daemon.state.job_index import Children, JobKey
 from daemon.state.key_table import KeyTable
@@ -41,7 +41,7 @@ from daemon.state.service_table import ServiceTable
 from daemon.state.snapshots.incoming import read_pieces
 from daemon.state.snapshots.snapshot import StateSnapshot
 from daemon.state.table import name_shard
-from daemon.state.tables import Membership, Tables
+from daemon.state.tables import TOPICS, Membership, Tables
 from daemon.state.variables import Variables
 from daemon.state.volumes import Volumes
 from daemon.state.write_table import WriteTable
@@ -55,7 +55,7 @@ class State:
 
     # writing -------------------------------------------------------------------------------------------
 
-    def apply(self, index: int, command: c.AnyCommand) -> Changes:
+    def apply(self, index: int, command: c.Command) -> Changes:
         """Apply the entry at a place of the log. When `Changes.result` is an EncampError, only the index changed."""
         tables = self._tables
         check(index > self.log_index, "log entries are applied in order", index=index, applied=self.log_index)
@@ -138,13 +138,13 @@ class State:
 
     def table_index(self, table: str) -> int:
         """Log index of the last change of a table."""
-        check(table in TABLES, "there is no such table", table=table, tables=TABLES)
+        check(table in TOPICS, "there is no such table", table=table, tables=TOPICS)
         return self._tables.table_indexes.get(table, 0)
 
     def reset_changes(self) -> Changes:
         """The changes that tell consumers to read everything again."""
         changes = Changes(self.index, self.time_ns, reset=True)
-        changes.tables = TABLES
+        changes.tables = TOPICS
         return changes
 
     def snapshot(self) -> StateSnapshot:

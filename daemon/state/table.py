@@ -59,7 +59,11 @@ def number_shard(key: int) -> int:
 class Table(Generic[K, V]):
     """A dict in shards with cheap frozen copies."""
 
-    __slots__ = ("_shared", "_size", "shard_of", "shards")
+    __slots__ = ("_shared", "_size", "key_of", "name", "shard_of", "shards", "topic")
+    #: these three are set where the table is declared (tables.py).
+    name: str
+    topic: str
+    key_of: Callable[[V], K]
 
     def __init__(self, shard_count: int, shard_of: Callable[[K], int]) -> None:
         self.shards: list[dict[K, V]] = [{} for _ in range(shard_count)]

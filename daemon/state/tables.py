@@ -7,21 +7,26 @@ from it.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any, Protocol
+from typing import Any, NamedTuple, Protocol, TypeVar
 
 from daemon.model.autopilot import AutopilotConfig
+from daemon.model.deployment import Deployment
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job, JobSource
+from daemon.model.key import EnrolledKey
 from daemon.model.launch import Launches
 from daemon.model.node import Node
 from daemon.model.scaling import JobScaling
 from daemon.model.scheduler_config import SchedulerConfig
 from daemon.model.scopes import Namespace, NodePool
 from daemon.model.server import ServerRecord
+from daemon.model.service import ServiceInstance
 from daemon.model.summary import JobSummary
 from daemon.model.variable import RootKey, SealedVariable
 from daemon.model.volume import DynamicVolume, VolumeClaim
+from daemon.model.write import Written
 from daemon.state.allocs.node_codes import GONE, NodeCodes
 from daemon.state.allocs.rows import Row, StoredBlock
 from daemon.state.allocs.table import AllocTable, JobKey
@@ -32,6 +37,25 @@ from daemon.state.key_table import KeyTable
 from daemon.state.service_table import ServiceTable
 from daemon.state.table import ID_SHARDS, Table, id_shard, name_shard, one_shard
 from daemon.state.write_table import WriteTable
+
+K = TypeVar("K")
+V = TypeVar("V")
+#: inserts a row of a snapshot. It gets the tables as an argument: with a reference cycle, a replaced state would stay
+#: in memory.
+Load = Callable[["Tables", Any], object]
+#: number of shards and shard function: for few rows, for keys made of names, and for UUIDs.
+_FEW, _NAMES, _IDS = (1, one_shard), (64, name_shard), (ID_SHARDS, id_shard)
+
+
+class Stored(NamedTuple):
+    """How the rows of a table are written to a snapshot and read from it."""
+
+    rows: Table[Any, Any]
+    row_type: Any
+    #: None: the reader loads all rows at once, at the end.
+    load: Load | None
+    #: (key, row) -> what is written.
+    dump: Callable[[Any, Any], Any]
 
 
 class Arriving(Protocol):
@@ -76,8 +100,12 @@ class Frozen:
     node_names: list[str]
     #: id and parts of a backup that is being restored.
     incoming: tuple[str, tuple[bytes, ...]] | None
-    #: table name -> shards, in the order in which they are restored.
-    shards: dict[str, tuple[dict[Any, Any], ...]]
+    #: table name -> (`Stored.dump`, shards), in the order in which they are restored.
+    shards: dict[str, tuple[Callable[[Any, Any], Any], tuple[dict[Any, Any], ...]]]
+
+
+def _job_key(row: Any) -> JobKey:
+    return row.namespace, row.job_id
 
 
 class JobEvals:
@@ -107,38 +135,84 @@ class Tables:
         self.membership = Membership()
         #: the newest schema of entries that every server can read.
         self.feature_level = 1
-        self.servers: Table[str, ServerRecord] = Table(1, one_shard)
-        self.table_indexes: dict[str, int] = {}
-        self.jobs: Table[JobKey, Job] = Table(64, name_shard)
-        #: earlier versions, newest first, without the latest.
-        self.old_versions: Table[JobKey, tuple[Job, ...]] = Table(64, name_shard)
-        #: version -> source, per job.
-        self.sources: Table[JobKey, dict[int, JobSource]] = Table(64, name_shard)
-        self.summaries: Table[JobKey, JobSummary] = Table(64, name_shard)
-        self.launches: Table[JobKey, Launches] = Table(64, name_shard)
-        self.scaling: Table[JobKey, JobScaling] = Table(64, name_shard)
         self.scheduler_config = SchedulerConfig()
         self.autopilot = AutopilotConfig()
-        self.namespaces: Table[str, Namespace] = Table(1, one_shard)
-        self.node_pools: Table[str, NodePool] = Table(1, one_shard)
-        #: by namespace, name and node.
-        self.volumes: Table[tuple[str, str, str], DynamicVolume] = Table(64, name_shard)
-        #: claims of the job's sticky groups.
-        self.claims: Table[JobKey, tuple[VolumeClaim, ...]] = Table(64, name_shard)
+        #: topic -> index of its last change.
+        self.table_indexes: dict[str, int] = {}
         self.job_index = JobIndex()
-        self.nodes: Table[str, Node] = Table(ID_SHARDS, id_shard)
-        self.evals: Table[str, Evaluation] = Table(ID_SHARDS, id_shard)
-        self.deployments = DeploymentTable()
-        self.keys = KeyTable()
-        self.services = ServiceTable(self.nodes)
-        #: by namespace and path.
-        self.variables: Table[tuple[str, str], SealedVariable] = Table(64, name_shard)
-        #: the keys that encrypt variables.
-        self.root_keys: Table[str, RootKey] = Table(1, one_shard)
-        self.writes = WriteTable()
         self.codes = NodeCodes()
-        self.allocs = AllocTable(self.codes)
         self._job_evals: dict[JobKey, JobEvals] = {}
+        #: all tables by their names in snapshots, in the order in which they are written.
+        self.stored: dict[str, Stored] = {}
+        self._declare_tables()
+
+    def _declare_tables(self) -> None:
+        """Name, row type, key and topic of each table. Snapshots, drafts and blocking queries follow from them."""
+        table, indexed = self._table, self._indexed
+        # fmt: off
+        self.servers = table("servers", ServerRecord, lambda row: row.id, "cluster", _FEW)
+        self.namespaces = table("namespaces", Namespace, lambda row: row.name, "settings", _FEW)
+        self.node_pools = table("node_pools", NodePool, lambda row: row.name, "settings", _FEW)
+        self.root_keys = table("root_keys", RootKey, lambda row: row.id, "variables", _FEW)
+        self.variables = table("variables", SealedVariable, lambda row: row.key, "variables")
+        self.jobs = table("jobs", Job, lambda row: row.key, "jobs", load=Tables.put_job)
+        #: earlier versions, newest first, without the latest.
+        self.old_versions = table("old_versions", tuple[Job, ...], lambda row: row[0].key, "jobs")
+        self.summaries = table("summaries", JobSummary, _job_key, "summaries")
+        self.launches = table("launches", Launches, _job_key, "launches")
+        self.scaling = table("scaling", JobScaling, _job_key, "scaling")
+        self.volumes = table("volumes", DynamicVolume, lambda row: (row.namespace, row.name, row.node_id), "volumes")
+        #: claims of a job's sticky groups.
+        self.claims = table("claims", tuple[VolumeClaim, ...], lambda row: _job_key(row[0]), "volumes")
+        self.nodes = table("nodes", Node, lambda row: row.id, "nodes", _IDS, load=Tables.put_node)
+        self.evals = table("evals", Evaluation, lambda row: row.id, "evals", _IDS,
+                           load=lambda tables, row: tables.put_eval(None, row))
+        #: version -> source, for each job. Sources do not contain their key, so it is written with them.
+        self.sources: Table[JobKey, dict[int, JobSource]] = Table(*_NAMES)
+        indexed("sources", tuple[JobKey, list[tuple[int, JobSource]]], self.sources, "jobs",
+                lambda tables, row: tables.sources.put(row[0], dict(row[1])),
+                dump=lambda key, row: (key, sorted(row.items())))
+        self.deployments = DeploymentTable()
+        indexed("deployments", Deployment, self.deployments.rows, "deployments",
+                lambda tables, row: tables.deployments.put(row))
+        self.keys = KeyTable()
+        indexed("keys", EnrolledKey, self.keys.rows, "keys", lambda tables, row: tables.keys.put(row))
+        self.services = ServiceTable(self.nodes)
+        indexed("services", tuple[ServiceInstance, ...], self.services.rows, "services",
+                lambda tables, row: tables.services.load(row, tables.index))
+        self.writes = WriteTable()
+        indexed("writes", Written, self.writes.rows, "cluster", None)
+        self.allocs = AllocTable(self.codes)
+        indexed("blocks", StoredBlock, self.allocs.blocks, "allocs", None)
+        indexed("rows", Row, self.allocs.rows, "allocs", None)
+        # fmt: on
+
+    def _table(
+        self,
+        name: str,
+        row_type: type[V],
+        key: Callable[[V], K],
+        topic: str,
+        shards: tuple[int, Any] = _NAMES,
+        load: Load | None = None,
+    ) -> Table[K, V]:
+        """Declare a table. `load`: how a row of a snapshot is inserted, if other indexes must follow."""
+        rows: Table[K, V] = Table(*shards)
+        rows.key_of = key
+        self._indexed(name, row_type, rows, topic, load or (lambda tables, row: rows.put(key(row), row)))
+        return rows
+
+    def _indexed(self, name: str, row_type: Any, rows: Table[Any, Any], topic: str, load: Load | None,
+                 dump: Callable[[Any, Any], Any] = lambda key, row: row) -> None:  # fmt: skip
+        """Declare a table whose class keeps indexes beside its rows."""
+        rows.name, rows.topic = name, topic
+        self.stored[name] = Stored(rows, row_type, load, dump)
+
+    def carry_over(self, old: Tables, *names: str) -> None:
+        """Replace these tables by those of another state, for snapshots too."""
+        for name in names:
+            setattr(self, name, getattr(old, name))
+            self.stored[name] = old.stored[name]
 
     def put_job(self, job: Job) -> None:
         """Insert or replace the latest version."""
@@ -211,31 +285,9 @@ class Tables:
             list(self.codes.ids),
             list(self.codes.names),
             (self.incoming.id, tuple(self.incoming.parts)) if self.incoming is not None else None,
-            {
-                "servers": self.servers.freeze(),
-                "keys": self.keys.rows.freeze(),
-                "services": self.services.rows.freeze(),
-                "root_keys": self.root_keys.freeze(),
-                "variables": self.variables.freeze(),
-                "writes": self.writes.rows.freeze(),
-                "jobs": self.jobs.freeze(),
-                "old_versions": self.old_versions.freeze(),
-                "sources": self.sources.freeze(),
-                "summaries": self.summaries.freeze(),
-                "launches": self.launches.freeze(),
-                "scaling": self.scaling.freeze(),
-                "namespaces": self.namespaces.freeze(),
-                "node_pools": self.node_pools.freeze(),
-                "volumes": self.volumes.freeze(),
-                "claims": self.claims.freeze(),
-                "nodes": self.nodes.freeze(),
-                "evals": self.evals.freeze(),
-                "deployments": self.deployments.rows.freeze(),
-                "blocks": self.allocs.blocks.freeze(),
-                "rows": self.allocs.rows.freeze(),
-            },
+            {name: (each.dump, each.rows.freeze()) for name, each in self.stored.items()},
         )
 
-    def load_allocs(self, blocks: list[StoredBlock], rows: list[Row]) -> None:
-        """Fill the allocations from a snapshot."""
-        self.allocs.load(blocks, rows)
+
+#: the names under which changes are reported, as `State.table_index` takes them.
+TOPICS = tuple(sorted({each.rows.topic for each in Tables().stored.values()}))

@@ -33,7 +33,7 @@ class Catalog:
         for _, alloc in changes.allocs:
             if alloc is not None:
                 self._check_listed(state, state.alloc(alloc.id), changes.index)
-        if any(after is not None and after.lost for _, after in changes.nodes) or changes.services:
+        if any(after is not None and after.lost for _, after in changes.nodes) or changes.keys_of("services"):
             self._check_reachable(state, changes.index)
 
     def _check_listed(self, state, alloc, index):

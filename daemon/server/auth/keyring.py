@@ -41,8 +41,8 @@ class Keyring:
         """Consumer of changes."""
         if changes.reset:
             self._on_change(None)
-        elif changes.keys:
-            self._on_change(changes.keys)
+        elif keys := changes.keys_of("keys"):
+            self._on_change(tuple(keys))
 
     def identify(self, key: str) -> Principal | None:
         """The role of a key; None when it was revoked."""

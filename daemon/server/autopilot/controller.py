@@ -1,15 +1,13 @@
-"""AutopilotController: carries out what the autopilot decides. A leader's service, the shell of `autopilot`."""
+"""The controller of the autopilot: carries out what `rules.py` decides."""
 
 from __future__ import annotations
 
-import asyncio
 import logging
 from collections.abc import Callable, Sequence
 
 from daemon.consensus.log import Log
 from daemon.consensus.raft.members import ChangeKind, MemberChange
 from daemon.model.base import NS_PER_S
-from daemon.model.errors import EncampError
 from daemon.model.server import ServerHealth, ServerRecord
 from daemon.server.autopilot.rules import (
     Autopilot,
@@ -24,16 +22,22 @@ from daemon.server.autopilot.rules import (
 from daemon.server.cluster.health import server_health
 from daemon.server.cluster.member import MemberInfo
 from daemon.server.context import ServerContext
+from daemon.server.controller import Controller
 from daemon.state.commands.cluster import FeatureLevelSet, ServersForget
 from gossip import Status
 
 log = logging.getLogger("encamp.autopilot")
 
-LOOK_S = 0.5
+INTERVAL_S = 0.5
 
 
-class AutopilotController:
-    """One per leader. `run` is its task."""
+class AutopilotController(Controller):
+    """Promotes and removes servers, and raises the feature level."""
+
+    log = log
+    failure = "a step of the autopilot did not work out, and is tried again"
+    failure_level = logging.INFO
+    retry_s = INTERVAL_S
 
     def __init__(
         self,
@@ -43,28 +47,19 @@ class AutopilotController:
         pool: Callable[[], Sequence[MemberInfo]] = tuple,
     ) -> None:
         """`me`: the record of this server; if it is alone, the state has none. `pool`: the servers that gossip."""
-        self._context = context
+        super().__init__(context)
         self._log = log_
         self._me = me
         self._pool = pool
         self._autopilot = Autopilot()
-        self._said = ""
 
-    async def run(self) -> None:
-        """Check and act, for as long as this server leads."""
-        while True:
-            step: Step | None = None
-            try:
-                step = self._autopilot.look(self._sight())
-                if step is not None:
-                    await self._take(step)
-                    self._said = ""
-                    continue
-            except EncampError as error:
-                if str(error) != self._said:
-                    log.info("%s did not work out, and is tried again: %s", type(step).__name__, error)
-                self._said = str(error)
-            await asyncio.sleep(LOOK_S)
+    async def reconcile(self) -> float:
+        """Take the next step, if there is one."""
+        step = self._autopilot.look(self._sight())
+        if step is None:
+            return INTERVAL_S
+        await self._take(step)
+        return 0
 
     def _sight(self) -> Sight:
         state, core = self._context.state, self._log.core

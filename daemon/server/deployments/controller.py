@@ -1,12 +1,12 @@
-"""The watcher of deployments: checks all active ones, and does what the rules say. A leader's service.
+"""The controller of deployments: checks all active ones, and does what `rules.py` decides.
 
 Theory: a deployment is checked soon after a change that may need an action, within TICK_S after a deadline, and every
-ROUND_S in any case. So a missed change costs only time. A new leader needs nothing that the old one remembered, with
-one exception: whether allocations became healthy since the last evaluation of the job. A watcher that does not know
+RESYNC_S in any case. So a missed change costs only time. A new leader needs nothing that the old one remembered, with
+one exception: whether allocations became healthy since the last evaluation of the job. A controller that does not know
 this asks for one evaluation too many.
 
 The evaluations of one check share one log entry, and so do its replacements. An evaluation for newly healthy
-allocations waits for a moment, because there may be more of them, and comes at most once in NEWS_GAP_S.
+allocations waits for a moment, because there may be more of them, and comes at most once in EVAL_GAP_S.
 """
 
 from __future__ import annotations
@@ -16,13 +16,13 @@ import heapq
 import logging
 from collections.abc import Iterable, Iterator
 
-from daemon.aio.signal import Signal
 from daemon.model.alloc import Allocation, DesiredTransition
 from daemon.model.deployment import Deployment, DeploymentChange
 from daemon.model.enums import ClientStatus, DeploymentStatus, EvalStatus, Trigger
 from daemon.model.errors import EncampError
 from daemon.model.evaluation import Evaluation
 from daemon.server.context import ServerContext
+from daemon.server.controller import Controller
 from daemon.server.deployments.rules import (
     Fail,
     Promote,
@@ -36,7 +36,7 @@ from daemon.server.deployments.rules import (
 from daemon.state.changes import Changes
 from daemon.state.commands import (
     AllocTransition,
-    AnyCommand,
+    Command,
     DeploymentPromote,
     DeploymentStatusUpdate,
     EvalsUpsert,
@@ -46,74 +46,70 @@ log = logging.getLogger("encamp.deployments")
 
 #: time between two checks of the deadlines, and longest time between two checks of all deployments.
 TICK_S = 1.0
-ROUND_S = 15.0
-#: number of deployments to check before other tasks of the event loop get a turn.
-BREATH = 200
+RESYNC_S = 15.0
+#: number of deployments to check before other tasks of the event loop run.
+AT_ONCE = 200
 #: how long newly healthy allocations are collected before their evaluation.
-NEWS_S = 0.2
+EVAL_DELAY_S = 0.2
 #: shortest time between two such evaluations of a deployment.
-NEWS_GAP_S = 1.0
+EVAL_GAP_S = 1.0
 
 
-class DeploymentController:
-    """One per leader. `observe` is a consumer of changes; `run` is its task."""
+class DeploymentController(Controller):
+    """Fails and promotes deployments, and asks for their evaluations."""
 
     def __init__(self, context: ServerContext) -> None:
-        self._context = context
-        self._wakeup = Signal()
+        super().__init__(context)
         #: deployments to check before the next tick.
         self._soon: set[str] = set()
         #: deployments with a failing allocation: their allocations are checked.
         self._failed: set[str] = set()
         #: deployment -> its modify_index when its allocations gave no reason to act.
         self._seen: dict[str, int] = {}
-        #: deployment -> (log index of the news, monotonic time at which it is evaluated).
-        self._news: dict[str, tuple[int, float]] = {}
+        #: deployment -> (log index of the progress, monotonic time at which it is evaluated).
+        self._progress: dict[str, tuple[int, float]] = {}
         self._evaluated_at: dict[str, float] = {}
         #: (deadline, deployment), one for each that has a deadline; by then the deadline may have moved.
-        self._clocks: list[tuple[int, str]] = []
+        self._deadlines: list[tuple[int, str]] = []
         self._timed: set[str] = set()
-        self._read_all()
+        self._next_tick_s = self._next_resync_s = context.clock.mono_s()
 
     def observe(self, changes: Changes) -> None:
         """Note which deployments must be checked."""
-        if changes.reset:
-            self._read_all()
-            return
         for before, after in changes.deployments:
             if after is None or not after.active:
                 self._forget((before or after).id)  # type: ignore[union-attr]
                 continue
             if before is not None and _healthy(after) > _healthy(before):
-                self._hear(after.id, changes.index)
-            self._time(after)
+                self._note_progress(after.id, changes.index)
+            self._watch_deadline(after)
             if after.id in self._failed or may_act(after, self._context.clock.now_ns()):
-                self._look_soon(after.id)
+                self._check_soon(after.id)
         for _, alloc in changes.allocs:
-            if alloc is not None and alloc.deployment_id and _does_badly(alloc):
+            if alloc is not None and alloc.deployment_id and _is_failing(alloc):
                 row = self._context.state.deployment(alloc.deployment_id)
                 if row is not None and row.active:
                     self._failed.add(row.id)
-                    self._look_soon(row.id)
+                    self._check_soon(row.id)
 
-    def _read_all(self) -> None:
-        """Start without knowledge: every deployment may have news, and failed allocations."""
+    def reset(self) -> None:
+        """Start without knowledge: every deployment may have made progress, and failed allocations."""
         for row in self._context.state.active_deployments():
-            self._hear(row.id, row.modify_index)
+            self._note_progress(row.id, row.modify_index)
             self._failed.add(row.id)
-            self._time(row)
-            self._look_soon(row.id)
+            self._watch_deadline(row)
+            self._check_soon(row.id)
 
-    def _time(self, row: Deployment) -> None:
+    def _watch_deadline(self, row: Deployment) -> None:
         """Remember when to check its deadlines."""
         if row.id not in self._timed and (by_ns := next_clock_ns(row)):
             self._timed.add(row.id)
-            heapq.heappush(self._clocks, (by_ns, row.id))
+            heapq.heappush(self._deadlines, (by_ns, row.id))
 
-    def _run_out(self, now_ns: int) -> Iterator[Deployment]:
+    def _expired(self, now_ns: int) -> Iterator[Deployment]:
         """Deployments with a deadline that has passed since the last call."""
-        while self._clocks and self._clocks[0][0] <= now_ns:
-            _, deployment_id = heapq.heappop(self._clocks)
+        while self._deadlines and self._deadlines[0][0] <= now_ns:
+            _, deployment_id = heapq.heappop(self._deadlines)
             self._timed.discard(deployment_id)
             row = self._context.state.deployment(deployment_id)
             if row is None or not row.active:
@@ -121,55 +117,52 @@ class DeploymentController:
             if is_due(row, now_ns):
                 yield row
             else:
-                self._time(row)
+                self._watch_deadline(row)
 
-    def _hear(self, deployment_id: str, index: int) -> None:
+    def _note_progress(self, deployment_id: str, index: int) -> None:
         now = self._context.clock.mono_s()
-        known = self._news.get(deployment_id)
-        last = self._evaluated_at.get(deployment_id, now - NEWS_GAP_S)
-        at = known[1] if known is not None else max(now + NEWS_S, last + NEWS_GAP_S)
-        self._news[deployment_id] = (index, at)
-        self._wakeup.notify()
+        known = self._progress.get(deployment_id)
+        last = self._evaluated_at.get(deployment_id, now - EVAL_GAP_S)
+        at = known[1] if known is not None else max(now + EVAL_DELAY_S, last + EVAL_GAP_S)
+        self._progress[deployment_id] = (index, at)
+        self.wake()
 
-    def _look_soon(self, deployment_id: str) -> None:
+    def _check_soon(self, deployment_id: str) -> None:
         self._soon.add(deployment_id)
-        self._wakeup.notify()
+        self.wake()
 
     def _forget(self, deployment_id: str) -> None:
         self._soon.discard(deployment_id)
         self._failed.discard(deployment_id)
-        self._news.pop(deployment_id, None)
+        self._progress.pop(deployment_id, None)
         self._evaluated_at.pop(deployment_id, None)
         self._seen.pop(deployment_id, None)
 
-    async def run(self) -> None:
-        """Watch, for as long as this server leads."""
+    async def reconcile(self) -> float:
+        """Check the deployments that are due, and evaluate those with newly healthy allocations."""
         state, mono_s = self._context.state, self._context.clock.mono_s
-        next_tick = next_round = mono_s()
-        while True:
-            seen = self._wakeup.value
-            found = [state.deployment(deployment_id) for deployment_id in sorted(self._soon)]
-            rows = [row for row in found if row is not None and row.active]
-            if mono_s() >= next_round:
-                rows = state.active_deployments()
-                next_tick, next_round = mono_s() + TICK_S, mono_s() + ROUND_S
-            elif mono_s() >= next_tick:
-                late = self._run_out(self._context.clock.now_ns())
-                rows += [row for row in late if row.id not in self._soon]
-                next_tick = mono_s() + TICK_S
-            self._soon.clear()
-            await self._look(rows)
-            await self._tell_news()
-            due = min([next_tick, *(at for _, at in self._news.values())])
-            await self._wakeup.wait_past(seen, max(0.01, due - mono_s()))
+        found = [state.deployment(deployment_id) for deployment_id in sorted(self._soon)]
+        rows = [row for row in found if row is not None and row.active]
+        if mono_s() >= self._next_resync_s:
+            rows = state.active_deployments()
+            self._next_tick_s, self._next_resync_s = mono_s() + TICK_S, mono_s() + RESYNC_S
+        elif mono_s() >= self._next_tick_s:
+            late = self._expired(self._context.clock.now_ns())
+            rows += [row for row in late if row.id not in self._soon]
+            self._next_tick_s = mono_s() + TICK_S
+        self._soon.clear()
+        await self._check(rows)
+        await self._evaluate_progress()
+        due = min([self._next_tick_s, *(at for _, at in self._progress.values())])
+        return max(0.01, due - mono_s())
 
-    async def _look(self, rows: list[Deployment]) -> None:
+    async def _check(self, rows: list[Deployment]) -> None:
         """Judge each of them. All replacements go into one entry."""
         again: dict[str, DesiredTransition] = {}
         asking: list[str] = []
         evaluations: list[Evaluation] = []
-        for looked, row in enumerate(rows, 1):
-            if looked % BREATH == 0:
+        for count, row in enumerate(rows, 1):
+            if count % AT_ONCE == 0:
                 await asyncio.sleep(0)
             current = self._context.state.deployment(row.id)
             if current is None or not current.active:
@@ -229,33 +222,33 @@ class DeploymentController:
         )
         await self._propose(row.id, command, [row.id])
 
-    async def _tell_news(self) -> None:
+    async def _evaluate_progress(self) -> None:
         """Evaluate the jobs whose allocations became healthy a moment ago."""
         now = self._context.clock.mono_s()
-        due = [(id_, index) for id_, (index, at) in sorted(self._news.items()) if at <= now]
-        told: list[Evaluation] = []
+        due = [(id_, index) for id_, (index, at) in sorted(self._progress.items()) if at <= now]
+        evaluations: list[Evaluation] = []
         for deployment_id, index in due:
             row = self._context.state.deployment(deployment_id)
             evaluation = self._evaluation(row) if row is not None and row.active else None
             if row is None or evaluation is None or self._is_asked_for(row, index, evaluation.create_time_ns):
-                self._news.pop(deployment_id, None)
+                self._progress.pop(deployment_id, None)
                 continue
-            told.append(evaluation)
-        if not told:
+            evaluations.append(evaluation)
+        if not evaluations:
             return
         if not await self._propose(
-            f"{len(told)} evaluations",
-            EvalsUpsert(time_ns=self._context.clock.now_ns(), evaluations=tuple(told)),
+            f"{len(evaluations)} evaluations",
+            EvalsUpsert(time_ns=self._context.clock.now_ns(), evaluations=tuple(evaluations)),
         ):
-            self._news.update({id_: (index, now + NEWS_GAP_S) for id_, index in due})
+            self._progress.update({id_: (index, now + EVAL_GAP_S) for id_, index in due})
             return
         for deployment_id, index in due:
-            if self._news.get(deployment_id, (index, 0.0))[0] == index:
-                self._news.pop(deployment_id, None)
+            if self._progress.get(deployment_id, (index, 0.0))[0] == index:
+                self._progress.pop(deployment_id, None)
             self._evaluated_at[deployment_id] = now
 
     def _is_asked_for(self, row: Deployment, index: int, now_ns: int) -> bool:
-        """True when a waiting evaluation will see the news anyway."""
+        """True when a waiting evaluation will see the progress anyway."""
         return any(
             evaluation.status == EvalStatus.PENDING
             and evaluation.create_index > index
@@ -271,7 +264,7 @@ class DeploymentController:
             job, Trigger.DEPLOYMENT_WATCHER, priority=row.eval_priority, deployment_id=row.id
         )
 
-    async def _propose(self, what: str, command: AnyCommand, deployments: Iterable[str] = ()) -> bool:
+    async def _propose(self, what: str, command: Command, deployments: Iterable[str] = ()) -> bool:
         """Write a command to the log. If it is refused, these deployments are checked again at the next tick."""
         try:
             await self._context.propose(command)
@@ -282,7 +275,7 @@ class DeploymentController:
         return True
 
 
-def _does_badly(alloc: Allocation) -> bool:
+def _is_failing(alloc: Allocation) -> bool:
     """True when it has failed, or restarts before it was healthy."""
     is_known = alloc.deployment_status is not None and alloc.deployment_status.healthy is not None
     restarts = not is_known and any(state.restarts for state in alloc.task_states.values())

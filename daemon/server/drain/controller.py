@@ -1,54 +1,50 @@
-"""The drainer: carries out the drains of nodes. A leader's service, the shell of `drains`.
+"""The controller of node drains: applies what `rules.py` decides.
 
-Theory: it knows which nodes drain, and the jobs on them. It checks again when one of them changes, when a forced
-deadline has passed, and at least every LOOK_S while any node drains. The marks of a check are written before the entry
-that ends drains. So if a leader dies in between, the drain continues, and the next leader finishes it.
+Theory: it knows which nodes drain, and the jobs on them. It reconciles when one of them changes, when a forced deadline
+has passed, and at least every INTERVAL_S while any node drains. The marks of a pass are written before the entry that
+ends drains. So if a leader dies in between, the drain continues, and the next leader finishes it.
 """
 
 from __future__ import annotations
 
-import asyncio
 import logging
 from collections.abc import Iterable
 
-from daemon.aio.signal import Signal
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import Trigger
-from daemon.model.errors import EncampError
 from daemon.model.evaluation import Evaluation
 from daemon.server.context import ServerContext
+from daemon.server.controller import Controller
 from daemon.server.drain.rules import JobKey, Step, step
 from daemon.state.changes import Changes
 from daemon.state.commands import AllocTransition, DrainsComplete
 
 log = logging.getLogger("encamp.drainer")
 
-#: shortest and longest time between two checks while something drains.
-PACE_S = 0.1
-LOOK_S = 1.0
+#: longest time between two passes while a node drains.
+INTERVAL_S = 1.0
 #: marks in one log entry.
 MARKS_MAX = 4096
 
 
-class DrainController:
-    """One per leader. `observe` is a consumer of changes; `run` is its task."""
+class DrainController(Controller):
+    """Marks the allocations that must move, and completes drains."""
+
+    log = log
+    failure = "drains did not go on this time"
+    pause_s = 0.1
 
     def __init__(self, context: ServerContext) -> None:
-        self._context = context
+        super().__init__(context)
         self._nodes: set[str] = set()
         self._concerned: set[JobKey] = set()
-        self._wakeup = Signal()
-        self._read_all()
 
     def observe(self, changes: Changes) -> None:
         """Follow nodes that begin or stop draining, and changes of the jobs on them."""
-        if changes.reset:
-            self._read_all()
-            return
         for before, after in changes.nodes:
             if after is not None and after.drain_strategy is not None:
                 self._nodes.add(after.id)
-                self._wakeup.notify()
+                self.wake()
             elif before is not None:
                 self._nodes.discard(before.id)
         if not self._nodes:
@@ -58,34 +54,20 @@ class DrainController:
             if alloc is not None and (
                 alloc.node_id in self._nodes or (alloc.namespace, alloc.job_id) in self._concerned
             ):
-                self._wakeup.notify()
+                self.wake()
                 return
         if any(job is not None and job.key in self._concerned for _, job in changes.jobs):
-            self._wakeup.notify()
+            self.wake()
 
-    def _read_all(self) -> None:
+    def reset(self) -> None:
+        """Read the whole state."""
         self._nodes = {node.id for node in self._context.state.nodes() if node.drain_strategy is not None}
         self._concerned = set()
-        self._wakeup.notify()
 
-    async def run(self) -> None:
-        """Mark allocations and complete drains, for as long as this server leads."""
-        while True:
-            wait_s = LOOK_S
-            seen = self._wakeup.value
-            if self._nodes:
-                began = self._context.clock.mono_s()
-                try:
-                    wait_s = await self._look()
-                except EncampError as error:
-                    log.warning("drains did not go on this time: %s", error)
-                # a check of very large jobs takes long: this wait limits the checks to a fifth of the event loop's time
-                took_s = self._context.clock.mono_s() - began
-                await asyncio.sleep(min(LOOK_S, max(PACE_S, 4 * took_s)))
-            await self._wakeup.wait_past(seen, wait_s)
-
-    async def _look(self) -> float:
-        """Check once. Returns the seconds until the next check is due in any case."""
+    async def reconcile(self) -> float | None:
+        """Take the next step of all drains."""
+        if not self._nodes:
+            return None
         state, now = self._context.state, self._context.clock.now_ns()
         nodes = [node for node in map(state.node, sorted(self._nodes)) if node is not None]
         found = step(state, nodes, now)
@@ -102,8 +84,8 @@ class DrainController:
             )
             log.info("drain complete: %s", ", ".join(found.done))
         if found.next_ns:
-            return min(LOOK_S, max(0.0, (found.next_ns - now) / NS_PER_S))
-        return LOOK_S
+            return min(INTERVAL_S, max(0.0, (found.next_ns - now) / NS_PER_S))
+        return INTERVAL_S
 
     def _evaluations(self, keys: Iterable[JobKey]) -> tuple[Evaluation, ...]:
         jobs = (self._context.state.job(*key) for key in keys)

@@ -58,7 +58,7 @@ class Departures:
         try:
             connection = await self._connection()
             if connection is None:
-                self._leader().expect_back(departures)
+                self._leader().nodes.expect_back(departures)
             else:
                 await connection.call(NODES_LEFT, NodesLeftRequest(departures=departures), timeout_s=_CALL_S)
         except EncampError as error:
@@ -67,5 +67,5 @@ class Departures:
     @handles(NODES_LEFT)
     async def receive(self, request: NodesLeftRequest, call: Call) -> Empty:
         """Note what another server has seen. Raises: NotLeader."""
-        self._leader().expect_back(request.departures)
+        self._leader().nodes.expect_back(request.departures)
         return Empty()

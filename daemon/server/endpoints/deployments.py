@@ -14,7 +14,7 @@ from daemon.server.context import ServerContext
 from daemon.server.queries import blocking, check_namespace, find, listed, namespace_of, page
 from daemon.state.changes import DeploymentChanged
 from daemon.state.commands import (
-    AnyCommand,
+    Command,
     DeploymentHealth,
     DeploymentPromote,
     DeploymentStatusUpdate,
@@ -185,7 +185,7 @@ class DeploymentEndpoints:
             job, Trigger.DEPLOYMENT_WATCHER, priority=row.eval_priority, deployment_id=row.id
         )
 
-    async def _propose(self, command: AnyCommand) -> api.DeploymentUpdateResponse:
+    async def _propose(self, command: Command) -> api.DeploymentUpdateResponse:
         changes = await self._context.propose(command)
         result = changes.result
         if not isinstance(result, DeploymentChanged):

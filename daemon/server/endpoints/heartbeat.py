@@ -69,8 +69,8 @@ class HeartbeatEndpoints:
     def _hear(self, node_id: str, request: api.Write, caller: Caller) -> None:
         """Note a sign of life. Raises: Conflict, when another agent speaks for this node."""
         leader, now_s = self._leader(), self._context.clock.mono_s()
-        leader.heartbeats.beat(node_id, now_s)
-        if not leader.may_speak(node_id, request.write_id, now_s):
+        leader.nodes.heartbeats.beat(node_id, now_s)
+        if not leader.nodes.is_current(node_id, request.write_id, now_s):
             log.error(
                 "two agents speak for node %s: the data_dir of one is a copy; the later one is refused",
                 node_id,
@@ -78,7 +78,7 @@ class HeartbeatEndpoints:
             raise Conflict(
                 f"another agent speaks for node {node_id}",
                 node_id=node_id,
-                patience_s=patience_s(leader.heartbeats.interval_s),
+                patience_s=patience_s(leader.nodes.heartbeats.interval_s),
             )
         self._links.attach(node_id, caller, request.write_id)
 
@@ -106,13 +106,13 @@ class HeartbeatEndpoints:
         """When the node shall send its next heartbeat. The first release of the agent expects one every BEAT_S."""
         if status != NodeStatus.READY:
             return RETURN_S
-        return self._leader().heartbeats.interval_s if ATTRIBUTE in node.attributes else BEAT_S
+        return self._leader().nodes.heartbeats.interval_s if ATTRIBUTE in node.attributes else BEAT_S
 
     def _answer(
         self, index: int, node: Node, status: NodeStatus, report_all: bool = False
     ) -> api.NodeHeartbeatResponse:
         ready, ttl_s = status == NodeStatus.READY, self._interval_s(node, status)
-        report_s = report_interval_s(self._leader().heartbeats.interval_s)
+        report_s = report_interval_s(self._leader().nodes.heartbeats.interval_s)
         servers = (server.rpc_address for server in self._context.state.servers())
         return api.NodeHeartbeatResponse(
             index=index,
@@ -133,7 +133,9 @@ class HeartbeatEndpoints:
         status = node.status
         if status != NodeStatus.READY:
             status = await self._come_back(node)
-        return self._answer(self._context.state.index, node, status, self._leader().must_report(node.id))
+        return self._answer(
+            self._context.state.index, node, status, self._leader().nodes.must_report(node.id)
+        )
 
 
 def _shape(node: Node) -> tuple[object, ...]:

@@ -60,7 +60,7 @@ class LaunchEndpoints:
         if parent.stop:
             raise InvalidInput(f"job {parent.id!r} is stopped; run it again first")
         due = Due(self._context.clock.wall_ns(), 0)
-        changes = await self._leader().launcher.propose(parent, due, forced=True)
+        changes = await self._leader().launches.propose(parent, due, forced=True)
         launched = _launched(changes.result)
         return api.PeriodicForceResponse(
             index=changes.index,

@@ -49,7 +49,7 @@ class ServerEndpoints:
         """All members, with the health that the autopilot finds. A follower knows only its contact with the leader."""
         state = self._context.state
         try:
-            servers = self._leader().pilot.health()
+            servers = self._leader().autopilot.health()
         except NotLeader:
             servers = [replace(server, healthy=server.status == ALIVE) for server in self._seen()]
         said = {each.record.id: each.status.value for each in self._pool()}
@@ -75,7 +75,7 @@ class ServerEndpoints:
     @handles(api.SERVER_HEALTH)
     async def health(self, request: api.Query, call: Call) -> api.HealthResponse:
         """The health that the autopilot finds."""
-        pilot = self._leader().pilot
+        pilot = self._leader().autopilot
         servers = tuple(pilot.health())
         return api.HealthResponse(
             index=self._context.state.index,

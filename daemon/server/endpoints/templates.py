@@ -63,7 +63,7 @@ class TemplateEndpoints:
         if job is None or task is None:
             raise NotFound(f"allocation {alloc.id} has no task {request.task!r}")
         if not state.variables.root_keys:
-            await self._leader().keeper.ensure_key()
+            await self._leader().key_rotation.ensure_key()
         now_ns = self._context.clock.wall_ns()
         tokens = {}
         for each in task.identities:
@@ -84,7 +84,7 @@ class TemplateEndpoints:
         """Whether an allocation may restart now. Returns when it may, or after a while."""
         authenticate(self._context.state, request.node_id, request.secret_id)
         until = self._context.clock.mono_s() + min(WAIT_MAX_S, request.max_query_time_ns / 1e9)
-        while not (may := self._leader().turns.take(request.alloc_id)):
+        while not (may := self._leader().restarts.take(request.alloc_id)):
             if self._context.clock.mono_s() >= until:
                 break
             await asyncio.sleep(_POLL_S)

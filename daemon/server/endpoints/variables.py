@@ -80,7 +80,7 @@ class VariableEndpoints:
         )
         if not self._context.state.variables.root_keys:
             # in a task of its own: the identity of this write belongs to the entry with the variable
-            await asyncio.ensure_future(self._leader().keeper.ensure_key())
+            await asyncio.ensure_future(self._leader().key_rotation.ensure_key())
         changes = await self._context.propose(
             VariablePut(
                 time_ns=self._context.clock.now_ns(),
@@ -153,7 +153,7 @@ class VariableEndpoints:
     @handles(api.ROOT_KEY_REMOVE)
     async def remove(self, request: api.RootKeyRemoveRequest, call: Call) -> Empty:
         """Forget an old key. Raises: NotFound; Conflict, when it is in use."""
-        await self._leader().keeper.remove(require(request.id, "the id of the key"))
+        await self._leader().key_rotation.remove(require(request.id, "the id of the key"))
         return Empty(index=self._context.state.variables.root_keys_index)
 
     @handles(api.ROOT_KEY_ROTATE)
@@ -161,5 +161,5 @@ class VariableEndpoints:
         """Encrypt all variables with a new key, and forget the old one."""
         if not self._context.state.variables.root_keys:
             raise Unavailable("there are no variables yet, so there is no key to replace")
-        await self._leader().keeper.rotate()
+        await self._leader().key_rotation.rotate()
         return Empty(index=self._context.state.variables.root_keys_index)

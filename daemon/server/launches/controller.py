@@ -1,7 +1,7 @@
-"""The launcher: launches periodic jobs when they are due. A leader's service, the shell of `periodic`.
+"""The controller of periodic jobs: launches them when `periodic.py` says that they are due.
 
 Theory: it keeps a heap of (due, job), filled from the state at its start and from later changes. It uses only the time
-of day, and reads the clock at least every LOOK_S, so that it follows a clock that was changed. If the clock was set
+of day, and reads the clock at least every INTERVAL_S, so that it follows a clock that was changed. If the clock was set
 forward, jobs are simply due earlier. If it was set back, jobs that were planned by the old time are planned again.
 """
 
@@ -11,13 +11,13 @@ import asyncio
 import heapq
 import logging
 
-from daemon.aio.signal import Signal
 from daemon.jobspec.cron import changed_meanings
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import Trigger
 from daemon.model.errors import Conflict, EncampError, NotFound
 from daemon.model.job import Job
 from daemon.server.context import ServerContext
+from daemon.server.controller import Controller
 from daemon.server.launches.periodic import Due, due, is_launched, next_ns, periodic_child, replanned
 from daemon.state.changes import Changes, Launched
 from daemon.state.commands import PeriodicLaunch
@@ -26,8 +26,8 @@ from daemon.state.commands.clock import LaunchesReplan
 log = logging.getLogger("encamp.launcher")
 
 #: longest time between two readings of the clock.
-LOOK_S = 1.0
-#: number of jobs that are planned again in one step; other tasks get a turn between two steps.
+INTERVAL_S = 1.0
+#: number of jobs that are planned again in one step; other tasks run between two steps.
 REPLANNED_AT_ONCE = 50
 #: wait after a launch that the log has refused.
 RETRY_NS = 5 * NS_PER_S
@@ -35,31 +35,27 @@ RETRY_NS = 5 * NS_PER_S
 JobKey = tuple[str, str]
 
 
-class LaunchController:
-    """One per leader. `observe` is a consumer of changes; `run` is its task."""
+class LaunchController(Controller):
+    """Launches periodic jobs."""
 
     def __init__(self, context: ServerContext) -> None:
-        self._context = context
+        super().__init__(context)
         self._heap: list[tuple[int, JobKey]] = []
         #: job -> the time of its valid entry in the heap; its other entries are out of date.
         self._planned: dict[JobKey, int] = {}
-        self._wakeup = Signal()
         #: the time of day at the last reading.
-        self._looked_ns = 0
+        self._last_wall_ns = 0
         #: jobs whose plan may come from a clock that was later set back.
-        self._doubtful: list[JobKey] = []
-        self._read_all()
+        self._to_replan: list[JobKey] = []
 
     def observe(self, changes: Changes) -> None:
         """Follow jobs that came, changed, or were launched."""
-        if changes.reset:
-            self._read_all()
-            return
         for _, job in changes.jobs:
             if job is not None and job.periodic is not None:
                 self._plan(job)
 
-    def _read_all(self) -> None:
+    def reset(self) -> None:
+        """Read the whole state."""
         self._heap.clear()
         self._planned.clear()
         for job in self._context.state.jobs():
@@ -68,7 +64,7 @@ class LaunchController:
                 for warning in changed_meanings(job.periodic) if is_launched(job) else ():
                     log.warning("job %s/%s: %s", *job.key, warning)
                 if self._may_be_wrong(job):
-                    self._doubtful.append(job.key)
+                    self._to_replan.append(job.key)
 
     def _may_be_wrong(self, job: Job) -> bool:
         """True when a clock that was ahead may have planned it: its last launch is in the future, or only planned."""
@@ -88,33 +84,29 @@ class LaunchController:
     def _push(self, moment: int, key: JobKey) -> None:
         self._planned[key] = moment
         heapq.heappush(self._heap, (moment, key))
-        self._wakeup.notify()
+        self.wake()
 
-    async def run(self) -> None:
-        """Launch what is due, for as long as this server leads."""
-        while True:
-            seen = self._wakeup.value
-            now = self._context.clock.wall_ns()
-            if now < self._looked_ns:
-                self._doubtful = list(self._planned)
-                if self._context.state.feature_level < LaunchesReplan.since:
-                    log.warning("the clock was set back; periodic jobs follow once all servers are upgraded")
-            self._looked_ns = now
-            await self._replan()
-            while self._heap and self._heap[0][0] <= now:
-                moment, key = heapq.heappop(self._heap)
-                if self._planned.get(key) == moment:
-                    del self._planned[key]
-                    await self._launch(key)
-            wait_s = LOOK_S
-            if self._heap:
-                wait_s = min(LOOK_S, max(0.0, (self._heap[0][0] - self._context.clock.wall_ns()) / NS_PER_S))
-            await self._wakeup.wait_past(seen, wait_s)
+    async def reconcile(self) -> float:
+        """Launch what is due."""
+        now = self._context.clock.wall_ns()
+        if now < self._last_wall_ns:
+            self._to_replan = list(self._planned)
+            if self._context.state.feature_level < LaunchesReplan.since:
+                log.warning("the clock was set back; periodic jobs follow once all servers are upgraded")
+        self._last_wall_ns = now
+        await self._replan()
+        while self._heap and self._heap[0][0] <= now:
+            moment, key = heapq.heappop(self._heap)
+            if self._planned.get(key) == moment:
+                del self._planned[key]
+                await self._launch(key)
+        next_s = (self._heap[0][0] - self._context.clock.wall_ns()) / NS_PER_S if self._heap else INTERVAL_S
+        return min(INTERVAL_S, next_s)
 
     async def _replan(self) -> None:
         """Plan jobs again after the clock was set back, once all servers can read that log entry."""
-        while self._doubtful and self._context.state.feature_level >= LaunchesReplan.since:
-            keys, self._doubtful = self._doubtful[:REPLANNED_AT_ONCE], self._doubtful[REPLANNED_AT_ONCE:]
+        while self._to_replan and self._context.state.feature_level >= LaunchesReplan.since:
+            keys, self._to_replan = self._to_replan[:REPLANNED_AT_ONCE], self._to_replan[REPLANNED_AT_ONCE:]
             day_ns = self._context.clock.wall_ns()
             moved = {key: moment for key in keys if (moment := self._replanned(key, day_ns))}
             if not moved:
@@ -126,7 +118,7 @@ class LaunchController:
                 await self._context.propose(command)
             except EncampError as error:
                 log.warning("%d periodic jobs are planned anew a little later: %s", len(moved), error)
-                self._doubtful.extend(keys)
+                self._to_replan.extend(keys)
                 return
             log.info("the clock was set back: %d periodic jobs are planned anew", len(moved))
             for key, moment in moved.items():

@@ -1,8 +1,8 @@
-"""The brake: paces the replacement of work when many nodes vanish at once. The shell of `mass_loss`.
+"""The controller of mass losses: paces the replacement of work when many nodes vanish at once, by `rules.py`.
 
-Theory: nodes are marked as lost without delay, and the same log entry says which of them are held. This service
-releases them when their turn has come, and writes the evaluations of their jobs into the same entry. A node that is
-back is not held any more. Without held nodes there is nothing to do.
+Theory: nodes are marked as lost without delay, and the same log entry says which of them are held. This controller
+releases them when they are due, and writes the evaluations of their jobs into the same entry. A node that is back is
+not held any more. Without held nodes there is nothing to do.
 """
 
 from __future__ import annotations
@@ -11,37 +11,36 @@ import logging
 from collections.abc import Sequence
 from dataclasses import replace
 
-from daemon.aio.signal import Signal
-from daemon.model.errors import EncampError
 from daemon.model.node import Node
 from daemon.server.context import ServerContext
+from daemon.server.controller import Controller
 from daemon.server.mass_loss.rules import MINUTE_NS, losses, pace, room, turns
 from daemon.server.nodes import evals
 from daemon.state.changes import Changes
 from daemon.state.commands import NodeStatusUpdate
-from daemon.state.commands.release import NodesRelease
+from daemon.state.commands.nodes import NodesRelease
 
 log = logging.getLogger("encamp.server")
 
-#: time between two checks while nodes are held.
-LOOK_S = 1.0
-#: nodes in one log entry; other tasks of the event loop get a turn between two entries.
+#: time between two passes while nodes are held.
+INTERVAL_S = 1.0
+#: nodes in one log entry; other tasks of the event loop run between two entries.
 RELEASED_AT_ONCE = 64
 
 
-class MassLossController:
-    """One per leader. `observe` is a consumer of changes; `run` is its task."""
+class MassLossController(Controller):
+    """Holds lost nodes, and releases them at a steady rate."""
+
+    failure = "the work of lost nodes was not replaced this time"
 
     def __init__(self, context: ServerContext) -> None:
-        self._context = context
-        self._wakeup = Signal()
+        super().__init__(context)
         self._held: set[str] = set()
         #: when the work of nodes was replaced that have come back while others wait. The state forgets that.
-        self._spent_ns: list[int] = []
-        self._is_on = False
+        self._released_ns: list[int] = []
+        self._is_active = False
         #: since the mass loss began, or since this server leads: held nodes that came back, and that were released.
         self._returned = self._released = 0
-        self._read_all()
 
     @property
     def _share(self) -> int:
@@ -61,10 +60,7 @@ class MassLossController:
 
     def observe(self, changes: Changes) -> None:
         """Follow nodes that are held, released, or back."""
-        if changes.reset:
-            self._read_all()
-            return
-        was_on = bool(self._held)
+        was_active = bool(self._held)
         for before, after in changes.nodes:
             if after is not None and after.held:
                 self._held.add(after.id)
@@ -75,41 +71,36 @@ class MassLossController:
                 else:
                     self._returned += 1
             elif (
-                was_on
+                was_active
                 and before is not None
                 and before.released_at_ns
                 and after is not None
                 and not after.lost
             ):
-                self._spent_ns.append(before.released_at_ns)
-        # in between it looks by the clock: each look goes over all nodes, and thousands may return one by one
-        if was_on != bool(self._held) or (self._held and "settings" in changes.tables):
-            self._wakeup.notify()
+                self._released_ns.append(before.released_at_ns)
+        # otherwise the timer is enough: each pass goes over all nodes, and thousands may return one by one
+        if was_active != bool(self._held) or (self._held and "settings" in changes.tables):
+            self.wake()
 
-    def _read_all(self) -> None:
+    def reset(self) -> None:
+        """Read the whole state."""
         self._held = {node.id for node in self._context.state.nodes() if node.held}
-        self._wakeup.notify()
 
     # ---- releasing ----
 
-    async def run(self) -> None:
-        """Release held nodes when their turn has come, for as long as this server leads."""
-        while True:
-            seen = self._wakeup.value
-            self._tell()
-            if self._held:
-                try:
-                    await self._release()
-                except EncampError as error:
-                    log.warning("the work of lost nodes was not replaced this time: %s", error)
-            await self._wakeup.wait_past(seen, LOOK_S if self._held else None)
+    async def reconcile(self) -> float | None:
+        """Release the held nodes that are due."""
+        self._log_transition()
+        if self._held:
+            await self._release()
+        return INTERVAL_S if self._held else None
 
     async def _release(self) -> None:
         state, now_ns = self._context.state, self._context.clock.now_ns()
         lost = losses(state.nodes(), now_ns)
-        # or the first nodes that return would bring on the turn of those that are about to return, too
-        self._spent_ns = [at_ns for at_ns in self._spent_ns if at_ns > now_ns - MINUTE_NS]
-        lost = replace(lost, released=tuple(sorted((*lost.released, *self._spent_ns))))
+        # otherwise the first nodes that return would make those due that are about to return, too
+        self._released_ns = [at_ns for at_ns in self._released_ns if at_ns > now_ns - MINUTE_NS]
+        lost = replace(lost, released=tuple(sorted((*lost.released, *self._released_ns))))
         found = turns(lost, self._share, now_ns)
         due = [node_id for node_id, due_ns in found.items() if due_ns <= now_ns]
         for start in range(0, len(due), RELEASED_AT_ONCE):
@@ -122,12 +113,12 @@ class MassLossController:
                 )
             )
 
-    def _tell(self) -> None:
-        """Tell the operator, once, that a mass loss has begun, and that it is over."""
-        if bool(self._held) == self._is_on:
+    def _log_transition(self) -> None:
+        """Log once that a mass loss has begun, and that it is over."""
+        if bool(self._held) == self._is_active:
             return
-        self._is_on = bool(self._held)
-        if not self._is_on:
+        self._is_active = bool(self._held)
+        if not self._is_active:
             log.warning(
                 "the mass loss of nodes is over: of those whose work waited, %d came back, and the work of %d was "
                 "replaced",

@@ -47,7 +47,7 @@ class DuplicateAgents:
         known = self._voices.get(node_id)
         return known is not None and (known.speaker, known.number) == (write.writer, write.number)
 
-    def may_speak(
+    def is_current(
         self, node_id: str, write: WriteId | None, now_s: float, interval_s: float = BEAT_S
     ) -> bool:
         """True when this agent is the node. False: another one is, and is active. `interval_s`: between heartbeats."""

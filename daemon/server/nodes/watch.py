@@ -33,7 +33,7 @@ class NodeWatch:
             for node_id in block.nodes if self._signals else ():
                 if node_id in self._signals:
                     self._signals[node_id].raise_to(changes.index)
-        for node_id in changes.volumes:
+        for _, _, node_id in changes.keys_of("volumes"):
             self.touch(node_id, changes.index)
         for before, after in changes.allocs:
             node_id = _concerned(before, after)

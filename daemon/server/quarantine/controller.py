@@ -1,17 +1,15 @@
-"""QuarantineController: counts reported failures, and marks nodes. A leader's service, the shell of `quarantines`.
+"""The controller of quarantine: counts reported failures, and marks nodes as `rules.py` decides.
 
 Theory: an allocation counts if its node reports it as failed while the servers want it to run; a stopped one does not
 count. The scores are only in memory. At the start, and after a snapshot was installed, they are computed from the
-failures that the state still contains. The service checks the nodes after a failure, when nodes or settings change, and
-every LOOK_S.
+failures that the state still contains. The controller checks the nodes after a failure, when nodes or settings change,
+and every INTERVAL_S.
 """
 
 from __future__ import annotations
 
-import asyncio
 import logging
 
-from daemon.aio.signal import Signal
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus, DesiredStatus
 from daemon.model.errors import EncampError
@@ -20,6 +18,7 @@ from daemon.model.job import Job
 from daemon.model.scheduler_config import OFF, QuarantineConfig
 from daemon.scheduler.reconcile.reschedule import fail_time_ns
 from daemon.server.context import ServerContext
+from daemon.server.controller import Controller
 from daemon.server.nodes import evals
 from daemon.server.quarantine.rules import Marks, step
 from daemon.server.quarantine.scores import FailureScores, JobKey
@@ -28,24 +27,26 @@ from daemon.state.commands import NodesQuarantine
 
 log = logging.getLogger("encamp.quarantine")
 
-#: shortest and longest time between two checks.
-PACE_S = 0.2
-LOOK_S = 10.0
+#: longest time between two passes.
+INTERVAL_S = 10.0
 #: failures that are this many half-lives old are not read at the start: less than FADED is left of them.
 _REMEMBERED = 6
 
 
-class QuarantineController:
-    """One per leader. `observe` is a consumer of changes; `run` is its task."""
+class QuarantineController(Controller):
+    """Counts failures, and quarantines and releases nodes."""
+
+    log = log
+    failure = "nodes were not marked this time"
+    pause_s = 0.2
+    retry_s = INTERVAL_S
 
     def __init__(self, context: ServerContext) -> None:
-        self._context = context
-        self._wakeup = Signal()
+        super().__init__(context)
         self._marked: set[str] = set()
         #: nodes that changed since the last check; None: any may have changed, or the settings have.
         self._changed: set[str] | None = None
         self.scores = FailureScores(self._config.half_life_ns)
-        self._read_all()
 
     @property
     def _config(self) -> QuarantineConfig:
@@ -61,9 +62,6 @@ class QuarantineController:
 
     def observe(self, changes: Changes) -> None:
         """Count failures; forget what happened on nodes that left or were pardoned."""
-        if changes.reset:
-            self._read_all()
-            return
         for before, after in changes.nodes:
             if after is not None and self._changed is not None and after.serving:
                 self._changed.add(after.id)
@@ -78,13 +76,14 @@ class QuarantineController:
         for old, new in changes.allocs:
             if new is not None and _is_failure(old, new):
                 self._count(new, changes.time_ns)
-                self._wakeup.notify()
+                self.wake()
         if "settings" in changes.tables:
             self._changed = None
         if "settings" in changes.tables or (changes.nodes and (self._marked or len(self.scores))):
-            self._wakeup.notify()
+            self.wake()
 
-    def _read_all(self) -> None:
+    def reset(self) -> None:
+        """Read the whole state."""
         state, now_ns = self._context.state, self._context.clock.now_ns()
         self.scores = FailureScores(self._config.half_life_ns)
         self._marked = {node.id for node in state.nodes() if node.quarantine is not None}
@@ -93,7 +92,6 @@ class QuarantineController:
             if alloc.desired_status == DesiredStatus.RUN or alloc.next_allocation:
                 self._count(alloc, fail_time_ns(alloc))
         self._changed = None
-        self._wakeup.notify()
 
     def _count(self, alloc: Allocation, time_ns: int) -> None:
         node = self._context.state.node(alloc.node_id)
@@ -106,23 +104,17 @@ class QuarantineController:
 
     # ---- marking ----
 
-    async def run(self) -> None:
-        """Check and mark nodes, for as long as this server leads."""
-        while True:
-            seen = self._wakeup.value
-            began = self._context.clock.mono_s()
-            try:
-                await self._look()
-            except EncampError as error:
-                log.warning("nodes were not marked this time: %s", error)
-                # the list of nodes to check was cleared, so all nodes are checked again
-                self._changed = None
-            # with many failures on many nodes, this wait limits the checks to a fifth of the event loop's time
-            took_s = self._context.clock.mono_s() - began
-            await asyncio.sleep(min(LOOK_S, max(PACE_S, 4 * took_s)))
-            await self._wakeup.wait_past(seen, LOOK_S)
+    async def reconcile(self) -> float:
+        """Check the nodes that may have to be quarantined or released."""
+        try:
+            await self._mark()
+        except EncampError:
+            # the list of nodes to check was cleared, so all nodes are checked again
+            self._changed = None
+            raise
+        return INTERVAL_S
 
-    async def _look(self) -> None:
+    async def _mark(self) -> None:
         state, now_ns, config = self._context.state, self._context.clock.now_ns(), self._config
         if config.half_life_ns != self.scores.half_life_ns:
             self.scores.retune(config.half_life_ns, now_ns)

@@ -1,6 +1,6 @@
-"""KeyRotation: keeps the root keys as they should be, while this server leads.
+"""The controller of the root keys: rotates them, and re-encrypts variables with the newest one.
 
-Theory: one pass looks at the state and does what is missing, so that a crash at any point leaves nothing undone: the
+Theory: one pass reads the state and does what is missing, so that a crash at any point leaves nothing undone: the
 first key is made, keys are wrapped with the wrapping keys of today, an old key gets a successor, and variables move to
 the newest key. The one before it stays for as long again, because tokens that it has signed are still in use, and
 beyond that while an allocation runs that may hold a longer-lived token of it. A scheduled successor is published an
@@ -9,7 +9,6 @@ hour before it signs; one that an operator asks for signs at once.
 
 from __future__ import annotations
 
-import asyncio
 import itertools
 import logging
 from collections.abc import Iterator, Sequence
@@ -18,11 +17,11 @@ from msgspec.structs import replace
 
 from daemon.aio.threads import in_thread
 from daemon.model.base import NS_PER_S
-from daemon.model.errors import Conflict, EncampError, NotFound
+from daemon.model.errors import Conflict, NotFound
 from daemon.model.variable import RootKey, SealedVariable
 from daemon.server.context import ServerContext
+from daemon.server.controller import Controller
 from daemon.server.variables.encrypter import Encrypter
-from daemon.state.changes import Changes
 from daemon.state.commands.variables import RootKeysPut, VariablesReseal
 from daemon.state.state import State
 
@@ -32,50 +31,29 @@ log = logging.getLogger("encamp.variables")
 AGE_NS = 30 * 24 * 3600 * NS_PER_S
 #: how long a scheduled key is published before it signs: programs cache the public keys.
 PUBLISH_NS = 3600 * NS_PER_S
-_PASS_S, _RETRY_S = 3600.0, 5.0
+INTERVAL_S = 3600.0
 #: bytes of variables in one log entry.
 _ENTRY_BYTES = 512 * 1024
 
 
-class KeyRotation:
-    """One per leader. `observe` is a consumer of changes; `run` is its task."""
+class KeyRotation(Controller):
+    """Creates, rotates and removes root keys."""
+
+    log = log
+    failure = "the keys of variables could not be looked after"
+    retry_s = 5.0
 
     def __init__(self, context: ServerContext, encrypter: Encrypter) -> None:
-        self._context = context
+        super().__init__(context)
         self._encrypter = encrypter
-        self._due = asyncio.Event()
 
-    def observe(self, changes: Changes) -> None:
-        """Look at a state that was restored."""
-        if changes.reset:
-            self._due.set()
-
-    def wake(self) -> None:
-        """The wrapping keys have changed."""
-        self._due.set()
-
-    async def run(self) -> None:
-        """A pass now and then, and whenever something has changed."""
-        while True:
-            self._due.clear()
-            wait_s = _PASS_S
-            try:
-                if self._context.state.variables.root_keys:
-                    await self.look_after()
-            except EncampError as error:
-                log.warning("the keys of variables could not be looked after: %s", error)
-                wait_s = _RETRY_S
-            try:
-                async with asyncio.timeout(wait_s):
-                    await self._due.wait()
-            except TimeoutError:
-                continue
-
-    async def look_after(self) -> None:
-        """One pass. Raises: EncampError."""
-        await self.ensure_key()
-        await self._reseal()
-        await self._forget_unused()
+    async def reconcile(self) -> float:
+        """Do what is missing, once there are keys."""
+        if self._context.state.variables.root_keys:
+            await self.ensure_key()
+            await self._reseal()
+            await self._forget_unused()
+        return INTERVAL_S
 
     async def ensure_key(self) -> None:
         """Make the first root key, or a successor of one that is old, and wrap all with today's wrapping keys."""
@@ -103,7 +81,7 @@ class KeyRotation:
         await self._put(keys, after)
 
     async def remove(self, key_id: str) -> None:
-        """Forget an old key: tokens that it has signed are worth nothing from now on.
+        """Forget an old key: tokens that it has signed are invalid from now on.
 
         Raises: NotFound; Conflict, when it is in use.
         """
@@ -129,7 +107,7 @@ class KeyRotation:
         await self._context.propose(command)
 
     async def _reseal(self) -> None:
-        """Encrypt variables anew that an older key has encrypted."""
+        """Re-encrypt the variables that an older key has encrypted."""
         for batch in self._old():
             sealed = tuple(self._encrypter.seal(self._encrypter.open(each)) for each in batch)
             command = VariablesReseal(time_ns=self._context.clock.now_ns(), variables=sealed)

@@ -1,4 +1,4 @@
-"""Locks: frees variables whose holder has stopped renewing, while this server leads.
+"""The controller of variable locks: releases those whose holder has stopped renewing.
 
 Theory: the state says who holds a lock. Only the leader knows when the holder renewed it last, so that renewals cost no
 log entry. A new leader gives every holder a full time from its own start. A lock ends after twice its ttl and its
@@ -9,11 +9,11 @@ from __future__ import annotations
 
 import logging
 
-from daemon.aio.signal import Signal
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import Conflict, EncampError, NotFound
 from daemon.model.variable import SealedVariable, VariableLock
 from daemon.server.context import ServerContext
+from daemon.server.controller import Controller
 from daemon.state.changes import Changes
 from daemon.state.commands.variables import VariableRelease
 
@@ -23,24 +23,24 @@ Key = tuple[str, str]
 _RETRY_S = 5.0
 
 
-class Locks:
-    """One per leader. `observe` is a consumer of changes; `run` is its task."""
+class Locks(Controller):
+    """Releases locks that have expired."""
 
     def __init__(self, context: ServerContext) -> None:
-        self._context = context
+        super().__init__(context)
         #: variable -> (id of its lock, when that ends).
         self._ends: dict[Key, tuple[str, float]] = {}
-        self._wakeup = Signal()
+
+    def reset(self) -> None:
+        """Give every holder a full time."""
+        self._ends.clear()
+        for variable in self._context.state.variables.below(""):
+            self._follow(variable.key, variable)
 
     def observe(self, changes: Changes) -> None:
         """Follow locks that were acquired and released."""
-        variables = self._context.state.variables
-        if changes.reset:
-            self._ends.clear()
-            for variable in variables.below(""):
-                self._follow(variable.key, variable)
-        for key in changes.variables:
-            self._follow(key, variables.get(*key))
+        for key in changes.keys_of("variables"):
+            self._follow(key, self._context.state.variables.get(*key))
 
     def _follow(self, key: Key, variable: SealedVariable | None) -> None:
         if variable is None or variable.lock is None:
@@ -51,7 +51,7 @@ class Locks:
     def _start(self, key: Key, lock: VariableLock) -> None:
         lasts_s = (2 * lock.ttl_ns + lock.lock_delay_ns) / NS_PER_S
         self._ends[key] = (lock.id, self._context.clock.mono_s() + lasts_s)
-        self._wakeup.notify()
+        self.wake()
 
     def renew(self, namespace: str, path: str, lock_id: str) -> None:
         """Count from now on. Raises: NotFound, Conflict."""
@@ -62,17 +62,13 @@ class Locks:
             raise Conflict(f"the variable {path!r} is locked by somebody else now")
         self._start(variable.key, variable.lock)
 
-    async def run(self) -> None:
-        """Release each lock at its end."""
-        while True:
-            seen = self._wakeup.value
-            now_s = self._context.clock.mono_s()
-            for key, (lock_id, end_s) in list(self._ends.items()):
-                if end_s <= now_s:
-                    await self._release(key, lock_id)
-            ends = [end_s for _, end_s in self._ends.values()]
-            wait_s = max(0.0, min(ends) - self._context.clock.mono_s()) if ends else None
-            await self._wakeup.wait_past(seen, wait_s)
+    async def reconcile(self) -> float | None:
+        """Release the locks that have expired."""
+        mono_s = self._context.clock.mono_s
+        for key, (lock_id, end_s) in list(self._ends.items()):
+            if end_s <= mono_s():
+                await self._release(key, lock_id)
+        return min((end_s - mono_s() for _, end_s in self._ends.values()), default=None)
 
     async def _release(self, key: Key, lock_id: str) -> None:
         namespace, path = key

@@ -12,13 +12,14 @@ from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation, AllocHealth, DesiredTransition
 from daemon.model.enums import ClientStatus, EvalStatus, NodeStatus
-from daemon.state.apply.draft import Draft
+from daemon.state.apply.draft import Draft, applies
 from daemon.state.commands import AllocClientUpdate, AllocTransition, ClientUpdate
 
 #: states in which a node's reports are dropped.
 AWAY = (NodeStatus.DOWN, NodeStatus.DISCONNECTED)
 
 
+@applies(AllocClientUpdate)
 def apply_client_update(draft: Draft, command: AllocClientUpdate) -> None:
     """Store a node's reports. Those about unknown or foreign allocations, or that go back, are dropped."""
     node = draft.tables.nodes.get(command.node_id)
@@ -68,6 +69,7 @@ def _cancel_wait(draft: Draft, back: Allocation) -> None:
     )
 
 
+@applies(AllocTransition)
 def apply_transition(draft: Draft, command: AllocTransition) -> None:
     """Store what is requested for allocations; the evaluations make the scheduler act on it."""
     for alloc_id, asked in command.transitions.items():

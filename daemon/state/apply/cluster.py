@@ -5,17 +5,19 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from daemon.model.errors import Conflict, InvalidInput
-from daemon.state.apply.draft import Draft
+from daemon.state.apply.draft import Draft, applies
 from daemon.state.commands.cluster import (
     AutopilotConfigSet,
     ClusterInit,
     FeatureLevelSet,
     MembersSet,
+    Noop,
     ServersForget,
     ServerUpsert,
 )
 
 
+@applies(ClusterInit)
 def apply_cluster_init(draft: Draft, command: ClusterInit) -> None:
     """Set the cluster's id, once; or a new one, when it continues without its lost servers."""
     known = draft.tables.cluster_id
@@ -26,7 +28,7 @@ def apply_cluster_init(draft: Draft, command: ClusterInit) -> None:
         return
     draft.set_cluster_id(command.cluster_id)
     for server in command.servers:
-        draft.put_server(server)
+        draft.upsert(draft.tables.servers, server)
     if command.replaces:
         draft.tables.restored_index = draft.index
         draft.is_reset = True
@@ -35,27 +37,32 @@ def apply_cluster_init(draft: Draft, command: ClusterInit) -> None:
         draft.set_feature_level(max(readable, draft.tables.feature_level))
 
 
+@applies(MembersSet)
 def apply_members(draft: Draft, command: MembersSet) -> None:
     """Store the new members of the consensus."""
     draft.set_members(command.members)
 
 
+@applies(ServerUpsert)
 def apply_server(draft: Draft, command: ServerUpsert) -> None:
     """Store the record that a server gave of itself."""
-    draft.put_server(command.server)
+    draft.upsert(draft.tables.servers, command.server)
 
 
+@applies(ServersForget)
 def apply_servers_forget(draft: Draft, command: ServersForget) -> None:
     """Remove servers that are gone."""
     for server_id in command.ids:
-        draft.remove_server(server_id)
+        draft.remove(draft.tables.servers, server_id)
 
 
+@applies(FeatureLevelSet)
 def apply_feature_level(draft: Draft, command: FeatureLevelSet) -> None:
     """Allow newer log entries from here on."""
     draft.set_feature_level(max(command.level, draft.tables.feature_level))
 
 
+@applies(AutopilotConfigSet)
 def apply_autopilot(draft: Draft, command: AutopilotConfigSet) -> None:
     """Replace the settings; with `check_index`, only if they have not changed since."""
     config, stored = command.config, draft.tables.autopilot
@@ -79,3 +86,8 @@ def apply_autopilot(draft: Draft, command: AutopilotConfigSet) -> None:
         draft.set_autopilot(
             replace(config, create_index=stored.create_index or draft.index, modify_index=draft.index)
         )
+
+
+@applies(Noop)
+def apply_noop(draft: Draft, command: Noop) -> None:
+    """Only the index changes."""

@@ -7,13 +7,14 @@ An id that no longer exists is not an error.
 from __future__ import annotations
 
 from daemon.model.enums import ClientStatus, JobStatus, NodeStatus
-from daemon.state.apply.draft import Draft
+from daemon.state.apply.draft import Draft, applies
 from daemon.state.apply.jobs import purge_job
 from daemon.state.commands import Collect
 
 _ON_NODE = (ClientStatus.RUNNING, ClientStatus.UNKNOWN)
 
 
+@applies(Collect)
 def apply_collect(draft: Draft, command: Collect) -> None:
     """Delete what is listed, if that is still allowed."""
     tables = draft.tables

@@ -17,7 +17,7 @@ from daemon.model.enums import DeploymentStatus
 from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound
 from daemon.model.evaluation import Evaluation
 from daemon.state.allocs.rollout_counts import restarted, stopped
-from daemon.state.apply.draft import Draft
+from daemon.state.apply.draft import Draft, applies
 from daemon.state.apply.jobs import add_version
 from daemon.state.apply.tags import set_stable
 from daemon.state.changes import DeploymentChanged
@@ -76,6 +76,7 @@ def change_deployment(draft: Draft, change: DeploymentChange) -> None:
     _set_status(draft, row, change.status, change.status_description)
 
 
+@applies(DeploymentStatusUpdate)
 def apply_status(draft: Draft, command: DeploymentStatusUpdate) -> None:
     """Change a deployment's status, and revert its job if requested."""
     change = command.change
@@ -89,6 +90,7 @@ def apply_status(draft: Draft, command: DeploymentStatusUpdate) -> None:
     _answer(draft, row, command.evaluation, reverted)
 
 
+@applies(DeploymentPromote)
 def apply_promote(draft: Draft, command: DeploymentPromote) -> None:
     """Promote groups, if enough of their canaries are healthy."""
     row = _open(draft, command.deployment_id)
@@ -123,6 +125,7 @@ def apply_promote(draft: Draft, command: DeploymentPromote) -> None:
     _answer(draft, row, command.evaluation, -1)
 
 
+@applies(DeploymentHealth)
 def apply_health(draft: Draft, command: DeploymentHealth) -> None:
     """Store health that a person has set; an unhealthy allocation ends the deployment."""
     row = _open(draft, command.deployment_id)

@@ -6,7 +6,8 @@ the end of the entry: job summaries, derived job statuses, and the removal of ve
 
 from __future__ import annotations
 
-from typing import TypeVar
+from collections.abc import Callable
+from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
@@ -21,7 +22,8 @@ from daemon.state.allocs.rows import without_states
 from daemon.state.allocs.summary import SummaryDelta
 from daemon.state.allocs.table import JobKey
 from daemon.state.apply.plain_draft import PlainDraft
-from daemon.state.changes import TABLES, Changes
+from daemon.state.changes import Changes
+from daemon.state.commands.base import Command
 from daemon.state.job_status import derived_status
 from daemon.state.job_versions import trimmed_versions
 from daemon.state.run_history import with_end
@@ -29,6 +31,7 @@ from daemon.state.tables import Tables
 
 K = TypeVar("K")
 V = TypeVar("V")
+C = TypeVar("C", bound=Command)
 
 
 class Draft(PlainDraft):
@@ -57,8 +60,8 @@ class Draft(PlainDraft):
         before = self.tables.nodes.get(node.id)
         _note(self._nodes, node.id, before, node)
         self.tables.put_node(node)
-        if before is not None and (services := self.tables.services.node_changed(before, node, self.index)):
-            self.changes.services |= services
+        if before is not None:
+            self.note(self.tables.services.rows, self.tables.services.node_changed(before, node, self.index))
 
     def remove_node(self, node: Node) -> None:
         """Remove a node."""
@@ -75,7 +78,9 @@ class Draft(PlainDraft):
         """Remove a job with its versions, sources and summary."""
         _note(self._jobs, job.key, job, None)
         self.tables.pop_job(job.key)
-        self.forget_job(job.key)
+        self.remove(self.tables.launches, job.key)
+        self.remove(self.tables.scaling, job.key)
+        self.remove(self.tables.claims, job.key)
         self.tables.old_versions.pop(job.key)
         self.tables.sources.pop(job.key)
         self._summary.forget(job.key)
@@ -222,15 +227,23 @@ class Draft(PlainDraft):
         for child in self._ended:
             row = with_end(tables, child, self.day_ns, self.index)
             if row is not None:
-                self.put_launches(row)
+                self.put(tables.launches, row)
         changes.nodes = tuple(self._nodes.values())
         changes.jobs = tuple(self._jobs.values())
         changes.evals = tuple(self._evals.values())
         changes.deployments = _real(self._deployments)
         changes.allocs = _real(self._allocs)
-        if summaries:
-            self.written.add("summaries")
-        changes.tables = written_tables(changes, self.written)
+        for topic, rows in (
+            ("summaries", summaries),
+            ("jobs", changes.jobs),
+            ("nodes", changes.nodes),
+            ("evals", changes.evals),
+            ("allocs", changes.allocs or changes.blocks),
+            ("deployments", changes.deployments),
+        ):
+            if rows:
+                self.written.add(topic)
+        changes.tables = tuple(sorted(self.written))
         tables.table_indexes.update(dict.fromkeys(changes.tables, self.index))
         return changes
 
@@ -266,25 +279,12 @@ class Draft(PlainDraft):
         self.touch((after.namespace, after.job_id))
 
 
-def written_tables(changes: Changes, others: set[str]) -> tuple[str, ...]:
-    """Names of the tables that an entry has changed, in the order of TABLES. `others`: what `changes` does not show."""
-    if changes.jobs:
-        others.add("jobs")
-    if changes.nodes:
-        others.add("nodes")
-    if changes.evals:
-        others.add("evals")
-    if changes.allocs or changes.blocks:
-        others.add("allocs")
-    if changes.deployments:
-        others.add("deployments")
-    if changes.keys:
-        others.add("keys")
-    if changes.services:
-        others.add("services")
-    if changes.variables:
-        others.add("variables")
-    return tuple(sorted(others, key=TABLES.index))
+APPLY: dict[type[Command], Callable[[Draft, Any], None]] = {}
+
+
+def applies(command: type[C]) -> Callable[[Callable[[Draft, C], None]], Callable[[Draft, C], None]]:
+    """Register a function as the rule that applies a command."""
+    return lambda rule: APPLY.setdefault(command, rule)
 
 
 def _real(notes: dict[K, tuple[V | None, V | None]]) -> tuple[tuple[V | None, V | None], ...]:

@@ -13,13 +13,14 @@ from msgspec.structs import replace
 from daemon.model.enums import Eligibility
 from daemon.model.errors import Conflict, NotFound
 from daemon.model.node import DrainMetadata, DrainStrategy, Node, NodeEvent
-from daemon.state.apply.draft import Draft
+from daemon.state.apply.draft import Draft, applies
 from daemon.state.apply.nodes import EVENTS_KEPT, store_node
 from daemon.state.commands import DrainsComplete, NodeDrain
 
 DRAINING, COMPLETE, CANCELED = "draining", "complete", "canceled"
 
 
+@applies(NodeDrain)
 def apply_node_drain(draft: Draft, command: NodeDrain) -> None:
     """Begin, change or end a drain as an operator asks."""
     stored = draft.tables.nodes.get(command.node_id)
@@ -44,6 +45,7 @@ def apply_node_drain(draft: Draft, command: NodeDrain) -> None:
         draft.put_eval(evaluation)
 
 
+@applies(DrainsComplete)
 def apply_drains_complete(draft: Draft, command: DrainsComplete) -> None:
     """End these drains, unless a node is in another drain by now. The nodes stay ineligible."""
     for node_id, started_at_ns in command.drains.items():

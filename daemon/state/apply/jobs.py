@@ -11,13 +11,14 @@ from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job, JobSource
 from daemon.state.allocs.table import JobKey
-from daemon.state.apply.draft import Draft
+from daemon.state.apply.draft import Draft, applies
 from daemon.state.apply.launches import plan_launches
 from daemon.state.changes import JobRegistered
 from daemon.state.commands import JobDeregister, JobRegister
 from daemon.state.job_versions import as_launched, same_spec
 
 
+@applies(JobRegister)
 def apply_register(draft: Draft, command: JobRegister) -> None:
     """Create a job or a new version; an equal spec makes none. The evaluation is stored in any case."""
     stored = draft.tables.jobs.get(command.job.key)
@@ -73,6 +74,7 @@ def _keep_source(draft: Draft, job: Job, source: JobSource) -> None:
     draft.tables.sources.put(job.key, {**sources, job.version: source})
 
 
+@applies(JobDeregister)
 def apply_deregister(draft: Draft, command: JobDeregister) -> None:
     """Stop a job, or purge it with all that belongs to it."""
     key = (command.namespace, command.job_id)

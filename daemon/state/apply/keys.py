@@ -9,10 +9,11 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from daemon.model.errors import Conflict, NotFound, PermissionDenied
-from daemon.state.apply.draft import Draft
+from daemon.state.apply.draft import Draft, applies
 from daemon.state.commands.keys import KeyEnrol, KeysRevoke
 
 
+@applies(KeyEnrol)
 def apply_enrol(draft: Draft, command: KeyEnrol) -> None:
     """Enrol a key. One that is already enrolled for the same role and node stays as it is."""
     key = command.key
@@ -38,6 +39,7 @@ def apply_enrol(draft: Draft, command: KeyEnrol) -> None:
     draft.put_key(replace(key, enrolled_at_ns=draft.time_ns, revoked_at_ns=0, create_index=draft.index))
 
 
+@applies(KeysRevoke)
 def apply_revoke(draft: Draft, command: KeysRevoke) -> None:
     """Revoke keys. Those that were revoked before stay as they are."""
     found = {key_id: draft.tables.keys.get(key_id) for key_id in command.ids}

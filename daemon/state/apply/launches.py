@@ -14,7 +14,7 @@ from daemon.model.errors import Conflict, InvalidInput, NotFound
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
 from daemon.model.launch import RUNS_KEPT, Launches, Run
-from daemon.state.apply.draft import Draft
+from daemon.state.apply.draft import Draft, applies
 from daemon.state.changes import Launched
 from daemon.state.commands import JobDispatch, PeriodicLaunch
 from daemon.state.commands.clock import CalendarStep
@@ -27,7 +27,10 @@ def plan_launches(draft: Draft, before: Job | None, job: Job, next_ns: int) -> N
     row = draft.tables.launches.get(job.key)
     resumed = before is None or before.stop
     if row is not None and not resumed and before is not None and before.periodic == job.periodic:
-        draft.put_launches(replace(row, next_ns=0 if job.stop else row.next_ns, modify_index=draft.index))
+        draft.put(
+            draft.tables.launches,
+            replace(row, next_ns=0 if job.stop else row.next_ns, modify_index=draft.index),
+        )
         return
     runs = row.runs if row is not None else ()
     planned = next_ns if job.periodic.enabled and not job.stop else 0
@@ -35,7 +38,8 @@ def plan_launches(draft: Draft, before: Job | None, job: Job, next_ns: int) -> N
     if planned and draft.tables.feature_level >= CalendarStep.since:
         # the job was planned by the leader's clock, which may be a little behind
         last_ns = min(last_ns, planned - 1)
-    draft.put_launches(
+    draft.put(
+        draft.tables.launches,
         Launches(
             namespace=job.namespace,
             job_id=job.id,
@@ -43,10 +47,11 @@ def plan_launches(draft: Draft, before: Job | None, job: Job, next_ns: int) -> N
             next_ns=planned,
             runs=runs,
             modify_index=draft.index,
-        )
+        ),
     )
 
 
+@applies(PeriodicLaunch)
 def apply_launch(draft: Draft, command: PeriodicLaunch) -> None:
     """Launch a periodic job once, or record that this launch is skipped."""
     key = (command.namespace, command.job_id)
@@ -83,18 +88,19 @@ def apply_launch(draft: Draft, command: PeriodicLaunch) -> None:
         reason=reason,
     )
     if child is None:
-        draft.put_launches(_with_run(row, run, draft.index))
+        draft.put(draft.tables.launches, _with_run(row, run, draft.index))
         draft.changes.result = Launched(skipped=reason)
         return
     existing = draft.tables.jobs.get(child.key)
     if existing is not None:
-        draft.put_launches(replace(row, modify_index=draft.index))
+        draft.put(draft.tables.launches, replace(row, modify_index=draft.index))
         draft.changes.result = Launched(job_id=existing.id, existing=True, create_index=existing.create_index)
         return
-    draft.put_launches(_with_run(row, run, draft.index))
+    draft.put(draft.tables.launches, _with_run(row, run, draft.index))
     _add_child(draft, child, command.evaluation)
 
 
+@applies(JobDispatch)
 def apply_dispatch(draft: Draft, command: JobDispatch) -> None:
     """Register a dispatched child, unless its idempotency token belongs to an existing one."""
     child = command.child
@@ -124,7 +130,7 @@ def apply_dispatch(draft: Draft, command: JobDispatch) -> None:
         return
     row = draft.tables.launches.get(key) or Launches(namespace=parent.namespace, job_id=parent.id)
     run = Run(job_id=child.id, launch_ns=draft.day_ns)
-    draft.put_launches(replace(_with_run(row, run, draft.index), last_ns=draft.day_ns))
+    draft.put(draft.tables.launches, replace(_with_run(row, run, draft.index), last_ns=draft.day_ns))
     _add_child(draft, child, command.evaluation)
 
 

@@ -13,19 +13,22 @@ from daemon.model.errors import Conflict, NotFound
 from daemon.model.node import Node, NodeEvent
 from daemon.model.node_class import computed_class
 from daemon.model.scopes import BUILT_IN_POOLS, NodePool
-from daemon.state.apply.draft import Draft
+from daemon.state.apply.draft import Draft, applies
 from daemon.state.commands import NodeEligibility, NodeRegister, NodeStatusUpdate
-from daemon.state.commands.release import NodesRelease
+from daemon.state.commands.nodes import NodesRelease
 
 EVENTS_KEPT = 10
 
 
+@applies(NodeRegister)
 def apply_node_register(draft: Draft, command: NodeRegister) -> None:
     """Create or refresh a node; its status (if known), eligibility and drain stay as they are stored."""
     stored = draft.tables.nodes.get(command.node.id)
     pool = command.node.node_pool
     if pool not in BUILT_IN_POOLS and draft.tables.node_pools.get(pool) is None:
-        draft.put_node_pool(NodePool(name=pool, create_index=draft.index, modify_index=draft.index))
+        draft.put(
+            draft.tables.node_pools, NodePool(name=pool, create_index=draft.index, modify_index=draft.index)
+        )
     # a node cannot change what the servers decide about it.
     node = replace(
         command.node,
@@ -70,6 +73,7 @@ def apply_node_register(draft: Draft, command: NodeRegister) -> None:
         draft.put_eval(evaluation)
 
 
+@applies(NodeStatusUpdate)
 def apply_node_status(draft: Draft, command: NodeStatusUpdate) -> None:
     """Change the status of nodes; unknown ones are dropped."""
     for node_id in command.node_ids:
@@ -95,6 +99,7 @@ def apply_node_status(draft: Draft, command: NodeStatusUpdate) -> None:
         draft.put_eval(evaluation)
 
 
+@applies(NodesRelease)
 def apply_nodes_release(draft: Draft, command: NodesRelease) -> None:
     """Replace the work of lost nodes from now on. A node that is back keeps its work."""
     for node_id in command.node_ids:
@@ -114,6 +119,7 @@ def apply_nodes_release(draft: Draft, command: NodesRelease) -> None:
         draft.put_eval(evaluation)
 
 
+@applies(NodeEligibility)
 def apply_node_eligibility(draft: Draft, command: NodeEligibility) -> None:
     """Allow or forbid new work; a draining node cannot be made eligible."""
     stored = draft.tables.nodes.get(command.node_id)

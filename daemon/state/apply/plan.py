@@ -21,7 +21,7 @@ from daemon.state.allocs.block_columns import column_faults, has_repeats, node_r
 from daemon.state.allocs.node_codes import GONE
 from daemon.state.apply.allocs import AWAY
 from daemon.state.apply.deployments import begin_deployment, change_deployment
-from daemon.state.apply.draft import Draft
+from daemon.state.apply.draft import Draft, applies
 from daemon.state.apply.volumes import claim_volumes, refused
 from daemon.state.changes import PlanApplied, PlansApplied
 from daemon.state.commands import PlanApply, PlansApply
@@ -57,11 +57,13 @@ class _Pass:
         return bool(raw) and any(_holds(block, raw) for block in self.blocks)
 
 
+@applies(PlanApply)
 def apply_plan(draft: Draft, command: PlanApply) -> None:
     """Store the parts of a plan that are still valid."""
     draft.changes.result = _fault(command) or _store(draft, command)
 
 
+@applies(PlansApply)
 def apply_plans(draft: Draft, command: PlansApply) -> None:
     """Store the parts of each plan that are still valid; nothing at all if one plan is malformed."""
     fault = next(filter(None, map(_fault, command.plans)), None)

@@ -10,11 +10,12 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from daemon.model.node import Node, NodeEvent, NodeQuarantine
-from daemon.state.apply.draft import Draft
+from daemon.state.apply.draft import Draft, applies
 from daemon.state.apply.nodes import EVENTS_KEPT, store_node
 from daemon.state.commands import NodesQuarantine
 
 
+@applies(NodesQuarantine)
 def apply_quarantine(draft: Draft, command: NodesQuarantine) -> None:
     """Set and remove marks. A node that was removed or pardoned in the meantime is skipped."""
     for node_id, mark in command.marks.items():

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from daemon.model.errors import Conflict, InvalidInput
-from daemon.state.apply.draft import Draft
+from daemon.state.apply.draft import Draft, applies
 from daemon.state.commands.cluster import RestoreEnd, RestorePart
 from daemon.state.snapshots.incoming import Incoming
 
 
+@applies(RestorePart)
 def apply_restore_part(draft: Draft, command: RestorePart) -> None:
     """Keep the next part. The first part starts a new restore, whatever was there; a bad part ends it."""
     tables = draft.tables
@@ -30,6 +31,7 @@ def apply_restore_part(draft: Draft, command: RestorePart) -> None:
         draft.changes.result = error
 
 
+@applies(RestoreEnd)
 def apply_restore_end(draft: Draft, command: RestoreEnd) -> None:
     """Replace the state, or cancel the restore."""
     tables = draft.tables

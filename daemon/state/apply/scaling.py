@@ -13,12 +13,13 @@ from daemon.model.enums import JobType
 from daemon.model.errors import EncampError, InvalidInput, NotFound
 from daemon.model.job import Job, TaskGroup
 from daemon.model.scaling import EVENTS_KEPT, JobScaling, ScalingEvent
-from daemon.state.apply.draft import Draft
+from daemon.state.apply.draft import Draft, applies
 from daemon.state.apply.jobs import add_version, carry_source
 from daemon.state.changes import JobRegistered
 from daemon.state.commands import JobScale
 
 
+@applies(JobScale)
 def apply_scale(draft: Draft, command: JobScale) -> None:
     """Change the count of a group, and store an event about it."""
     job = draft.tables.jobs.get((command.namespace, command.job_id))
@@ -88,4 +89,7 @@ def _note(draft: Draft, job: Job, group: TaskGroup, command: JobScale, eval_id: 
     )
     row = draft.tables.scaling.get(job.key) or JobScaling(namespace=job.namespace, job_id=job.id)
     events = (event, *row.groups.get(group.name, ()))[:EVENTS_KEPT]
-    draft.put_scaling(replace(row, groups={**row.groups, group.name: events}, modify_index=draft.index))
+    draft.put(
+        draft.tables.scaling,
+        replace(row, groups={**row.groups, group.name: events}, modify_index=draft.index),
+    )

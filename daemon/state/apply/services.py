@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from daemon.model.errors import NotFound
-from daemon.state.apply.draft import Draft
+from daemon.state.apply.draft import Draft, applies
 from daemon.state.commands.services import ServiceDelete
 
 
+@applies(ServiceDelete)
 def apply_service_delete(draft: Draft, command: ServiceDelete) -> None:
     """Remove one instance."""
     services = draft.tables.services

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from daemon.model.errors import Conflict, EncampError, InvalidInput
 from daemon.model.scheduler_config import ALGORITHMS, QUARANTINE_MODES, QuarantineConfig
 from daemon.model.scopes import BUILT_IN_POOLS, DEFAULT
-from daemon.state.apply.draft import Draft
+from daemon.state.apply.draft import Draft, applies
 from daemon.state.commands import (
     NamespaceDelete,
     NamespaceUpsert,
@@ -17,6 +17,7 @@ from daemon.state.commands import (
 )
 
 
+@applies(SchedulerConfigSet)
 def apply_scheduler_config(draft: Draft, command: SchedulerConfigSet) -> None:
     """Replace the settings; with `check_index`, only if they have not changed since."""
     stored = draft.tables.scheduler_config
@@ -40,18 +41,13 @@ def apply_scheduler_config(draft: Draft, command: SchedulerConfigSet) -> None:
     draft.set_scheduler_config(config)
 
 
+@applies(NamespaceUpsert)
 def apply_namespace(draft: Draft, command: NamespaceUpsert) -> None:
     """Create or change a namespace."""
-    stored = draft.tables.namespaces.get(command.namespace.name)
-    draft.put_namespace(
-        replace(
-            command.namespace,
-            create_index=stored.create_index if stored else draft.index,
-            modify_index=draft.index,
-        )
-    )
+    draft.upsert(draft.tables.namespaces, command.namespace)
 
 
+@applies(NamespaceDelete)
 def apply_namespace_delete(draft: Draft, command: NamespaceDelete) -> None:
     """Remove a namespace that has no jobs."""
     name = command.name
@@ -63,10 +59,11 @@ def apply_namespace_delete(draft: Draft, command: NamespaceDelete) -> None:
         draft.changes.result = Conflict(
             f"namespace {name!r} still holds jobs, as {holds!r}; purge them first", namespace=name
         )
-    elif not draft.remove_namespace(name):
+    elif not draft.remove(draft.tables.namespaces, name):
         draft.drop(name, "there is no such namespace")
 
 
+@applies(NodePoolUpsert)
 def apply_node_pool(draft: Draft, command: NodePoolUpsert) -> None:
     """Create or change a pool."""
     pool = command.pool
@@ -75,12 +72,10 @@ def apply_node_pool(draft: Draft, command: NodePoolUpsert) -> None:
     if refused is not None:
         draft.changes.result = refused
         return
-    stored = draft.tables.node_pools.get(pool.name)
-    draft.put_node_pool(
-        replace(pool, create_index=stored.create_index if stored else draft.index, modify_index=draft.index)
-    )
+    draft.upsert(draft.tables.node_pools, pool)
 
 
+@applies(NodePoolDelete)
 def apply_node_pool_delete(draft: Draft, command: NodePoolDelete) -> None:
     """Remove a pool that no node is in and no live job asks for."""
     name = command.name
@@ -92,7 +87,7 @@ def apply_node_pool_delete(draft: Draft, command: NodePoolDelete) -> None:
     if node is not None or job is not None:
         what = f"node {node} is in it" if node is not None else f"job {job!r} asks for it"
         draft.changes.result = Conflict(f"node pool {name!r} is in use: {what}", node_pool=name)
-    elif not draft.remove_node_pool(name):
+    elif not draft.remove(draft.tables.node_pools, name):
         draft.drop(name, "there is no such node pool")
 
 

@@ -9,11 +9,12 @@ from msgspec.structs import replace
 from daemon.model.errors import Conflict, NotFound
 from daemon.model.job import Job, VersionTag
 from daemon.state.allocs.table import JobKey
-from daemon.state.apply.draft import Draft
+from daemon.state.apply.draft import Draft, applies
 from daemon.state.changes import JobRegistered
 from daemon.state.commands import JobStable, JobTag
 
 
+@applies(JobStable)
 def apply_stable(draft: Draft, command: JobStable) -> None:
     """Store whether a version is known to be good."""
     key = (command.namespace, command.job_id)
@@ -24,6 +25,7 @@ def apply_stable(draft: Draft, command: JobStable) -> None:
     _answer(draft, key, command.version)
 
 
+@applies(JobTag)
 def apply_tag(draft: Draft, command: JobTag) -> None:
     """Set or remove the tag of a version. A tag belongs to one version of a job."""
     key = (command.namespace, command.job_id)

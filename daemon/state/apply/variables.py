@@ -7,10 +7,11 @@ from msgspec.structs import replace
 from daemon.model.errors import Conflict, EncampError, NotFound, Unavailable
 from daemon.model.scopes import DEFAULT
 from daemon.model.variable import SealedVariable, index_of
-from daemon.state.apply.draft import Draft
+from daemon.state.apply.draft import Draft, applies
 from daemon.state.commands import variables as vc
 
 
+@applies(vc.VariablePut)
 def apply_put(draft: Draft, command: vc.VariablePut) -> None:
     """Write a variable, if nobody else has changed or locked it."""
     variable = command.variable
@@ -26,14 +27,16 @@ def apply_put(draft: Draft, command: vc.VariablePut) -> None:
     draft.put_variable(replace(variable, lock=before.lock if before is not None else None))
 
 
+@applies(vc.VariableDelete)
 def apply_delete(draft: Draft, command: vc.VariableDelete) -> None:
     """Remove a variable, if nobody else has changed or locked it."""
     before = draft.tables.variables.get((command.namespace, command.path))
     draft.changes.result = _fault(before, command.path, command.check_index, command.lock_id)
     if draft.changes.result is None and before is not None:
-        draft.remove_variable(before)
+        draft.remove(draft.tables.variables, before.key)
 
 
+@applies(vc.VariableAcquire)
 def apply_acquire(draft: Draft, command: vc.VariableAcquire) -> None:
     """Lock a variable; its items stay."""
     key = (command.namespace, command.path)
@@ -46,6 +49,7 @@ def apply_acquire(draft: Draft, command: vc.VariableAcquire) -> None:
     draft.put_variable(replace(variable, lock=command.lock))
 
 
+@applies(vc.VariableRelease)
 def apply_release(draft: Draft, command: vc.VariableRelease) -> None:
     """Unlock a variable."""
     before = draft.tables.variables.get((command.namespace, command.path))
@@ -55,6 +59,7 @@ def apply_release(draft: Draft, command: vc.VariableRelease) -> None:
     draft.put_variable(replace(before, lock=None))
 
 
+@applies(vc.RootKeysPut)
 def apply_root_keys(draft: Draft, command: vc.RootKeysPut) -> None:
     """Replace the root keys, unless somebody else did so first, or a variable still needs one of them."""
     kept = {key.id for key in command.keys}
@@ -67,6 +72,7 @@ def apply_root_keys(draft: Draft, command: vc.RootKeysPut) -> None:
     draft.set_root_keys(command.keys)
 
 
+@applies(vc.VariablesReseal)
 def apply_reseal(draft: Draft, command: vc.VariablesReseal) -> None:
     """Replace ciphertext. The content is the same, so the variables keep their indexes."""
     for variable in command.variables:

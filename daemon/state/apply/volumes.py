@@ -21,11 +21,12 @@ from daemon.model.volume import (
     VolumeClaim,
     shut_out,
 )
-from daemon.state.apply.draft import Draft
+from daemon.state.apply.draft import Draft, applies
 from daemon.state.commands import VolumesForget, VolumesPut
 from daemon.state.volumes import Volumes
 
 
+@applies(VolumesPut)
 def apply_volumes_put(draft: Draft, command: VolumesPut) -> None:
     """Insert or change volumes: all of them, or none."""
     known = {row.id: (row.namespace, row.name, row.node_id) for row in draft.tables.volumes.values()}
@@ -46,7 +47,7 @@ def apply_volumes_put(draft: Draft, command: VolumesPut) -> None:
             draft.changes.result = Conflict(f'volume "{volume.name}" {obstacle}', volume_id=volume.id)
             return
     for volume in command.volumes:
-        draft.put_volume(volume)
+        draft.upsert(draft.tables.volumes, volume)
     for evaluation in command.evaluations:
         draft.put_eval(evaluation)
 
@@ -62,18 +63,21 @@ def _obstacle(draft: Draft, volume: DynamicVolume) -> str:
     )
 
 
+@applies(VolumesForget)
 def apply_volumes_forget(draft: Draft, command: VolumesForget) -> None:
     """Remove volumes, and the claims on them. The allocations that use them continue."""
     gone = set(command.volume_ids)
     rows = [row for row in draft.tables.volumes.values() if row.id in gone]
     for row in rows:
-        draft.remove_volume(row)
+        draft.remove(draft.tables.volumes, draft.tables.volumes.key_of(row))
     for volume_id in sorted(gone - {row.id for row in rows}):
         draft.drop(volume_id, "there is no such volume")
     for claims in list(draft.tables.claims.values()):
         kept = tuple(claim for claim in claims if claim.volume_id not in gone)
-        if len(kept) != len(claims):
-            draft.put_claims((claims[0].namespace, claims[0].job_id), kept)
+        if not kept:
+            draft.remove(draft.tables.claims, draft.tables.claims.key_of(claims))
+        elif len(kept) != len(claims):
+            draft.put(draft.tables.claims, kept)
     for evaluation in command.evaluations:
         draft.put_eval(evaluation)
 
@@ -121,7 +125,7 @@ def _claim(draft: Draft, job: Job, group: TaskGroup, volume: DynamicVolume, allo
         claims[over[0]] = made
     else:
         claims.append(made)
-    draft.put_claims(job.key, tuple(claims))
+    draft.put(draft.tables.claims, tuple(claims))
 
 
 def _unmet(draft: Draft, claim: VolumeClaim) -> bool:

@@ -71,3 +71,13 @@ class RestoreEnd(Command, frozen=True, kw_only=True):
 
     restore_id: str
     is_complete: bool
+
+
+class Collect(Command, frozen=True, kw_only=True):
+    """Garbage collection: delete what is listed. An id that no longer exists is not an error."""
+
+    evals: tuple[str, ...] = ()
+    allocs: tuple[str, ...] = ()
+    jobs: tuple[tuple[str, str], ...] = ()
+    nodes: tuple[str, ...] = ()
+    deployments: tuple[str, ...] = ()

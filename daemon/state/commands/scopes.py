@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from daemon.model.scheduler_config import SchedulerConfig
 from daemon.model.scopes import Namespace, NodePool
 from daemon.state.commands.base import Command
 
@@ -28,3 +29,10 @@ class NodePoolDelete(Command, frozen=True, kw_only=True):
     """Remove a node pool that nothing uses."""
 
     name: str
+
+
+class SchedulerConfigSet(Command, frozen=True, kw_only=True):
+    """Replace the scheduler's settings. `check_index`: the modify index that must be current (0: never set)."""
+
+    config: SchedulerConfig
+    check_index: int | None = None

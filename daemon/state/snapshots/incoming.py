@@ -12,12 +12,11 @@ from collections.abc import Iterable
 
 from daemon.model.errors import EncampError, InvalidInput
 from daemon.model.variable import RootKey
-from daemon.state.changes import TABLES
 from daemon.state.commands.base import LEAP
 from daemon.state.key_table import KeyTable
 from daemon.state.snapshots.reader import SnapshotReader
 from daemon.state.snapshots.snapshot import FRAME
-from daemon.state.tables import Tables
+from daemon.state.tables import TOPICS, Tables
 
 
 class Incoming:
@@ -74,14 +73,13 @@ class Incoming:
         new.restored_index = new.index
         new.time_ns = max(new.time_ns, time_ns)
         new.calendar = new.calendar.since(time_ns, old.calendar.ahead_ns(time_ns))
-        new.table_indexes = dict.fromkeys(TABLES, new.index)
+        new.table_indexes = dict.fromkeys(TOPICS, new.index)
         new.cluster_id = old.cluster_id
         new.membership = old.membership
         new.feature_level = old.feature_level
-        new.servers = old.servers
-        new.writes = old.writes
         new.incoming = None
-        new.keys = _merged(old.keys, new.keys)
+        _add_unknown(old.keys, new.keys)
+        new.carry_over(old, "servers", "writes", "keys")
         return new
 
 
@@ -113,9 +111,8 @@ class _Reading:
             raise InvalidInput(f"the snapshot cannot be read: {type(error).__name__}: {error}") from error
 
 
-def _merged(ours: KeyTable, theirs: KeyTable) -> KeyTable:
-    """Our keys, and those of the backup that are unknown here."""
+def _add_unknown(ours: KeyTable, theirs: KeyTable) -> None:
+    """Add the keys of the backup that are unknown here to ours."""
     for key in theirs.all():
         if ours.get(key.id) is None and not (key.node_id and ours.of_node(key.node_id)):
             ours.put(key)
-    return ours

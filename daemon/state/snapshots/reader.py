@@ -6,35 +6,20 @@ the indexes of allocations wait for the end. The tables are not used before `fin
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import Any, NamedTuple, TypeVar
+from collections import defaultdict
+from types import GenericAlias
+from typing import Any
 from zlib import crc32
 
 from daemon.model.base import decode
-from daemon.model.deployment import Deployment
 from daemon.model.errors import InvalidInput
-from daemon.model.evaluation import Evaluation
-from daemon.model.job import Job, JobSource
-from daemon.model.key import EnrolledKey
-from daemon.model.launch import Launches
-from daemon.model.node import Node
-from daemon.model.scaling import JobScaling
-from daemon.model.scopes import Namespace, NodePool
-from daemon.model.server import ServerRecord
-from daemon.model.service import ServiceInstance
-from daemon.model.summary import JobSummary
-from daemon.model.variable import RootKey, SealedVariable
-from daemon.model.volume import DynamicVolume, VolumeClaim
-from daemon.model.write import Written
-from daemon.state.allocs.rows import Row, StoredBlock
+from daemon.model.variable import RootKey
 from daemon.state.allocs.task_packing import unpack_states
 from daemon.state.calendar import read_calendar
 from daemon.state.commands.base import SCHEMA
 from daemon.state.snapshots.snapshot import FRAME, Header, Piece
 from daemon.state.snapshots.strict import decode_strict
 from daemon.state.tables import Membership, Tables
-
-T = TypeVar("T")
 
 
 class Pieces:
@@ -79,9 +64,8 @@ class SnapshotReader:
         self.incoming: list[tuple[str, bytes]] = []
         self._is_ours = is_ours
         self._tables = Tables()
-        self._blocks: list[StoredBlock] = []
-        self._rows: list[Row] = []
-        self._writes: list[Written] = []
+        #: rows of the tables that are loaded at the end.
+        self._pending: dict[str, list[Any]] = defaultdict(list)
 
     def feed(self, data: bytes) -> None:
         """Read the next piece. Raises: InvalidInput, saying which piece is wrong."""
@@ -89,23 +73,20 @@ class SnapshotReader:
         if piece is None:
             if self.pieces.count == 1 and self.pieces.header is not None:
                 _fill(self._tables, self.pieces.header)
-        elif piece.kind == "blocks":
-            self._blocks.extend(_read(piece, list[StoredBlock]))
-        elif piece.kind == "rows":
-            rows = _read(piece, list[Row])
-            for row in () if self._is_ours else rows:
-                unpack_states(row.task_states)
-            self._rows.extend(rows)
-        elif piece.kind == "writes":
-            self._writes.extend(_read(piece, list[Written]))
         elif piece.kind == "codes":
             _put_codes(self._tables, _read(piece, list[tuple[str, str]]))
         elif piece.kind == "incoming":
             self.incoming.append(_read(piece, tuple[str, bytes]))
-        elif piece.kind in _KINDS:
-            kind = _KINDS[piece.kind]
-            for each in _read(piece, kind.rows):
-                kind.put(self._tables, each)
+        elif piece.kind in self._tables.stored:
+            stored = self._tables.stored[piece.kind]
+            rows = _read(piece, GenericAlias(list, stored.row_type))
+            for row in rows if piece.kind == "rows" and not self._is_ours else ():
+                unpack_states(row.task_states)
+            if stored.load is None:
+                self._pending[piece.kind].extend(rows)
+            else:
+                for row in rows:
+                    stored.load(self._tables, row)
         else:
             raise InvalidInput(f"the snapshot's piece {piece.number} is of an unknown kind: {piece.kind}")
 
@@ -117,8 +98,8 @@ class SnapshotReader:
     def finish(self) -> Tables:
         """The complete tables. Raises: InvalidInput, when pieces are missing."""
         self.pieces.finish()
-        self._tables.load_allocs(self._blocks, self._rows)
-        self._tables.writes.load(self._writes)
+        self._tables.allocs.load(self._pending.pop("blocks", []), self._pending.pop("rows", []))
+        self._tables.writes.load(self._pending.pop("writes", []))
         return self._tables
 
 
@@ -161,7 +142,7 @@ def _fill(tables: Tables, header: Header) -> None:
     tables.writes.forgotten = header.writes_forgotten
 
 
-def _read(piece: Piece, type_: type[T]) -> T:
+def _read(piece: Piece, type_: Any) -> Any:
     try:
         return decode_strict(bytes(piece.rows), type_)
     except InvalidInput as error:
@@ -170,51 +151,3 @@ def _read(piece: Piece, type_: type[T]) -> T:
 
 def _put_codes(tables: Tables, pairs: list[tuple[str, str]]) -> None:
     tables.codes.load([node_id for node_id, _ in pairs], [name for _, name in pairs])
-
-
-class _Kind(NamedTuple):
-    """The type of the rows in one kind of piece, and how one of them is stored."""
-
-    rows: Any
-    put: Callable[[Tables, Any], object]
-
-
-_KINDS = {
-    "servers": _Kind(list[ServerRecord], lambda tables, row: tables.servers.put(row.id, row)),
-    "keys": _Kind(list[EnrolledKey], lambda tables, row: tables.keys.put(row)),
-    "services": _Kind(
-        list[tuple[ServiceInstance, ...]], lambda tables, row: tables.services.load(row, tables.index)
-    ),
-    "root_keys": _Kind(list[RootKey], lambda tables, row: tables.root_keys.put(row.id, row)),
-    "variables": _Kind(list[SealedVariable], lambda tables, row: tables.variables.put(row.key, row)),
-    "jobs": _Kind(list[Job], lambda tables, row: tables.put_job(row)),
-    "old_versions": _Kind(
-        list[tuple[Job, ...]], lambda tables, row: tables.old_versions.put(row[0].key, row)
-    ),
-    "sources": _Kind(
-        list[tuple[tuple[str, str], list[tuple[int, JobSource]]]],
-        lambda tables, row: tables.sources.put(row[0], dict(row[1])),
-    ),
-    "summaries": _Kind(
-        list[JobSummary], lambda tables, row: tables.summaries.put((row.namespace, row.job_id), row)
-    ),
-    "launches": _Kind(
-        list[Launches], lambda tables, row: tables.launches.put((row.namespace, row.job_id), row)
-    ),
-    "scaling": _Kind(
-        list[JobScaling], lambda tables, row: tables.scaling.put((row.namespace, row.job_id), row)
-    ),
-    "namespaces": _Kind(list[Namespace], lambda tables, row: tables.namespaces.put(row.name, row)),
-    "node_pools": _Kind(list[NodePool], lambda tables, row: tables.node_pools.put(row.name, row)),
-    "volumes": _Kind(
-        list[DynamicVolume],
-        lambda tables, row: tables.volumes.put((row.namespace, row.name, row.node_id), row),
-    ),
-    "claims": _Kind(
-        list[tuple[VolumeClaim, ...]],
-        lambda tables, row: tables.claims.put((row[0].namespace, row[0].job_id), row),
-    ),
-    "nodes": _Kind(list[Node], lambda tables, row: tables.put_node(row)),
-    "evals": _Kind(list[Evaluation], lambda tables, row: tables.put_eval(None, row)),
-    "deployments": _Kind(list[Deployment], lambda tables, row: tables.deployments.put(row)),
-}

@@ -118,21 +118,14 @@ class StateSnapshot:
             restore_id, parts = frozen.incoming
             for part in parts:
                 yield "incoming", (restore_id, part)
-        for kind, shards in frozen.shards.items():
+        for kind, (dump, shards) in frozen.shards.items():
             size = _ROWS.get(kind, _ROWS_DEFAULT)
             for shard in shards:
                 keys = sorted(shard)
                 for start in range(0, len(keys), size):
-                    yield kind, [_row(kind, key, shard[key]) for key in keys[start : start + size]]
+                    yield kind, [dump(key, shard[key]) for key in keys[start : start + size]]
 
 
 def _framed(number: int, kind: str, rows: Any) -> bytes:
     body = encode(Piece(number=number, kind=kind, rows=msgspec.Raw(encode(rows))))
     return FRAME.pack(crc32(body), len(body)) + body
-
-
-def _row(kind: str, key: Any, value: Any) -> Any:
-    """The row as it is written. Sources do not contain their key, so it is added."""
-    if kind == "old_versions":
-        return value
-    return (key, sorted(value.items())) if kind == "sources" else value

@@ -19,7 +19,7 @@ _TEXTS: list[tuple[tuple[str, tuple[str, ...]], str, str]] = [
     (_CALENDAR, "if step.from_ns < from_ns", "if True"),
     (_KEEPER, "elif now - state.time_ns >= TICK_S * NS_PER_S:", "elif False:"),
     (_KEEPER, "if is_apart and is_due", "if False"),
-    (_LAUNCHER, "if now < self._looked_ns:", "if False:"),
+    (_LAUNCHER, "if now < self._last_wall_ns:", "if False:"),
     (_LAUNCHER, "return is_planned_only or row", "return row"),
     (_TIMES, "return update if abs(ahead_ns) <= SLACK_NS else", "return update if True else"),
     (_TIMES, "if not sent_at_ns and health is not None:", "if False:"),

@@ -23,7 +23,7 @@ _TEXTS: list[tuple[tuple[str, tuple[str, ...]], str, str]] = [
     (_INCOMING, "if ours.get(key.id) is None and not", "if not"),
     (_INCOMING, "        new.cluster_id = old.cluster_id\n", ""),
     (_INCOMING, "        new.membership = old.membership\n", ""),
-    (_INCOMING, "dict.fromkeys(TABLES, new.index)", "new.table_indexes"),
+    (_INCOMING, "dict.fromkeys(TOPICS, new.index)", "new.table_indexes"),
     (_INCOMING, "0 if new.cluster_id == old.cluster_id else LEAP", "0"),
     (_LEVELS, "if needed.level <= state.feature_level:", "if True:"),
 ]  # fmt: skip

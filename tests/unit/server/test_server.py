@@ -75,7 +75,7 @@ async def test_a_silent_node_goes_down_and_its_work_moves(kit: Kit) -> None:
     await kit.run_and_settle(make_job(count=1))
     [alloc] = kit.live("web")
     dead, alive = (one, two) if alloc.node_id == one.id else (two, one)
-    heartbeats = kit.server.leader.heartbeats
+    heartbeats = kit.server.leader.nodes.heartbeats
     # as if all had beaten long ago, and all but this one again since
     others = [id_ for id_ in heartbeats._seen if id_ != dead.id]
     heartbeats.beat(dead.id, monotonic() - heartbeats.expiry_s - 1)
@@ -99,8 +99,8 @@ async def test_a_silent_node_costs_no_walk_over_all_jobs(kit: Kit, monkeypatch: 
     walks: list[str] = []
     for name in ("jobs", "jobs_from"):
         monkeypatch.setattr(State, name, lambda *args, name=name, **kwargs: walks.append(name) or iter(()))
-    kit.server.leader.heartbeats.forget(dead.id)
-    await kit.server.leader._mark_silent([dead.id], "silent")
+    kit.server.leader.nodes.heartbeats.forget(dead.id)
+    await kit.server.leader.nodes._mark_silent([dead.id], "silent")
     await kit.until("a replacement", lambda: [a for a in kit.live("web") if a.node_id == alive.id])
     assert walks == []
 
@@ -109,8 +109,8 @@ async def test_a_node_that_is_heard_of_while_others_are_marked_stays_up(kit: Kit
     """When thousands fall silent, marking them takes time, in which some are back."""
     gone, back = await kit.node("n1"), await kit.node("n2")
     leader = kit.server.leader
-    leader.heartbeats.forget(gone.id)
-    await leader._mark_silent([gone.id, back.id], "silent")
+    leader.nodes.heartbeats.forget(gone.id)
+    await leader.nodes._mark_silent([gone.id, back.id], "silent")
     found = [kit.server.context.state.node(node.id) for node in (gone, back)]
     assert [node.status for node in found if node is not None] == [NodeStatus.DOWN, NodeStatus.READY]
 
@@ -369,7 +369,7 @@ async def test_the_state_is_there_after_a_restart(tmp_path: Path) -> None:
     try:
         assert {alloc.id for alloc in again.live("web")} == ids
         assert again.server.context.state.cluster_id == cluster
-        assert again.server.leader.heartbeats.expired(monotonic()) == []
+        assert again.server.leader.nodes.heartbeats.expired(monotonic()) == []
         await again.beat(node)
         await again.run_and_settle(make_job("more", count=2))
         assert len(again.live("more")) == 2

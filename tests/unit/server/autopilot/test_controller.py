@@ -56,11 +56,13 @@ async def test_a_cluster_grows_and_replaces_a_dead_server(network: Network) -> N
 async def test_health_says_which_server_is_not_well(network: Network) -> None:
     hosts = await network.three()
     leader = await network.leader()
-    await until("all healthy", lambda: all(server.healthy for server in leader.server.leader.pilot.health()))
+    await until(
+        "all healthy", lambda: all(server.healthy for server in leader.server.leader.autopilot.health())
+    )
     lost = next(host for host in hosts if host is not leader)
     await until("it to know itself", lambda: lost.server.context.state.server(lost.id))
     lost.is_cut = True
-    await until("it to be missed", lambda: leader.server.leader.pilot.failure_tolerance == 0)
+    await until("it to be missed", lambda: leader.server.leader.autopilot.failure_tolerance == 0)
     health = await leader.call(api.SERVER_HEALTH, api.Query())
     assert not health.healthy
     assert [server.name for server in health.servers if not server.healthy] == [lost.name]
@@ -71,7 +73,9 @@ async def test_health_says_which_server_is_not_well(network: Network) -> None:
 async def test_the_members_are_as_healthy_as_the_autopilot_finds_them(network: Network) -> None:
     hosts = await network.three()
     leader = await network.leader()
-    await until("all healthy", lambda: all(server.healthy for server in leader.server.leader.pilot.health()))
+    await until(
+        "all healthy", lambda: all(server.healthy for server in leader.server.leader.autopilot.health())
+    )
     follower = next(host for host in hosts if host is not leader)
     for host, is_stale in ((leader, False), (follower, False), (follower, True)):
         members = await host.call(api.SERVER_MEMBERS, api.MembersRequest(allow_stale=is_stale))

@@ -15,7 +15,7 @@ from daemon.model.errors import Conflict, InvalidInput, NotFound, Unavailable
 from daemon.model.job import Job
 from daemon.model.policies import ReschedulePolicy, UpdateStrategy
 from daemon.model.resources import Resources
-from daemon.server.deployments.controller import ROUND_S
+from daemon.server.deployments.controller import RESYNC_S
 from daemon.state.commands import DeploymentStatusUpdate
 from tests.support.serverkit import Kit, make_job
 
@@ -148,7 +148,7 @@ async def test_what_the_log_did_not_take_is_judged_again_with_the_next_tick(kit,
     await kit.run_and_settle(web(progress_deadline_ns=NS_PER_S, min_healthy_time_ns=0, healthy_deadline_ns=1))
     began = context.clock.mono_s()
     await reached(kit, DeploymentStatus.FAILED, 0)
-    assert refused and context.clock.mono_s() - began < ROUND_S / 2
+    assert refused and context.clock.mono_s() - began < RESYNC_S / 2
 
 
 async def test_a_failed_allocation_of_a_rollout_is_replaced(kit):

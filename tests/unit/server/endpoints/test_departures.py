@@ -47,7 +47,7 @@ async def test_a_node_that_leaves_is_down_after_the_expiry_of_a_small_cluster(ne
     numbers = count(1)
     for host in (follower, leader):
         await host.call(api.NODE_REGISTER, api.NodeRegisterRequest(node=NODE))
-        beats = leader.server.leader.heartbeats
+        beats = leader.server.leader.nodes.heartbeats
         beats.expiry_s = 0.5
         answer = await beat(host, next(numbers), connection=7)
         assert answer.heartbeat_ttl_ns == 3e9, "an agent without a level expects the first interval"
@@ -70,14 +70,14 @@ async def test_a_node_that_has_moved_to_another_server_has_not_left(network: Net
     await beat(former, 1, connection=7)
     await beat(present, 2, connection=3)
     told: list[str] = []
-    real = leader.server.leader.expect_back
-    leader.server.leader.expect_back = lambda left: (  # type: ignore[method-assign]
+    real = leader.server.leader.nodes.expect_back
+    leader.server.leader.nodes.expect_back = lambda left: (  # type: ignore[method-assign]
         real(left),
         told.extend(each.node_id for each in left),
     )
     former.server.departures.note(caller(7))
     await until("the leader to hear of it", lambda: told == [NODE.id])
-    beats = leader.server.leader.heartbeats
+    beats = leader.server.leader.nodes.heartbeats
     assert NODE.id in beats and not beats._left
     # a connection that the node has replaced at the same server tells nobody anything
     await beat(former, 3, connection=9)

@@ -82,7 +82,7 @@ async def test_they_go_with_their_allocation(kit, end):
     node = await three(kit, count=1)
     (alloc,) = kit.allocs("web")
     if end == "lost":
-        kit.server.leader.heartbeats.expiry_s = 0.1
+        kit.server.leader.nodes.heartbeats.expiry_s = 0.1
         await kit.until("it to be gone", lambda: not kit.server.context.state.services.of_alloc(alloc.id))
         return
     await offer(
@@ -118,7 +118,7 @@ async def test_a_lost_node_takes_its_instances_along_in_the_entry_that_makes_the
     lost_node = await three(kit, count=1)
     (old,) = kit.allocs("web")
     next_node = await kit.node("n2", attributes={**make_node().attributes, ATTRIBUTE: str(LEVEL)})
-    heartbeats = kit.server.leader.heartbeats
+    heartbeats = kit.server.leader.nodes.heartbeats
     heartbeats.beat(lost_node.id, monotonic() - heartbeats.expiry_s - 1)
     heartbeats.beat(next_node.id, monotonic())
     new = await kit.until("the next", lambda: next((a for a in kit.allocs("web") if a.id != old.id), None))
@@ -200,7 +200,7 @@ async def test_instances_on_an_unreachable_node_are_not_offered_until_it_is_back
     await offer(kit, node, alloc, instance(alloc))
     index = (await kit.call(api.SERVICE_GET, api.ServiceGetRequest(name="web"))).index
     waiting = asyncio.ensure_future(named(kit, min_query_index=index, max_query_time_ns=60 * NS_PER_S))
-    heartbeats = kit.server.leader.heartbeats
+    heartbeats = kit.server.leader.nodes.heartbeats
     usual, heartbeats.expiry_s = heartbeats.expiry_s, 0.1
     assert await asyncio.wait_for(waiting, 30) == ()
     assert not (await kit.call(api.SERVICE_LIST, api.Query())).services

@@ -341,5 +341,5 @@ async def test_a_new_leader_warns_of_a_spec_with_two_readings(
     timed: Kit, caplog: pytest.LogCaptureFixture
 ) -> None:
     await timed.run(cron(spec="*/30 * * * * *"))
-    LaunchController(timed.server.context)
+    LaunchController(timed.server.context).reset()
     assert "job default/cron: the cron spec '*/30 * * * * *' has six fields" in caplog.text

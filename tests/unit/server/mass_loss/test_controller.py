@@ -49,8 +49,8 @@ class Rack:
         gone = self.nodes[:count]
         leader = self.kit.server.leader
         for node in gone:
-            leader.heartbeats.forget(node.id)
-        await leader._mark_silent([node.id for node in gone], "no heartbeat for 10 s")
+            leader.nodes.heartbeats.forget(node.id)
+        await leader.nodes._mark_silent([node.id for node in gone], "no heartbeat for 10 s")
         return gone
 
     def held(self) -> set[str]:
@@ -108,7 +108,7 @@ async def test_the_first_nodes_that_are_back_do_not_cost_the_next_ones_their_wor
     await rack.kit.until("three replacements", lambda: rack.replaced() == 3)
     for node in gone[:3]:
         await rack.kit.beat(node)
-    await rack.kit.server.leader.brake._release()
+    await rack.kit.server.leader.mass_loss._release()
     assert rack.held() == {"n4", "n5", "n6", "n7"}
     rack.time.passed_s += 61
     await rack.kit.until("the next one", lambda: rack.replaced() == 4)

@@ -17,7 +17,7 @@ class Ears:
 
     def beat(self, writer: str, *, copy: bool = False) -> bool:
         self.numbers[writer] = self.numbers.get(writer, 0) + (not copy)
-        return self.twins.may_speak("n", WriteId(writer=writer, number=self.numbers[writer]), self.now_s)
+        return self.twins.is_current("n", WriteId(writer=writer, number=self.numbers[writer]), self.now_s)
 
 
 def test_of_two_that_live_the_later_one_is_refused_until_the_first_is_silent():
@@ -45,10 +45,10 @@ def test_a_late_copy_of_an_earlier_life_refuses_nobody():
 
 def test_agents_that_do_not_sign_are_never_refused():
     twins = DuplicateAgents()
-    assert all(twins.may_speak("n", None, 1.0) for _ in range(3))
+    assert all(twins.is_current("n", None, 1.0) for _ in range(3))
     # a server that passes their writes on signs each with a name of its own
     writes = [WriteId(writer=f"{n}", number=1, since=5) for n in (1, 2, 1, 3, 2, 4)]
-    assert all(twins.may_speak("n", write, 1.0) for write in writes)
+    assert all(twins.is_current("n", write, 1.0) for write in writes)
 
 
 def test_a_node_that_is_gone_is_forgotten():

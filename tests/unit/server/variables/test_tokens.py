@@ -129,7 +129,7 @@ def later(kit, monkeypatch):
 
     async def move(by_ns):
         ahead[0] += by_ns
-        await kit.server.leader.keeper.look_after()
+        await kit.server.leader.key_rotation.reconcile()
 
     return move
 

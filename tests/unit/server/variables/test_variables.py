@@ -193,7 +193,7 @@ async def test_a_lock_that_is_not_renewed_ends_after_twice_its_ttl_and_its_delay
 async def test_a_new_leader_gives_each_holder_a_full_time(kit):
     await lock(kit)
     again = locks.Locks(kit.server.context)
-    again.observe(kit.server.context.state.reset_changes())
+    again.reset()
     assert list(again._ends) == [("default", "app/db")]
 
 

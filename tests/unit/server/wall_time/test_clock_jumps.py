@@ -201,10 +201,10 @@ async def test_a_nodes_clock_has_no_say_in_when_its_work_is_replaced(host: Host,
 async def test_root_keys_grow_old_by_the_time_that_passes(host: Host) -> None:
     """Tokens are worth nothing without the key that has signed them, so a wrong clock must not remove it."""
     await host.kit.call(api.VARIABLE_PUT, api.VariablePutRequest(path="a", items={"k": "v"}))
-    keeper, variables = host.kit.server.leader.keeper, host.kit.server.context.state.variables
+    keeper, variables = host.kit.server.leader.key_rotation, host.kit.server.context.state.variables
 
     async def keys_after_a_pass() -> list[str]:
-        await keeper.look_after()
+        await keeper.reconcile()
         return [key.id for key in variables.root_keys]
 
     (first,) = await keys_after_a_pass()

@@ -229,8 +229,8 @@ async def test_work_that_seems_to_end_its_nodes_waits(kit: Kit) -> None:
     leader = kit.server.leader
     for _ in range(2):
         [alloc] = kit.live("web")
-        leader.heartbeats.forget(alloc.node_id)
-        await leader._mark_silent([alloc.node_id], "silent")
+        leader.nodes.heartbeats.forget(alloc.node_id)
+        await leader.nodes._mark_silent([alloc.node_id], "silent")
         await kit.until(
             "the evaluation of its loss",
             lambda: all(e.terminal or e.wait_until_ns for e in kit.server.context.state.evals()),

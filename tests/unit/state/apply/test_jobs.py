@@ -40,7 +40,7 @@ def test_first_register_makes_version_zero():
     assert stored.status == JobStatus.PENDING
     assert world.state.eval(uid(1, 2)).job_modify_index == 1
     assert changes.jobs == ((None, stored),)
-    assert changes.tables == ("jobs", "evals", "summaries")
+    assert changes.tables == ("evals", "jobs", "summaries")
     assert world.state.job_source("default", "web", 0).source == "job {}"
 
 

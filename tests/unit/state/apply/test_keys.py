@@ -32,7 +32,7 @@ def revoke(state: State, *ids: str) -> Changes:
 
 def test_a_key_is_enrolled_once(state: State) -> None:
     first = enrol(state, A)
-    assert (first.keys, first.tables) == ((A,), ("keys",))
+    assert (first.keys_of("keys"), first.tables) == ([A], ("keys",))
     assert state.keys.get(A) == EnrolledKey(
         id=A, role=KeyRole.NODE, node_id="n1", enrolled_at_ns=5, create_index=1, modify_index=1
     )
@@ -57,7 +57,7 @@ def test_a_node_gets_another_key_only_when_its_first_is_revoked(state: State) ->
 
 def test_a_revoked_key_never_comes_back(state: State) -> None:
     enrol(state, A)
-    assert revoke(state, A).keys == (A,)
+    assert revoke(state, A).keys_of("keys") == [A]
     assert revoke(state, A).empty
     assert isinstance(enrol(state, A).result, PermissionDenied)
     restored = State.restore(state.snapshot().pieces())
@@ -76,5 +76,5 @@ def test_a_node_that_is_forgotten_may_enrol_anew(state: State) -> None:
     enrol(state, A, gone.id)
     enrol(state, B, uid(2, 1))
     state.apply(state.index + 1, NodeStatusUpdate(time_ns=2, node_ids=(gone.id,), status=NodeStatus.DOWN))
-    assert state.apply(state.index + 1, Collect(time_ns=3, nodes=(gone.id,))).keys == (A,)
+    assert state.apply(state.index + 1, Collect(time_ns=3, nodes=(gone.id,))).keys_of("keys") == [A]
     assert state.keys.get(A) is None and state.keys.get(B) is not None

@@ -40,7 +40,7 @@ def test_a_block_reads_as_rows(world):
     assert (changes.result.full, changes.result.placed) == (True, 7)  # type: ignore[union-attr]
     assert changes.blocks == [replace(placed, create_index=changes.index, create_time_ns=42)]
     assert not changes.allocs
-    assert changes.tables == ("jobs", "evals", "allocs", "summaries")
+    assert changes.tables == ("allocs", "evals", "jobs", "summaries")
     for number in range(7):
         row = world.state.alloc(uid(number, 3))
         assert row == changes.blocks[0].row(number)

@@ -13,13 +13,14 @@ from daemon.model.key import EnrolledKey, KeyRole
 from daemon.model.server import ServerRecord
 from daemon.model.tasks import TaskState
 from daemon.state.allocs.task_packing import pack_states
-from daemon.state.changes import TABLES, Changes
+from daemon.state.changes import Changes
 from daemon.state.commands import AllocClientUpdate, AnyCommand, ClientUpdate, JobRegister
 from daemon.state.commands.base import LEAP
 from daemon.state.commands.cluster import ClusterInit, FeatureLevelSet, MembersSet, RestoreEnd, RestorePart
 from daemon.state.commands.keys import KeyEnrol, KeysRevoke
 from daemon.state.state import State
 from daemon.state.table import id_shard
+from daemon.state.tables import TOPICS
 from tests.support.state_factory import World, block, job, plan, uid
 
 KEYS = [f"{number:064x}" for number in range(4)]
@@ -71,7 +72,7 @@ def test_the_same_cluster_goes_back_in_time_and_its_indexes_go_on() -> None:
         and changes.index == cluster.state.index == cluster.place == cluster.state.restored_index
     )
     assert cluster.jobs() == {"old"}
-    assert {cluster.state.table_index(table) for table in TABLES} == {cluster.place}
+    assert {cluster.state.table_index(table) for table in TOPICS} == {cluster.place}
 
 
 def test_another_cluster_takes_over_the_work_and_stays_itself() -> None:

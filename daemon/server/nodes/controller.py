@@ -1,0 +1,136 @@
+"""The controller of heartbeats: marks silent nodes as down or disconnected, and detects duplicate agents."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import math
+from collections.abc import Iterable
+
+from daemon.api.nodes import Departure
+from daemon.model.enums import NodeStatus
+from daemon.model.errors import EncampError
+from daemon.model.node import Node, NodeEvent
+from daemon.model.write import WriteId
+from daemon.server.context import ServerContext
+from daemon.server.controller import Controller
+from daemon.server.mass_loss.controller import MassLossController
+from daemon.server.nodes import evals
+from daemon.server.nodes.duplicate_agents import DuplicateAgents
+from daemon.server.nodes.heartbeat import Heartbeats
+from daemon.server.nodes.liveness import status_of_silent
+from daemon.state.changes import Changes
+from daemon.state.commands import NodeStatusUpdate
+
+log = logging.getLogger("encamp.server")
+
+INTERVAL_S = 0.5
+#: silent nodes in one log entry; other tasks of the event loop run between two entries.
+SILENT_AT_ONCE = 64
+
+
+class HeartbeatController(Controller):
+    """What only the leader knows about nodes."""
+
+    def __init__(self, context: ServerContext, expiry_s: float, mass_loss: MassLossController) -> None:
+        super().__init__(context)
+        self.heartbeats = Heartbeats(expiry_s)
+        self._mass_loss = mass_loss
+        self._agents = DuplicateAgents()
+        #: nodes whose data comes from a restored backup, or from another agent with the same identity.
+        self._unverified: set[str] = set()
+        #: the event loop's time at the end of the last pass.
+        self._idle_since_s = math.inf
+
+    def start(self, grace_s: float) -> None:
+        """Give every node `grace_s` and one expiry time to find this server."""
+        state = self._context.state
+        nodes = list(state.nodes())
+        self._unverified.update(node.id for node in nodes if node.modify_index <= state.restored_index)
+        living = (node.id for node in nodes if node.status != NodeStatus.DOWN)
+        self.heartbeats.start(living, self._context.clock.mono_s(), grace_s)
+
+    def observe(self, changes: Changes) -> None:
+        """Forget nodes that were removed."""
+        for before, after in changes.nodes:
+            if after is None and before is not None:
+                self.heartbeats.forget(before.id)
+                self._agents.forget(before.id)
+
+    def is_current(self, node_id: str, write: WriteId | None, now_s: float) -> bool:
+        """True when this agent is the node, see `DuplicateAgents`. If it is not, the real one must report all its work
+        again."""
+        may = self._agents.is_current(node_id, write, now_s, self.heartbeats.interval_s)
+        if not may:
+            self._unverified.add(node_id)
+        return may
+
+    def expect_back(self, departures: Iterable[Departure]) -> None:
+        """These nodes have lost their connections. One that uses another by now has sent a heartbeat over it."""
+        now_s = self._context.clock.mono_s()
+        for departure in departures:
+            if self._agents.is_last(departure.node_id, departure.last):
+                self.heartbeats.leave(departure.node_id, now_s)
+
+    def must_report(self, node_id: str) -> bool:
+        """True, once, when a node must report on all its work, because the data about it did not come from the node."""
+        is_due = node_id in self._unverified
+        self._unverified.discard(node_id)
+        return is_due
+
+    async def reconcile(self) -> float:
+        """Mark silent nodes. If this event loop was late, all nodes get that much more time."""
+        loop, beats = asyncio.get_running_loop(), self.heartbeats
+        beats.credit(max(0.0, loop.time() - self._idle_since_s - 2 * INTERVAL_S))
+        now_s = self._context.clock.mono_s()
+        reason = f"no heartbeat for {beats.silence_s:g} s (one is due every {beats.interval_s:g} s)"
+        await self._mark_all(beats.expired(now_s), reason)
+        reason = f"it lost its connection to the servers {beats.expiry_s:g} s ago and has not returned"
+        await self._mark_all(beats.not_back(now_s), reason)
+        self._idle_since_s = loop.time()
+        return INTERVAL_S
+
+    async def _mark_all(self, node_ids: list[str], reason: str) -> None:
+        for start in range(0, len(node_ids), SILENT_AT_ONCE):
+            await self._mark_silent(node_ids[start : start + SILENT_AT_ONCE], reason)
+
+    async def _mark_silent(self, node_ids: list[str], reason: str) -> None:
+        """Nodes that get the same status share one log entry, because a whole rack may fail at once."""
+        context = self._context
+        now = context.clock.now_ns()
+        found: dict[NodeStatus, list[Node]] = {}
+        for node_id in node_ids:
+            node = context.state.node(node_id)
+            if node is None or node.status == NodeStatus.DOWN or node_id in self.heartbeats:
+                # the last condition: it sent a heartbeat while others were marked
+                continue
+            status = status_of_silent(context.state, node, now)
+            if status == NodeStatus.DISCONNECTED:
+                # it is checked again after the same time of silence.
+                self.heartbeats.beat(node_id, context.clock.mono_s())
+            if node.status != status:
+                found.setdefault(status, []).append(node)
+        for status, nodes in found.items():
+            await self._mark(nodes, status, reason, now)
+
+    async def _mark(self, nodes: list[Node], status: NodeStatus, reason: str, now: int) -> None:
+        held = self._mass_loss.holds(nodes, now)
+        for node in nodes:
+            log.warning("node %s (%s) is %s: %s", node.id, node.name, status, reason)
+        try:
+            await self._context.propose(
+                NodeStatusUpdate(
+                    time_ns=now,
+                    node_ids=tuple(node.id for node in nodes),
+                    status=status,
+                    description=reason,
+                    event=NodeEvent(message="Node heartbeat missed", subsystem="Cluster", timestamp_ns=now),
+                    evaluations=evals.for_nodes(self._context, nodes, held),
+                    held=tuple(sorted(held)),
+                )
+            )
+        except EncampError as error:
+            named = ", ".join(node.id for node in nodes)
+            log.error("nodes %s could not be marked as %s and are watched on: %s", named, status, error)
+            for node in nodes:
+                self.heartbeats.beat(node.id, self._context.clock.mono_s())

@@ -1,0 +1,45 @@
+"""Commands about allocations. Pure."""
+
+from __future__ import annotations
+
+from typing import ClassVar
+
+from daemon.model.alloc import AllocHealth, DesiredTransition, NetworkStatus
+from daemon.model.base import Strict
+from daemon.model.enums import ClientStatus
+from daemon.model.evaluation import Evaluation
+from daemon.model.service import ServiceInstance
+from daemon.state.commands.base import Command
+
+
+class ClientUpdate(Strict, frozen=True, kw_only=True):
+    """A node's report about one of its allocations."""
+
+    newer: ClassVar[dict[str, int]] = {"services": 2}
+
+    alloc_id: str
+    client_status: ClientStatus
+    client_description: str = ""
+    #: packed (see task_packing), as every server stores them. Empty: unchanged.
+    task_states: bytes = b""
+    health: AllocHealth | None = None
+    #: the deployment for which health was judged; None: not said.
+    deployment_id: str | None = None
+    network_status: NetworkStatus | None = None
+    #: all instances of its services; None: unchanged.
+    services: tuple[ServiceInstance, ...] | None = None
+
+
+class AllocClientUpdate(Command, frozen=True, kw_only=True):
+    """A batch of reports from one node. Reports about unknown allocations are dropped."""
+
+    node_id: str
+    updates: tuple[ClientUpdate, ...]
+    evaluations: tuple[Evaluation, ...] = ()
+
+
+class AllocTransition(Command, frozen=True, kw_only=True):
+    """Ask the scheduler to move or replace allocations."""
+
+    transitions: dict[str, DesiredTransition]
+    evaluations: tuple[Evaluation, ...] = ()

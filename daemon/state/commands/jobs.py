@@ -1,0 +1,85 @@
+"""Commands about jobs, their versions and their launches. Pure."""
+
+from __future__ import annotations
+
+from daemon.model.evaluation import Evaluation
+from daemon.model.job import Job, JobSource
+from daemon.state.commands.base import Command
+
+
+class JobRegister(Command, frozen=True, kw_only=True):
+    """Create a job or make a new version of it. An equal spec makes no new version.
+
+    The evaluation is created in any case. `enforce_index`: None, or the job_modify_index that must be current
+    (0: must not exist); otherwise Conflict.
+    """
+
+    job: Job
+    source: JobSource | None = None
+    evaluation: Evaluation | None = None
+    enforce_index: int | None = None
+    #: for a periodic job: when it is first due, by the leader's clock and time zones.
+    next_launch_ns: int = 0
+
+
+class JobDeregister(Command, frozen=True, kw_only=True):
+    """Stop a job (a new version with stop=true), or purge it with all that belongs to it."""
+
+    namespace: str
+    job_id: str
+    purge: bool = False
+    evaluation: Evaluation | None = None
+    no_shutdown_delay: bool = False
+
+
+class PeriodicLaunch(Command, frozen=True, kw_only=True):
+    """Launch a periodic job for one time. `skip`: only record it, with this reason. Forced ones ignore overlap."""
+
+    namespace: str
+    job_id: str
+    launch_ns: int
+    next_ns: int = 0
+    forced: bool = False
+    skip: str = ""
+    child: Job | None = None
+    evaluation: Evaluation | None = None
+
+
+class JobDispatch(Command, frozen=True, kw_only=True):
+    """Register a dispatched child; its `parent_id` names the parameterized job."""
+
+    child: Job
+    evaluation: Evaluation | None = None
+
+
+class JobScale(Command, frozen=True, kw_only=True):
+    """Change the count of a group, which makes a new version. Without a count, only an event is stored."""
+
+    namespace: str
+    job_id: str
+    group: str
+    count: int | None = None
+    message: str = ""
+    error: bool = False
+    meta: dict[str, str] = {}
+    evaluation: Evaluation | None = None
+    next_launch_ns: int = 0
+
+
+class JobStable(Command, frozen=True, kw_only=True):
+    """Store whether a version of a job is known to be good."""
+
+    namespace: str
+    job_id: str
+    version: int
+    stable: bool
+
+
+class JobTag(Command, frozen=True, kw_only=True):
+    """Tag a version of a job, so that it is kept; `version` -1: remove the tag."""
+
+    namespace: str
+    job_id: str
+    name: str
+    version: int = -1
+    description: str = ""
