@@ -14,7 +14,7 @@ from daemon.api.autopilot import SERVER_MEMBERS, MembersResponse
 from daemon.api.jobs import JOB_GET, JOB_SOURCE
 from daemon.api.operation import Operation
 from daemon.api.regions import REGION_LIST, Region
-from daemon.api.views import KnownServer, Lately, Overview, ViewFrame, ViewSpec
+from daemon.api.views import KnownServer, Overview, RecentEvent, ViewFrame, ViewSpec
 from daemon.cli.settings import Settings
 from daemon.model.alloc import Allocation
 from daemon.model.job import Job, JobSource
@@ -162,7 +162,7 @@ OVERVIEW = Overview(
 )
 
 LATELY = tuple(
-    Lately(time_ns=NOW_NS - at * _MINUTE, status=status, text=text)
+    RecentEvent(time_ns=NOW_NS - at * _MINUTE, status=status, text=text)
     for at, status, text in (
         (2, "down", "node compute-0013 is down"),
         (3, "pending", "job checkout has version 12"),

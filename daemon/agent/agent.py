@@ -154,7 +154,7 @@ class Agent:
         ports = dataclasses.replace(ports, wrapping_keys=wrapping_keys(self._keys, self.data_dir))
         self._server = Server(config, ports)
         await self._server.start(self._dispatcher, on_fatal=self._die)
-        self._server.links.use(self._peer_of)
+        self._server.connections.use(self._peer_of)
         if self._keys.cluster is not None:
             self._server.keyring.use(self._keys.cluster, self._review)
 
@@ -262,8 +262,8 @@ class Agent:
             for pool in (self._server.pool, self._server.wan):
                 if pool is not None:
                     pool.use_keys(self._keys.cluster.gossip)
-        if self._server is not None and self._server.formation is not None:
-            self._server.formation.look_for(config.server.retry_join)
+        if self._server is not None and self._server.bootstrap is not None:
+            self._server.bootstrap.use_retry_join(config.server.retry_join)
             self._server.retry_join_wan = config.server.retry_join_wan
         if self._places is not None and self._places.configure(config.client.servers):
             for client in (self._client, self._operator):

@@ -18,7 +18,8 @@ from daemon.rpc.address import host_port, parse_address
 from daemon.rpc.client import Client
 from daemon.rpc.discovery import resolve, resolve_all
 from daemon.rpc.dispatch import Dispatcher
-from daemon.server.config import ClusterConfig, ServerPorts
+from daemon.server.config import ClusterConfig
+from daemon.server.ports import ServerPorts
 from gossip import LAN, WAN, Check, Config, Gossip
 
 if TYPE_CHECKING:

@@ -31,7 +31,7 @@ class DeploymentResponse(Answer, frozen=True, kw_only=True):
 
 
 class DeploymentPromoteRequest(Write, frozen=True, kw_only=True):
-    """Continue the rollout of groups whose canaries are healthy. `all`: every group that waits for promotion."""
+    """Continue the deployment of groups whose canaries are healthy. `all`: every group that waits for promotion."""
 
     deployment_id: str
     all: bool = False

@@ -130,28 +130,28 @@ class NodeHeartbeatResponse(Answer, frozen=True, kw_only=True):
     servers: tuple[str, ...] = ()
 
 
-class BeatsRequest(Wire, frozen=True, kw_only=True):
+class HeartbeatBatchRequest(Wire, frozen=True, kw_only=True):
     """Heartbeats that a follower has received, as the nodes have sent them. `timeout_s`: the time for each."""
 
     beats: tuple[bytes, ...]
     timeout_s: float
 
 
-class BeatResult(Wire, frozen=True, kw_only=True):
+class HeartbeatResult(Wire, frozen=True, kw_only=True):
     """The answer to one heartbeat, or the error."""
 
     answer: bytes = b""
     failure: bytes = b""
 
 
-class BeatsResponse(Wire, frozen=True, kw_only=True):
+class HeartbeatBatchResponse(Wire, frozen=True, kw_only=True):
     """One result for each heartbeat, in their order."""
 
-    results: tuple[BeatResult, ...] = ()
+    results: tuple[HeartbeatResult, ...] = ()
 
 
 class Departure(Wire, frozen=True, kw_only=True):
-    """The connection of a node has ended. `last`: its last sign of life over that connection."""
+    """The connection of a node has ended. `last`: its last heartbeat over that connection."""
 
     node_id: str
     last: WriteId
@@ -239,9 +239,9 @@ NODE_REGISTER = Operation(
 NODE_HEARTBEAT = Operation(
     "Node.UpdateStatus", NodeHeartbeatRequest, NodeHeartbeatResponse, Kind.WRITE, is_urgent=True,
     needs=OwnNode(), http=None)
-NODE_BEATS = Operation(
-    "Node.UpdateStatuses", BeatsRequest, BeatsResponse, Kind.IDEMPOTENT, served_by="agent", is_urgent=True,
-    needs=Servers(), http=None)
+NODE_HEARTBEATS = Operation(
+    "Node.UpdateStatuses", HeartbeatBatchRequest, HeartbeatBatchResponse, Kind.IDEMPOTENT,
+    needs=Servers(), http=None, served_by="agent", is_urgent=True)
 NODES_LEFT = Operation(
     "Node.Left", NodesLeftRequest, Empty, Kind.IDEMPOTENT, needs=Servers(), http=None, served_by="agent")
 NODE_ALLOCS = Operation(

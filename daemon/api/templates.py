@@ -89,15 +89,15 @@ class TokensResponse(Answer, frozen=True, kw_only=True):
         return f"TokensResponse({', '.join(self.tokens)})"
 
 
-class TurnRequest(Query, frozen=True, kw_only=True):
-    """Ask whether an allocation may restart for new files. The query waits for a yes."""
+class RestartSlotRequest(Query, frozen=True, kw_only=True):
+    """Ask whether an allocation may restart after its templates have changed. The query waits for a yes."""
 
     node_id: str
     secret_id: str
     alloc_id: str
 
 
-class TurnResponse(Answer, frozen=True, kw_only=True):
+class RestartSlotResponse(Answer, frozen=True, kw_only=True):
     """False: not yet; ask again."""
 
     may_restart: bool = False
@@ -106,7 +106,7 @@ class TurnResponse(Answer, frozen=True, kw_only=True):
 # fmt: off
 NODE_TOKENS = Operation(
     "Node.SignIdentities", TokensRequest, TokensResponse, Kind.LOCAL_READ, needs=OwnNode(), http=None)
-NODE_TURN = Operation(
-    "Node.TakeTurn", TurnRequest, TurnResponse, Kind.LEADER_READ, needs=OwnNode(), http=None)
+NODE_RESTART_SLOT = Operation(
+    "Node.TakeTurn", RestartSlotRequest, RestartSlotResponse, Kind.LEADER_READ, needs=OwnNode(), http=None)
 NODE_SOURCES = Operation(
     "Node.ReadSources", SourcesRequest, SourcesResponse, Kind.LOCAL_READ, needs=OwnNode(), http=None)

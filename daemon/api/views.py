@@ -1,6 +1,6 @@
-"""Messages of the view stream: the part of a table that a person looks at, kept up to date. Pure.
+"""Messages of the view stream: the part of a table that a user watches, kept up to date. Pure.
 
-The client opens one stream with the first ViewSpec, and sends another one as data whenever it looks at something else.
+The client opens one stream with the first ViewSpec, and sends another one as data whenever it shows something else.
 The server answers with frames, at most four a second, and none while nothing changes.
 """
 
@@ -15,7 +15,8 @@ from daemon.model.base import Wire
 
 
 class ViewSpec(Wire, frozen=True, kw_only=True):
-    """What is looked at. `serial` returns with each frame, so that the client recognizes answers to earlier specs."""
+    """What the client shows. `serial` returns with each frame, so that the client recognizes answers to earlier
+    specs."""
 
     serial: int = 0
     #: jobs, allocs, nodes, evals, deployments or services.
@@ -54,8 +55,8 @@ class Overview(Wire, frozen=True, kw_only=True):
     deployments: dict[str, int] = {}
 
 
-class Lately(Wire, frozen=True, kw_only=True):
-    """Something that an operator wants to hear of. `status`: the word that gives it its colour."""
+class RecentEvent(Wire, frozen=True, kw_only=True):
+    """An event for the operator's overview. `status`: the word that gives it its colour."""
 
     time_ns: int
     status: str
@@ -84,11 +85,11 @@ class ViewFrame(Wire, frozen=True, kw_only=True):
     servers: tuple[KnownServer, ...] = ()
     overview: Overview = Overview()
     #: the newest first.
-    lately: tuple[Lately, ...] = ()
+    lately: tuple[RecentEvent, ...] = ()
     columns: tuple[str, ...] = ()
     rows: tuple[tuple[Any, ...], ...] = ()
     start: int = 0
-    #: rows that match the search, out of those that were looked at, out of all.
+    #: rows that match the search, out of those that were searched, out of all.
     matching: int = 0
     searched: int = 0
     total: int = 0

@@ -28,7 +28,7 @@ _TIME = "%Y%m%dT%H%M%SZ"
 #: a failed backup is tried again after at most this long.
 RETRY_S = 60.0
 #: how often a server that has just started checks whether its state is current.
-LOOK_S = 1.0
+POLL_S = 1.0
 
 
 class Backups:
@@ -47,7 +47,7 @@ class Backups:
         """Write a backup whenever one is due. Never returns."""
         while True:
             if not self._is_current():
-                await asyncio.sleep(min(LOOK_S, self._config.interval_s))
+                await asyncio.sleep(min(POLL_S, self._config.interval_s))
                 continue
             names = await asyncio.to_thread(self._names)
             if max(map(self._state.table_index, TOPICS)) <= newest_index(names) <= self._state.index:

@@ -1,9 +1,7 @@
-"""ServerConfig: the settings of the server role; ServerPorts: what the simulation replaces. Pure."""
+"""ServerConfig: the settings of the server role. Pure."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -11,21 +9,11 @@ import msgspec
 
 from daemon.rpc.timeouts import EXPIRY_S
 from daemon.server.admission import Limits
-from daemon.server.clock import Clock
-from daemon.server.cluster.peers import Resolve, as_they_are
-from daemon.server.context import Ids
 from daemon.server.gc.rules import Ages
-from daemon.server.variables.tokens import new_signing_key
 from daemon.state.commands.base import SCHEMA
 
 if TYPE_CHECKING:
-    from daemon.consensus.logstore import LogStore
-    from daemon.evaluation.workers import Workers
-    from daemon.rpc.dispatch import Dispatcher
-    from daemon.server.cluster.gossip_pool import MakeGossip
-    from daemon.server.cluster.peers import Connection
-    from daemon.server.cluster.transport import Wire
-    from daemon.server.variables.sealing import WrappingKeys
+    pass
 
 
 class ClusterConfig(msgspec.Struct, frozen=True, kw_only=True):
@@ -78,33 +66,3 @@ class ServerConfig(msgspec.Struct, frozen=True, kw_only=True):
     backups: BackupConfig | None = None
     #: the newest schema of log entries that this version reads; tests make it older.
     feature_level: int = SCHEMA
-
-
-def _processes(size: int) -> Workers:
-    from daemon.evaluation.workers import WorkerProcesses
-
-    return WorkerProcesses(size)
-
-
-@dataclass(frozen=True, kw_only=True, slots=True)
-class ServerPorts:
-    """Time, randomness, disk, processes and network of a server."""
-
-    clock: Clock = field(default_factory=Clock)
-    ids: Ids = field(default_factory=Ids)
-    #: None: as `data_dir` says.
-    store: LogStore | None = None
-    workers: Callable[[int], Workers] = _processes
-    #: consensus messages to the other servers; None: this server stays alone.
-    wire: Wire | None = None
-    #: (address, what the other side may call back) -> a connection to another server's RPC.
-    connect: Callable[[str, Dispatcher], Connection] | None = None
-    resolve: Resolve = as_they_are
-    #: makes this server's member of the region's pool; None: it does not gossip.
-    gossip: MakeGossip | None = None
-    #: the same for the pool of all regions.
-    gossip_wan: MakeGossip | None = None
-    #: keys that encrypt the keys of variables; None: one that only this process knows.
-    wrapping_keys: WrappingKeys | None = None
-    #: makes a key that signs tokens, and its public half.
-    signing_key: Callable[[], tuple[bytes, str]] = new_signing_key

@@ -121,7 +121,7 @@ class ServerContext:
         #: raised to the state's index after each entry.
         self.index_signal = Signal()
         #: blocking queries.
-        self.parked = Waiters()
+        self.waiters = Waiters()
 
     async def propose(self, command: Command) -> Changes:
         """Write a command to the log. The first one for a client's write contains the identity of that write.
@@ -168,7 +168,7 @@ class ServerContext:
         """Consumer of changes: wake the blocking queries, and follow the time in the log."""
         self.clock.hear(changes.time_ns, leads=self.is_leader())
         self.index_signal.raise_to(changes.index)
-        self.parked.observe(changes)
+        self.waiters.observe(changes)
 
     def evaluation(
         self,

@@ -42,7 +42,7 @@ async def blocking(context: ServerContext, query: Query, read: Callable[[], A], 
     wait_s = min(WAIT_MAX_S, query.max_query_time_ns / 1e9 if query.max_query_time_ns > 0 else WAIT_MAX_S)
     until = loop_time() + wait_s
     while answer.index <= query.min_query_index and (left := until - loop_time()) > 0:
-        await context.parked.wait(topics, left)
+        await context.waiters.wait(topics, left)
         answer = _lifted(read(), context.state.restored_index)
     return answer
 

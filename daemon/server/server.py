@@ -1,6 +1,6 @@
 """The server role of an agent: state, log, endpoints, and the leader's services while it leads.
 
-Start-up, in order: log (restores the state) -> consumers -> endpoints -> formation of the cluster -> leadership.
+Start-up, in order: log (restores the state) -> consumers -> endpoints -> bootstrap of the cluster -> leadership.
 Shutdown is the reverse, and works after a start that is only half done. Only the log decides whether this server leads:
 each leadership creates a new `Leader`, and closes it at its end.
 """
@@ -32,7 +32,7 @@ from daemon.server.cluster.recovery import Recovery
 from daemon.server.cluster.remote_workers import RemoteWorkers
 from daemon.server.cluster.removal_check import RemovalCheck
 from daemon.server.cluster.transport import ServerTransport
-from daemon.server.config import ServerConfig, ServerPorts
+from daemon.server.config import ServerConfig
 from daemon.server.context import ServerContext
 from daemon.server.endpoints.allocs import AllocEndpoints
 from daemon.server.endpoints.cluster import ClusterEndpoints
@@ -60,12 +60,12 @@ from daemon.server.endpoints.variables import VariableEndpoints
 from daemon.server.endpoints.versions import VersionEndpoints
 from daemon.server.endpoints.volumes import VolumeEndpoints
 from daemon.server.events.buffer import ChangeBuffer
-from daemon.server.gc.rules import Ages
 from daemon.server.leader import Leader
 from daemon.server.nodes.connections import NodeConnections
 from daemon.server.nodes.grace import GracePeriod
 from daemon.server.nodes.handover import Handover
 from daemon.server.nodes.watch import NodeWatch
+from daemon.server.ports import ServerPorts
 from daemon.server.routing.heartbeat_batch import HeartbeatBatcher
 from daemon.server.routing.relay import Relay
 from daemon.server.routing.to_leader import LeaderRouter
@@ -86,18 +86,18 @@ class Server:
     def __init__(self, config: ServerConfig, ports: ServerPorts | None = None) -> None:
         self.config = config
         self.ports = ports or ServerPorts()
-        self.links = NodeConnections()
-        self.ring = ChangeBuffer()
+        self.connections = NodeConnections()
+        self.change_buffer = ChangeBuffer()
         self.watch = NodeWatch()
         #: what other servers may call on this one over its own connections to them.
         self.back = Dispatcher()
         self.peers = Peers(self.ports.connect, self.back, self.ports.resolve)
         self.directory = Directory(config, self.peers, lambda: self._leader is not None)
-        self.departures = Departures(self.links, self.directory.leader, self.get_leader)
+        self.departures = Departures(self.connections, self.directory.leader, self.get_leader)
         self.context: ServerContext
         self.to_node: NodeRouter
-        self.lookout: RemovalCheck
-        self.formation: Bootstrap | None = None
+        self.removal_check: RemovalCheck
+        self.bootstrap: Bootstrap | None = None
         #: None: this server does not gossip.
         self.pool: GossipPool | None = None
         #: the pool of all regions.
@@ -106,15 +106,15 @@ class Server:
         #: RPC addresses of servers of other regions.
         self.retry_join_wan = config.cluster.retry_join_wan if config.cluster is not None else ()
         self.workers = self.ports.workers(self.config.workers)
-        self._lender: RemoteWorkers | None = None
-        self._beats: HeartbeatBatcher | None = None
+        self._remote_workers: RemoteWorkers | None = None
+        self._heartbeats: HeartbeatBatcher | None = None
         self._scope = Scope("server", on_failure=self._failed)
         self._transport: ServerTransport | None = None
         self._log: Log | None = None
         self._leader: Leader | None = None
         self._served_term = Signal()
         #: held while the leader's services start or stop.
-        self._turning = asyncio.Lock()
+        self._transition = asyncio.Lock()
         self._on_fatal: Callable[[str], None] | None = None
 
     async def start(self, dispatcher: Dispatcher, *, on_fatal: Callable[[str], None] | None = None) -> None:
@@ -136,7 +136,7 @@ class Server:
             sources=Sources(clock.now_ns, ids.new, ids.below),
         )
         self.directory.log = log_
-        self._outages = GracePeriod(has_restarted=bool(log_.cluster_id))
+        self._grace = GracePeriod(has_restarted=bool(log_.cluster_id))
         self.context = ServerContext(log_.state, log_.propose, clock, ids, region=self.config.region)
         self.context.jobs_read_all_variables = self.config.jobs_read_all_variables
         resume(clock, log_.state)
@@ -155,7 +155,7 @@ class Server:
                 self._observe,
                 self.watch.observe,
                 handover.observe,
-                self.ring.observe,
+                self.change_buffer.observe,
                 self.keyring.observe,
                 views.observe,
                 self.context.observe,
@@ -176,13 +176,13 @@ class Server:
         for pool in (self.pool, self.wan):
             if pool is not None:
                 self._scope.spawn(pool.run(), "pool")
-        if self.formation is not None:
-            self._scope.spawn(self.formation.run(), "formation")
-            self._scope.spawn(self.lookout.run(), "lookout")
+        if self.bootstrap is not None:
+            self._scope.spawn(self.bootstrap.run(), "bootstrap")
+            self._scope.spawn(self.removal_check.run(), "removal check")
 
     def _register_endpoints(self, dispatcher: Dispatcher, log_: Log) -> None:
         context, leader = self.context, self.get_leader
-        self.to_node = NodeRouter(context.state, self.links, self.directory.leader)
+        self.to_node = NodeRouter(context.state, self.connections, self.directory.leader)
         for each in (dispatcher, self.back):
             each.find_and_authorize = partial(find_and_authorize, context.state)
             self.to_node.serve_on(each)
@@ -191,7 +191,7 @@ class Server:
             DeploymentEndpoints(context),
             DiskEndpoints(context, self.to_node),
             EvalEndpoints(context),
-            HeartbeatEndpoints(context, leader, self.links),
+            HeartbeatEndpoints(context, leader, self.connections),
             JobEndpoints(context, DryRunner(context, leader)),
             JobListEndpoints(context),
             KeyEndpoints(context, self.keyring),
@@ -201,7 +201,7 @@ class Server:
             ScalingEndpoints(context),
             ServiceEndpoints(context),
             SnapshotEndpoints(context, log_, self.without_services, self.encrypter.check_backup),
-            SystemEndpoints(context, self.ring, self.collect, self.directory.leader_address),
+            SystemEndpoints(context, self.change_buffer, leader, self.directory.leader_address),
             TemplateEndpoints(context, self.encrypter, leader),
             VariableEndpoints(context, self.encrypter, leader),
             VersionEndpoints(context),
@@ -221,31 +221,31 @@ class Server:
             if self.ports.gossip_wan is not None:
                 make = self.ports.gossip_wan
                 self.wan = GossipPool(make, log_, self.peers, record, region, self._seeds_wan, is_wide=True)
-            self.formation = Bootstrap(
+            self.bootstrap = Bootstrap(
                 log_, self.peers, self.config.cluster, record, refresh, region, self.pool, self.wan
             )
-            self.directory.formation = self.formation
-            dispatcher.add(ClusterEndpoints(context, log_, self.formation, self.get_leader))
+            self.directory.bootstrap = self.bootstrap
+            dispatcher.add(ClusterEndpoints(context, log_, self.bootstrap, self.get_leader))
         self.regions = RegionRouter(region, self.wan, self.peers, context.ids.new)
-        self.lookout = RemovalCheck(log_, self.peers, context.clock)
+        self.removal_check = RemovalCheck(log_, self.peers, context.clock)
         relay = Relay(log_, self.peers, dispatcher)
-        beats = self._beats = HeartbeatBatcher(dispatcher)
+        heartbeats = self._heartbeats = HeartbeatBatcher(dispatcher)
         me = partial(self.directory.record, log_)
         dispatcher.add(
             GossipEndpoints(self.pool, self.wan),
             RegionEndpoints(context, self.regions, self.keyring, dispatcher),
             ServerEndpoints(context, log_, self.get_leader, me, self.regions.servers, self._in_pool),
             Recovery(log_, self.peers, record),
-            *(relay, beats, self.departures),
+            *(relay, heartbeats, self.departures),
         )
         router = LeaderRouter(
             log_,
             to_leader,
-            self.links,
+            self.connections,
             context.ids,
             relay,
-            beats,
-            lambda: self.lookout.verdict,
+            heartbeats,
+            lambda: self.removal_check.verdict,
             self._served_term,
         )
         self._scope.spawn(router.watch(), "router")
@@ -288,38 +288,38 @@ class Server:
         )
         self._leader = leader
         self._served_term.raise_to(log_.term)
-        await leader.start(self._outages.grace_s(self.ports.clock.mono_s(), len(log_.state.servers())))
+        await leader.start(self._grace.grace_s(self.ports.clock.mono_s(), len(log_.state.servers())))
 
     async def _follow_leadership(self, log_: Log) -> None:
         """Start and stop the leader's services as the log says. One leadership is one term."""
         term = log_.term
         while True:
             seen = log_.changed.value
-            async with self._turning:
-                self._outages.note(self.ports.clock.mono_s(), has_leader=bool(log_.leader))
+            async with self._transition:
+                self._grace.note(self.ports.clock.mono_s(), has_leader=bool(log_.leader))
                 if self._leader is not None and not (log_.is_leader and log_.term == term):
                     log.info("this server leads no more")
-                    await self._rest()
+                    await self._stop_leading()
                     continue
                 if self._leader is None and log_.is_leader:
                     term = log_.term
                     await self._lend(None)
                     await self._lead(log_)
                     continue
-                if self._leader is None and self._lender is None and log_.leader:
+                if self._leader is None and self._remote_workers is None and log_.leader:
                     await self._lend(log_)
                     continue
             await log_.changed.wait_past(seen)
 
-    async def _rest(self) -> None:
+    async def _stop_leading(self) -> None:
         leader, self._leader = self._leader, None
         if leader is not None:
             await leader.close()
 
     async def without_services(self, work: Callable[[], Awaitable[None]]) -> None:
         """Do something while the leader's services are stopped. They start again from the state as it is then."""
-        async with self._turning:
-            await self._rest()
+        async with self._transition:
+            await self._stop_leading()
             try:
                 await work()
             finally:
@@ -328,12 +328,12 @@ class Server:
 
     async def _lend(self, log_: Log | None) -> None:
         """Lend the workers to the leader; None: take them back."""
-        if self._lender is not None:
-            lender, self._lender = self._lender, None
-            await lender.close()
+        if self._remote_workers is not None:
+            remote, self._remote_workers = self._remote_workers, None
+            await remote.close()
         if log_ is not None:
-            self._lender = RemoteWorkers(self.workers, self.directory.leader, log_.server_id)
-            self._lender.start()
+            self._remote_workers = RemoteWorkers(self.workers, self.directory.leader, log_.server_id)
+            self._remote_workers.start()
 
     def _observe(self, changes: Changes) -> None:
         for before, after in changes.nodes:
@@ -343,10 +343,6 @@ class Server:
             self._transport.refresh()
         if self._leader is not None:
             self._leader.observe(changes)
-
-    async def collect(self, ages: Ages) -> int:
-        """Delete what has ended and is old enough. Returns the number of objects."""
-        return await self.leader.gc.collect(ages)
 
     async def propose(self, command: Command) -> Changes:
         """Write a command to the log."""
@@ -389,10 +385,10 @@ class Server:
     async def close(self) -> None:
         """Stop the services, newest first, then the log. Idempotent; also works half-way through a start."""
         await self._scope.close()
-        if self._beats is not None:
-            await self._beats.close()
+        if self._heartbeats is not None:
+            await self._heartbeats.close()
         await self.departures.close()
-        await self._rest()
+        await self._stop_leading()
         await self._lend(None)
         await self.workers.close()
         if self._log is not None:

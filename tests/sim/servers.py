@@ -9,8 +9,9 @@ from daemon.consensus.raft.messages import decode_message, encode_message
 from daemon.rpc.address import parse_address
 from daemon.rpc.dispatch import Dispatcher
 from daemon.server.clock import Clock
-from daemon.server.config import ClusterConfig, ServerConfig, ServerPorts
+from daemon.server.config import ClusterConfig, ServerConfig
 from daemon.server.context import Ids
+from daemon.server.ports import ServerPorts
 from daemon.server.server import Server
 from daemon.server.variables.sealing import WrappingKeys
 from tests.sim.disks import SimLogStore
@@ -107,7 +108,7 @@ class SimServer:
         try:
             await server.start(dispatcher, on_fatal=lambda why: self.world.violated(f"{process.name}: {why}"))
             listener = SimListener(self.world, dispatcher, self.target)
-            server.links.use(lambda caller: listener.peer(caller.peer))
+            server.connections.use(lambda caller: listener.peer(caller.peer))
             server.directory.address = listener.address
             listener.on_gone = server.departures.note
             self.server = server

@@ -21,7 +21,8 @@ from daemon.model.resources import Resources
 from daemon.model.tasks import EventType, TaskEvent, TaskState
 from daemon.rpc.dispatch import Dispatcher
 from daemon.server.clock import Clock
-from daemon.server.config import ServerConfig, ServerPorts
+from daemon.server.config import ServerConfig
+from daemon.server.ports import ServerPorts
 from daemon.server.server import Server
 from tests.support.local_workers import LocalWorkers
 from tests.support.virtual_time import is_virtual, monotonic, time_ns

@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import asynccontextmanager
 
 from daemon.aio.signal import Signal
-from daemon.api.templates import Found, SourceKind, SourcesResponse, TokensResponse, TurnResponse
+from daemon.api.templates import Found, RestartSlotResponse, SourceKind, SourcesResponse, TokensResponse
 from daemon.model.policies import SECOND, RestartPolicy
 from daemon.model.template import Quiet, Template
 from daemon.model.variable import Variable
@@ -41,7 +41,7 @@ class Sources(Server):
         return TokensResponse(tokens={name: f"{name}-token-{self.signed}" for name in ("default", "vault")})
 
     async def on_Node_TakeTurn(self, request):
-        return TurnResponse(may_restart=self.turn)
+        return RestartSlotResponse(may_restart=self.turn)
 
     def found(self, at, want):
         index = self.changed.value

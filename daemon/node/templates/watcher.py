@@ -21,14 +21,14 @@ from msgspec.structs import replace
 from daemon.aio.retry import backoff_s
 from daemon.aio.signal import Signal
 from daemon.api.templates import (
+    NODE_RESTART_SLOT,
     NODE_SOURCES,
     NODE_TOKENS,
-    NODE_TURN,
     Found,
+    RestartSlotRequest,
     SourceKind,
     SourcesRequest,
     TokensRequest,
-    TurnRequest,
     Want,
 )
 from daemon.model.errors import EncampError
@@ -156,14 +156,14 @@ class Watcher:
         """Wait until the leader lets the allocation restart for its new files. Retries while no server answers."""
         tries = 0
         while True:
-            request = TurnRequest(
+            request = RestartSlotRequest(
                 node_id=self._identity.node_id,
                 secret_id=self._identity.secret_id,
                 alloc_id=alloc_id,
                 max_query_time_ns=int(NODE_WATCH_S * 1e9),
             )
             try:
-                answer = await self._server.call(NODE_TURN, request, timeout_s=NODE_WATCH_CALL_S)
+                answer = await self._server.call(NODE_RESTART_SLOT, request, timeout_s=NODE_WATCH_CALL_S)
                 if answer.may_restart:
                     return
                 await asyncio.sleep(_PAUSE_S)

@@ -12,10 +12,10 @@ from daemon.model.server import ServerHealth, ServerRecord
 from daemon.server.autopilot.rules import (
     Autopilot,
     Forget,
+    Observation,
     Promote,
     RaiseLevel,
     Remove,
-    Sight,
     Step,
     failure_tolerance,
 )
@@ -55,17 +55,17 @@ class AutopilotController(Controller):
 
     async def reconcile(self) -> float:
         """Take the next step, if there is one."""
-        step = self._autopilot.look(self._sight())
+        step = self._autopilot.next_step(self._observation())
         if step is None:
             return INTERVAL_S
         await self._take(step)
         return 0
 
-    def _sight(self) -> Sight:
+    def _observation(self) -> Observation:
         state, core = self._context.state, self._log.core
         records = {server.id: server for server in (*state.servers(), self._me())}
         pool = self._pool()
-        return Sight(
+        return Observation(
             self._context.clock.mono_s(),
             self._log.members(),
             records,
@@ -98,21 +98,21 @@ class AutopilotController(Controller):
 
     def health(self) -> list[ServerHealth]:
         """The health of each member."""
-        sight = self._sight()
-        now_ns, since = self._context.clock.now_ns(), self._autopilot.well_since_s
+        observed = self._observation()
+        now_ns, since = self._context.clock.now_ns(), self._autopilot.healthy_since_s
         return [
             server_health(
                 member,
-                sight.records.get(member.id),
-                now_ns - int((sight.now_s - since[member.id]) * NS_PER_S) if member.id in since else 0,
+                observed.records.get(member.id),
+                now_ns - int((observed.now_s - since[member.id]) * NS_PER_S) if member.id in since else 0,
             )
-            for member in sight.members
+            for member in observed.members
         ]
 
     @property
     def failure_tolerance(self) -> int:
         """How many more voters may fail before there is no leader."""
-        return failure_tolerance(self._log.members(), self._autopilot.well_since_s)
+        return failure_tolerance(self._log.members(), self._autopilot.healthy_since_s)
 
 
 async def remove_server(context: ServerContext, log_: Log, server_id: str) -> None:

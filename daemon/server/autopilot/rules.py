@@ -6,7 +6,7 @@ been healthy for a while without a break. A dead server is removed only if the o
 least three voters. That happens soon when another server has taken its place (an even number of voters, or still
 `min_quorum` of them). Otherwise it happens after a long time, because a removed server cannot come back as it was.
 
-The pool (pool.py) gives advice. A silent server that others still reach is not dead: only its way to the leader is cut.
+The gossip pool gives advice. A silent server that others still reach is not dead: only its way to the leader is cut.
 One that has left on purpose is removed at once.
 """
 
@@ -54,7 +54,7 @@ class Forget(NamedTuple):
 Step = Promote | Remove | RaiseLevel | Forget
 
 
-class Sight(NamedTuple):
+class Observation(NamedTuple):
     """The facts for one check."""
 
     now_s: float
@@ -75,42 +75,47 @@ class Autopilot:
 
     def __init__(self) -> None:
         #: server -> since when it has been healthy without a break; unhealthy servers are missing.
-        self.well_since_s: dict[str, float] = {}
-        self._stray_since_s: dict[str, float] = {}
+        self.healthy_since_s: dict[str, float] = {}
+        self._orphaned_since_s: dict[str, float] = {}
 
-    def look(self, sight: Sight) -> Step | None:
+    def next_step(self, observed: Observation) -> Step | None:
         """Note the health of the servers, and return what must be done now, if anything."""
-        well = [member.id for member in sight.members if is_healthy(member, sight)]
-        self.well_since_s = {id_: self.well_since_s.get(id_, sight.now_s) for id_ in well}
-        ids = {member.id for member in sight.members}
-        strays = [id_ for id_ in sorted(sight.records) if id_ not in ids]
-        self._stray_since_s = {id_: self._stray_since_s.get(id_, sight.now_s) for id_ in strays}
-        return self._level(sight) or self._remove(sight) or self._promote(sight) or self._forget(sight)
+        well = [member.id for member in observed.members if is_healthy(member, observed)]
+        self.healthy_since_s = {id_: self.healthy_since_s.get(id_, observed.now_s) for id_ in well}
+        ids = {member.id for member in observed.members}
+        strays = [id_ for id_ in sorted(observed.records) if id_ not in ids]
+        self._orphaned_since_s = {id_: self._orphaned_since_s.get(id_, observed.now_s) for id_ in strays}
+        return (
+            self._level(observed)
+            or self._remove(observed)
+            or self._promote(observed)
+            or self._forget(observed)
+        )
 
-    def _level(self, sight: Sight) -> RaiseLevel | None:
-        records = [sight.records.get(member.id) for member in sight.members]
+    def _level(self, observed: Observation) -> RaiseLevel | None:
+        records = [observed.records.get(member.id) for member in observed.members]
         level = min((record.feature_level if record is not None else 0 for record in records), default=0)
-        return RaiseLevel(level) if level > sight.feature_level else None
+        return RaiseLevel(level) if level > observed.feature_level else None
 
-    def _remove(self, sight: Sight) -> Remove | None:
-        if not sight.config.cleanup_dead_servers:
+    def _remove(self, observed: Observation) -> Remove | None:
+        if not observed.config.cleanup_dead_servers:
             return None
-        silent = sorted(sight.members, key=lambda member: (-(member.silence_s or 0), member.id))
-        return next((step for member in silent if (step := self._given_up(member, sight))), None)
+        silent = sorted(observed.members, key=lambda member: (-(member.silence_s or 0), member.id))
+        return next((step for member in silent if (step := self._is_dead(member, observed))), None)
 
-    def _given_up(self, member: PeerStatus, sight: Sight) -> Remove | None:
-        config = sight.config
-        if member.id in sight.present:
+    def _is_dead(self, member: PeerStatus, observed: Observation) -> Remove | None:
+        config = observed.config
+        if member.id in observed.present:
             return None
-        has_left = member.id in sight.left and member.id not in self.well_since_s
+        has_left = member.id in observed.left and member.id not in self.healthy_since_s
         silence_ns = int((member.silence_s or 0) * NS_PER_S)
         is_long = silence_ns >= config.dead_server_last_contact_threshold_ns
         since = f"silent for {silence_ns / NS_PER_S:.0f} s"
         if not member.is_voter:
             return Remove(member.id, since) if is_long or has_left else None
-        voters = [each for each in sight.members if each.is_voter]
+        voters = [each for each in observed.members if each.is_voter]
         left = len(voters) - 1
-        healthy = sum(each.id in self.well_since_s for each in voters if each.id != member.id)
+        healthy = sum(each.id in self.healthy_since_s for each in voters if each.id != member.id)
         if healthy < left // 2 + 1:
             return None
         if has_left:
@@ -122,25 +127,27 @@ class Autopilot:
             return Remove(member.id, f"{since}, and another has taken its place")
         return Remove(member.id, since) if is_long else None
 
-    def _promote(self, sight: Sight) -> Promote | None:
-        due_s = sight.now_s - sight.config.server_stabilization_time_ns / NS_PER_S
-        for member in sight.members:
-            if not member.is_voter and self.well_since_s.get(member.id, sight.now_s) <= due_s:
+    def _promote(self, observed: Observation) -> Promote | None:
+        due_s = observed.now_s - observed.config.server_stabilization_time_ns / NS_PER_S
+        for member in observed.members:
+            if not member.is_voter and self.healthy_since_s.get(member.id, observed.now_s) <= due_s:
                 return Promote(member.id)
         return None
 
-    def _forget(self, sight: Sight) -> Forget | None:
-        gone = [id_ for id_, since_s in self._stray_since_s.items() if sight.now_s - since_s >= JOINING_S]
+    def _forget(self, observed: Observation) -> Forget | None:
+        gone = [
+            id_ for id_, since_s in self._orphaned_since_s.items() if observed.now_s - since_s >= JOINING_S
+        ]
         return Forget(tuple(gone)) if gone else None
 
 
-def is_healthy(member: PeerStatus, sight: Sight) -> bool:
+def is_healthy(member: PeerStatus, observed: Observation) -> bool:
     """True when the leader has heard from it recently, and it is not far behind."""
-    config = sight.config
+    config = observed.config
     return (
         member.silence_s is not None
         and member.silence_s * NS_PER_S <= config.last_contact_threshold_ns
-        and sight.last_index - member.last_index <= config.max_trailing_logs
+        and observed.last_index - member.last_index <= config.max_trailing_logs
     )
 
 

@@ -72,7 +72,7 @@ class Bootstrap:
         """RPC addresses of the configured servers."""
         return self._config.retry_join
 
-    def look_for(self, addresses: tuple[str, ...]) -> None:
+    def use_retry_join(self, addresses: tuple[str, ...]) -> None:
         """Use another list of servers to join."""
         self._config = replace(self._config, retry_join=addresses)
 
@@ -142,7 +142,7 @@ class Bootstrap:
             except EncampError as error:
                 log.debug("server %s does not answer: %s", address, error)
 
-        async with Scope("formation") as scope:
+        async with Scope("bootstrap") as scope:
             for address in answers:
                 scope.spawn(ask(address), address)
             await scope.drain()

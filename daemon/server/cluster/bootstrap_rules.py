@@ -1,4 +1,4 @@
-"""Founding: what a server without a cluster does next, from what the others report. Pure.
+"""The rules of the bootstrap: what a server without a cluster does next, from what the others report. Pure.
 
 Theory: a cluster is founded only once. So every server in `retry_join` and in the pool must answer, none of them may
 belong to a cluster, and there must be as many as expected. The server with the smallest id founds the cluster, after

@@ -20,7 +20,7 @@ class ClockCheck:
         self._told_s = 0.0
         self._since_s: float | None = None
 
-    def look(self, now_s: float, ahead_s: float | None) -> str:
+    def warning(self, now_s: float, ahead_s: float | None) -> str:
         """What to tell now, or "". `ahead_s`: of the leader's time of day; None while that is not known."""
         if ahead_s is None or abs(ahead_s - self._told_s) < APART_S:
             self._since_s = None

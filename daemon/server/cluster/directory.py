@@ -14,7 +14,7 @@ from daemon.server.config import ClusterConfig, ServerConfig
 
 
 class Directory:
-    """Owned by the server, which sets `log`, `pool` and `formation` while it starts."""
+    """Owned by the server, which sets `log`, `pool` and `bootstrap` while it starts."""
 
     def __init__(self, config: ServerConfig, peers: Peers, leads: Callable[[], bool]) -> None:
         """`leads`: whether this server leads now."""
@@ -23,7 +23,7 @@ class Directory:
         self._leads = leads
         self.log: Log | None = None
         self.pool: GossipPool | None = None
-        self.formation: Bootstrap | None = None
+        self.bootstrap: Bootstrap | None = None
         #: where this server listens.
         self.address = ""
 
@@ -50,7 +50,7 @@ class Directory:
 
         So servers find each other after they have moved, also when there is no leader who could store that.
         """
-        found = dict(self.formation.known) if self.formation is not None else {}
+        found = dict(self.bootstrap.known) if self.bootstrap is not None else {}
         if self.log is not None:
             found.update((server.id, server) for server in self.log.state.servers())
         if self.pool is not None:
@@ -63,12 +63,12 @@ class Directory:
         if present is not None and present.is_here:
             return present.record
         stored = self.log.state.server(server_id) if self.log is not None else None
-        known = self.formation.known if self.formation is not None else {}
+        known = self.bootstrap.known if self.bootstrap is not None else {}
         return stored or known.get(server_id)
 
     def seeds(self) -> list[str]:
         """RPC addresses at which other servers may be."""
-        configured = self.formation.retry_join if self.formation is not None else ()
+        configured = self.bootstrap.retry_join if self.bootstrap is not None else ()
         stored = self.log.state.servers() if self.log is not None else ()
         return [*configured, *(server.rpc_address for server in stored)]
 

@@ -26,9 +26,9 @@ from daemon.model.server import ServerRecord
 from daemon.rpc.address import host_port
 from daemon.server.cluster.member import (
     MemberInfo,
+    info_of,
     objection,
     objection_across,
-    presence_of,
     same_name,
     tags_of,
 )
@@ -41,7 +41,7 @@ log = logging.getLogger("encamp.gossip")
 SEARCH_S = 30.0
 _ALONE_S = 1.0
 _RETRY_MAX_S = 60.0
-_TOLD_MAX = 256
+_LOGGED_MAX = 256
 
 #: (name, tags, check of new members) -> a member of a pool that has not started yet.
 MakeGossip = Callable[[str, Mapping[str, str], Check], Awaitable[Gossip]]
@@ -84,7 +84,7 @@ class GossipPool:
         #: the tags that the others know.
         self._announced: dict[str, str] = {}
         #: what was logged last about a server or an address, so that it is not logged again and again.
-        self._told: dict[str, str] = {}
+        self._logged: dict[str, str] = {}
         #: why the pool is not usable, or which addresses are missing from it, for people.
         self.problems: dict[str, str] = {}
 
@@ -147,10 +147,10 @@ class GossipPool:
         return found
 
     def _warn(self, about: str, what: str) -> None:
-        if self._told.get(about) != what:
-            if len(self._told) >= _TOLD_MAX:
-                self._told.clear()
-            self._told[about] = what
+        if self._logged.get(about) != what:
+            if len(self._logged) >= _LOGGED_MAX:
+                self._logged.clear()
+            self._logged[about] = what
             log.warning("%s", what)
 
     def use_keys(self, keys: tuple[bytes, ...]) -> None:
@@ -182,12 +182,12 @@ class GossipPool:
     async def _listen(self, gossip: Gossip) -> None:
         async for event in gossip.events():
             if event.kind in _WORDS and event.member is not None:
-                self._tell(event, event.member)
+                self._log_change(event, event.member)
             self._on_change()
 
-    def _tell(self, event: Event, member: Member) -> None:
+    def _log_change(self, event: Event, member: Member) -> None:
         level = logging.INFO if event.kind is EventKind.JOIN else logging.WARNING
-        other = presence_of(member)
+        other = info_of(member)
         if self._is_wide and other.region == self._region:
             # the region's own pool says that sooner
             return
@@ -205,7 +205,7 @@ class GossipPool:
     async def _search(self, gossip: Gossip) -> None:
         tries = 0
         while True:
-            here = {presence.record.rpc_address for presence in self.others if presence.is_here}
+            here = {member.record.rpc_address for member in self.others if member.is_here}
             seeds = await self._peers.resolve(self._seeds())
             missing = [seed for seed in seeds if seed not in (*here, self._record.rpc_address)]
             found = await self.join(missing)
@@ -213,7 +213,7 @@ class GossipPool:
                 if found[seed] and found[seed] != self.problems.get(seed):
                     log.debug("the pool lacks the server at %s: %s", seed, found[seed])
             self.problems = {seed: problem for seed, problem in found.items() if problem}
-            is_alone = not any(presence.is_here for presence in self.others)
+            is_alone = not any(member.is_here for member in self.others)
             tries = tries + 1 if is_alone else 0
             wait_s = backoff_s(tries, first_s=_ALONE_S, max_s=SEARCH_S, random_=self._random)
             await asyncio.sleep(wait_s if is_alone else SEARCH_S * (0.5 + 0.5 * self._random.random()))
@@ -244,7 +244,7 @@ class GossipPool:
             # its RPC answers, so this is no server that is down
             self._warn(address, f"the server at {address} does not gossip with this one: {error}")
             return str(error)
-        self._told.pop(address, None)
+        self._logged.pop(address, None)
         return ""
 
     def force_leave(self, named: str) -> ServerRecord:
@@ -283,16 +283,14 @@ class GossipPool:
         """All other servers that the pool knows, with those that have failed or left."""
         if self._gossip is None:
             return ()
-        return tuple(
-            presence_of(member) for member in self._gossip.members() if member.name != self._record.id
-        )
+        return tuple(info_of(member) for member in self._gossip.members() if member.name != self._record.id)
 
     def other(self, server_id: str) -> MemberInfo | None:
         """One other server; None when the pool does not know it."""
         if self._gossip is None or server_id in ("", self._record.id):
             return None
         member = self._gossip.member(server_id)
-        return presence_of(member) if member is not None else None
+        return info_of(member) if member is not None else None
 
     def addresses(self) -> tuple[str, ...]:
         """RPC addresses of the other servers that are there."""

@@ -69,7 +69,7 @@ def _cut(name: str) -> str:
     return name.encode()[:_NAME_BYTES_MAX].decode(errors="ignore")
 
 
-def presence_of(member: Member) -> MemberInfo:
+def info_of(member: Member) -> MemberInfo:
     """What a member says about itself. A member is named by the server's id."""
     tags: Mapping[str, str] = member.tags
     level = tags.get("level", "")
@@ -92,9 +92,9 @@ def presence_of(member: Member) -> MemberInfo:
     )
 
 
-def health_of(presence: MemberInfo) -> ServerHealth:
+def health_of(info: MemberInfo) -> ServerHealth:
     """The same for people. Gossip does not say which servers of another region vote, or how far their logs are."""
-    record, status = presence.record, presence.status
+    record, status = info.record, info.status
     words = {Status.FAILED: "failed", Status.LEFT: "left"}
     return ServerHealth(
         id=record.id,
@@ -104,9 +104,9 @@ def health_of(presence: MemberInfo) -> ServerHealth:
         raft_address=record.raft_address,
         version=record.version,
         status=words.get(status, "alive"),
-        leader=presence.is_leader and presence.is_here,
-        healthy=presence.is_here and not presence.is_faulty,
-        region=presence.region,
+        leader=info.is_leader and info.is_here,
+        healthy=info.is_here and not info.is_faulty,
+        region=info.region,
         gossip=status.value,
     )
 

@@ -41,7 +41,7 @@ class Recovery:
     async def recover(self, request: api.RecoverRequest, call: Call) -> api.RecoverResponse:
         """Report what would be lost; if the request is confirmed, continue alone."""
         self._check_lost()
-        servers = await self._look()
+        servers = await self._survey()
         self._check_best(servers)
         was = self._log.cluster_id
         if request.confirmed:
@@ -66,7 +66,7 @@ class Recovery:
                 "`encamp operator raft remove-peer` removes a server that is lost"
             )
 
-    async def _look(self) -> tuple[ServerHealth, ...]:
+    async def _survey(self) -> tuple[ServerHealth, ...]:
         """All members: which of them answer, and how far each one's log is."""
         found = {
             member.id: replace(server_health(member, self._log.state.server(member.id)), status=FAILED)

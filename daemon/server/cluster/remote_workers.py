@@ -1,4 +1,4 @@
-"""Lending: a follower lets its workers evaluate for the leader.
+"""RemoteWorkers: a follower lets its workers evaluate for the leader.
 
 Theory: each worker has its own stream to the leader. This module passes the bytes on in both directions and does not
 read them. The leader gives a lent worker work in the same way as its own. When the stream ends, for any reason, the

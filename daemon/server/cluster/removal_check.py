@@ -21,7 +21,7 @@ from daemon.state.commands.clock import CalendarStep
 
 log = logging.getLogger("encamp.cluster")
 
-LOOK_S = 3.0
+POLL_S = 3.0
 _ADVICE = (
     "to bring this machine back, stop its agent, move its data_dir away, and start it again as a new server"
 )
@@ -41,10 +41,10 @@ class RemovalCheck:
     async def run(self) -> None:
         """Check at regular intervals. Never returns."""
         while True:
-            await asyncio.sleep(LOOK_S)
-            if words := self._clock_check.look(self._clock.mono_s(), self._ahead_s()):
+            await asyncio.sleep(POLL_S)
+            if words := self._clock_check.warning(self._clock.mono_s(), self._ahead_s()):
                 log.warning("%s", words)
-            before, self.verdict = self.verdict, await self._look()
+            before, self.verdict = self.verdict, await self._check()
             if self.verdict and self.verdict != before:
                 log.error("%s", self.verdict)
 
@@ -56,8 +56,8 @@ class RemovalCheck:
             return None
         return (self._clock.wall_ns() - state.calendar.day_ns(self._clock.now_ns())) / NS_PER_S
 
-    async def _look(self) -> str:
-        if not self._log.cluster_id or (self._log.leader and self._log.silence_s < LOOK_S):
+    async def _check(self) -> str:
+        if not self._log.cluster_id or (self._log.leader and self._log.silence_s < POLL_S):
             return ""
         core = self._log.core
         if core.is_removed:

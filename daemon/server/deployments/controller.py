@@ -31,7 +31,7 @@ from daemon.server.deployments.rules import (
     judge,
     may_act,
     needs_allocs,
-    next_clock_ns,
+    next_deadline_ns,
 )
 from daemon.state.changes import Changes
 from daemon.state.commands import (
@@ -102,7 +102,7 @@ class DeploymentController(Controller):
 
     def _watch_deadline(self, row: Deployment) -> None:
         """Remember when to check its deadlines."""
-        if row.id not in self._timed and (by_ns := next_clock_ns(row)):
+        if row.id not in self._timed and (by_ns := next_deadline_ns(row)):
             self._timed.add(row.id)
             heapq.heappush(self._deadlines, (by_ns, row.id))
 

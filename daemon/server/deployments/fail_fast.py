@@ -1,7 +1,7 @@
-"""Decides whether the tasks of a rollout fail in such a way that waiting for its deadline is useless. Pure.
+"""Decides whether the tasks of a deployment fail in such a way that waiting for its deadline is useless. Pure.
 
 Theory: a task that has used up its restarts has had every chance that its job allows. If there is a version to revert
-to, that is enough. If there is none, nothing would run after the end of the rollout. So replacements continue until
+to, that is enough. If there is none, nothing would run after the end of the deployment. So replacements continue until
 several in a row have failed in the same way, because what the tasks wait for may still become available.
 """
 
@@ -17,12 +17,14 @@ from daemon.model.tasks import EventType
 SAME_BEFORE_REVERT, SAME = 2, 3
 
 
-def why_hopeless(
+def fail_fast_reason(
     alloc: Allocation, group: TaskGroup | None, others: Mapping[str, Allocation], *, reverts: bool
 ) -> str:
-    """Why a never healthy allocation ends its rollout; "": it does not. `others`: of the same rollout, by id."""
+    """Why a never healthy allocation ends its deployment; "": it does not. `others`: of the same deployment, by id."""
     if reverts and (name := _used_up(alloc, group)):
-        return f"task {name!r} of allocation {alloc.id[:8]} has used up its restarts: {_words(alloc, name)}"
+        return (
+            f"task {name!r} of allocation {alloc.id[:8]} has used up its restarts: {_last_cause(alloc, name)}"
+        )
     ends = _ends(alloc)
     row, before = 1, others.get(alloc.previous_allocation)
     while ends and before is not None and _ends(before) == ends:
@@ -30,18 +32,18 @@ def why_hopeless(
     if row < (SAME_BEFORE_REVERT if reverts else SAME):
         return ""
     name = min(ends)
-    return f"{row} allocations in a row failed in the same way: task {name!r}: {_words(alloc, name)}"
+    return f"{row} allocations in a row failed in the same way: task {name!r}: {_last_cause(alloc, name)}"
 
 
 def _used_up(alloc: Allocation, group: TaskGroup | None) -> str:
     """Name of a task that has; with the restart mode `delay`, a task counts as soon as it has to wait."""
     for name, state in sorted(alloc.task_states.items()):
-        if state.restarts and (state.failed or state.restarts > _patience(name, group)):
+        if state.restarts and (state.failed or state.restarts > _failures_needed(name, group)):
             return name
     return ""
 
 
-def _patience(name: str, group: TaskGroup | None) -> float:
+def _failures_needed(name: str, group: TaskGroup | None) -> float:
     task = next((each for each in group.tasks if each.name == name), None) if group is not None else None
     policy = (task.restart_policy if task is not None else None) or (group.restart_policy if group else None)
     return policy.attempts if policy is not None and policy.mode == "delay" else float("inf")
@@ -53,7 +55,7 @@ def _ends(alloc: Allocation) -> dict[str, tuple[str, int, int]]:
     return {name: (end.type, end.exit_code, end.signal) for name, end in ends.items() if end is not None}
 
 
-def _words(alloc: Allocation, name: str) -> str:
+def _last_cause(alloc: Allocation, name: str) -> str:
     """Why a task ended last."""
     cause = alloc.task_states[name].cause
     return cause.lines[0] if cause is not None else "it never ran"
@@ -64,7 +66,7 @@ def cause_of(alloc: Allocation) -> str:
     states = sorted(alloc.task_states.items())
     for name, state in states:
         if state.failed and state.cause is not None:
-            return f"task {name!r}: {_words(alloc, name)}"
+            return f"task {name!r}: {_last_cause(alloc, name)}"
     verdicts = (
         event for _, state in states for event in state.events if event.type == EventType.ALLOC_UNHEALTHY
     )

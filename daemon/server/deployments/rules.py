@@ -2,12 +2,12 @@
 
 Theory: level-triggered. The rules check the state of a deployment, never the last event. So a missed check costs only
 time; and once the effect is in the state, the same check finds nothing to do. The deadline depends only on the leader's
-clock: it expires whether or not there is news of the allocations.
+clock: it expires whether or not the allocations report.
 
 Allocations that are unhealthy or have failed are replaced as long as their group's reschedule policy allows it. The
-rollout ends when an unhealthy allocation cannot be replaced, when one is unhealthy in a group without a progress
-deadline, or when tasks fail without hope (fail_fast.py). An allocation that was healthy before it failed only needs a
-replacement: the rollout continues.
+deployment ends when an unhealthy allocation cannot be replaced, when one is unhealthy in a group without a progress
+deadline, or when tasks keep failing (fail_fast.py). An allocation that was healthy before it failed only needs a
+replacement: the deployment continues.
 """
 
 from __future__ import annotations
@@ -21,12 +21,12 @@ from daemon.model.deployment import Deployment, GroupDeployment
 from daemon.model.enums import ClientStatus, DeploymentStatus
 from daemon.model.job import Job
 from daemon.scheduler.reconcile.reschedule import due_at_ns
-from daemon.server.deployments.fail_fast import why_hopeless, why_unhealthy
+from daemon.server.deployments.fail_fast import fail_fast_reason, why_unhealthy
 
 
 @dataclass(frozen=True)
 class Fail:
-    """The rollout has failed. `revert`: take the job back to its newest stable version."""
+    """The deployment has failed. `revert`: take the job back to its newest stable version."""
 
     description: str
     revert: bool
@@ -39,7 +39,7 @@ class Promote:
 
 @dataclass(frozen=True)
 class Replace:
-    """These allocations may be replaced although their rollout is active."""
+    """These allocations may be replaced although their deployment is active."""
 
     alloc_ids: tuple[str, ...]
 
@@ -54,7 +54,7 @@ def judge(row: Deployment, job: Job | None, allocs: Iterable[Allocation], now_ns
     mine = list(allocs)
     failed = _lost_for_good(row, job, mine)
     if failed is None:
-        failed = _hopeless(row, job, mine) or _too_late(row, mine, now_ns)
+        failed = _fails_fast(row, job, mine) or _too_late(row, mine, now_ns)
     if failed is not None:
         return failed
     again = tuple(alloc.id for alloc in mine if _may_come_again(alloc))
@@ -78,7 +78,7 @@ def may_act(row: Deployment, now_ns: int) -> bool:
     return needs_allocs(row) or is_due(row, now_ns)
 
 
-def next_clock_ns(row: Deployment) -> int:
+def next_deadline_ns(row: Deployment) -> int:
     """The first progress deadline; 0: there is none."""
     return min(
         (by for group in row.task_groups.values() if (by := group.require_progress_by_ns) > 0), default=0
@@ -103,7 +103,7 @@ def _may_come_again(alloc: Allocation) -> bool:
 
 
 def _lost_for_good(row: Deployment, job: Job | None, allocs: list[Allocation]) -> Fail | None:
-    """An unhealthy allocation that ends the rollout."""
+    """An unhealthy allocation that ends the deployment."""
     for alloc in allocs:
         group = row.task_groups.get(alloc.task_group)
         if group is None or not _in_trouble(alloc) or _healthy(alloc):
@@ -120,7 +120,7 @@ def _lost_for_good(row: Deployment, job: Job | None, allocs: list[Allocation]) -
     return None
 
 
-def _hopeless(row: Deployment, job: Job | None, allocs: list[Allocation]) -> Fail | None:
+def _fails_fast(row: Deployment, job: Job | None, allocs: list[Allocation]) -> Fail | None:
     """Tasks that fail in a way that waiting does not repair."""
     known = {alloc.id: alloc for alloc in allocs}
     for alloc in allocs:
@@ -128,7 +128,7 @@ def _hopeless(row: Deployment, job: Job | None, allocs: list[Allocation]) -> Fai
         if group is None or _healthy(alloc) or alloc.server_terminal or alloc.next_allocation:
             continue
         spec = job.group(alloc.task_group) if job is not None else None
-        if why := why_hopeless(alloc, spec, known, reverts=group.auto_revert):
+        if why := fail_fast_reason(alloc, spec, known, reverts=group.auto_revert):
             return Fail(f"group {alloc.task_group!r}: {why}", group.auto_revert)
     return None
 

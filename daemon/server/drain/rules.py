@@ -83,7 +83,7 @@ def step(state: State, nodes: Iterable[Node], now_ns: int) -> Step:
     return result
 
 
-def staying(state: State, node: Node) -> tuple[str, ...]:
+def marked_but_not_moved(state: State, node: Node) -> tuple[str, ...]:
     """What its drain has marked but not moved: it may stay if the drain is cancelled."""
     if node.drain_strategy is None or state.feature_level < NodeDrain.newer["staying"]:
         return ()

@@ -23,22 +23,22 @@ class ClusterEndpoints:
     """Handlers of the requests that only servers may send."""
 
     def __init__(
-        self, context: ServerContext, log_: Log, formation: Bootstrap, leader: Callable[[], Leader]
+        self, context: ServerContext, log_: Log, bootstrap: Bootstrap, leader: Callable[[], Leader]
     ) -> None:
         self._context = context
         self._log = log_
-        self._formation = formation
+        self._bootstrap = bootstrap
         self._leader = leader
 
     @handles(api.SERVER_STATUS)
     async def status(self, request: api.ServerStatusRequest, call: Call) -> api.ServerStatusResponse:
         """Who this server is, and which cluster it belongs to."""
-        return self._formation.status()
+        return self._bootstrap.status()
 
     @handles(api.SERVER_PLEDGE)
     async def pledge(self, request: api.PledgeRequest, call: Call) -> api.PledgeResponse:
         """Whether this server promises to be one of the first members of another server's cluster."""
-        return self._formation.pledge(require(request.founder, "the id of the founder"))
+        return self._bootstrap.pledge(require(request.founder, "the id of the founder"))
 
     @handles(api.SERVER_REGISTER)
     async def register(self, request: api.ServerRegisterRequest, call: Call) -> api.ServerRegisterResponse:

@@ -2,7 +2,7 @@
 
 Theory: in a very large cluster nodes send heartbeats less often. But when an agent dies or a link breaks, the server at
 the other end of the connection knows it at once. From then on the leader waits for the node's return as long as in a
-small cluster. A node that has changed its server has not left: its last sign of life is newer than the one that the
+small cluster. A node that has changed its server has not left: its last heartbeat is newer than the one that the
 former server names. If a message from here is lost, the missing heartbeat still counts, only later.
 """
 
@@ -32,8 +32,10 @@ _CALL_S = 5.0
 class Departures:
     """Both ends: `note` on each server, `receive` on the leader."""
 
-    def __init__(self, links: NodeConnections, connection: ToLeader, leader: Callable[[], Leader]) -> None:
-        self._links = links
+    def __init__(
+        self, connections: NodeConnections, connection: ToLeader, leader: Callable[[], Leader]
+    ) -> None:
+        self._connections = connections
         self._connection = connection
         self._leader = leader
         self._waiting: list[Departure] = []
@@ -45,14 +47,14 @@ class Departures:
 
     def note(self, caller: Caller) -> None:
         """A connection to this server has ended."""
-        last = self._links.detach(caller)
+        last = self._connections.detach(caller)
         if last is None:
             return
         if not self._waiting:
-            self._scope.spawn(self._tell(), "tell the leader")
+            self._scope.spawn(self._report(), "tell the leader")
         self._waiting.append(Departure(node_id=caller.node_id, last=last))
 
-    async def _tell(self) -> None:
+    async def _report(self) -> None:
         await asyncio.sleep(WINDOW_S)
         departures, self._waiting = tuple(self._waiting), []
         try:

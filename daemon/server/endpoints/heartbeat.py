@@ -1,4 +1,4 @@
-"""Node.Register and Node.UpdateStatus: how nodes come, stay and come back."""
+"""Node.Register and Node.UpdateStatus: registration, heartbeats, and the return of nodes."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from daemon.server.context import ServerContext
 from daemon.server.leader import Leader
 from daemon.server.nodes import evals
 from daemon.server.nodes.connections import NodeConnections
-from daemon.server.nodes.duplicate_agents import patience_s
+from daemon.server.nodes.duplicate_agents import takeover_after_s
 from daemon.server.nodes.liveness import status_of_returning
 from daemon.state.commands import NodeRegister, NodeStatusUpdate
 
@@ -35,10 +35,12 @@ RETURN_S = 0.5
 class HeartbeatEndpoints:
     """Handlers of what nodes say about themselves."""
 
-    def __init__(self, context: ServerContext, leader: Callable[[], Leader], links: NodeConnections) -> None:
+    def __init__(
+        self, context: ServerContext, leader: Callable[[], Leader], connections: NodeConnections
+    ) -> None:
         self._context = context
         self._leader = leader
-        self._links = links
+        self._connections = connections
 
     @handles(api.NODE_REGISTER)
     async def register(self, request: api.NodeRegisterRequest, call: Call) -> api.NodeHeartbeatResponse:
@@ -53,7 +55,7 @@ class HeartbeatEndpoints:
         before = self._context.state.node(node.id)
         if before is not None:
             authenticate(self._context.state, node.id, node.secret_id)
-        self._hear(node.id, request, call.caller)
+        self._record_heartbeat(node.id, request, call.caller)
         now = self._context.clock.now_ns()
         new = before is None or before.status != NodeStatus.READY
         stored = msgspec.structs.replace(node, status=NodeStatus.READY, status_updated_at_ns=now)
@@ -66,8 +68,8 @@ class HeartbeatEndpoints:
             status = await self._come_back(before)
         return self._answer(changes.index, node, status)
 
-    def _hear(self, node_id: str, request: api.Write, caller: Caller) -> None:
-        """Note a sign of life. Raises: Conflict, when another agent speaks for this node."""
+    def _record_heartbeat(self, node_id: str, request: api.Write, caller: Caller) -> None:
+        """Note a heartbeat. Raises: Conflict, when another agent speaks for this node."""
         leader, now_s = self._leader(), self._context.clock.mono_s()
         leader.nodes.heartbeats.beat(node_id, now_s)
         if not leader.nodes.is_current(node_id, request.write_id, now_s):
@@ -78,9 +80,9 @@ class HeartbeatEndpoints:
             raise Conflict(
                 f"another agent speaks for node {node_id}",
                 node_id=node_id,
-                patience_s=patience_s(leader.nodes.heartbeats.interval_s),
+                takeover_after_s=takeover_after_s(leader.nodes.heartbeats.interval_s),
             )
-        self._links.attach(node_id, caller, request.write_id)
+        self._connections.attach(node_id, caller, request.write_id)
 
     async def _come_back(self, node: Node) -> NodeStatus:
         """The node is back: it is ready, or initializing until it has reported on its unknown allocations."""
@@ -129,7 +131,7 @@ class HeartbeatEndpoints:
         if node is None:
             return api.NodeHeartbeatResponse(heartbeat_ttl_ns=int(BEAT_S * NS_PER_S), register_again=True)
         authenticate(self._context.state, request.node_id, request.secret_id)
-        self._hear(node.id, request, call.caller)
+        self._record_heartbeat(node.id, request, call.caller)
         status = node.status
         if status != NodeStatus.READY:
             status = await self._come_back(node)

@@ -20,10 +20,10 @@ from daemon.model.service import ServiceInstance
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate
 from daemon.server.context import ServerContext
-from daemon.server.drain.rules import staying
+from daemon.server.drain.rules import marked_but_not_moved
 from daemon.server.nodes import evals
 from daemon.server.nodes.handover import Handover
-from daemon.server.nodes.reports import is_old_news, translated
+from daemon.server.nodes.reports import is_unchanged, with_cluster_times
 from daemon.server.nodes.watch import NodeWatch
 from daemon.server.queries import WAIT_MAX_S, blocking, find, page
 from daemon.server.volumes import VolumesByNode
@@ -120,7 +120,7 @@ class NodeEndpoints:
                 mark_eligible=request.mark_eligible,
                 meta=request.meta,
                 evaluations=evaluations,
-                staying=staying(self._context.state, node) if drain is None else (),
+                staying=marked_but_not_moved(self._context.state, node) if drain is None else (),
             )
         )
         return api.NodeDrainResponse(
@@ -200,15 +200,15 @@ class NodeEndpoints:
             if alloc is not None and (alloc.id in request.services or alloc.id in state.services.rows)
         }
         known = [
-            (translated(update, request.sent_at_ns, self._context.clock), alloc)
+            (with_cluster_times(update, request.sent_at_ns, self._context.clock), alloc)
             for update, alloc in zip(request.updates, stored, strict=True)
             if alloc is not None
             and alloc.node_id == node.id
-            and not is_old_news(state, alloc, update, services.get(alloc.id))
+            and not is_unchanged(state, alloc, update, services.get(alloc.id))
         ]
         if not known:
             return api.Empty(index=state.index)
-        news = [
+        statuses = [
             (
                 alloc,
                 update.client_status,
@@ -221,7 +221,7 @@ class NodeEndpoints:
                 time_ns=self._context.clock.now_ns(),
                 node_id=node.id,
                 updates=tuple(_client_update(update, services.get(update.id)) for update, _ in known),
-                evaluations=evals.for_updates(self._context, news),
+                evaluations=evals.for_updates(self._context, statuses),
             )
         )
         return api.Empty(index=changes.index)

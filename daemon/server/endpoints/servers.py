@@ -32,12 +32,12 @@ class ServerEndpoints:
         log_: Log,
         leader: Callable[[], Leader],
         me: Callable[[], ServerRecord],
-        abroad: Callable[[], Sequence[MemberInfo]] = tuple,
+        other_regions: Callable[[], Sequence[MemberInfo]] = tuple,
         pool: Callable[[], Sequence[MemberInfo]] = tuple,
     ) -> None:
-        """`me`: the record of this server; if it is alone, the state has none. `abroad`: servers of other regions.
-        `pool`: the others of this region, as the gossip knows them."""
-        self._abroad = abroad
+        """`me`: the record of this server; if it is alone, the state has none. `other_regions`: servers of other
+        regions. `pool`: the others of this region, as the gossip knows them."""
+        self._other_regions = other_regions
         self._pool = pool
         self._context = context
         self._me = me
@@ -57,7 +57,7 @@ class ServerEndpoints:
             said[self._log.server_id] = Status.ALIVE.value
         servers = [replace(server, gossip=said.get(server.id, "")) for server in servers]
         if request.wan:
-            servers = [*servers, *(health_of(each) for each in self._abroad())]
+            servers = [*servers, *(health_of(each) for each in self._other_regions())]
         return api.MembersResponse(
             index=state.index,
             known_leader=bool(self._log.leader),
@@ -75,12 +75,12 @@ class ServerEndpoints:
     @handles(api.SERVER_HEALTH)
     async def health(self, request: api.Query, call: Call) -> api.HealthResponse:
         """The health that the autopilot finds."""
-        pilot = self._leader().autopilot
-        servers = tuple(pilot.health())
+        autopilot = self._leader().autopilot
+        servers = tuple(autopilot.health())
         return api.HealthResponse(
             index=self._context.state.index,
             healthy=all(server.healthy for server in servers),
-            failure_tolerance=pilot.failure_tolerance,
+            failure_tolerance=autopilot.failure_tolerance,
             servers=servers,
         )
 

@@ -1,8 +1,8 @@
-"""Status, System and Event methods."""
+"""Status.*, System.* and Event.*."""
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 
 from daemon.api import catalog as api
 from daemon.model.base import to_json
@@ -12,6 +12,7 @@ from daemon.server.context import ServerContext
 from daemon.server.events.buffer import ChangeBuffer
 from daemon.server.events.topics import StreamEvent, Topics, events_of
 from daemon.server.gc.rules import Ages
+from daemon.server.leader import Leader
 
 #: seconds without an event after which a heartbeat `{}` is sent.
 HEARTBEAT_S = 10.0
@@ -23,13 +24,13 @@ class SystemEndpoints:
     def __init__(
         self,
         context: ServerContext,
-        ring: ChangeBuffer,
-        collect: Callable[[Ages], Awaitable[int]],
+        buffer: ChangeBuffer,
+        leader: Callable[[], Leader],
         leader_address: Callable[[], str],
     ) -> None:
         self._context = context
-        self._ring = ring
-        self._collect = collect
+        self._buffer = buffer
+        self._leader = leader
         self._leader_address = leader_address
 
     @handles(api.STATUS_LEADER)
@@ -40,7 +41,7 @@ class SystemEndpoints:
     @handles(api.SYSTEM_GC)
     async def gc(self, request: api.Write, call: Call) -> api.Empty:
         """Delete everything that has ended, whatever its age."""
-        await self._collect(Ages.now())
+        await self._leader().gc.collect(Ages.now())
         return api.Empty(index=self._context.state.index)
 
     @handles(api.EVENT_STREAM)
@@ -52,11 +53,11 @@ class SystemEndpoints:
         index, topics = request.index, Topics(request.topics)
         while True:
             seen = self._context.index_signal.value
-            if self._ring.lost(index):
+            if self._buffer.lost(index):
                 raise Unavailable(
                     f"events after index {index} are no longer kept: read the state, then start at 0"
                 )
-            for changes in self._ring.since(index):
+            for changes in self._buffer.since(index):
                 index = changes.index
                 calendar = self._context.state.calendar
                 events = [each for each in events_of(changes, topics, calendar) if _may_see(each, call)]

@@ -1,4 +1,4 @@
-"""What a node asks for its tasks: data of their templates, tokens, and whether one may restart for new files.
+"""What a node asks for its tasks: data of their templates, tokens, and slots for restarts after a template changed.
 
 Theory: a node asks for everything at once, with the index that it knows of each thing, and gets only what is newer. So
 one waiting query follows all templates of a node, and a server that lags behind answers with nothing. A node may read
@@ -11,17 +11,17 @@ import asyncio
 from collections.abc import Callable
 
 from daemon.api.templates import (
+    NODE_RESTART_SLOT,
     NODE_SOURCES,
     NODE_TOKENS,
-    NODE_TURN,
     Found,
+    RestartSlotRequest,
+    RestartSlotResponse,
     SourceKind,
     SourcesRequest,
     SourcesResponse,
     TokensRequest,
     TokensResponse,
-    TurnRequest,
-    TurnResponse,
     Want,
 )
 from daemon.model.alloc import Allocation
@@ -79,8 +79,8 @@ class TemplateEndpoints:
             tokens[each.name] = self._encrypter.sign(said, self._context.clock.now_ns())
         return TokensResponse(index=state.index, tokens=tokens)
 
-    @handles(NODE_TURN)
-    async def turn(self, request: TurnRequest, call: Call) -> TurnResponse:
+    @handles(NODE_RESTART_SLOT)
+    async def restart_slot(self, request: RestartSlotRequest, call: Call) -> RestartSlotResponse:
         """Whether an allocation may restart now. Returns when it may, or after a while."""
         authenticate(self._context.state, request.node_id, request.secret_id)
         until = self._context.clock.mono_s() + min(WAIT_MAX_S, request.max_query_time_ns / 1e9)
@@ -88,7 +88,7 @@ class TemplateEndpoints:
             if self._context.clock.mono_s() >= until:
                 break
             await asyncio.sleep(_POLL_S)
-        return TurnResponse(index=self._context.state.index, may_restart=may)
+        return RestartSlotResponse(index=self._context.state.index, may_restart=may)
 
     @handles(NODE_SOURCES)
     async def read(self, request: SourcesRequest, call: Call) -> SourcesResponse:
@@ -103,7 +103,7 @@ class TemplateEndpoints:
             left = until - now_s()
             if found or left <= 0:
                 return SourcesResponse(index=self._context.state.index, found=tuple(found))
-            await self._context.parked.wait(topics, left)
+            await self._context.waiters.wait(topics, left)
 
     def _newer(self, request: SourcesRequest) -> list[Found]:
         found: list[Found] = []

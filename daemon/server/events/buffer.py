@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from daemon.state.changes import Changes
 
 #: entries kept; at 1,000 writes a second a reader may be four seconds late.
-RING_MAX = 4096
+ENTRIES_MAX = 4096
 #: changed rows kept, each with about 2 KB before and 2 KB after the change; the newest entry stays in any case.
 ROWS_MAX = 16_384
 
@@ -20,7 +20,7 @@ ROWS_MAX = 16_384
 class ChangeBuffer:
     """Keeps references to Changes; events are made only for readers."""
 
-    def __init__(self, size: int = RING_MAX, rows: int = ROWS_MAX) -> None:
+    def __init__(self, size: int = ENTRIES_MAX, rows: int = ROWS_MAX) -> None:
         self._ring: deque[Changes] = deque()
         self._size = size
         self._rows_max = rows

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 
-from daemon.server.config import ServerConfig
 from daemon.server.context import ServerContext
 from daemon.server.controller import Controller
 from daemon.server.gc.rules import Ages, collectable
@@ -15,18 +14,18 @@ class GcController(Controller):
 
     failure = "garbage was not collected this time"
 
-    def __init__(self, context: ServerContext, config: ServerConfig) -> None:
+    def __init__(self, context: ServerContext, interval_s: float, ages: Ages) -> None:
         super().__init__(context)
-        self._config = config
-        self.retry_s = config.collect_interval_s
-        self._due_s = context.clock.mono_s() + config.collect_interval_s
+        self._ages = ages
+        self._interval_s = self.retry_s = interval_s
+        self._due_s = context.clock.mono_s() + interval_s
 
     async def reconcile(self) -> float:
         """Collect, but not right after an election."""
         if self._context.clock.mono_s() < self._due_s:
             return self._due_s - self._context.clock.mono_s()
-        await self.collect(self._config.ages)
-        return self._config.collect_interval_s
+        await self.collect(self._ages)
+        return self._interval_s
 
     async def collect(self, ages: Ages) -> int:
         """Delete what has ended and is old enough. Returns the number of objects."""

@@ -41,8 +41,8 @@ class Ages(msgspec.Struct, frozen=True, kw_only=True):
         return cls(eval_ns=1, batch_eval_ns=1, job_ns=1, deployment_ns=1, node_ns=1)
 
 
-#: number of objects to check before other tasks of the event loop get a turn.
-_BREATH = 500
+#: number of objects to check before other tasks of the event loop run.
+_AT_ONCE = 500
 
 Step = Iterator[Collect | None]
 
@@ -55,8 +55,8 @@ def collectable(state: State, now_ns: int, ages: Ages) -> Step:
     yield from _evaluations(state, now_ns, ages)
     yield from _jobs(state, now_ns, ages)
     deployments: list[str] = []
-    for looked, row in enumerate(list(state.deployments()), 1):
-        if looked % _BREATH == 0:
+    for checked, row in enumerate(list(state.deployments()), 1):
+        if checked % _AT_ONCE == 0:
             yield None
         if _deployment(state, row, now_ns, ages):
             deployments.append(row.id)
@@ -76,12 +76,12 @@ def collectable(state: State, now_ns: int, ages: Ages) -> Step:
 def _evaluations(state: State, now_ns: int, ages: Ages) -> Step:
     evals: list[str] = []
     allocs: list[str] = []
-    looked = 0
+    checked = 0
     for evaluation in list(state.evals()):
         gone, its_allocs = _evaluation(state, evaluation, now_ns, ages)
-        looked += 1 + len(its_allocs)
-        if looked >= _BREATH:
-            looked = 0
+        checked += 1 + len(its_allocs)
+        if checked >= _AT_ONCE:
+            checked = 0
             yield None
         allocs.extend(its_allocs)
         if gone:
@@ -100,8 +100,8 @@ def _jobs(state: State, now_ns: int, ages: Ages) -> Step:
     """Delete jobs with all that belongs to them. An entry deletes at most IDS_PER_WRITE rows, or one job."""
     part: list[tuple[str, str]] = []
     rows = 0
-    for looked, job in enumerate(list(state.jobs()), 1):
-        if looked % _BREATH == 0:
+    for checked, job in enumerate(list(state.jobs()), 1):
+        if checked % _AT_ONCE == 0:
             yield None
         if not _job(state, job, now_ns, ages):
             continue

@@ -14,7 +14,7 @@ from dataclasses import replace
 from daemon.model.node import Node
 from daemon.server.context import ServerContext
 from daemon.server.controller import Controller
-from daemon.server.mass_loss.rules import MINUTE_NS, losses, pace, room, turns
+from daemon.server.mass_loss.rules import MINUTE_NS, headroom, losses, per_minute, release_times
 from daemon.server.nodes import evals
 from daemon.state.changes import Changes
 from daemon.state.commands import NodeStatusUpdate
@@ -54,7 +54,7 @@ class MassLossController(Controller):
             return known
         fresh = sorted(node.id for node in nodes if not node.lost)
         found = losses(state.nodes(), now_ns)
-        return known.union(fresh[room(found, self._share) :])
+        return known.union(fresh[headroom(found, self._share) :])
 
     # ---- following the state ----
 
@@ -101,7 +101,7 @@ class MassLossController(Controller):
         # otherwise the first nodes that return would make those due that are about to return, too
         self._released_ns = [at_ns for at_ns in self._released_ns if at_ns > now_ns - MINUTE_NS]
         lost = replace(lost, released=tuple(sorted((*lost.released, *self._released_ns))))
-        found = turns(lost, self._share, now_ns)
+        found = release_times(lost, self._share, now_ns)
         due = [node_id for node_id, due_ns in found.items() if due_ns <= now_ns]
         for start in range(0, len(due), RELEASED_AT_ONCE):
             nodes = [node for id_ in due[start : start + RELEASED_AT_ONCE] if (node := state.node(id_))]
@@ -134,6 +134,6 @@ class MassLossController(Controller):
             "of it at once",
             found.gone,
             found.nodes,
-            pace(found.nodes, self._share),
+            per_minute(found.nodes, self._share),
             self._share,
         )

@@ -2,14 +2,15 @@
 
 Theory: everything is decided from the state, so that a new leader continues where the last one was. Within a minute the
 work of a limited number of nodes is replaced: a share of the nodes that there were before the loss, and always FEW. So
-single failures never wait. The nodes beyond that are held, the longest lost first. Their turns come evenly spread over
-time, at the same number a minute. So the rest of the cluster is never flooded, and most nodes behind a switch that
-restarts are back before their turn. Then they keep their work.
+single failures never wait. The nodes beyond that are held, the longest lost first. Their releases are spread evenly
+over time, at the same number a minute. So the rest of the cluster is never flooded, and most nodes behind a switch that
+restarts are back before their release. Then they keep their work.
 
 The evaluations themselves do not wait. One evaluation covers all lost nodes of its job, so the first one that runs
 would replace everything. Instead the scheduler sees which nodes are held.
 
-Not here: marking nodes as lost (leader.py); the releases, and what operators are told (mass_loss/controller.py).
+Not here: marking nodes as lost (nodes/controller.py); the releases, and what operators are told
+(mass_loss/controller.py).
 """
 
 from __future__ import annotations
@@ -23,7 +24,8 @@ from daemon.model.node import Node
 MINUTE_NS = 60 * NS_PER_S
 #: the work of so many nodes is replaced within a minute, however few nodes there are.
 FEW = 3
-#: longest time between two releases for which turns are made up; nobody gets a burst because nothing happened before.
+#: longest time between two releases for which missed releases are made up; nobody gets a burst because nothing happened
+#: before.
 LATE_NS = 2 * NS_PER_S
 
 
@@ -55,21 +57,21 @@ def losses(nodes: Iterable[Node], now_ns: int) -> Losses:
     return Losses(up + gone, gone, tuple(released), tuple(node_id for _, node_id in held))
 
 
-def pace(nodes: int, share_percent: int) -> int:
+def per_minute(nodes: int, share_percent: int) -> int:
     """The number of nodes, out of so many, whose work is replaced within a minute."""
     return max(FEW, nodes * share_percent // 100)
 
 
-def room(found: Losses, share_percent: int) -> int:
+def headroom(found: Losses, share_percent: int) -> int:
     """How many more nodes may vanish now and have their work replaced at once. Nobody overtakes those that wait."""
-    return 0 if found.held else max(0, pace(found.nodes, share_percent) - len(found.released))
+    return 0 if found.held else max(0, per_minute(found.nodes, share_percent) - len(found.released))
 
 
-def turns(found: Losses, share_percent: int, now_ns: int) -> dict[str, int]:
+def release_times(found: Losses, share_percent: int, now_ns: int) -> dict[str, int]:
     """Held node -> when its work is replaced, if no node comes back before; times up to `now_ns` are due."""
     if not share_percent:
         return dict.fromkeys(found.held, now_ns)
-    most = pace(found.nodes, share_percent)
+    most = per_minute(found.nodes, share_percent)
     times = list(found.released)
     for _ in found.held:
         due_ns = max(times[-1] + MINUTE_NS // most if times else 0, now_ns - LATE_NS)

@@ -1,7 +1,7 @@
-"""Links to nodes: over which connection each node can be called back.
+"""Connections of nodes: over which connection each node can be called back.
 
-A node keeps one connection to a server and is called over it, so it needs no open port. A link always belongs to a
-connection that has proved the node's secret; that a node only names itself is not enough.
+A node keeps one connection to a server and is called over it, so it needs no open port. A connection counts only after
+it has proved the node's secret; that a node only names itself is not enough.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from daemon.rpc.peer import Peer
 
 class _Connection(NamedTuple):
     caller: Caller
-    #: the node's last sign of life over this connection.
+    #: the node's last heartbeat over this connection.
     last: WriteId | None
 
 
@@ -25,7 +25,7 @@ class NodeConnections:
     """Node id -> connection. The agent's own node has none: it is called directly."""
 
     def __init__(self) -> None:
-        self._links: dict[str, _Connection] = {}
+        self._connections: dict[str, _Connection] = {}
         self._find: Callable[[Caller], Peer | None] = lambda caller: None
 
     def use(self, find: Callable[[Caller], Peer | None]) -> None:
@@ -33,21 +33,21 @@ class NodeConnections:
         self._find = find
 
     def attach(self, node_id: str, caller: Caller, last: WriteId | None) -> None:
-        """Note that the node now uses this connection, and the sign of life that has shown it."""
-        self._links[node_id] = _Connection(caller, last)
+        """Note that the node now uses this connection, and the heartbeat that has shown it."""
+        self._connections[node_id] = _Connection(caller, last)
 
     def detach(self, caller: Caller) -> WriteId | None:
-        """A node's connection has ended. Returns the node's last sign of life over it; None when the node uses another
+        """A node's connection has ended. Returns the node's last heartbeat over it; None when the node uses another
         connection already."""
-        link = self._links.get(caller.node_id)
+        link = self._connections.get(caller.node_id)
         if link is None or (link.caller.transport, link.caller.peer) != (caller.transport, caller.peer):
             return None
-        del self._links[caller.node_id]
+        del self._connections[caller.node_id]
         return link.last
 
     def peer(self, node_id: str) -> Peer:
         """The node's connection. Raises Unavailable when it has none at the moment."""
-        link = self._links.get(node_id)
+        link = self._connections.get(node_id)
         peer = self._find(link.caller) if link is not None else None
         if peer is None:
             raise Unavailable(

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Sequence
 
 from daemon.api.nodes import Departure
 from daemon.model.enums import NodeStatus
@@ -14,7 +14,6 @@ from daemon.model.node import Node, NodeEvent
 from daemon.model.write import WriteId
 from daemon.server.context import ServerContext
 from daemon.server.controller import Controller
-from daemon.server.mass_loss.controller import MassLossController
 from daemon.server.nodes import evals
 from daemon.server.nodes.duplicate_agents import DuplicateAgents
 from daemon.server.nodes.heartbeat import Heartbeats
@@ -32,10 +31,13 @@ SILENT_AT_ONCE = 64
 class HeartbeatController(Controller):
     """What only the leader knows about nodes."""
 
-    def __init__(self, context: ServerContext, expiry_s: float, mass_loss: MassLossController) -> None:
+    def __init__(
+        self, context: ServerContext, expiry_s: float, holds: Callable[[Sequence[Node], int], set[str]]
+    ) -> None:
+        """`holds`: which of the silent nodes keep their work for now, because of a mass loss."""
         super().__init__(context)
         self.heartbeats = Heartbeats(expiry_s)
-        self._mass_loss = mass_loss
+        self._holds = holds
         self._agents = DuplicateAgents()
         #: nodes whose data comes from a restored backup, or from another agent with the same identity.
         self._unverified: set[str] = set()
@@ -114,7 +116,7 @@ class HeartbeatController(Controller):
             await self._mark(nodes, status, reason, now)
 
     async def _mark(self, nodes: list[Node], status: NodeStatus, reason: str, now: int) -> None:
-        held = self._mass_loss.holds(nodes, now)
+        held = self._holds(nodes, now)
         for node in nodes:
             log.warning("node %s (%s) is %s: %s", node.id, node.name, status, reason)
         try:

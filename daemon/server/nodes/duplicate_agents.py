@@ -13,39 +13,39 @@ from daemon.model.write import WriteId
 from daemon.rpc.timeouts import BEAT_S
 
 
-def patience_s(interval_s: float) -> float:
+def takeover_after_s(interval_s: float) -> float:
     """After this silence the first agent is gone, and the other may be the node: two heartbeats and a little more."""
     return 2 * interval_s + 1
 
 
 @dataclass(slots=True)
-class _Voices:
-    """The agents that speak for one node, by the names under which they write."""
+class _Writers:
+    """The agents that claim to be one node, by the names under which they write."""
 
-    speaker: str
+    current: str
     number: int
     heard_s: float
-    #: the agent that spoke before, and the number of its last write.
+    #: the previous agent, and the number of its last write.
     former: str = ""
     former_number: int = 0
     #: the agent that is refused.
-    twin: str = ""
+    duplicate: str = ""
 
 
 class DuplicateAgents:
-    """Which agent speaks for each node, as the leader sees it."""
+    """Which agent is each node, as the leader sees it."""
 
     def __init__(self) -> None:
-        self._voices: dict[str, _Voices] = {}
+        self._writers: dict[str, _Writers] = {}
 
     def forget(self, node_id: str) -> None:
         """The node is gone."""
-        self._voices.pop(node_id, None)
+        self._writers.pop(node_id, None)
 
     def is_last(self, node_id: str, write: WriteId) -> bool:
-        """True when the node has given no sign of life since this one."""
-        known = self._voices.get(node_id)
-        return known is not None and (known.speaker, known.number) == (write.writer, write.number)
+        """True when the node has sent no heartbeat since this one."""
+        known = self._writers.get(node_id)
+        return known is not None and (known.current, known.number) == (write.writer, write.number)
 
     def is_current(
         self, node_id: str, write: WriteId | None, now_s: float, interval_s: float = BEAT_S
@@ -53,19 +53,21 @@ class DuplicateAgents:
         """True when this agent is the node. False: another one is, and is active. `interval_s`: between heartbeats."""
         if write is None:
             return True
-        known = self._voices.get(node_id)
-        if known is None or (write.writer == known.twin and now_s - known.heard_s > patience_s(interval_s)):
-            self._voices[node_id] = _Voices(write.writer, write.number, now_s)
+        known = self._writers.get(node_id)
+        if known is None or (
+            write.writer == known.duplicate and now_s - known.heard_s > takeover_after_s(interval_s)
+        ):
+            self._writers[node_id] = _Writers(write.writer, write.number, now_s)
             return True
-        if write.writer == known.twin:
+        if write.writer == known.duplicate:
             return False
-        if write.writer == known.speaker:
+        if write.writer == known.current:
             known.number, known.heard_s = max(known.number, write.number), now_s
             return True
         if write.writer == known.former:
             if write.number <= known.former_number:
                 return True  # a late copy
-            self._voices[node_id] = _Voices(write.writer, write.number, now_s, twin=known.speaker)
+            self._writers[node_id] = _Writers(write.writer, write.number, now_s, duplicate=known.current)
             return True
-        self._voices[node_id] = _Voices(write.writer, write.number, now_s, known.speaker, known.number)
+        self._writers[node_id] = _Writers(write.writer, write.number, now_s, known.current, known.number)
         return True

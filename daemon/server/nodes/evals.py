@@ -79,7 +79,7 @@ def _trigger(alloc: Allocation, status: ClientStatus, healthy: bool | None, batc
             return Trigger.ALLOC_STOP
         if alloc.client_status == ClientStatus.UNKNOWN:
             return Trigger.RECONNECT
-    # the watcher judges the allocations that belong to a deployment
+    # the deployment controller judges the allocations that belong to a deployment
     if healthy is not None and healthy != before and not batch and not alloc.deployment_id:
         return Trigger.DEPLOYMENT_WATCHER
     return None

@@ -16,7 +16,7 @@ _KEPT = 16
 
 
 class GracePeriod:
-    """The recent ones. An ordinary election is none."""
+    """The recent outages. An ordinary election does not count."""
 
     def __init__(self, *, has_restarted: bool) -> None:
         """`has_restarted`: this server belongs to a cluster already, and cannot know for how long it had no leader."""

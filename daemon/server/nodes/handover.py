@@ -22,7 +22,7 @@ Group = tuple[str, str, str]
 _EVERYWHERE = (JobType.SYSTEM, JobType.SYSBATCH)
 
 
-class _Place:
+class _Slot:
     """One name: allocations that are ending under it, and those that wait for it, each as id -> node."""
 
     __slots__ = ("ending", "waiting")
@@ -37,13 +37,13 @@ class _Place:
 
 
 class Handover:
-    """Consumer of changes. `wake(node, index)`: there is news for the node."""
+    """Consumer of changes. `wake(node, index)`: notify the node of a change."""
 
     def __init__(self, state: State, wake: Callable[[str, int], None]) -> None:
         self._state = state
         self._wake = wake
         #: names under which an allocation is ending: group -> number -> place.
-        self._places: dict[Group, dict[int, _Place]] = {}
+        self._places: dict[Group, dict[int, _Slot]] = {}
         #: node -> its allocations that must wait.
         self._held: dict[str, dict[str, None]] = {}
 
@@ -75,7 +75,7 @@ class Handover:
         job = self._state.job(alloc.namespace, alloc.job_id)
         if job is not None and job.type not in _EVERYWHERE:
             places = self._places.setdefault(_group(alloc), {})
-            places.setdefault(alloc.index, _Place()).ending[alloc.id] = alloc.node_id
+            places.setdefault(alloc.index, _Slot()).ending[alloc.id] = alloc.node_id
 
     def _successors(self, block: AllocBlock) -> Iterator[Allocation]:
         """The allocations of a block whose names are still in use. No row is made for the others."""

@@ -52,7 +52,7 @@ class Heartbeats:
         self.credit(self.interval_s - BEAT_S)
 
     def beat(self, node_id: str, now_s: float) -> None:
-        """The node gave a sign of life."""
+        """The node sent a heartbeat."""
         self.forget(node_id)
         self._seen[node_id] = now_s - self._credit_s + beat_interval_s(len(self) + 1) - BEAT_S
 

@@ -21,12 +21,12 @@ from daemon.state.state import State
 SLACK_NS = 2 * NS_PER_S
 
 
-def translated(update: Allocation, sent_at_ns: int, clock: Clock) -> Allocation:
+def with_cluster_times(update: Allocation, sent_at_ns: int, clock: Clock) -> Allocation:
     """Convert an update. `sent_at_ns`: the node's clock when it was sent; 0: an older node, which does not say it."""
     ahead_ns = (sent_at_ns or clock.wall_ns()) - clock.now_ns()
     health = update.deployment_status
     if not sent_at_ns and health is not None:
-        # rollouts use this time, and its clock is unknown: the time of the log entry is used instead
+        # deployments use this time, and its clock is unknown: the time of the log entry is used instead
         update = replace(update, deployment_status=replace(health, timestamp_ns=0))
     return update if abs(ahead_ns) <= SLACK_NS else _moved(update, ahead_ns)
 
@@ -54,7 +54,7 @@ def _moment(time_ns: int, ahead_ns: int) -> int:
     return max(1, time_ns - ahead_ns) if time_ns else 0
 
 
-def is_old_news(
+def is_unchanged(
     state: State,
     stored: Allocation,
     update: Allocation,

@@ -1,4 +1,4 @@
-"""Which nodes have news: for each node, the index of the servers' last change of its allocations or volumes.
+"""Which nodes must be notified: for each node, the index of the servers' last change of its allocations or volumes.
 
 Theory: a node waits only for its own index, so that a plan for one rack does not wake all the others. Changes from the
 node's own reports do not count; otherwise each report would wake the node that sent it.
@@ -21,7 +21,7 @@ class NodeWatch:
         self._floor = 1
 
     def observe(self, changes: Changes) -> None:
-        """Note the nodes for which a log entry has news."""
+        """Note the nodes that a log entry concerns."""
         if changes.reset:
             self._index.clear()
             self._floor = max(1, changes.index)
@@ -41,18 +41,18 @@ class NodeWatch:
                 self.touch(node_id, changes.index)
 
     def touch(self, node_id: str, index: int) -> None:
-        """There is news for the node."""
+        """Record a change for the node."""
         self._index[node_id] = index
         signal = self._signals.get(node_id)
         if signal is not None:
             signal.raise_to(index)
 
     def index(self, node_id: str) -> int:
-        """Index of the last news for the node."""
+        """Index of the last change for the node."""
         return self._index.get(node_id, self._floor)
 
     async def wait_past(self, node_id: str, index: int, timeout_s: float) -> bool:
-        """Wait for news after `index`. False when the time is up."""
+        """Wait for a change after `index`. False when the time is up."""
         if self.index(node_id) > index:
             return True
         signal = self._signals.setdefault(node_id, Signal())

@@ -6,7 +6,7 @@ so until half of that score has faded. In quarantine it gets no new work, so its
 limited share of nodes in quarantine: those that are in quarantine already come first, then the worst ones. A mark that
 has no effect says why.
 
-Not here: scores (failures.py); when to check, and the log (quarantine.py).
+Not here: scores (scores.py); when to check, and the log (controller.py).
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ from daemon.model.scheduler_config import OBSERVE, OFF, QuarantineConfig
 from daemon.server.quarantine.scores import Blame, FailureScores
 
 Marks = dict[str, NodeQuarantine | None]
-#: node id -> how much each job speaks against it.
+#: node id -> how much each job counts against it.
 Blames = dict[str, list[Blame]]
 
 #: a job counts as one of the different jobs if its weight is at least this.
-SAYS_SOMETHING = 0.25
+WEIGHT_MIN = 0.25
 #: shares of the required number of jobs: the score that makes suspicious, and the one below which a node is released.
 ENTER, LEAVE = 2 / 3, 1 / 3
 #: a pool this large may always have one node in quarantine, unless the share is 0.
@@ -68,7 +68,7 @@ def step(
     return marks
 
 
-def room(serving: int, share_percent: int) -> int:
+def quarantine_limit(serving: int, share_percent: int) -> int:
     """How many of `serving` nodes may be in quarantine at once."""
     least = 1 if serving >= SEVERAL and share_percent > 0 else 0
     return max(least, serving * share_percent // 100)
@@ -79,7 +79,7 @@ def _pool(
 ) -> None:
     suspects = _suspects(nodes, blames, config)
     serving = sum(node.serving for node in nodes)
-    most = room(serving, config.share_percent)
+    most = quarantine_limit(serving, config.share_percent)
     for place, suspect in enumerate(sorted(suspects, key=lambda suspect: suspect.rank)):
         held_back = ""
         if config.mode == OBSERVE:
@@ -112,7 +112,7 @@ def _suspects(nodes: list[Node], blames: Blames, config: QuarantineConfig) -> li
         if node.quarantine is not None:
             suspicious = score >= LEAVE * config.jobs
         else:
-            distinct = sum(blame.weight >= SAYS_SOMETHING for blame in against)
+            distinct = sum(blame.weight >= WEIGHT_MIN for blame in against)
             suspicious = node.serving and distinct >= config.jobs and score >= ENTER * config.jobs
         if suspicious:
             found.append(_Suspect(node, score, against))
@@ -121,7 +121,7 @@ def _suspects(nodes: list[Node], blames: Blames, config: QuarantineConfig) -> li
 
 def _reason(suspect: _Suspect, now_ns: int) -> str:
     """Which jobs failed there, how often, and since when."""
-    telling = [blame for blame in suspect.blames if blame.weight >= SAYS_SOMETHING]
+    telling = [blame for blame in suspect.blames if blame.weight >= WEIGHT_MIN]
     count = sum(blame.tally.count for blame in telling)
     since_s = max(0, now_ns - min(blame.tally.first_ns for blame in telling)) // NS_PER_S
     span = f"{since_s} s" if since_s < 120 else f"{since_s // 60} min"

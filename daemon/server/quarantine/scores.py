@@ -56,7 +56,7 @@ class _OfJob:
 
 @dataclass(frozen=True, slots=True)
 class Blame:
-    """How much one job's failures speak against a node, 0 to 1."""
+    """How much one job's failures count against a node, 0 to 1."""
 
     job: JobKey
     weight: float
@@ -133,7 +133,7 @@ class FailureScores:
         return {node_id: min(1.0, score) for node_id, score in found if score >= FADED}
 
     def blames(self, node_id: str, now_ns: int) -> list[Blame]:
-        """How much each job speaks against a node, the highest weight first."""
+        """How much each job counts against a node, the highest weight first."""
         found = []
         for job, tally in self._nodes.get(node_id, {}).items():
             score = self._faded(tally, now_ns)

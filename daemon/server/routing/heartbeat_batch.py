@@ -16,7 +16,7 @@ from daemon.aio.futures import fail
 from daemon.aio.scope import Scope
 from daemon.api import catalog as api
 from daemon.api.access import Caller
-from daemon.api.nodes import BeatResult, BeatsRequest, BeatsResponse
+from daemon.api.nodes import HeartbeatBatchRequest, HeartbeatBatchResponse, HeartbeatResult
 from daemon.model.errors import DeadlineExceeded, EncampError, NotFound, Unavailable, rebuild
 from daemon.rpc.dispatch import Call, Dispatcher, handles
 from daemon.rpc.frames import decode_failure, encode_failure
@@ -110,9 +110,11 @@ class HeartbeatBatcher:
             return
         loop = asyncio.get_running_loop()
         timeout_s = max(beat.until_s for beat in beats) - loop.time()
-        request = BeatsRequest(beats=tuple(beat.body for beat in beats), timeout_s=inner_s(timeout_s))
+        request = HeartbeatBatchRequest(
+            beats=tuple(beat.body for beat in beats), timeout_s=inner_s(timeout_s)
+        )
         try:
-            answer = await batch.connection.call(api.NODE_BEATS, request, timeout_s=timeout_s)
+            answer = await batch.connection.call(api.NODE_HEARTBEATS, request, timeout_s=timeout_s)
         except NotFound:
             log.info("the leader is of an older version: heartbeats are passed on one by one")
             self._old, self._old_until_s = batch.connection, loop.time() + OLD_S
@@ -127,8 +129,8 @@ class HeartbeatBatcher:
 
     # ---- the leader ----
 
-    @handles(api.NODE_BEATS)
-    async def receive(self, request: BeatsRequest, call: Call) -> BeatsResponse:
+    @handles(api.NODE_HEARTBEATS)
+    async def receive(self, request: HeartbeatBatchRequest, call: Call) -> HeartbeatBatchResponse:
         """Handle each heartbeat as if it had come alone."""
         async with Scope("heartbeats of a follower") as scope:
             tasks = [
@@ -136,20 +138,20 @@ class HeartbeatBatcher:
                 for body in request.beats
             ]
             await scope.drain()
-            return BeatsResponse(results=tuple(task.result() for task in tasks))
+            return HeartbeatBatchResponse(results=tuple(task.result() for task in tasks))
 
-    async def _result(self, body: bytes, caller: Caller, timeout_s: float) -> BeatResult:
+    async def _result(self, body: bytes, caller: Caller, timeout_s: float) -> HeartbeatResult:
         work = self._dispatcher.call(api.NODE_HEARTBEAT.name, body, caller, timeout_s)
         try:
             with self._dispatcher.deadlines.within(timeout_s):
-                return BeatResult(answer=await work)
+                return HeartbeatResult(answer=await work)
         except TimeoutError:
-            return BeatResult(failure=encode_failure(DeadlineExceeded("this heartbeat took too long")))
+            return HeartbeatResult(failure=encode_failure(DeadlineExceeded("this heartbeat took too long")))
         except EncampError as error:
-            return BeatResult(failure=encode_failure(error))
+            return HeartbeatResult(failure=encode_failure(error))
         except Exception as error:
             log.exception("a heartbeat from %s failed", caller.transport)
-            return BeatResult(failure=encode_failure(error))
+            return HeartbeatResult(failure=encode_failure(error))
 
 
 def _settle(beat: _Heartbeat, outcome: bytes | EncampError | None) -> None:

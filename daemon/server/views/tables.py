@@ -36,7 +36,7 @@ _FINE = (JobHealth.HEALTHY, JobHealth.ACTIVE, JobHealth.IDLE, JobHealth.COMPLETE
 Row = tuple[Any, ...]
 
 
-#: yields rows, and None where it has worked without one; returns how many rows there are, with those not looked at.
+#: yields rows, and None where it has worked without one; returns how many rows there are, with those not searched.
 Rows = Generator[Row | None, None, int]
 
 

@@ -1,4 +1,4 @@
-"""View.Stream: sends people what they look at, while it changes.
+"""View.Stream: sends people what they watch, while it changes.
 
 Theory: any server answers from its own state. All watchers together may use BUDGET of a core: after a frame has cost
 so much, the next one waits accordingly. So the agent works on however many people watch, and in a small cluster they
@@ -33,7 +33,7 @@ from daemon.server.cluster.member import MemberInfo
 from daemon.server.context import ServerContext
 from daemon.server.leader import Leader
 from daemon.server.views.overview import FRESH_NS, Counts
-from daemon.server.views.recent import News
+from daemon.server.views.recent import RecentEvents
 from daemon.server.views.tables import TABLES, Row
 from daemon.state.changes import Changes
 
@@ -45,7 +45,7 @@ PERIOD_S = 0.25
 SILENCE_S = 5.0
 #: the share of a core that the frames of all watchers together may use. Waking and sending add about a third.
 BUDGET = 0.03
-#: seconds of work after which other tasks get a turn.
+#: seconds of work after which other tasks run.
 SLICE_S = 0.005
 #: rows in one frame.
 ROWS_MAX = 20_000
@@ -83,7 +83,7 @@ class Views:
         self._leader = leader
         self._pool = pool
         self._counts = Counts(context.state)
-        self._news = News()
+        self._news = RecentEvents()
         #: only while somebody watches nodes on a server that does not lead.
         self._tracker: FleetTracker | None = None
         self._watchers = 0
@@ -127,7 +127,7 @@ class Views:
             index = self._context.state.index
             oldest = min(seen + 1, index) if watcher.changed.value == asked else index
             asked, spec, began = watcher.changed.value, watcher.spec, loop.time()
-            # one at a time: others who look at the same thing get what the first one has found
+            # one at a time: others who watch the same thing get what the first one has found
             async with self._reading:
                 found = await self._read(replace(spec, serial=0, start=0, count=0, key=""), oldest)
                 overview = await self._drive(self._counts.read(self._context.clock.now_ns()))
@@ -183,7 +183,7 @@ class Views:
     async def _drive(
         self, steps: Generator[Any, None, R], take: Callable[[Any], None] = lambda step: None
     ) -> R:
-        """The result of a generator. All SLICE_S, other tasks get a turn."""
+        """The result of a generator. All SLICE_S, other tasks run."""
         while True:
             with self._charged() as began:
                 try:
@@ -269,7 +269,7 @@ class Views:
 
 
 class _Watcher:
-    """One client, and what it looks at."""
+    """One client, and what it watches."""
 
     def __init__(self, spec: ViewSpec, *, is_reader: bool) -> None:
         self.spec = spec

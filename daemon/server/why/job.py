@@ -25,8 +25,8 @@ from daemon.server.why.reasons import (
     limit_lines,
     of_launches,
     quarantine_lines,
+    queued_reason,
     replaced_later,
-    waiting_for_turn,
     with_checks,
     with_deployment,
     with_held,
@@ -34,7 +34,7 @@ from daemon.server.why.reasons import (
 from daemon.state.state import State
 
 #: task events that say why something does not run, the most important first.
-_TELLING = ("Setup Failure", "Failed Artifact Download", "Driver Failure", "Failed Validation",
+_IMPORTANT_EVENTS = ("Setup Failure", "Failed Artifact Download", "Driver Failure", "Failed Validation",
             "Disk Resources Exceeded", "Terminated", "Restarting", "Sibling Task Failed", "Leader Task Dead", "Killing",
             "Template", "Downloading Artifacts")  # fmt: skip
 
@@ -67,17 +67,17 @@ def why(state: State, job: Job, now_ns: int) -> JobWhyResponse:
         found = with_deployment(state, job, _group(job, group, evals, allocs, due), allocs, now_ns)
         found = with_held(state, job, _with_nodes(state, job, found, allocs), allocs)
         groups.append(found if job.stop else with_checks(state, found, allocs))
-    turn = waiting_for_turn(state, job)
+    queued = queued_reason(state, job)
     deployment = current_deployment(state, job)
     if deployment is not None and not deployment.active:
         headline = f"the deployment of version {job.version} failed. Cause: {deployment.status_description}."
         return replace(
             answer, headline=headline, groups=tuple(groups), blocked_eval=blocked.id if blocked else ""
         )
-    headline = revert_notice(state, job) or turn or _unevaluated(state, job, evals)
+    headline = revert_notice(state, job) or queued or _unevaluated(state, job, evals)
     return replace(
         answer,
-        ok=not job.stop and not turn and all(not group.lines for group in groups),
+        ok=not job.stop and not queued and all(not group.lines for group in groups),
         headline=headline or _headline(job, groups, health, behind=is_behind(job, allocs)),
         groups=tuple(groups),
         blocked_eval=blocked.id if blocked is not None else "",
@@ -202,11 +202,11 @@ def _allocation_lines(job: Job, group: TaskGroup, mine: list[Allocation], due: d
                 f"Another node is tried {due[alloc.id]}"
             )
         elif alloc.client_status == ClientStatus.PENDING:
-            first, *source = _last_word(alloc) or ["its node has not reported"]
+            first, *source = _main_event_lines(alloc) or ["its node has not reported"]
             lines += [f"{where} is placed and not started yet: {first}", *source]
         elif alloc.client_status == ClientStatus.FAILED:
             then = _next(job, group, alloc, due)
-            first, *source = _last_word(alloc) or [alloc.client_description]
+            first, *source = _main_event_lines(alloc) or [alloc.client_description]
             lines += [f"{where} failed: {first}{then}", *source]
             lines += [line for _, state in sorted(alloc.task_states.items()) for line in _quoted(state)]
         else:
@@ -249,10 +249,10 @@ def _next(job: Job, group: TaskGroup, alloc: Allocation, due: dict[str, str]) ->
     return "" if job.type == JobType.SERVICE else "; its reschedule attempts are used up"
 
 
-def _last_word(alloc: Allocation) -> list[str]:
+def _main_event_lines(alloc: Allocation) -> list[str]:
     """The lines of the most important task event; of several, the newest. If a task has failed, only it counts."""
     states = sorted(alloc.task_states.items())
-    for kind in _TELLING:
+    for kind in _IMPORTANT_EVENTS:
         for name, state in [(name, state) for name, state in states if state.failed] or states:
             for event in reversed(state.events):
                 if event.type == kind:

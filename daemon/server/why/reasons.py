@@ -23,7 +23,7 @@ from daemon.scheduler.reconcile.run_limits import standing
 from daemon.server.context import is_system
 from daemon.server.deployments.fail_fast import cause_of
 from daemon.server.deployments.rules import finished
-from daemon.server.mass_loss.rules import losses, turns
+from daemon.server.mass_loss.rules import losses, release_times
 from daemon.state.state import State
 
 #: unhealthy allocations that are named for one group.
@@ -144,7 +144,7 @@ def with_held(state: State, job: Job, found: GroupWhy, allocs: Iterable[Allocati
         # there is no replacement elsewhere
         return replace(found, running=found.running - running, desired=found.desired - len(mine))
     lost = losses(state.nodes(), state.time_ns)
-    due = turns(lost, state.scheduler_config.mass_loss_share_percent, state.time_ns)
+    due = release_times(lost, state.scheduler_config.mass_loss_share_percent, state.time_ns)
     until_ns = state.calendar.day_ns(max(due[alloc.node_id] for alloc in mine))
     line = (
         f"{found.running - running} of {found.desired} run. The replacements of {len(mine)} wait until "
@@ -223,8 +223,8 @@ def _name(node: Node) -> str:
     return f'"{node.name}"' if node.name else node.id[:8]
 
 
-def waiting_for_turn(state: State, job: Job) -> str:
-    """Words for a launched job that has not begun; "" when it has, or when nothing limits it."""
+def queued_reason(state: State, job: Job) -> str:
+    """The text for a launched job that has not begun; "" when it has, or when nothing limits it."""
     if not job.parent_id or job.stop or job.status != JobStatus.PENDING:
         return ""
     parent = state.job(job.namespace, job.parent_id)
@@ -240,12 +240,12 @@ def waiting_for_turn(state: State, job: Job) -> str:
 
 
 def of_launches(state: State, parent: Job) -> str:
-    """Words for a job that does not run itself: what its launches do."""
+    """The text for a job that does not run itself: what its launches do."""
     running, waiting = _launches(state, parent)
     by = "cron" if parent.periodic is not None else "dispatch"
-    turn = f", {len(waiting)} wait for their turn" if waiting else ""
+    queued = f", {len(waiting)} wait for their turn" if waiting else ""
     limit = f" (max_running is {parent.max_running})" if waiting and parent.max_running else ""
-    return f"launched by {by}, not run itself: {running} launches run{turn}{limit}{_due(state, parent)}."
+    return f"launched by {by}, not run itself: {running} launches run{queued}{limit}{_due(state, parent)}."
 
 
 def _due(state: State, parent: Job) -> str:

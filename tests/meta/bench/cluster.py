@@ -26,7 +26,8 @@ from daemon.rpc.client import Client
 from daemon.rpc.cluster_key import derive
 from daemon.rpc.dispatch import Dispatcher
 from daemon.rpc.transport.listener import Listener
-from daemon.server.config import ClusterConfig, ServerConfig, ServerPorts
+from daemon.server.config import ClusterConfig, ServerConfig
+from daemon.server.ports import ServerPorts
 from daemon.server.server import Server
 
 

@@ -69,7 +69,7 @@ _TEXTS: list[tuple[tuple[str, tuple[str, ...]], str, str]] = [
     (_LOSSES, "return max(FEW, nodes * share_percent // 100)", "return nodes * share_percent // 100"),
     (_LOSSES, "times[-1] + MINUTE_NS // most if times else 0", "0"),
     (_LOSSES, "            due_ns = max(due_ns, times[-most] + MINUTE_NS)\n", "            pass\n"),
-    (_BRAKE, "known.union(fresh[room(found, self._share) :])", "known"),
+    (_BRAKE, "known.union(fresh[headroom(found, self._share) :])", "known"),
     (_BRAKE, " or state.feature_level < NodeStatusUpdate.newer[\"held\"]", ""),
     (_BRAKE, "evaluations=evals.for_nodes(self._context, nodes)", "evaluations=()"),
     (_FATE, "if out_of_sight and node is not None and node.held:", "if False:"),

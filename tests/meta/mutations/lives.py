@@ -34,7 +34,7 @@ _TEXTS: list[tuple[tuple[str, tuple[str, ...]], str, str]] = [
     (_STARTS, "if ends >= ENDS_MAX:", "if False:"),
     (_STARTS, "await asyncio.wait([work], timeout=_ALONE_S)", "pass"),
     (_TWINS, "if write.number <= known.former_number:", "if False:"),
-    (_TWINS, "write.writer == known.twin and now_s - known.heard_s > patience_s(interval_s)", "False"),
+    (_TWINS, "write.writer == known.duplicate and now_s - known.heard_s > takeover_after_s(interval_s)", "False"),
     (_CLIENT_STOP, "(0.0 if self._heard.is_set() else self._before_s)", "0.0"),
     (_HEARTBEAT, "now_s - self._credit_s + beat_interval_s(len(self) + 1) - BEAT_S", "now_s - self._credit_s"),
     (_HANDOVER, "job.type not in _EVERYWHERE", "True"),

@@ -247,10 +247,10 @@ async def test_collection_forgets_what_is_over_and_keeps_the_rest(kit: Kit) -> N
     await kit.settled(stopped.eval_id)
     [alloc] = kit.allocs("gone")
     assert alloc.desired_status == DesiredStatus.STOP
-    await kit.server.collect(Ages.now())
+    await kit.server.leader.gc.collect(Ages.now())
     assert kit.allocs("gone") == []  # the node has not said that it ended, but nothing refers to it any more
     await kit.report(node, alloc, ClientStatus.COMPLETE)
-    await kit.server.collect(Ages.now())
+    await kit.server.leader.gc.collect(Ages.now())
     state = kit.server.context.state
     assert state.job("default", "gone") is None
     assert state.job("default", "stays") is not None and len(kit.live("stays")) == 1

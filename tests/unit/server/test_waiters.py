@@ -40,7 +40,7 @@ async def test_a_commit_wakes_no_query_that_it_does_not_concern(
 
 
 def waiting(kit: Kit) -> list[Any]:
-    rows = kit.server.context.parked._waiting
+    rows = kit.server.context.waiters._waiting
     return [waiter for topic, waiters in rows.items() if isinstance(topic, tuple) for waiter in waiters]
 
 
@@ -97,7 +97,7 @@ async def test_every_query_wakes_for_its_own_change(kit: Kit, method: Any, query
     kind, fields = (api.IdQuery, asked) if isinstance(asked, dict) else (asked, {})
     before = await kit.call(method, kind(**fields))
     parked = asyncio.create_task(kit.call(method, kind(**fields, min_query_index=before.index)))
-    await kit.until("it to be parked", lambda: kit.server.context.parked._waiting)
+    await kit.until("it to be parked", lambda: kit.server.context.waiters._waiting)
     await act(kit, alloc)
     async with asyncio.timeout(10):
         assert (await parked).index > before.index

@@ -105,7 +105,7 @@ async def test_an_entry_that_one_server_cannot_read_is_not_written(
     await until("the level", lambda: hosts[0].server.context.state.feature_level == 2)
     old = await network.host("d", level=1, retry_join=names, bootstrap_expect=0)
     request = api.ServerRegisterRequest(
-        server=old.server.formation._record, cluster_id=leader.log.cluster_id, is_new=True
+        server=old.server.bootstrap._record, cluster_id=leader.log.cluster_id, is_new=True
     )
     with pytest.raises(EncampError, match="cannot read the log any more"):
         await (await network.leader()).call(api.SERVER_REGISTER, request)

@@ -13,10 +13,10 @@ from daemon.model.server import ServerRecord
 from daemon.server.autopilot.rules import (
     Autopilot,
     Forget,
+    Observation,
     Promote,
     RaiseLevel,
     Remove,
-    Sight,
     Step,
     failure_tolerance,
 )
@@ -54,8 +54,8 @@ class Servers:
 
     def look(self) -> Step | None:
         records = {id_: ServerRecord(id=id_, feature_level=each.level) for id_, each in self.members.items()}
-        return self.autopilot.look(
-            Sight(
+        return self.autopilot.next_step(
+            Observation(
                 self.now_s,
                 self.seen(),
                 records,
@@ -195,9 +195,11 @@ def test_the_level_is_what_the_oldest_member_reads_whether_it_votes_or_not() -> 
 def test_a_member_that_has_not_said_what_it_reads_holds_the_level() -> None:
     members = [PeerStatus(id_, "", True, id_ == "a", 0.0, 10, 1) for id_ in "ab"]
     records = {"a": ServerRecord(id="a", feature_level=2)}
-    assert Autopilot().look(Sight(0.0, members, records, 10, 1, AutopilotConfig())) is None
+    assert Autopilot().next_step(Observation(0.0, members, records, 10, 1, AutopilotConfig())) is None
     records["b"] = ServerRecord(id="b", feature_level=2)
-    assert Autopilot().look(Sight(0.0, members, records, 10, 1, AutopilotConfig())) == RaiseLevel(2)
+    assert Autopilot().next_step(Observation(0.0, members, records, 10, 1, AutopilotConfig())) == RaiseLevel(
+        2
+    )
 
 
 def test_records_of_who_is_no_member_are_forgotten_but_not_while_it_joins() -> None:
@@ -206,7 +208,7 @@ def test_records_of_who_is_no_member_are_forgotten_but_not_while_it_joins() -> N
     def look(now_s: float) -> Step | None:
         members = [PeerStatus("a", "", True, True, 0.0, 10, 1)]
         records = {"a": ServerRecord(id="a"), "b": ServerRecord(id="b")}
-        return autopilot.look(Sight(now_s, members, records, 10, 1, AutopilotConfig()))
+        return autopilot.next_step(Observation(now_s, members, records, 10, 1, AutopilotConfig()))
 
     assert look(0) is None and look(59) is None
     assert look(60) == Forget(("b",))
@@ -226,7 +228,7 @@ def test_failure_tolerance() -> None:
         for name in "gfedcb"[6 - (count - 1) :][:dead]:
             servers.members[name].silence_s = 10.0
         servers.look()
-        assert failure_tolerance(servers.seen(), servers.autopilot.well_since_s) == expected, (count, dead)
+        assert failure_tolerance(servers.seen(), servers.autopilot.healthy_since_s) == expected, (count, dead)
 
 
 def test_times_are_those_of_the_settings() -> None:

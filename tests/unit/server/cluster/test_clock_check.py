@@ -10,7 +10,7 @@ from daemon.server.cluster.clock_check import ClockCheck
 def told(*ahead_s: float | None) -> list[str]:
     """What is said when these differences are found, one every 6 s."""
     check = ClockCheck()
-    return [words for turn, each in enumerate(ahead_s) if (words := check.look(6.0 * turn, each))]
+    return [words for turn, each in enumerate(ahead_s) if (words := check.warning(6.0 * turn, each))]
 
 
 @pytest.mark.parametrize(("ahead_s", "way"), [(3610, "ahead of"), (-3590, "behind")])

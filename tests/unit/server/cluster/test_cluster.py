@@ -142,7 +142,7 @@ async def test_a_removed_server_stays_outside(network: Network) -> None:
     hosts = await network.three()
     leader = await network.leader()
     other = next(host for host in hosts if host is not leader)
-    request = api.ServerRegisterRequest(server=other.server.formation._record, cluster_id="another")
+    request = api.ServerRegisterRequest(server=other.server.bootstrap._record, cluster_id="another")
     with pytest.raises(EncampError, match="is of cluster another"):
         await leader.call(api.SERVER_REGISTER, request)
 

@@ -47,7 +47,7 @@ def make_directory(*, gossips):
         )
     directory = Directory(ServerConfig(data_dir=None), None, lambda: False)
     directory.pool = pool
-    directory.formation = SimpleNamespace(
+    directory.bootstrap = SimpleNamespace(
         known={name: server_at(name, 1) for name in ("met", "stored", "moved", "dead")}
     )
     stored = {name: server_at(name, 2) for name in ("stored", "moved", "dead", "me")}

@@ -75,7 +75,7 @@ async def test_a_server_removed_while_it_was_away_is_told_and_returns_as_a_new_o
     await until("it to count as failed", lambda: _silence_s(leader, away) > 5)
     await leader.call(api.RAFT_REMOVE_PEER, api.PeerRequest(id=away.id))
     away.is_cut = False
-    verdict = await until("it to be told", lambda: away.server.lookout.verdict)
+    verdict = await until("it to be told", lambda: away.server.removal_check.verdict)
     assert "was removed from its cluster" in verdict and "move its data_dir away" in verdict
     with pytest.raises(Unavailable, match="move its data_dir away"):
         await away.call(api.JOB_LIST, api.JobListRequest())
@@ -174,7 +174,7 @@ async def test_one_of_three_goes_on_alone_and_the_others_are_told(network: Netwo
     await run_job(left, "two")
     # one of the others comes back: it is told, and changes nothing
     lost[0].is_cut = False
-    verdict = await until("it to be told", lambda: lost[0].server.lookout.verdict)
+    verdict = await until("it to be told", lambda: lost[0].server.removal_check.verdict)
     assert f"has gone on as cluster {done.cluster_id}" in verdict
     await left.call(api.AUTOPILOT_SET_CONFIG, api.AutopilotConfigRequest(config=QUICK))
     await start_anew(lost[0])
@@ -215,7 +215,7 @@ async def test_a_request_waits_until_a_new_leader_has_its_services(network: Netw
     await until("all to vote", lambda: all(len(voters(host)) == 3 for host in hosts))
     await old.call(api.VARIABLE_PUT, api.VariablePutRequest(path="first", items={"a": "b"}))
     others = [host for host in hosts if host is not old]
-    async with others[0].server._turning, others[1].server._turning:
+    async with others[0].server._transition, others[1].server._transition:
         old.is_cut = True
         new = await until("an election", lambda: next((host for host in others if host.log.is_leader), None))
         request = api.VariablePutRequest(path="second", items={"a": "b"})

@@ -8,9 +8,9 @@ from msgspec.structs import replace
 from daemon.model.server import ServerRecord
 from daemon.server.cluster.member import (
     health_of,
+    info_of,
     objection,
     objection_across,
-    presence_of,
     same_name,
     tags_of,
 )
@@ -35,23 +35,23 @@ def member(record=RECORD, cluster="", status=Status.ALIVE, **more):
 
 
 def test_a_server_is_read_as_it_was_told():
-    found = presence_of(member(cluster="c1", region="west"))
+    found = info_of(member(cluster="c1", region="west"))
     assert found == (RECORD, "c1", Status.ALIVE, False, "west", False)
-    assert presence_of(member(is_faulty=True)).is_faulty
-    assert presence_of(member(status=Status.SUSPECT)).is_here
-    assert not presence_of(member(status=Status.FAILED)).is_here
+    assert info_of(member(is_faulty=True)).is_faulty
+    assert info_of(member(status=Status.SUSPECT)).is_here
+    assert not info_of(member(status=Status.FAILED)).is_here
 
 
 def test_a_server_of_another_region_is_shown_as_its_leader_while_it_is_there():
-    assert health_of(presence_of(member(is_leader=True))).leader
-    assert not health_of(presence_of(member())).leader
-    assert not health_of(presence_of(member(is_leader=True, status=Status.FAILED))).leader
+    assert health_of(info_of(member(is_leader=True))).leader
+    assert not health_of(info_of(member())).leader
+    assert not health_of(info_of(member(is_leader=True, status=Status.FAILED))).leader
 
 
 @pytest.mark.parametrize("level", ["", "x", "²", "-1"])
 def test_strange_tags_do_no_harm(level):
     odd = Member(name="x", host="10.0.0.1", port=1, tags={"level": level})
-    assert presence_of(odd).record == ServerRecord(id="x")
+    assert info_of(odd).record == ServerRecord(id="x")
 
 
 def test_long_names_fit_into_the_tags():

@@ -5,14 +5,14 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from daemon.api.templates import NODE_TURN, TurnRequest
+from daemon.api.templates import NODE_RESTART_SLOT, RestartSlotRequest
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus, TaskStateName
 from daemon.model.policies import SECOND, UpdateStrategy
 from daemon.model.service import Health, ServiceInstance
 from daemon.model.tasks import TaskState
 from daemon.server.config import ServerConfig
-from daemon.server.deployments.rolling_restart import is_well, may_restart
+from daemon.server.deployments.rolling_restart import is_healthy, may_restart
 from tests.support.serverkit import Kit, make_job
 
 UPDATE = UpdateStrategy(max_parallel=2, min_healthy_time_ns=10 * SECOND)
@@ -56,7 +56,7 @@ def test_an_instance_is_well_after_the_minimum_healthy_time_and_while_its_checks
             id="a", name="web.g[0]", job_id="web", task_group="g", node_id="n", client_status=status
         )
         alloc = replace(alloc, task_states={"t": state})
-        return is_well(alloc, group, [ServiceInstance(id="s", service_name="s", status=health)], now)
+        return is_healthy(alloc, group, [ServiceInstance(id="s", service_name="s", status=health)], now)
 
     assert well(90) and not well(91)
     assert not well(0, ClientStatus.FAILED) and not well(0, health=Health.FAILING)
@@ -71,8 +71,8 @@ async def test_the_leader_gives_turns():
         allocs = kit.allocs("web")
 
         async def may(alloc):
-            request = TurnRequest(node_id=node.id, secret_id=node.secret_id, alloc_id=alloc.id)
-            return (await kit.call(NODE_TURN, request)).may_restart
+            request = RestartSlotRequest(node_id=node.id, secret_id=node.secret_id, alloc_id=alloc.id)
+            return (await kit.call(NODE_RESTART_SLOT, request)).may_restart
 
         for alloc in allocs:
             await kit.report(node, alloc, ClientStatus.RUNNING)

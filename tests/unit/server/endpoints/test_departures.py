@@ -81,4 +81,4 @@ async def test_a_node_that_has_moved_to_another_server_has_not_left(network: Net
     assert NODE.id in beats and not beats._left
     # a connection that the node has replaced at the same server tells nobody anything
     await beat(former, 3, connection=9)
-    assert former.server.links.detach(caller(7)) is None
+    assert former.server.connections.detach(caller(7)) is None

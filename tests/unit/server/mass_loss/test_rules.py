@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import NodeStatus
 from daemon.model.node import Node
-from daemon.server.mass_loss.rules import FEW, Losses, losses, pace, room, turns
+from daemon.server.mass_loss.rules import FEW, Losses, headroom, losses, per_minute, release_times
 from tests.support.serverkit import make_node
 
 NOW = 10_000 * NS_PER_S
@@ -36,21 +36,21 @@ def seconds(found: dict[str, int]) -> list[float]:
 
 def test_in_a_small_cluster_single_failures_never_wait() -> None:
     for size in (1, 2, 3, 5):
-        assert room(losses(up(size), NOW), 10) == FEW
-    assert room(losses([*up(1), lost(1, 5.0), lost(2, 5.0)], NOW), 10) == 1
+        assert headroom(losses(up(size), NOW), 10) == FEW
+    assert headroom(losses([*up(1), lost(1, 5.0), lost(2, 5.0)], NOW), 10) == 1
 
 
 def test_a_share_of_the_nodes_is_replaced_at_once_and_counts_for_a_minute() -> None:
-    assert room(losses(up(100), NOW), 10) == 10
+    assert headroom(losses(up(100), NOW), 10) == 10
     some = [lost(number, 59.0) for number in range(7)]
-    assert room(losses([*up(93), *some], NOW), 10) == 3
+    assert headroom(losses([*up(93), *some], NOW), 10) == 3
     before = [lost(number, 60.0) for number in range(7)]
-    assert room(losses([*up(100), *before], NOW), 10) == 10
+    assert headroom(losses([*up(100), *before], NOW), 10) == 10
 
 
 def test_nobody_overtakes_those_that_wait() -> None:
     waiting = [lost(number, 90.0, held=True) for number in range(2)]
-    assert room(losses([*up(98), *waiting], NOW), 10) == 0
+    assert headroom(losses([*up(98), *waiting], NOW), 10) == 0
 
 
 def test_nodes_that_were_lost_long_ago_do_not_belong_to_the_region() -> None:
@@ -62,7 +62,7 @@ def test_nodes_that_were_lost_long_ago_do_not_belong_to_the_region() -> None:
 def test_turns_come_evenly_and_never_more_than_the_share_within_a_minute() -> None:
     ids = tuple(f"n{number}" for number in range(25))
     found = Losses(nodes=100, gone=35, released=(NOW - 5 * NS_PER_S,) * 10, held=ids)
-    due = turns(found, 10, NOW)
+    due = release_times(found, 10, NOW)
     assert tuple(due) == ids
     assert seconds(due)[:3] == [55.0, 61.0, 67.0]
     times = [*found.released, *due.values()]
@@ -79,18 +79,18 @@ def test_the_longest_lost_comes_first() -> None:
 def test_a_quiet_time_gives_no_right_to_a_burst() -> None:
     """As after a restart of all servers, or when those that were released are back."""
     ids = tuple(f"n{number}" for number in range(20))
-    due = turns(Losses(nodes=100, gone=20, released=(), held=ids), 10, NOW)
+    due = release_times(Losses(nodes=100, gone=20, released=(), held=ids), 10, NOW)
     assert [at <= NOW for at in due.values()] == [True] + 19 * [False]
 
 
 def test_a_large_cluster_releases_several_at_a_look() -> None:
     ids = tuple(f"n{number}" for number in range(5000))
     released = tuple(NOW - 61 * NS_PER_S + number for number in range(999)) + (NOW - NS_PER_S // 2,)
-    due = turns(Losses(nodes=10_000, gone=6000, released=released, held=ids), 10, NOW)
+    due = release_times(Losses(nodes=10_000, gone=6000, released=released, held=ids), 10, NOW)
     assert sum(at <= NOW for at in due.values()) == 8
 
 
 def test_without_a_limit_everything_is_due() -> None:
     found = Losses(nodes=10, gone=8, released=(NOW,) * 3, held=("a", "b"))
-    assert turns(found, 0, NOW) == {"a": NOW, "b": NOW}
-    assert pace(1000, 25) == 250 and pace(5, 10) == FEW
+    assert release_times(found, 0, NOW) == {"a": NOW, "b": NOW}
+    assert per_minute(1000, 25) == 250 and per_minute(5, 10) == FEW

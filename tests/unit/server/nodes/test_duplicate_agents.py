@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from daemon.model.write import WriteId
 from daemon.rpc.timeouts import BEAT_S
-from daemon.server.nodes.duplicate_agents import DuplicateAgents, patience_s
+from daemon.server.nodes.duplicate_agents import DuplicateAgents, takeover_after_s
 
 
 class Ears:
@@ -26,7 +26,7 @@ def test_of_two_that_live_the_later_one_is_refused_until_the_first_is_silent():
     assert ears.beat("A") and not ears.beat("B")
     ears.now_s += 3
     assert ears.beat("A") and not ears.beat("B")
-    ears.now_s += patience_s(BEAT_S) + 1
+    ears.now_s += takeover_after_s(BEAT_S) + 1
     assert ears.beat("B"), "A is gone"
     assert ears.beat("B")
 

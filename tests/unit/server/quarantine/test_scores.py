@@ -13,7 +13,7 @@ from daemon.model.base import NS_PER_S
 from daemon.model.enums import Eligibility, NodeStatus
 from daemon.model.node import DrainStrategy, Node, NodeQuarantine
 from daemon.model.scheduler_config import OBSERVE, OFF, ON, QuarantineConfig
-from daemon.server.quarantine.rules import room, step
+from daemon.server.quarantine.rules import quarantine_limit, step
 from daemon.server.quarantine.scores import FADED, FailureScores
 
 HALF = 1800 * NS_PER_S
@@ -110,7 +110,7 @@ def test_a_failure_touches_its_node_until_that_is_taken() -> None:
     [(0, 10, 0), (1, 10, 0), (2, 10, 0), (2, 50, 1), (3, 10, 1), (3, 0, 0), (19, 10, 1), (20, 10, 2), (5, 100, 5)],
 )  # fmt: skip
 def test_room(serving: int, percent: int, most: int) -> None:
-    assert room(serving, percent) == most
+    assert quarantine_limit(serving, percent) == most
 
 
 def test_several_distinct_jobs_mark_a_node_with_the_reason() -> None:
@@ -268,7 +268,7 @@ def test_never_more_than_the_share_and_one_step_settles(
     after = [
         node(each.id, status=each.status, quarantine=marks.get(each.id, each.quarantine)) for each in nodes
     ]
-    most = room(12 - len(down), config.share_percent)
+    most = quarantine_limit(12 - len(down), config.share_percent)
     assert sum(each.quarantined for each in after) <= (most if config.mode == ON else 0)
     assert step(after, scores, config, T0) == {}
     # all fades in the end

@@ -77,7 +77,7 @@ async def test_on_a_node_behind_the_leader(network: Network) -> None:
     node, agent = make_node(), Host(network, "node")
     network.hosts["node"] = agent
     seen = record(agent.dispatcher, api.NODE_STATS)
-    leader.server.links.use(lambda caller: MemoryConnection(leader, "node"))
+    leader.server.connections.use(lambda caller: MemoryConnection(leader, "node"))
     await leader.call(api.NODE_REGISTER, api.NodeRegisterRequest(node=node))
     await until(
         "the node to be known",

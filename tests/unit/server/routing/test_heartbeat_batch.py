@@ -15,7 +15,7 @@ from daemon.server.routing import heartbeat_batch
 from tests.support.clusterkit import Host, Network
 from tests.support.serverkit import make_node
 
-TOGETHER, ALONE = api.NODE_BEATS.name, api.NODE_HEARTBEAT.name
+TOGETHER, ALONE = api.NODE_HEARTBEATS.name, api.NODE_HEARTBEAT.name
 
 
 @pytest.fixture
@@ -73,7 +73,7 @@ async def test_many_go_in_one_call_and_each_node_gets_its_own_answer_or_error(ne
     assert isinstance(thief, PermissionDenied) and make_node("n3").id in thief.message
     assert calls.count(TOGETHER) == 1
     # the leader can call the nodes back over the follower's connection, as after a heartbeat that came alone
-    assert make_node("n1").id in leader.server.links._links
+    assert make_node("n1").id in leader.server.connections._connections
 
 
 async def test_a_leader_that_does_not_know_the_call_gets_each_alone(network: Network) -> None:

@@ -200,7 +200,7 @@ async def test_a_failed_rollout_places_nothing_more(kit: Kit) -> None:
     said = await kit.until("the allocation to be over", lambda: not kit.live("web")) and await words(kit)
     assert "the deployment of version 0 failed" in said and "job revert" in said
     # as long as it holds the job back, garbage collection leaves it
-    await kit.server.collect(Ages.now())
+    await kit.server.leader.gc.collect(Ages.now())
     assert kit.server.context.state.deployment(rollout.id) is not None
 
 
