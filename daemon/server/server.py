@@ -187,24 +187,24 @@ class Server:
             each.find_and_authorize = partial(find_and_authorize, context.state)
             self.to_node.serve_on(each)
         dispatcher.add(
-            AllocEndpoints(context),
-            DeploymentEndpoints(context),
+            AllocEndpoints(context, leader),
+            DeploymentEndpoints(context, leader),
             DiskEndpoints(context, self.to_node),
-            EvalEndpoints(context),
+            EvalEndpoints(context, leader),
             HeartbeatEndpoints(context, leader, self.connections),
             JobEndpoints(context, DryRunner(context, leader)),
             JobListEndpoints(context),
             KeyEndpoints(context, self.keyring),
             LaunchEndpoints(context, leader),
             NodeEndpoints(context, self.watch, self._handover),
-            OperatorEndpoints(context),
-            ScalingEndpoints(context),
-            ServiceEndpoints(context),
+            OperatorEndpoints(context, leader),
+            ScalingEndpoints(context, leader),
+            ServiceEndpoints(context, leader),
             SnapshotEndpoints(context, log_, self.without_services, self.encrypter.check_backup),
             SystemEndpoints(context, self.change_buffer, leader, self.directory.leader_address),
             TemplateEndpoints(context, self.encrypter, leader),
             VariableEndpoints(context, self.encrypter, leader),
-            VersionEndpoints(context),
+            VersionEndpoints(context, leader),
             VolumeEndpoints(context),
         )
 

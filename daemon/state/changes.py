@@ -11,12 +11,12 @@ Not here: history; a bounded ring in the server keeps it (daemon/server/events/b
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any
+from typing import Any, TypeVar, cast
 
 from daemon.model.alloc import Allocation, AllocBlock
 from daemon.model.base import Wire
 from daemon.model.deployment import Deployment
-from daemon.model.errors import EncampError
+from daemon.model.errors import EncampError, check
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
 from daemon.model.node import Node
@@ -63,6 +63,7 @@ class DeploymentChanged(Wire, frozen=True, kw_only=True):
     reverted_version: int = -1
 
 
+R = TypeVar("R")
 Result = JobRegistered | PlanApplied | PlansApplied | Launched | DeploymentChanged | EncampError | None
 
 #: thousands of changes are kept, and an empty mapping of its own would be half of a small one.
@@ -110,6 +111,11 @@ class Changes:
         self.result: Result = None
         #: node id, allocation id, evaluation id, or `namespace/job` -> why that part was left out.
         self.dropped: dict[str, str] = {}
+
+    def result_as(self, kind: type[R]) -> R:
+        """The result, which the command's rule has set to this type."""
+        check(isinstance(self.result, kind), "a command has the result of its kind", result=self.result)
+        return cast(R, self.result)
 
     def keys_of(self, table: str) -> Sequence[Any]:
         """The keys of the rows that were written or removed."""

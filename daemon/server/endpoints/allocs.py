@@ -12,17 +12,14 @@ from daemon.model.alloc import Allocation, DesiredTransition
 from daemon.model.enums import Trigger
 from daemon.model.errors import NotFound
 from daemon.rpc.dispatch import Call, handles
-from daemon.server.context import ServerContext
+from daemon.server.endpoints.base import Endpoints
 from daemon.server.queries import blocking, check_namespace, find, listed, page
 from daemon.state.allocs.newest import Found, Wanted, index_of_key
 from daemon.state.commands import AllocTransition
 
 
-class AllocEndpoints:
+class AllocEndpoints(Endpoints):
     """Handlers of Alloc.*."""
-
-    def __init__(self, context: ServerContext) -> None:
-        self._context = context
 
     @handles(api.ALLOC_LIST)
     async def list(self, request: api.AllocListRequest, call: Call) -> api.AllocListResponse:

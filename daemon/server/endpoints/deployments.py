@@ -7,10 +7,10 @@ import msgspec
 from daemon.api import catalog as api
 from daemon.model.deployment import Deployment, DeploymentChange, words_of
 from daemon.model.enums import DeploymentStatus, Trigger
-from daemon.model.errors import Conflict, InvalidInput, Unavailable
+from daemon.model.errors import Conflict, InvalidInput
 from daemon.model.evaluation import Evaluation
 from daemon.rpc.dispatch import Call, handles
-from daemon.server.context import ServerContext
+from daemon.server.endpoints.base import Endpoints
 from daemon.server.queries import blocking, check_namespace, find, listed, namespace_of, page
 from daemon.state.changes import DeploymentChanged
 from daemon.state.commands import (
@@ -24,11 +24,8 @@ PAUSED = "the deployment was paused by hand"
 FAILED = "the deployment was failed by hand"
 
 
-class DeploymentEndpoints:
+class DeploymentEndpoints(Endpoints):
     """Handlers of Deployment.*."""
-
-    def __init__(self, context: ServerContext) -> None:
-        self._context = context
 
     # ---- reads ----
 
@@ -187,9 +184,7 @@ class DeploymentEndpoints:
 
     async def _propose(self, command: Command) -> api.DeploymentUpdateResponse:
         changes = await self._context.propose(command)
-        result = changes.result
-        if not isinstance(result, DeploymentChanged):
-            raise Unavailable(f"the log answered a change of a deployment with {result!r}")
+        result = changes.result_as(DeploymentChanged)
         return api.DeploymentUpdateResponse(
             index=changes.index,
             eval_id=result.eval_id,

@@ -5,16 +5,13 @@ from __future__ import annotations
 from daemon.api import catalog as api
 from daemon.model.evaluation import Evaluation
 from daemon.rpc.dispatch import Call, handles
-from daemon.server.context import ServerContext
+from daemon.server.endpoints.base import Endpoints
 from daemon.server.queries import blocking, check_namespace, find, listed, namespace_of, page
 from daemon.server.why.job import explanations
 
 
-class EvalEndpoints:
+class EvalEndpoints(Endpoints):
     """Handlers of Eval.*."""
-
-    def __init__(self, context: ServerContext) -> None:
-        self._context = context
 
     @handles(api.EVAL_LIST)
     async def list(self, request: api.EvalListRequest, call: Call) -> api.EvalListResponse:

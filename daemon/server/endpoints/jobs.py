@@ -15,7 +15,7 @@ from daemon.jobspec.validate import JOB_COUNT_MAX, SoundJobs, validate_job
 from daemon.model.alloc import DesiredTransition
 from daemon.model.defaults import canonicalize
 from daemon.model.enums import Trigger
-from daemon.model.errors import InvalidInput, NotFound, Unavailable
+from daemon.model.errors import InvalidInput, NotFound
 from daemon.model.job import Job
 from daemon.model.metrics import AllocMetric
 from daemon.model.plan import GroupAnnotation
@@ -79,7 +79,7 @@ class JobEndpoints:
                 next_launch_ns=next_ns(job, None, self._context.clock.wall_ns()),
             )
         )
-        registered = _registered(changes.result)
+        registered = changes.result_as(JobRegistered)
         return api.JobRegisterResponse(
             index=changes.index,
             eval_id=registered.eval_id,
@@ -192,7 +192,7 @@ class JobEndpoints:
             index=changes.index,
             eval_id=evaluation.id if evaluation is not None else "",
             eval_create_index=changes.index if evaluation is not None else 0,
-            job_modify_index=_registered(changes.result).job_modify_index,
+            job_modify_index=changes.result_as(JobRegistered).job_modify_index,
         )
 
     @handles(api.JOB_EVALUATE)
@@ -261,9 +261,3 @@ def _with_counts(job: Job, stored: Job | None) -> Job:
 def _words(problem: Problem) -> str:
     where = " ".join(problem.path)
     return f"{where}: {problem.message}" if where else problem.message
-
-
-def _registered(result: object) -> JobRegistered:
-    if not isinstance(result, JobRegistered):
-        raise Unavailable(f"the log answered a job registration with {result!r}")
-    return result

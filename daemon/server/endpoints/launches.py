@@ -2,27 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
 from daemon.api import catalog as api
 from daemon.model.enums import Trigger
-from daemon.model.errors import InvalidInput, Unavailable
+from daemon.model.errors import InvalidInput
 from daemon.model.job import Job
 from daemon.rpc.dispatch import Call, handles
-from daemon.server.context import ServerContext
+from daemon.server.endpoints.base import Endpoints
 from daemon.server.launches.parameterized import check_dispatch, dispatched_child
 from daemon.server.launches.periodic import Due
-from daemon.server.leader import Leader
 from daemon.state.changes import Launched
 from daemon.state.commands import JobDispatch
 
 
-class LaunchEndpoints:
+class LaunchEndpoints(Endpoints):
     """Handlers of Job.Dispatch and Periodic.Force."""
-
-    def __init__(self, context: ServerContext, leader: Callable[[], Leader]) -> None:
-        self._context = context
-        self._leader = leader
 
     @handles(api.JOB_DISPATCH)
     async def dispatch(self, request: api.JobDispatchRequest, call: Call) -> api.JobDispatchResponse:
@@ -39,7 +32,7 @@ class LaunchEndpoints:
         if child.periodic is None:
             evaluation = self._context.evaluation(child, Trigger.JOB_REGISTER)
         changes = await self._context.propose(JobDispatch(time_ns=now, child=child, evaluation=evaluation))
-        launched = _launched(changes.result)
+        launched = changes.result_as(Launched)
         return api.JobDispatchResponse(
             index=changes.index,
             dispatched_job_id=launched.job_id,
@@ -61,7 +54,7 @@ class LaunchEndpoints:
             raise InvalidInput(f"job {parent.id!r} is stopped; run it again first")
         due = Due(self._context.clock.wall_ns(), 0)
         changes = await self._leader().launches.propose(parent, due, forced=True)
-        launched = _launched(changes.result)
+        launched = changes.result_as(Launched)
         return api.PeriodicForceResponse(
             index=changes.index,
             job_id=launched.job_id,
@@ -69,9 +62,3 @@ class LaunchEndpoints:
             eval_create_index=launched.create_index if launched.eval_id else 0,
             existing=launched.existing,
         )
-
-
-def _launched(result: object) -> Launched:
-    if not isinstance(result, Launched):
-        raise Unavailable(f"the log answered a dispatch with {result!r}")
-    return result

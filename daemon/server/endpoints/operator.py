@@ -4,16 +4,13 @@ from __future__ import annotations
 
 from daemon.api import catalog as api
 from daemon.rpc.dispatch import Call, handles
-from daemon.server.context import ServerContext
+from daemon.server.endpoints.base import Endpoints
 from daemon.server.queries import blocking
 from daemon.state.commands import SchedulerConfigSet
 
 
-class OperatorEndpoints:
+class OperatorEndpoints(Endpoints):
     """Handlers of Operator.Scheduler*."""
-
-    def __init__(self, context: ServerContext) -> None:
-        self._context = context
 
     @handles(api.SCHEDULER_GET_CONFIG)
     async def get(self, request: api.Query, call: Call) -> api.SchedulerConfigResponse:

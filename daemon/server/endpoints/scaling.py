@@ -5,21 +5,19 @@ from __future__ import annotations
 from daemon.api import catalog as api
 from daemon.jobspec.validate import JOB_COUNT_MAX
 from daemon.model.enums import Trigger
-from daemon.model.errors import InvalidInput, Unavailable
+from daemon.model.errors import InvalidInput
 from daemon.model.job import Job
 from daemon.rpc.dispatch import Call, handles
-from daemon.server.context import ServerContext, is_parent
+from daemon.server.context import is_parent
+from daemon.server.endpoints.base import Endpoints
 from daemon.server.launches.periodic import next_ns
 from daemon.server.queries import blocking, find_job
 from daemon.state.changes import JobRegistered
 from daemon.state.commands import JobScale
 
 
-class ScalingEndpoints:
+class ScalingEndpoints(Endpoints):
     """Handlers of Job.Scale and Job.ScaleStatus."""
-
-    def __init__(self, context: ServerContext) -> None:
-        self._context = context
 
     @handles(api.JOB_SCALE)
     async def scale(self, request: api.JobScaleRequest, call: Call) -> api.JobScaleResponse:
@@ -51,9 +49,7 @@ class ScalingEndpoints:
                 ),
             )
         )
-        result = changes.result
-        if not isinstance(result, JobRegistered):
-            raise Unavailable(f"the log answered a change of count with {result!r}")
+        result = changes.result_as(JobRegistered)
         return api.JobScaleResponse(
             index=changes.index,
             eval_id=result.eval_id,

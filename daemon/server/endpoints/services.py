@@ -9,18 +9,15 @@ from daemon.api.base import Empty, Query
 from daemon.model.errors import InvalidInput
 from daemon.model.service import rank
 from daemon.rpc.dispatch import Call, handles, require
-from daemon.server.context import ServerContext
+from daemon.server.endpoints.base import Endpoints
 from daemon.server.queries import blocking, listed, namespace_of, page
 from daemon.state.commands import ServiceDelete
 
 _DIGITS_MAX = 18
 
 
-class ServiceEndpoints:
+class ServiceEndpoints(Endpoints):
     """Handlers about services."""
-
-    def __init__(self, context: ServerContext) -> None:
-        self._context = context
 
     @handles(api.SERVICE_LIST)
     async def list(self, request: Query, call: Call) -> api.ServiceListResponse:

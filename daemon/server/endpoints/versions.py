@@ -6,23 +6,21 @@ import msgspec
 
 from daemon.api import catalog as api
 from daemon.model.enums import Trigger
-from daemon.model.errors import Conflict, InvalidInput, NotFound, Unavailable
+from daemon.model.errors import Conflict, InvalidInput, NotFound
 from daemon.model.job import Job
 from daemon.rpc.dispatch import Call, handles, require
-from daemon.server.context import ServerContext, is_parent
+from daemon.server.context import is_parent
+from daemon.server.endpoints.base import Endpoints
 from daemon.server.launches.periodic import next_ns
-from daemon.state.changes import Changes, JobRegistered
+from daemon.state.changes import JobRegistered
 from daemon.state.commands import JobRegister, JobStable, JobTag
 from daemon.state.job_versions import repeated
 
 TAG_CHARS_MAX = 128
 
 
-class VersionEndpoints:
+class VersionEndpoints(Endpoints):
     """Handlers of the actions on versions."""
-
-    def __init__(self, context: ServerContext) -> None:
-        self._context = context
 
     @handles(api.JOB_REVERT)
     async def revert(self, request: api.JobRevertRequest, call: Call) -> api.JobRegisterResponse:
@@ -56,7 +54,7 @@ class VersionEndpoints:
                 next_launch_ns=next_ns(again, None, self._context.clock.wall_ns()),
             )
         )
-        registered = _registered(changes)
+        registered = changes.result_as(JobRegistered)
         return api.JobRegisterResponse(
             index=changes.index,
             eval_id=registered.eval_id,
@@ -100,15 +98,8 @@ class VersionEndpoints:
                 description=request.description,
             )
         )
-        found = self._context.state.job_version(job.namespace, job.id, _registered(changes).version)
+        tagged = changes.result_as(JobRegistered).version
+        found = self._context.state.job_version(job.namespace, job.id, tagged)
         return api.JobTagResponse(
-            index=changes.index,
-            version=_registered(changes).version,
-            tag=found.version_tag if found is not None else None,
+            index=changes.index, version=tagged, tag=found.version_tag if found else None
         )
-
-
-def _registered(changes: Changes) -> JobRegistered:
-    if not isinstance(changes.result, JobRegistered):
-        raise Unavailable(f"the log answered a change of a job's version with {changes.result!r}")
-    return changes.result

@@ -167,8 +167,7 @@ class LaunchController(Controller):
                 evaluation=None if each.skip else self._context.evaluation(child, Trigger.PERIODIC_JOB),
             )
         )
-        result = changes.result
-        assert isinstance(result, Launched)
+        result = changes.result_as(Launched)
         if result.skipped:
             log.info("job %s/%s: a launch is skipped: %s", *job.key, result.skipped)
         return changes

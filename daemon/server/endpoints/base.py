@@ -1,0 +1,16 @@
+"""The base of endpoints that need no more than the state and the leader's services."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from daemon.server.context import ServerContext
+from daemon.server.leader import Leader
+
+
+class Endpoints:
+    """`leader` returns the leader's services; it raises NotLeader on a follower."""
+
+    def __init__(self, context: ServerContext, leader: Callable[[], Leader]) -> None:
+        self._context = context
+        self._leader = leader
