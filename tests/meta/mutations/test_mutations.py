@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.meta.mutations import (
+    access,
     artifacts,
     clocks,
     clusters,
@@ -31,6 +32,7 @@ ALL = [
     *writes.MUTATIONS,
     *serving.MUTATIONS,
     *artifacts.MUTATIONS,
+    *access.MUTATIONS,
 ]
 QUICK = ALL[::17]
 
