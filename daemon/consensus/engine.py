@@ -25,7 +25,7 @@ from daemon.consensus.port import Entry, Ready, Role, SnapshotMark
 from daemon.consensus.proposals import ProposalQueue, settle
 from daemon.consensus.raft.core import RaftCore
 from daemon.consensus.raft.messages import AnyMessage, Append
-from daemon.consensus.reading import Questions
+from daemon.consensus.read_index import Questions
 from daemon.consensus.snapshotting import Snapshotter
 from daemon.consensus.transport import Transport
 from daemon.consensus.writing import Disk

@@ -20,8 +20,8 @@ from uuid import uuid4
 from daemon.aio.scope import Scope
 from daemon.aio.signal import Signal
 from daemon.consensus.applying import Consumer, tell_reset, unknown
+from daemon.consensus.bootstrap import Beginning, first_entries, going_on_alone
 from daemon.consensus.engine import Engine
-from daemon.consensus.founding import Beginning, first_entries, going_on_alone
 from daemon.consensus.logstore import LogStore
 from daemon.consensus.options import LogOptions
 from daemon.consensus.proposals import ProposalQueue

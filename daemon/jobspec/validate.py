@@ -16,9 +16,9 @@ from daemon.jobspec.driverconfig import check_task_config, like_known_driver
 from daemon.jobspec.rules.constraints import check_constraints
 from daemon.jobspec.rules.group import check_group
 from daemon.jobspec.rules.launches import check_launches
+from daemon.jobspec.rules.preferences import check_wishes
 from daemon.jobspec.rules.problem import Problem, Report, step
 from daemon.jobspec.rules.unsupported import check_unsupported
-from daemon.jobspec.rules.wishes import check_wishes
 from daemon.model.base import encode
 from daemon.model.job import Job, JobUI, Task, TaskGroup
 

@@ -11,7 +11,7 @@ from daemon.scheduler.outcome import Outcome
 from daemon.scheduler.place import Placer
 from daemon.scheduler.reconcile.decision import GroupDecision, Stop
 from daemon.scheduler.reconcile.reconciler import Reconciler
-from daemon.scheduler.reconcile.words import MIGRATING
+from daemon.scheduler.reconcile.stop_reasons import MIGRATING
 
 
 def stop_record(stop: Stop) -> AllocStop:

@@ -21,8 +21,8 @@ from daemon.model.job import Job, TaskGroup
 from daemon.model.plan import NodeView
 from daemon.scheduler.reconcile.classify import Fate, fate, lost_after_ns
 from daemon.scheduler.reconcile.decision import GroupDecision, Stop
+from daemon.scheduler.reconcile.stop_reasons import ASKED, NODE_LOST, NOT_TARGETED
 from daemon.scheduler.reconcile.updates import is_destructive
-from daemon.scheduler.reconcile.words import ASKED, NODE_LOST, NOT_TARGETED
 
 
 @dataclass

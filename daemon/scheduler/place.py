@@ -28,8 +28,8 @@ from daemon.scheduler.fit.volumes import GroupVolumes
 from daemon.scheduler.ids import Ids
 from daemon.scheduler.place_group import GroupPlacer, Placed
 from daemon.scheduler.preempt.preempt import Preemption, enabled
+from daemon.scheduler.rank.preferences import Wishes, wishes_of
 from daemon.scheduler.rank.ranker import Ranker
-from daemon.scheduler.rank.wishes import Wishes, wishes_of
 from daemon.scheduler.reconcile.decision import GroupDecision, Replace
 from daemon.scheduler.usage import group_resources
 from daemon.scheduler.working import Working

@@ -32,9 +32,9 @@ from daemon.scheduler.rank.ranker import Ranker
 from daemon.scheduler.rank.take import take
 from daemon.scheduler.reconcile.classify import stuck_on_lost_nodes
 from daemon.scheduler.reconcile.decision import GroupDecision, Replace, Stop
+from daemon.scheduler.reconcile.deployments import GroupRollout, Rollouts
 from daemon.scheduler.reconcile.reconciler import Reconciler, stop_all
-from daemon.scheduler.reconcile.rollout import GroupRollout, Rollouts
-from daemon.scheduler.reconcile.words import NODE_LOST, UPDATED
+from daemon.scheduler.reconcile.stop_reasons import NODE_LOST, UPDATED
 
 
 def system_attempt(input_: EvalInput, fleet: Fleet) -> Attempt:

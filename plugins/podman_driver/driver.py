@@ -23,8 +23,8 @@ from plugins.docker_driver.pins import Pins
 from plugins.docker_driver.settings import DockerSettings
 from plugins.driver import DriverContext, DriverError, Fingerprint, TaskConfig
 from plugins.podman_driver.config import PodmanConfig, Translated
+from plugins.podman_driver.messages import for_podman, speaks_of_podman
 from plugins.podman_driver.settings import PodmanSettings
-from plugins.podman_driver.words import for_podman, speaks_of_podman
 
 #: the first podman whose Docker API takes CDI devices; older ones ignore the request.
 _CDI_VERSION = [5, 4]

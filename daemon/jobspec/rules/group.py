@@ -13,10 +13,10 @@ from daemon.jobspec.rules.policies import (
     check_restart,
     check_update,
 )
+from daemon.jobspec.rules.preferences import check_affinities, check_spreads
 from daemon.jobspec.rules.problem import Report, step
 from daemon.jobspec.rules.services import check_group_services
 from daemon.jobspec.rules.task import check_task
-from daemon.jobspec.rules.wishes import check_affinities, check_spreads
 from daemon.model.enums import JobType
 from daemon.model.job import Job, TaskGroup
 from daemon.model.resources import Network, Port

@@ -11,10 +11,10 @@ from daemon.jobspec.rules.artifacts import check_artifacts
 from daemon.jobspec.rules.constraints import check_constraints
 from daemon.jobspec.rules.identities import check_identities
 from daemon.jobspec.rules.policies import check_restart, one_of
+from daemon.jobspec.rules.preferences import check_affinities
 from daemon.jobspec.rules.problem import Report, step
 from daemon.jobspec.rules.signals import check_signal
 from daemon.jobspec.rules.templates import check_secrets_and_actions, check_templates
-from daemon.jobspec.rules.wishes import check_affinities
 from daemon.model.job import Task, TaskGroup
 from daemon.model.resources import DeviceRequest, Resources
 

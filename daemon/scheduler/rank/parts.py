@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from daemon.scheduler.fit.unit_ask import DEVICES
+from daemon.scheduler.rank.preferences import BOOST
 from daemon.scheduler.rank.ranker import Ranker
 from daemon.scheduler.rank.score import anti_affinity, steps
-from daemon.scheduler.rank.wishes import BOOST
 
 PACKING = "binpack"
 

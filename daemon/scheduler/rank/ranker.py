@@ -20,6 +20,7 @@ from daemon.fleet.units import NO_CORES
 from daemon.scheduler.fit.distinct import Distinct, DistinctHosts, DistinctProperty
 from daemon.scheduler.fit.ports import PortAsk, has_plenty, numbers_per_alloc
 from daemon.scheduler.fit.unit_ask import NO_UNITS, Given, UnitAsk, choose_units
+from daemon.scheduler.rank.preferences import NO_WISHES, Wishes
 from daemon.scheduler.rank.score import (
     CLOSED,
     Floats,
@@ -39,7 +40,6 @@ from daemon.scheduler.rank.score import (
 )
 from daemon.scheduler.rank.score_cache import Columns, columns_of, shortage, standing, ties_of
 from daemon.scheduler.rank.spread import Spreads
-from daemon.scheduler.rank.wishes import NO_WISHES, Wishes
 from daemon.scheduler.working import Working
 
 _MANY = 1 << 40

@@ -12,9 +12,9 @@ from collections.abc import Iterable
 
 from daemon.model.alloc import Allocation
 from daemon.scheduler.reconcile.decision import Stop
+from daemon.scheduler.reconcile.deployments import GroupRollout
 from daemon.scheduler.reconcile.facts import GroupFacts
-from daemon.scheduler.reconcile.rollout import GroupRollout
-from daemon.scheduler.reconcile.words import CANARY_MOVED, NOT_PROMOTED
+from daemon.scheduler.reconcile.stop_reasons import CANARY_MOVED, NOT_PROMOTED
 
 
 def stop_stale(at: GroupFacts) -> None:

@@ -10,8 +10,8 @@ from daemon.model.job import Job, TaskGroup
 from daemon.model.plan import EvalInput, NodeView
 from daemon.scheduler.reconcile.classify import Sets, node_lost
 from daemon.scheduler.reconcile.decision import GroupDecision
+from daemon.scheduler.reconcile.deployments import GroupRollout, Rollouts
 from daemon.scheduler.reconcile.failures import Failures
-from daemon.scheduler.reconcile.rollout import GroupRollout, Rollouts
 from daemon.scheduler.reconcile.updates import is_destructive
 
 

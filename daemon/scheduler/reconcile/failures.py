@@ -14,7 +14,7 @@ from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus
 from daemon.model.job import TaskGroup
 from daemon.scheduler.reconcile import reschedule
-from daemon.scheduler.reconcile.rollout import GroupRollout
+from daemon.scheduler.reconcile.deployments import GroupRollout
 
 
 @dataclass

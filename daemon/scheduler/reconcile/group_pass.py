@@ -20,9 +20,7 @@ from daemon.scheduler.reconcile.failures import Ended
 from daemon.scheduler.reconcile.fatal import hold_back
 from daemon.scheduler.reconcile.names import NameIndex
 from daemon.scheduler.reconcile.reconnect import settle
-from daemon.scheduler.reconcile.surplus import take_surplus, taken_over
-from daemon.scheduler.reconcile.updates import is_destructive
-from daemon.scheduler.reconcile.words import (
+from daemon.scheduler.reconcile.stop_reasons import (
     MIGRATING,
     NODE_LOST,
     NOT_NEEDED,
@@ -30,6 +28,8 @@ from daemon.scheduler.reconcile.words import (
     TAKEN_OVER,
     UPDATED,
 )
+from daemon.scheduler.reconcile.surplus import take_surplus, taken_over
+from daemon.scheduler.reconcile.updates import is_destructive
 
 
 class GroupPass(GroupFacts):

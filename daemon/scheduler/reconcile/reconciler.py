@@ -17,10 +17,10 @@ from daemon.model.job import Job, TaskGroup
 from daemon.model.plan import EvalInput, NodeView
 from daemon.scheduler.reconcile.classify import node_lost
 from daemon.scheduler.reconcile.decision import GroupDecision, Stop
+from daemon.scheduler.reconcile.deployments import Rollouts
 from daemon.scheduler.reconcile.facts import JobFacts
 from daemon.scheduler.reconcile.group_pass import GroupPass
-from daemon.scheduler.reconcile.rollout import Rollouts
-from daemon.scheduler.reconcile.words import GROUP_GONE, NODE_LOST, NOT_NEEDED, STOPPED
+from daemon.scheduler.reconcile.stop_reasons import GROUP_GONE, NODE_LOST, NOT_NEEDED, STOPPED
 
 
 @dataclass

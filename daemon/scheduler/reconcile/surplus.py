@@ -11,7 +11,7 @@ from collections.abc import Iterable
 
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus
-from daemon.scheduler.reconcile.rollout import GroupRollout
+from daemon.scheduler.reconcile.deployments import GroupRollout
 
 #: finished, or unreachable: stopping these would not help.
 _KEPT = (ClientStatus.COMPLETE, ClientStatus.UNKNOWN)

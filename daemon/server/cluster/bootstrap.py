@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from daemon.aio.retry import backoff_s
 from daemon.aio.scope import Scope
 from daemon.api import catalog as api
-from daemon.consensus.founding import Beginning
+from daemon.consensus.bootstrap import Beginning
 from daemon.consensus.log import Log
 from daemon.consensus.port import Entry, HardState
 from daemon.model.base import decode, encode

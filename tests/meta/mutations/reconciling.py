@@ -5,14 +5,14 @@ from __future__ import annotations
 from tests.meta.mutations.mutate import Mutation
 
 _ROLLING = (
-    "tests/unit/scheduler/reconcile/test_rollouts.py",
+    "tests/unit/scheduler/reconcile/test_deployments.py",
     "tests/unit/scheduler/reconcile/test_reconcile.py",
     "tests/unit/scheduler/reconcile/test_failed_work.py",
 )
 _SYSTEM = ("tests/unit/scheduler/test_system_jobs.py", "tests/unit/scheduler/test_system_rollouts.py")
 _SIGHT = ("tests/unit/scheduler/reconcile/test_disconnects.py",)
 
-_ROLLOUT = ("daemon/scheduler/reconcile/rollout.py", _ROLLING)
+_ROLLOUT = ("daemon/scheduler/reconcile/deployments.py", _ROLLING)
 _CANARIES = ("daemon/scheduler/reconcile/canaries.py", _ROLLING)
 _SURPLUS = ("daemon/scheduler/reconcile/surplus.py", _ROLLING)
 _FAILURES = ("daemon/scheduler/reconcile/failures.py", _ROLLING)
@@ -29,7 +29,7 @@ _LIVENESS = ("daemon/server/nodes/liveness.py", ("tests/unit/state/apply/test_di
 
 _WHOLE = ("tests/sim/lifecycle",)
 _ENDS = ("daemon/scheduler/reconcile/classify.py", _WHOLE)
-_BEGINNINGS = ("daemon/scheduler/reconcile/rollout.py", _WHOLE)
+_BEGINNINGS = ("daemon/scheduler/reconcile/deployments.py", _WHOLE)
 _ATTEMPTS = ("daemon/scheduler/reconcile/failures.py", _WHOLE)
 _LINKS = ("daemon/fleet/view.py", _WHOLE)
 _TURNS = ("daemon/scheduler/reconcile/group_pass.py", _WHOLE)

@@ -13,8 +13,8 @@ from plugins.docker_driver.config import AuthBlock, Device, LoggingBlock
 from plugins.driver import ConfigError, DriverContext, DriverError
 from plugins.podman_driver.config import PodmanConfig
 from plugins.podman_driver.driver import PodmanDriver, gpu_request
+from plugins.podman_driver.messages import for_podman
 from plugins.podman_driver.settings import PodmanSettings
-from plugins.podman_driver.words import for_podman
 
 
 @pytest.mark.parametrize(

@@ -14,9 +14,9 @@ from daemon.model.job import Job
 from daemon.model.plan import Attempt, EvalInput
 from daemon.model.policies import ReschedulePolicy, UpdateStrategy
 from daemon.model.tasks import TaskState
+from daemon.scheduler.reconcile.deployments import GroupRollout
 from daemon.scheduler.reconcile.group_pass import GroupPass
 from daemon.scheduler.reconcile.reconciler import Reconciler
-from daemon.scheduler.reconcile.rollout import GroupRollout
 from tests.support.fleetkit import MiniWorld, make_eval, make_group, make_job, make_node
 
 
