@@ -12,17 +12,17 @@ import tempfile
 from pathlib import Path
 
 #: errors of the kernel when the disk is full, or when a user has reached a quota.
-NO_ROOM = (errno.ENOSPC, errno.EDQUOT)
+NO_SPACE = (errno.ENOSPC, errno.EDQUOT)
 _PROBE_BYTES = 4 << 20
 
 
-def lacks_room(error: sqlite3.Error | OSError, directory: Path, *, opening: bool = False) -> bool:
+def is_disk_full(error: sqlite3.Error | OSError, directory: Path, *, opening: bool = False) -> bool:
     """Whether writing a file in this directory failed because there was no space.
 
     `opening`: no data was stored yet, so any failed call may have had this cause. Blocking.
     """
     if isinstance(error, OSError):
-        return error.errno in NO_ROOM
+        return error.errno in NO_SPACE
     code = getattr(error, "sqlite_errorcode", 0)
     if code == sqlite3.SQLITE_FULL:
         return True
@@ -40,5 +40,5 @@ def _is_full(directory: Path) -> bool:
                 left -= file.write(bytes(min(left, 1 << 16)))
             os.fsync(file.fileno())  # some file systems detect only now that there is no space
     except OSError as error:
-        return error.errno in NO_ROOM
+        return error.errno in NO_SPACE
     return False

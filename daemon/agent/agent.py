@@ -25,7 +25,7 @@ from daemon.agent.keys import AgentKeys, enroller, load_keys, wrapping_keys
 from daemon.agent.logs import MonitorHandler, set_level
 from daemon.agent.metrics.telemetry import Telemetry
 from daemon.agent.notify import Notifier
-from daemon.agent.redact import blank_plugins
+from daemon.agent.redact import redact_plugins
 from daemon.agent.reload import accept, pending
 from daemon.agent.roles import node_config, server_config
 from daemon.agent.socket_claim import WellKnownName, socket_path
@@ -170,12 +170,14 @@ class Agent:
             credentials=self._keys.credentials,
             greet=enroller(lambda: self._keys, load_identity(node.state_path).node_id, node.name),
             on_connect=self._connected,
-            look=places.look,
+            discover=places.discover,
         )
         self._back = mine
         await self._client.start()
         if self._keys.operator is not None:
-            self._operator = Client(places.configured, credentials=self._keys.operator, look=places.look)
+            self._operator = Client(
+                places.configured, credentials=self._keys.operator, discover=places.discover
+            )
             await self._operator.start()
         server = self._operator or self._client
         for operation in OPERATIONS.values():
@@ -185,7 +187,7 @@ class Agent:
     def _hear_of_servers(self, addresses: Sequence[str]) -> None:
         """Without keys, nobody has proved to be a server."""
         if self._places is not None and self._keys.credentials is not None:
-            self._places.hear(addresses)
+            self._places.learn(addresses)
 
     def _connected(self) -> None:
         log.info("connected to server %s", self._client.address if self._client else "")
@@ -238,8 +240,8 @@ class Agent:
             self._server.directory.address = f"tcp://{advertised(self.config, 'rpc', port)}"
 
     async def _bind(self, address: Address) -> str:
-        judge = self._server.keyring.identify if self._server is not None else None
-        listener = Listener(self._dispatcher, credentials=self._keys.credentials, judge=judge)
+        identify = self._server.keyring.identify if self._server is not None else None
+        listener = Listener(self._dispatcher, credentials=self._keys.credentials, identify=identify)
         self._listeners.append(listener)
         if self._server is not None:
             listener.on_gone = self._server.departures.note
@@ -319,7 +321,7 @@ class Agent:
             client=self._node is not None,
             config={
                 **msgspec.to_builtins(self.config, enc_hook=str),
-                "plugins": blank_plugins(self.config.plugins),
+                "plugins": redact_plugins(self.config.plugins),
             },
             stats=msgspec.to_builtins(self._server.stats()) if self._server is not None else {},
         )

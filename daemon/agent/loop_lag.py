@@ -1,8 +1,7 @@
-"""The agent's pulse: how late its event loop runs, and how long garbage collection stops it.
+"""Measures the lag of the agent's event loop, and the pauses of garbage collection.
 
-Theory: a task sleeps for PERIOD_S again and again. What it wakes up late is what every request waits at that moment.
-While it runs, it also tells systemd's watchdog that the agent is alive; when the loop hangs, these messages stop, and
-systemd restarts the agent.
+Theory: a task sleeps for PERIOD_S repeatedly. The delay of its wake-up is what every request waits at that moment. The
+same task notifies systemd's watchdog; when the loop hangs, the notifications stop, and systemd restarts the agent.
 """
 
 from __future__ import annotations
@@ -29,17 +28,17 @@ class Peak:
 
     def add(self, seconds: float, now_s: float) -> None:
         """Take one duration into account."""
-        self._turn(now_s)
+        self._rotate(now_s)
         self.total_s += seconds
         self.count += 1
         self._now_s = max(self._now_s, seconds)
 
     def recent_s(self, now_s: float) -> float:
         """The longest duration of the last minute or two."""
-        self._turn(now_s)
+        self._rotate(now_s)
         return max(self._now_s, self._before_s)
 
-    def _turn(self, now_s: float) -> None:
+    def _rotate(self, now_s: float) -> None:
         passed = now_s - self._began_s
         if passed >= WINDOW_S:
             self._before_s = self._now_s if passed < 2 * WINDOW_S else 0.0
@@ -47,11 +46,11 @@ class Peak:
 
 
 class LoopLag:
-    """Runs for as long as the agent. `on_beat` is called at each measurement."""
+    """Runs for as long as the agent. `on_sample` is called at each measurement."""
 
-    def __init__(self, on_beat: Callable[[], None]) -> None:
-        self._on_beat = on_beat
-        self.lateness = Peak()
+    def __init__(self, on_sample: Callable[[], None]) -> None:
+        self._on_sample = on_sample
+        self.lag = Peak()
         self.collections = Peak()
         self._collection_began_s = 0.0
 
@@ -64,8 +63,8 @@ class LoopLag:
                 due_s = loop.time() + PERIOD_S
                 await asyncio.sleep(PERIOD_S)
                 now_s = loop.time()
-                self.lateness.add(max(0.0, now_s - due_s), now_s)
-                self._on_beat()
+                self.lag.add(max(0.0, now_s - due_s), now_s)
+                self._on_sample()
         finally:
             gc.callbacks.remove(self._collecting)
 

@@ -1,7 +1,7 @@
-"""Blanks what may be secret in an agent's configuration, before anybody is shown it. Pure.
+"""Redacts possible secrets in an agent's configuration before it is displayed. Pure.
 
-Theory: the only free texts are the settings of plugins. Those of encamp's own plugins are known, and judged by their
-names. What the settings of others mean is not known, so that all their texts are blanked.
+Theory: the only free-form strings are the settings of plugins. Those of built-in plugins are redacted by their names.
+The meaning of other plugins' settings is unknown, so all their strings are redacted.
 """
 
 from __future__ import annotations
@@ -9,25 +9,25 @@ from __future__ import annotations
 import re
 from typing import Any
 
-HIDDEN = "(hidden)"
-_OWN = frozenset({"raw_exec", "exec", "java", "docker", "podman", "mock_driver"})
+REDACTED = "(hidden)"
+_BUILT_IN = frozenset({"raw_exec", "exec", "java", "docker", "podman", "mock_driver"})
 _SECRET = re.compile(r"pass|secret|token|credential|private|auth$|key$", re.IGNORECASE)
 
 
-def blank_plugins(plugins: dict[str, dict[str, Any]]) -> dict[str, Any]:
+def redact_plugins(plugins: dict[str, dict[str, Any]]) -> dict[str, Any]:
     """The plugins' settings without secrets."""
-    return {name: _blank(settings, everything=name not in _OWN) for name, settings in plugins.items()}
+    return {name: _redact(settings, everything=name not in _BUILT_IN) for name, settings in plugins.items()}
 
 
-def _blank(value: Any, *, everything: bool) -> Any:
+def _redact(value: Any, *, everything: bool) -> Any:
     if isinstance(value, dict):
         return {
-            key: _blank(each, everything=everything or (_is_text(each) and bool(_SECRET.search(str(key)))))
+            key: _redact(each, everything=everything or (_is_text(each) and bool(_SECRET.search(str(key)))))
             for key, each in value.items()
         }
     if isinstance(value, list | tuple):
-        return [_blank(each, everything=everything) for each in value]
-    return HIDDEN if everything and isinstance(value, str) and value else value
+        return [_redact(each, everything=everything) for each in value]
+    return REDACTED if everything and isinstance(value, str) and value else value
 
 
 def _is_text(value: Any) -> bool:

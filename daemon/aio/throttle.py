@@ -2,9 +2,9 @@
 
 Theory: asyncio runs everything that is ready before it checks clocks and sockets again. If a thousand requests arrived
 together, the loop would stall for a long time; a leader would be silent and lose its followers. Therefore requests
-start only during the first TURN_S of each iteration of the loop. Later ones wait in a queue, and are admitted in groups
-that grow while the groups are quick. However long other work takes, a group gets half a turn. Otherwise a busy server
-would only read requests and their cancellations, and answer none.
+start only during the first BUDGET_S of each iteration of the loop. Later ones wait in a queue, and are admitted in
+groups that grow while the groups are quick. However long other work takes, a group gets half the budget. Otherwise a
+busy server would only read requests and their cancellations, and answer none.
 
 Not here: a limit of how many requests run at the same time. A request that has started runs to its end.
 """
@@ -15,13 +15,13 @@ import asyncio
 from collections import deque
 
 #: seconds that one iteration of the loop may take.
-TURN_S = 0.02
+BUDGET_S = 0.02
 #: the most waiting requests that are admitted together.
 GROUP_MAX = 256
 
 
 class Throttle:
-    """One for all work of a loop that comes from outside."""
+    """Admits all external requests of one event loop."""
 
     def __init__(self) -> None:
         self._waiting: deque[asyncio.Future[None]] = deque()
@@ -32,17 +32,17 @@ class Throttle:
         #: when the first one of the last group started; None: none has.
         self._group_since_s: float | None = None
 
-    async def take(self) -> None:
+    async def admit(self) -> None:
         """Return when the calling task may start."""
         loop = asyncio.get_running_loop()
         now_s = loop.time()
         if not self._is_watched:
             self._is_watched, self._since_s = True, now_s
             loop.call_soon(self._next, loop)
-        if self._waiting or now_s - self._since_s >= TURN_S:
-            turn = loop.create_future()
-            self._waiting.append(turn)
-            await turn
+        if self._waiting or now_s - self._since_s >= BUDGET_S:
+            waiter = loop.create_future()
+            self._waiting.append(waiter)
+            await waiter
             if self._group_since_s is None:
                 self._group_since_s = loop.time()
 
@@ -55,12 +55,12 @@ class Throttle:
         if not self._waiting:
             self._is_watched, self._group = False, 1
             return
-        growth = TURN_S / max(min(took_s, 2 * own_s), TURN_S / 2)
+        growth = BUDGET_S / max(min(took_s, 2 * own_s), BUDGET_S / 2)
         left = self._group = max(1, min(GROUP_MAX, int(self._group * growth)))
         while left and self._waiting:
-            turn = self._waiting.popleft()
-            # one whose caller has given up takes nobody's place
-            if not turn.done():
-                turn.set_result(None)
+            waiter = self._waiting.popleft()
+            # a cancelled waiter does not count
+            if not waiter.done():
+                waiter.set_result(None)
                 left -= 1
         loop.call_soon(self._next, loop)

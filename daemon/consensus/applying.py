@@ -44,9 +44,9 @@ class Applier:
         options: LogOptions,
         *,
         on_applied: Callable[[Entry], None],
-        on_turn: Callable[[], None],
+        on_batch: Callable[[], None],
     ) -> None:
-        """`on_applied` is called after each entry; `on_turn` after each batch of entries."""
+        """`on_applied` is called after each entry; `on_batch` after each batch of entries."""
         self.state = state
         #: term of the last applied entry.
         self.term = term
@@ -54,13 +54,13 @@ class Applier:
         self._where = where
         self._options = options
         self._on_applied = on_applied
-        self._on_turn = on_turn
+        self._on_batch = on_batch
         #: index -> (term, proposal).
         self._in_flight: dict[int, tuple[int, Proposal]] = {}
         self._waiting: deque[Entry | Installed] = deque()
         self._wake = asyncio.Event()
         #: increases whenever some entries were applied.
-        self.turned = Signal()
+        self.progressed = Signal()
 
     @property
     def in_flight(self) -> int:
@@ -89,11 +89,11 @@ class Applier:
             while not self._waiting:
                 self._wake.clear()
                 await self._wake.wait()
-            until = loop.time() + self._options.apply_turn_s
+            until = loop.time() + self._options.apply_slice_s
             while self._waiting and loop.time() < until:
                 self._apply(self._waiting.popleft())
-            self._on_turn()
-            self.turned.notify()
+            self._on_batch()
+            self.progressed.notify()
             await asyncio.sleep(0)
 
     def _apply(self, item: Entry | Installed) -> None:

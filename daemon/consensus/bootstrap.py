@@ -1,4 +1,4 @@
-"""Founding: the first entries of a cluster's log, and the entries with which one server takes over a lost cluster.
+"""The entries that bootstrap a cluster's log, and those with which one server recovers a lost cluster.
 
 Theory: the first servers of a cluster start with the same entries, which one of them creates, and with the hard state
 of their term. A server that joins later starts with an empty log, and gets everything from the leader. A server may
@@ -23,7 +23,7 @@ from daemon.model.server import ServerRecord
 from daemon.state.commands.cluster import ClusterInit
 
 
-class Beginning(NamedTuple):
+class InitialLog(NamedTuple):
     """The data that is written to a store so that its log continues as the log of a cluster."""
 
     cluster_id: str
@@ -37,28 +37,28 @@ def members_of_records(servers: Sequence[ServerRecord]) -> Members:
     return checked(Members(members=tuple(sorted(found, key=lambda member: member.id))))
 
 
-def first_entries(cluster_id: str, servers: Sequence[ServerRecord], time_ns: int) -> Beginning:
+def first_entries(cluster_id: str, servers: Sequence[ServerRecord], time_ns: int) -> InitialLog:
     """The start of a new cluster's log, which is the same on each of its first servers."""
-    return _beginning(cluster_id, servers, time_ns, 0, 1, "")
+    return _initial_log(cluster_id, servers, time_ns, 0, 1, "")
 
 
-def going_on_alone(
+def recovery_entries(
     cluster_id: str, server: ServerRecord, time_ns: int, last_index: int, term: int, replaces: str
-) -> Beginning:
+) -> InitialLog:
     """The entries with which one server continues alone.
 
     `last_index`, `term`: the end of its log; `replaces`: the id of its old cluster.
     """
-    return _beginning(cluster_id, (server,), time_ns, last_index, term + 1, replaces)
+    return _initial_log(cluster_id, (server,), time_ns, last_index, term + 1, replaces)
 
 
-def _beginning(
+def _initial_log(
     cluster_id: str, servers: Sequence[ServerRecord], time_ns: int, after: int, term: int, replaces: str
-) -> Beginning:
+) -> InitialLog:
     members = encode(members_of_records(servers))
     init = ClusterInit(time_ns=time_ns, cluster_id=cluster_id, servers=tuple(servers), replaces=replaces)
     entries = (
         Entry(index=after + 1, term=term, kind=EntryKind.MEMBERS, data=members),
         Entry(index=after + 2, term=term, kind=EntryKind.COMMAND, data=encoded(init)),
     )
-    return Beginning(cluster_id, entries, HardState(term=term))
+    return InitialLog(cluster_id, entries, HardState(term=term))

@@ -1,7 +1,7 @@
-"""Engine: drives one Raft core in turns: passes all input to the core, then carries out what the core asks for.
+"""Engine: drives one Raft core in steps: passes all input to the core, then carries out what the core asks for.
 
-Theory: every event (a proposal, a message, a tick, a durable write, an applied entry) only marks that a turn is due.
-One turn per iteration of the event loop handles all of them together, so a burst of events costs one turn. Ticks count
+Theory: every event (a proposal, a message, a tick, a durable write, an applied entry) only marks that a step is due.
+One step per iteration of the event loop handles all of them together, so a burst of events costs one step. Ticks count
 only time in which the loop was running. So after a pause of the process, the core does not assume that the others were
 silent.
 
@@ -25,7 +25,7 @@ from daemon.consensus.port import Entry, Ready, Role, SnapshotMark
 from daemon.consensus.proposals import ProposalQueue, settle
 from daemon.consensus.raft.core import RaftCore
 from daemon.consensus.raft.messages import AnyMessage, Append
-from daemon.consensus.read_index import Questions
+from daemon.consensus.read_index import ReadIndex
 from daemon.consensus.snapshotting import Snapshotter
 from daemon.consensus.transport import Transport
 from daemon.consensus.writing import Disk
@@ -68,9 +68,9 @@ class Engine:
             store.where,
             options,
             on_applied=self._on_applied,
-            on_turn=self._on_applied_turn,
+            on_batch=self._on_applied_batch,
         )
-        self.questions = Questions(core, self.applier, self.kick)
+        self.read_index = ReadIndex(core, self.applier, self.kick)
         self.lag = Lag()
         self.fault: EncampError | None = None
         #: the error with which writes are refused while the disk is full.
@@ -90,7 +90,7 @@ class Engine:
         self._scope = Scope("log engine", on_failure=self._task_failed)
         self._loop = asyncio.get_running_loop()
         self._is_due = False
-        #: role, leader, index of the members, successor and term at the end of the last turn.
+        #: role, leader, index of the members, successor and term at the end of the last step.
         self._seen: tuple[Role, str, int, str, int] = (Role.FOLLOWER, "", -1, "", 0)
         #: applied entries that are still in memory: (index, bytes), oldest first, and the sum of their bytes.
         self._kept: list[tuple[int, int]] = []
@@ -117,7 +117,7 @@ class Engine:
             self.fault is None and core.role is Role.LEADER and (len(self._queue) or self.applier.in_flight)
         ):
             self.kick()
-            await self.applier.turned.wait_past(self.applier.turned.value, self._options.tick_s)
+            await self.applier.progressed.wait_past(self.applier.progressed.value, self._options.tick_s)
 
     async def close(self) -> None:
         """Stop at once. A write that is in progress may or may not succeed."""
@@ -131,10 +131,10 @@ class Engine:
     # input -----------------------------------------------------------------------------------------------
 
     def kick(self) -> None:
-        """Schedule a turn, because something has happened."""
+        """Schedule a step, because something has happened."""
         if not self._is_due:
             self._is_due = True
-            self._loop.call_soon(self._run_turn)
+            self._loop.call_soon(self._run_step)
 
     async def _tick(self) -> None:
         """Tick the core at regular intervals."""
@@ -173,33 +173,33 @@ class Engine:
         self._staged = installed
         self.on_message(sender, message)
 
-    # a turn ----------------------------------------------------------------------------------------------
+    # a step ----------------------------------------------------------------------------------------------
 
-    def _run_turn(self) -> None:
+    def _run_step(self) -> None:
         self._is_due = False
         if self.fault is not None:
             return
         try:
-            self._turn()
+            self._step()
         except Exception as error:
             self.fail(error)
 
-    def _turn(self) -> None:
+    def _step(self) -> None:
         core = self.core
         if core.role is Role.LEADER:
-            self._feed()
+            self._propose_queued()
         ready = core.take()
         self._send(ready.messages_before_sync)
         self.disk.put(ready)
         if ready.snapshot is not None:
             self._install(ready.snapshot)
         self.applier.put(ready.committed)
-        self.questions.answer(ready.reads, ready.lost_reads)
+        self.read_index.answer(ready.reads, ready.lost_reads)
         for server_id, _ in ready.snapshots_wanted:
             self._on_snapshot_wanted(server_id)
         self._note_changes()
 
-    def _feed(self) -> None:
+    def _propose_queued(self) -> None:
         """Pass queued proposals to the core, while it accepts more."""
         while (
             len(self._queue) and self.core.has_room and self.applier.in_flight < self._options.in_flight_max
@@ -229,7 +229,7 @@ class Engine:
         if self._transport is not None and core.config.index != self._seen[2]:
             self._transport.follow(core.config.members)
         if core.term != self._seen[4]:
-            # a new term is a new leadership, even if this server has been elected again since the last turn
+            # a new term is a new leadership, even if this server has been elected again since the last step
             self.is_leading = False
         self._seen = seen
         if core.role is not Role.LEADER:
@@ -269,7 +269,7 @@ class Engine:
             self.core.campaign()
             is_news = True
         if is_news:
-            # without this condition, an idle server would schedule turns for ever
+            # without this condition, an idle server would schedule steps for ever
             self.kick()
 
     def on_full(self, first_index: int, error: StoreFull) -> None:
@@ -301,10 +301,10 @@ class Engine:
             self.is_leading = True
             self.changed.notify()
 
-    def _on_applied_turn(self) -> None:
+    def _on_applied_batch(self) -> None:
         """After some entries were applied: remove old ones from memory, and answer waiting reads."""
         self._trim()
-        self.questions.applied()
+        self.read_index.applied()
         self._snapshot_if_due()
         self.kick()
 
@@ -317,15 +317,15 @@ class Engine:
         """Remove applied entries from memory. Keeps those that another server may need; a single server keeps none."""
         options = self._options
         most = 0 if self.is_alone else options.trailing_entries
-        room = 0 if self.is_alone else options.trailing_bytes
-        if len(self._kept) < most + options.trim_entries and self._kept_bytes <= room + options.trim_bytes:
+        budget = 0 if self.is_alone else options.trailing_bytes
+        if len(self._kept) < most + options.trim_entries and self._kept_bytes <= budget + options.trim_bytes:
             return
         pinned = min(self.pins.values(), default=1 << 62)
         count = 0
         while (
             count < len(self._kept)
             and self._kept[count][0] <= pinned
-            and (len(self._kept) - count > most or self._kept_bytes > room)
+            and (len(self._kept) - count > most or self._kept_bytes > budget)
         ):
             self._kept_bytes -= self._kept[count][1]
             count += 1
@@ -355,7 +355,7 @@ class Engine:
         self.refuse_all(
             Unavailable(f"{self.fault}; whether this was written is known after a restart", outcome="unknown")
         )
-        self.questions.close()
+        self.read_index.close()
         self.changed.notify()
 
     def refuse_all(self, error: EncampError) -> None:

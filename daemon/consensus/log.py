@@ -1,7 +1,7 @@
 """Log: the replicated log, as the rest of a server uses it: propose a command, and get its Changes.
 
 Theory: a Log opens a store, restores the state, and runs an Engine over a Raft core, even for a single server. A server
-that belongs to no cluster yet has an empty state, and waits until it founds or joins one.
+that belongs to no cluster yet has an empty state, and waits until it bootstraps or joins one.
 After each applied entry, the consumers are called in their fixed order; then the proposer gets its answer. So an answer
 means: durable on a quorum, applied, and known to every consumer.
 Reads of `state` always work, even after a fault.
@@ -24,7 +24,7 @@ from daemon.consensus.logstore import LogStore
 from daemon.consensus.membership import Membership, Sources
 from daemon.consensus.memory_store import MemoryStore
 from daemon.consensus.options import LogOptions
-from daemon.consensus.peer_status import PeerStatus, standings
+from daemon.consensus.peer_status import PeerStatus, peer_statuses
 from daemon.consensus.port import Role
 from daemon.consensus.raft.core import RaftCore
 from daemon.consensus.raft.members import MemberChange
@@ -42,9 +42,9 @@ _log = logging.getLogger("encamp.log")
 class Log:
     """One server's log, and the state that results from it. `open` creates it; the caller of `open` must close it."""
 
-    def __init__(self, seat: Membership, options: LogOptions) -> None:
+    def __init__(self, membership: Membership, options: LogOptions) -> None:
         #: this server's membership in a cluster.
-        self.seat = seat
+        self.membership = membership
         self._options = options
         self._closing = False
         self._deadlines = Deadlines()
@@ -60,60 +60,61 @@ class Log:
         transport: Transport | None = None,
         sources: Sources | None = None,
     ) -> Log:
-        """Restore the state from a directory (None: memory only), and take part again.
+        """Restore the state from a directory (None: memory only), and rejoin the cluster.
 
-        Without a transport, this server is alone: a new one founds a cluster, and it already leads when this returns.
+        Without a transport, this server is alone: a new one bootstraps a cluster, and it already leads when this
+        returns.
 
         Raises: StoreCorrupt, StoreFull, StoreBroken with the file and what to do.
         """
         if store is None:
             store = MemoryStore() if directory is None else SqliteStore(Path(directory))
         options = options or LogOptions()
-        seat = Membership(store, options, transport, sources or Sources())
+        membership = Membership(store, options, transport, sources or Sources())
         try:
-            await seat.open(state_type)
+            await membership.open(state_type)
         except BaseException:
-            await seat.release()
+            await membership.release()
             raise
-        return cls(seat, options)
+        return cls(membership, options)
 
     @property
     def state(self) -> State:
         """The state: always the same object, even after a snapshot from another server."""
-        return self.seat.state
+        return self.membership.state
 
     @property
     def changed(self) -> Signal:
         """Increases when the role, the leader, the members or the fault may have changed."""
-        return self.seat.changed
+        return self.membership.changed
 
     # status of this server -------------------------------------------------------------------------------
 
     @property
     def server_id(self) -> str:
         """The id of this server, which is the id of its store."""
-        return self.seat.store.server_id
+        return self.membership.store.server_id
 
     @property
     def cluster_id(self) -> str:
         """The cluster to which this server belongs; "": none yet."""
-        return self.seat.store.cluster_id
+        return self.membership.store.cluster_id
 
     @property
     def fault(self) -> EncampError | None:
         """Why nothing can be written any more; None when there is no problem."""
-        return self.seat.engine.fault if self.seat.engine is not None else None
+        return self.membership.engine.fault if self.membership.engine is not None else None
 
     @property
     def is_leader(self) -> bool:
         """True when this server leads, and its state contains everything that was committed before."""
-        engine = self.seat.engine
+        engine = self.membership.engine
         return engine is not None and engine.is_leading and engine.fault is None
 
     @property
     def leader(self) -> str:
         """Id of the leader, as far as this server knows; otherwise ""."""
-        return self.seat.engine.core.leader if self.seat.engine is not None else ""
+        return self.membership.engine.core.leader if self.membership.engine is not None else ""
 
     @property
     def is_current(self) -> bool:
@@ -121,13 +122,13 @@ class Log:
 
         That is not the case directly after a start.
         """
-        core = self.seat.engine.core if self.seat.engine is not None else None
+        core = self.membership.engine.core if self.membership.engine is not None else None
         return core is not None and bool(core.leader) and 0 < core.commit_index <= self.state.log_index
 
     @property
     def term(self) -> int:
         """The current term."""
-        return self.seat.engine.core.term if self.seat.engine is not None else 0
+        return self.membership.engine.core.term if self.membership.engine is not None else 0
 
     @property
     def core(self) -> RaftCore:
@@ -135,24 +136,30 @@ class Log:
 
         Raises: Unavailable while this server belongs to no cluster.
         """
-        return self.seat.member.core
+        return self.membership.member.core
 
     @property
-    def silence_s(self) -> float:
+    def last_contact_s(self) -> float:
         """Seconds since the last message from a leader; 0 for the leader itself."""
         return (
-            self.seat.engine.core.silent_ticks * self._options.tick_s if self.seat.engine is not None else 0.0
+            self.membership.engine.core.silent_ticks * self._options.tick_s
+            if self.membership.engine is not None
+            else 0.0
         )
 
     @property
     def lag_s(self) -> float:
         """For how many seconds the state has lacked an entry that the leader has committed."""
-        return self.seat.engine.lag.ticks * self._options.tick_s if self.seat.engine is not None else 0.0
+        return (
+            self.membership.engine.lag.ticks * self._options.tick_s
+            if self.membership.engine is not None
+            else 0.0
+        )
 
     def members(self) -> list[PeerStatus]:
         """The status of all members, as this server knows it; empty while it belongs to no cluster."""
-        engine = self.seat.engine
-        return standings(engine.core, self._options.tick_s) if engine is not None else []
+        engine = self.membership.engine
+        return peer_statuses(engine.core, self._options.tick_s) if engine is not None else []
 
     async def change_members(self, change: MemberChange, *, timeout_s: float = 10.0) -> None:
         """Change one member; returns when the change is committed.
@@ -160,13 +167,13 @@ class Log:
         Raises: NotLeader; Unavailable when no change is possible now; Conflict, NotFound, InvalidInput;
         DeadlineExceeded.
         """
-        engine = self.seat.member
+        engine = self.membership.member
         index = engine.core.propose_change(change)
         engine.kick()
         try:
             async with asyncio.timeout(timeout_s):
                 while self.state.log_index < index:
-                    await engine.applier.turned.wait_past(engine.applier.turned.value)
+                    await engine.applier.progressed.wait_past(engine.applier.progressed.value)
         except TimeoutError as error:
             raise DeadlineExceeded(
                 f"the members' change for server {change.id} was not committed within {timeout_s:g} s; it may "
@@ -178,7 +185,7 @@ class Log:
 
         Raises: NotLeader, InvalidInput, Unavailable.
         """
-        engine = self.seat.member
+        engine = self.membership.member
         successor = engine.core.transfer(to)
         engine.kick()
         return successor
@@ -187,12 +194,12 @@ class Log:
 
     def attach(self, consumers: Sequence[Consumer]) -> None:
         """Set the fixed list of consumers, once. Each consumer is immediately called with a reset."""
-        if self.seat.consumers:
+        if self.membership.consumers:
             raise InvariantBroken("the consumers of a log are set once")
-        self.seat.consumers = tuple(consumers)
-        if self.seat.engine is not None:
-            self.seat.engine.applier.consumers = self.seat.consumers
-        tell_reset(self.state, self.seat.consumers)
+        self.membership.consumers = tuple(consumers)
+        if self.membership.engine is not None:
+            self.membership.engine.applier.consumers = self.membership.consumers
+        tell_reset(self.state, self.membership.consumers)
 
     async def propose(self, command: Command, *, timeout_s: float = 30.0) -> Changes:
         """Write a command to the log; returns when it is durable and applied.
@@ -223,14 +230,14 @@ class Log:
         if self._closing:
             raise Unavailable("the log is closing; ask another server, or try again after the restart")
         check_level(self.state, command)
-        engine = self.seat.member
+        engine = self.membership.member
         if engine.fault is not None:
             raise Unavailable(f"the log takes no writes: {engine.fault}", retry_after_s=None)
         if engine.full is not None and asyncio.get_running_loop().time() < engine.full_until_s:
             raise Unavailable(str(engine.full), retry_after_s=self._options.full_pause_s)
         if engine.core.role is not Role.LEADER:
             raise NotLeader("this server does not lead; nothing was written", leader=engine.core.leader)
-        future = self.seat.queue.put(command)
+        future = self.membership.queue.put(command)
         engine.kick()
         return future
 
@@ -239,13 +246,13 @@ class Log:
 
         Raises: NotLeader; Unavailable; DeadlineExceeded.
         """
-        engine = self.seat.member
+        engine = self.membership.member
         if not engine.is_alone or not self.is_leader:
-            await engine.questions.ask(self._options.read_timeout_s)
+            await engine.read_index.wait_readable(self._options.read_timeout_s)
 
     async def snapshot(self) -> None:
         """Take a snapshot now, and compact the log; for operators and tests."""
-        await self.seat.snapshotter.start(self.state, self.seat.member.applier.term)
+        await self.membership.snapshotter.start(self.state, self.membership.member.applier.term)
 
     async def wait_fault(self) -> EncampError:
         """Wait until the log can write nothing any more."""
@@ -256,13 +263,13 @@ class Log:
     @property
     def queued(self) -> int:
         """The number of proposals that wait in the queue, or whose outcome is open."""
-        return len(self.seat.queue) + (
-            self.seat.engine.applier.in_flight if self.seat.engine is not None else 0
+        return len(self.membership.queue) + (
+            self.membership.engine.applier.in_flight if self.membership.engine is not None else 0
         )
 
     def status(self) -> dict[str, Any]:
         """Statistics for metrics and operators."""
-        engine = self.seat.engine
+        engine = self.membership.engine
         core = engine.core if engine is not None else None
         return {
             "server_id": self.server_id,
@@ -273,7 +280,7 @@ class Log:
             "last_index": core.last_index if core else 0,
             "commit_index": core.commit_index if core else 0,
             "applied_index": self.state.log_index,
-            "first_index": self.seat.store.first_index,
+            "first_index": self.membership.store.first_index,
             "queued": self.queued,
             "is_full": engine is not None and engine.full is not None,
             "fault": str(self.fault) if self.fault else "",
@@ -286,11 +293,11 @@ class Log:
         if self._closing:
             return
         self._closing = True
-        engine = self.seat.engine
+        engine = self.membership.engine
         if engine is not None and engine.fault is None:
             try:
                 async with asyncio.timeout(self._options.close_timeout_s):
                     await engine.finish()
             except TimeoutError:
                 _log.warning("%d proposals were not written in time", self.queued)
-        await self.seat.release()
+        await self.membership.release()

@@ -1,8 +1,8 @@
-"""Membership: this server's membership in a cluster: how it starts and ends, and the resources for it.
+"""Membership: how this server enters and leaves a cluster. It owns the store, its threads, and the engine.
 
-Theory: a new server belongs to no cluster. It founds one, is among the first servers of one that another server founds,
-or joins an existing one. From then on, its disk stores the cluster's id, and the server takes part again after every
-restart. The seat owns the store, the threads that work on it, and the engine.
+Theory: a new server belongs to no cluster. It bootstraps one, is among the initial servers of one that another server
+bootstraps, or joins an existing one. From then on its disk stores the cluster's id, and the server rejoins after every
+restart.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from uuid import uuid4
 from daemon.aio.scope import Scope
 from daemon.aio.signal import Signal
 from daemon.consensus.applying import Consumer, tell_reset, unknown
-from daemon.consensus.bootstrap import Beginning, first_entries, going_on_alone
+from daemon.consensus.bootstrap import InitialLog, first_entries, recovery_entries
 from daemon.consensus.engine import Engine
 from daemon.consensus.logstore import LogStore
 from daemon.consensus.options import LogOptions
@@ -70,7 +70,7 @@ class Membership:
         self._writer = ThreadPoolExecutor(max_workers=1, thread_name_prefix="log-writer")
         self._scope = Scope("log")
         self._restored: Restored
-        self._courier: SnapshotSender | None = None
+        self._snapshot_sender: SnapshotSender | None = None
 
     @property
     def member(self) -> Engine:
@@ -83,36 +83,36 @@ class Membership:
         return self.engine
 
     async def open(self, state_type: type[State]) -> None:
-        """Read the store, and take part again. Without a transport, a new server founds a cluster of its own.
+        """Read the store, and rejoin the cluster. Without a transport, a new server bootstraps a cluster of its own.
 
         Raises: StoreCorrupt, StoreFull, StoreBroken with the file and what to do.
         """
         await self._restore(state_type)
         store = self.store
         if store.cluster_id:
-            await self._begin()
+            await self._start_engine()
         elif store.last_index:
-            await self.go_on_alone(ServerRecord(id=store.server_id, feature_level=SCHEMA))
+            await self.recover_alone(ServerRecord(id=store.server_id, feature_level=SCHEMA))
         elif self._transport is None:
-            await self.found((ServerRecord(id=store.server_id, feature_level=SCHEMA),))
+            await self.bootstrap((ServerRecord(id=store.server_id, feature_level=SCHEMA),))
 
-    async def found(self, servers: Sequence[ServerRecord]) -> Beginning:
+    async def bootstrap(self, servers: Sequence[ServerRecord]) -> InitialLog:
         """Create a new cluster of these servers. Returns the data with which the other ones must start, too."""
-        beginning = first_entries(self._sources.new_id(), servers, self._sources.now_ns())
-        await self.begin_with(beginning)
-        return beginning
+        initial = first_entries(self._sources.new_id(), servers, self._sources.now_ns())
+        await self.start_with(initial)
+        return initial
 
-    async def begin_with(self, beginning: Beginning) -> None:
-        """Start as one of the first servers of a cluster that another server founds."""
-        await self._write_beginning(beginning)
-        await self._begin()
+    async def start_with(self, initial: InitialLog) -> None:
+        """Start as one of the first servers of a cluster that another server bootstraps."""
+        await self._write_initial(initial)
+        await self._start_engine()
 
     async def join(self, cluster_id: str) -> None:
         """Become a member of an existing cluster; its leader sends all data."""
         await self._in_writer(partial(self.store.append, (), cluster_id=cluster_id))
-        await self._begin()
+        await self._start_engine()
 
-    async def go_on_alone(self, server: ServerRecord) -> None:
+    async def recover_alone(self, server: ServerRecord) -> None:
         """Continue as the only server, with all data of this one. The other servers can never return to this cluster.
 
         For an operator whose other servers are permanently lost, and for logs from versions that supported only one
@@ -122,8 +122,8 @@ class Membership:
         await self._stop_engine()
         self._restored = await self._in_writer(restore, store, type(self.state))
         term = max(store.hard_state.term, await self._in_writer(store.term, store.last_index))
-        await self._write_beginning(
-            going_on_alone(
+        await self._write_initial(
+            recovery_entries(
                 self._sources.new_id(),
                 server,
                 max(self._sources.now_ns(), self._restored.state.time_ns),
@@ -134,13 +134,11 @@ class Membership:
         )
         self.state.take_over(self._restored.state)
         tell_reset(self.state, self.consumers)
-        await self._begin()
+        await self._start_engine()
 
-    async def _write_beginning(self, beginning: Beginning) -> None:
-        await self._in_writer(
-            self.store.append, beginning.entries, beginning.hard_state, 0, beginning.cluster_id
-        )
-        self._restored.entries.extend(beginning.entries)
+    async def _write_initial(self, initial: InitialLog) -> None:
+        await self._in_writer(self.store.append, initial.entries, initial.hard_state, 0, initial.cluster_id)
+        self._restored.entries.extend(initial.entries)
 
     async def _restore(self, state_type: type[State]) -> None:
         await self._in_writer(self.store.open)
@@ -150,12 +148,12 @@ class Membership:
             self.store, self._options, partial(self._in_writer, self.store.compact), self._broken
         )
         if self._transport is not None:
-            self._courier = SnapshotSender(
+            self._snapshot_sender = SnapshotSender(
                 self.store, self._transport, self._options, self._scope, self.snapshotter.in_thread
             )
 
-    async def _begin(self) -> None:
-        """Start to take part, with the data on disk."""
+    async def _start_engine(self) -> None:
+        """Start the engine with the data on disk."""
         restored, store = self._restored, self.store
         membership = restored.state.membership
         core = RaftCore(
@@ -198,8 +196,8 @@ class Membership:
         engine.kick()
 
     def _snapshot_wanted(self, server_id: str) -> None:
-        if self._courier is not None:
-            self._courier.wanted(self.member, server_id)
+        if self._snapshot_sender is not None:
+            self._snapshot_sender.send_to(self.member, server_id)
 
     def _broken(self, error: EncampError) -> None:
         if self.engine is not None:
@@ -207,9 +205,9 @@ class Membership:
 
     async def receive_snapshot(self, head: InstallSnapshot, pieces: AsyncIterator[bytes]) -> None:
         """Replace the state with a snapshot that the leader sends. Raises: EncampError."""
-        if self._courier is None:
+        if self._snapshot_sender is None:
             raise Unavailable("this server is alone; it takes no snapshots of others")
-        await self._courier.receive(self.member, head, pieces)
+        await self._snapshot_sender.receive(self.member, head, pieces)
 
     async def _stop_engine(self) -> None:
         if self.engine is not None:

@@ -36,7 +36,7 @@ class LogOptions(Strict, frozen=True, kw_only=True):
     #: time for which writes are refused without an attempt, after the disk was found full.
     full_pause_s: float = 1.0
     #: time after which the applier pauses for other tasks of the event loop.
-    apply_turn_s: float = 0.005
+    apply_slice_s: float = 0.005
     #: time for which a proposer waits for the outcome after this server has lost its leadership.
     overtaken_s: float = 3.0
     #: length of a tick, the unit for the timing of elections and heartbeats (raft/options.py).

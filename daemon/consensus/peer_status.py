@@ -19,32 +19,32 @@ class PeerStatus(NamedTuple):
     is_voter: bool
     is_leader: bool
     #: seconds since its last message; None: unknown to this server.
-    silence_s: float | None
+    last_contact_s: float | None
     #: the newest entry that is durable there, and its term; 0 and -1 when unknown.
     last_index: int = 0
     last_term: int = -1
 
 
-def standings(core: RaftCore, tick_s: float) -> list[PeerStatus]:
+def peer_statuses(core: RaftCore, tick_s: float) -> list[PeerStatus]:
     """The status of all members, sorted by id."""
     peers = {peer.id: peer for peer in core.peers}
     found = []
     for member in core.config.members.members:
-        silence_s: float | None = None
+        last_contact_s: float | None = None
         index = 0
         if member.id == core.server_id:
-            silence_s, index = 0.0, core.persisted_index
+            last_contact_s, index = 0.0, core.persisted_index
         elif core.role is Role.LEADER and member.id in peers:
-            silence_s, index = peers[member.id].silent_ticks * tick_s, peers[member.id].match
+            last_contact_s, index = peers[member.id].silent_ticks * tick_s, peers[member.id].match
         elif member.id == core.leader:
-            silence_s = core.silent_ticks * tick_s
+            last_contact_s = core.silent_ticks * tick_s
         found.append(
             PeerStatus(
                 member.id,
                 member.address,
                 member.is_voter,
                 member.id == core.leader,
-                silence_s,
+                last_contact_s,
                 index,
                 core.term_at(index) if index else -1,
             )

@@ -1,8 +1,8 @@
-"""Questions: linearizable reads without a write to the log.
+"""ReadIndex: linearizable reads without a write to the log.
 
-Theory: a leader may have been replaced without knowing it. So before it answers, it asks the other servers whether they
-still follow it; one round of heartbeats serves all questions of a turn. Then it waits until its state contains
-everything that was committed at the time of the question.
+Theory: a leader may have been replaced without knowing it. So before it answers a read, it confirms its leadership with
+a quorum; one round of heartbeats serves all reads of a step. Then it waits until its state contains everything that was
+committed when the read arrived.
 
 Source: Ongaro's thesis 6.4.
 """
@@ -19,7 +19,7 @@ from daemon.consensus.raft.core import RaftCore
 from daemon.model.errors import DeadlineExceeded, NotLeader
 
 
-class Questions:
+class ReadIndex:
     """The readers that wait for permission to read."""
 
     def __init__(self, core: RaftCore, applier: Applier, kick: Callable[[], None]) -> None:
@@ -28,10 +28,10 @@ class Questions:
         self._kick = kick
         self._numbers = itertools.count(1)
         self._open: dict[int, asyncio.Future[None]] = {}
-        #: (index, question): the question may be answered when this index is applied.
+        #: (index, read): the read may be answered when this index is applied.
         self._waiting: list[tuple[int, int]] = []
 
-    async def ask(self, timeout_s: float) -> None:
+    async def wait_readable(self, timeout_s: float) -> None:
         """Return when this server's state contains everything that was acknowledged before the call.
 
         Raises: NotLeader; Unavailable when too many reads wait; DeadlineExceeded.
@@ -52,7 +52,7 @@ class Questions:
             self._open.pop(number, None)
 
     def answer(self, served: Sequence[tuple[int, int]], lost: Sequence[int]) -> None:
-        """Handle the core's answers to the questions."""
+        """Handle the core's answers to the reads."""
         for number in lost:
             self._settle(number, is_lost=True)
         if served:
@@ -60,7 +60,7 @@ class Questions:
             self.applied()
 
     def applied(self) -> None:
-        """Answer the questions for which the state is new enough now."""
+        """Answer the reads for which the state is new enough now."""
         if not self._waiting:
             return
         index = self._applier.state.log_index
@@ -70,7 +70,7 @@ class Questions:
             self._settle(number)
 
     def close(self) -> None:
-        """Fail all open questions."""
+        """Fail all open reads."""
         for number in list(self._open):
             self._settle(number, is_lost=True)
 

@@ -48,7 +48,7 @@ class SnapshotSender:
         self._in_thread = in_thread
         self._receiving = False
 
-    def wanted(self, engine: Engine, server_id: str) -> None:
+    def send_to(self, engine: Engine, server_id: str) -> None:
         """Send a snapshot to a server that needs one."""
         if server_id not in engine.pins:
             engine.pins[server_id] = engine.applier.state.log_index

@@ -26,7 +26,7 @@ from daemon.consensus.raft.messages import (
 from daemon.consensus.transport import OnMessage, OnUnreachable
 from daemon.model.errors import PeerFault, Unavailable
 from daemon.rpc.address import Address
-from daemon.rpc.transport.curve import Credentials, Gate, connect
+from daemon.rpc.transport.curve import Authenticator, Credentials, connect
 from daemon.rpc.transport.preauth_limit import PreauthLimit
 from daemon.rpc.transport.pump import Pump
 
@@ -48,8 +48,8 @@ class RaftSockets:
     def __init__(self, credentials: Credentials | None = None) -> None:
         """`credentials`: the shared credentials of all servers in the cluster; without them, nothing is encrypted."""
         self._credentials = credentials
-        self._gate: Gate | None = None
-        self._doorstep: PreauthLimit | None = None
+        self._authenticator: Authenticator | None = None
+        self._preauth_limit: PreauthLimit | None = None
         self._context: zmq.Context[zmq.Socket[bytes]] = zmq.Context(io_threads=1)
         self._socket: zmq.Socket[bytes] | None = None
         self._pump: Pump | None = None
@@ -72,8 +72,8 @@ class RaftSockets:
         socket = self._context.socket(zmq.ROUTER)
         _set_options(socket, SLOW_MS)
         if self._credentials is not None:
-            self._gate = Gate(self._context, self._credentials)
-            self._gate.guard(socket)
+            self._authenticator = Authenticator(self._context, self._credentials)
+            self._authenticator.guard(socket)
         try:
             socket.bind(str(address))
         except zmq.ZMQError as error:
@@ -86,7 +86,7 @@ class RaftSockets:
         self._pump = Pump(socket, self._receive)
         endpoint = str(socket.get_string(zmq.LAST_ENDPOINT)).rstrip("\0")
         if self._credentials is not None:
-            self._doorstep = PreauthLimit(socket, endpoint)
+            self._preauth_limit = PreauthLimit(socket, endpoint)
         self.address = endpoint.removeprefix("tcp://")
         return self.address
 
@@ -147,9 +147,9 @@ class RaftSockets:
         self._ways[server_id] = ways
         return ways
 
-    def _way(self, address: str, number: int, silence_ms: int) -> zmq.Socket[bytes]:
+    def _way(self, address: str, number: int, idle_ms: int) -> zmq.Socket[bytes]:
         socket = self._context.socket(zmq.DEALER)
-        _set_options(socket, silence_ms)
+        _set_options(socket, idle_ms)
         if self._credentials is not None:
             connect(socket, self._credentials, number)
         # do not queue messages for a server that is not connected
@@ -175,23 +175,23 @@ class RaftSockets:
             self._pump.close()
         for server_id in list(self._ways):
             self._drop(server_id)
-        if self._doorstep is not None:
-            self._doorstep.close()
+        if self._preauth_limit is not None:
+            self._preauth_limit.close()
         if self._socket is not None:
             self._socket.close(0)
             self._socket = None
-        if self._gate is not None:
-            self._gate.close()
+        if self._authenticator is not None:
+            self._authenticator.close()
         self._context.term()
 
 
-def _set_options(socket: zmq.Socket[bytes], silence_ms: int) -> None:
-    """`silence_ms`: the peer counts as gone when no complete message has arrived for this long."""
+def _set_options(socket: zmq.Socket[bytes], idle_ms: int) -> None:
+    """`idle_ms`: the peer counts as gone when no complete message has arrived for this long."""
     socket.setsockopt(zmq.LINGER, 0)
     socket.setsockopt(zmq.MAXMSGSIZE, MESSAGE_BYTES_MAX)
     socket.setsockopt(zmq.SNDHWM, QUEUED_MAX)
     socket.setsockopt(zmq.RCVHWM, 4 * QUEUED_MAX)
     socket.setsockopt(zmq.RECONNECT_IVL, 100)
     socket.setsockopt(zmq.RECONNECT_IVL_MAX, 1_000)
-    socket.setsockopt(zmq.HEARTBEAT_IVL, silence_ms // 3)
-    socket.setsockopt(zmq.HEARTBEAT_TIMEOUT, silence_ms)
+    socket.setsockopt(zmq.HEARTBEAT_IVL, idle_ms // 3)
+    socket.setsockopt(zmq.HEARTBEAT_TIMEOUT, idle_ms)

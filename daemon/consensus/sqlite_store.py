@@ -36,7 +36,7 @@ from daemon.consensus.sqlite_schema import (
     write_meta,
 )
 from daemon.consensus.synced_mark import SyncedMark
-from plugins.disk_full import lacks_room
+from plugins.disk_full import is_disk_full
 from plugins.private import private_database, private_directory
 
 #: after about this many appended bytes, a checkpoint copies the write-ahead file into the database.
@@ -86,7 +86,7 @@ class SqliteStore:
                 self._load()
         except (sqlite3.Error, OSError) as error:
             self.close()
-            if lacks_room(error, self.directory, opening=True):
+            if is_disk_full(error, self.directory, opening=True):
                 raise StoreFull(
                     f"no space left for the log {self.where}; free some space, then start again",
                     path=self.where,
@@ -275,7 +275,7 @@ class SqliteStore:
     def _failure(self, error: sqlite3.Error | OSError) -> StoreFull | StoreBroken:
         """Roll the transaction back, and return an error that says whether a retry is possible."""
         db = self._db()
-        full = lacks_room(error, self.directory)
+        full = is_disk_full(error, self.directory)
         if db.in_transaction:
             try:
                 db.execute("ROLLBACK")

@@ -1,8 +1,8 @@
-"""PlanCapacity: the free room for one plan on the tentative fleet, while its placements are accepted. Pure.
+"""PlanCapacity: the free capacity for one plan on the tentative fleet, while its placements are accepted. Pure.
 
-Theory: what the plan takes and frees is stored in separate columns, and the fleet does not change. The room of a
-stopped allocation is free for this plan only. If the allocation is stopped for a replacement, its room is free for that
-replacement only, because the stop is refused together with the replacement.
+Theory: what the plan takes and frees is stored in separate columns, and the fleet does not change. The capacity of a
+stopped allocation is free for this plan only. If the allocation is stopped for a replacement, its capacity is free for
+that replacement only, because the stop is refused together with the replacement.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ AllocOf = Callable[[str], Allocation | None]
 
 
 class PlanCapacity:
-    """The free room for one plan."""
+    """The free capacity for one plan."""
 
     def __init__(self, fleet: Fleet, plan: Plan, alloc_of: AllocOf) -> None:
         self.fleet = fleet
@@ -42,9 +42,9 @@ class PlanCapacity:
         self._taken_ports: dict[int, set[int]] = {}
         self._units = UnitBook(fleet.units)
         #: replacement -> the allocation that it replaces: (row, usage, ports, units).
-        self._tied: dict[str, _Held] = {}
+        self._replaced: dict[str, _Held] = {}
         #: placement -> allocations that are preempted for it, on its node.
-        self._pushed_out: dict[str, list[_Held]] = {}
+        self._preempted: dict[str, list[_Held]] = {}
         for stop in plan.stops:
             alloc = alloc_of(stop.alloc_id)
             if alloc is None or alloc.client_terminal:
@@ -54,29 +54,30 @@ class PlanCapacity:
                 continue
             held = row, amounts(usage_of(alloc.allocated_resources)), ports_of(alloc), units_of(alloc)
             if stop.desired_status == DesiredStatus.EVICT:
-                self._pushed_out.setdefault(stop.replaced_by, []).append(held)
+                self._preempted.setdefault(stop.replaced_by, []).append(held)
             elif stop.replaced_by:
-                self._tied[stop.replaced_by] = held
+                self._replaced[stop.replaced_by] = held
             else:
                 self.take(row, held[1], -1)
                 count_holders(self._freed_ports, row, held[2], 1)
                 self._units.free(row, held[3])
 
     def place(self, alloc: Allocation, row: int) -> tuple[AllocatedPort, ...] | str:
-        """Take room and ports for one allocation. Returns its ports, some perhaps changed, or the reason for a refusal.
+        """Take capacity and ports for one allocation. Returns its ports, some perhaps changed, or the reason for a
+        refusal.
 
-        The room of the allocation that it replaces is free only for it, and only during this check. The room of
-        preempted allocations is free for it. If it is accepted, the rest of that room is free for all later placements
-        too, because the placement and its preemptions are committed together or not at all.
+        The capacity of the allocation that it replaces is free only for it, and only during this check. The capacity of
+        preempted allocations is free for it. If it is accepted, the rest of that capacity is free for all later
+        placements too, because the placement and its preemptions are committed together or not at all.
         """
-        pushed_out = [held for held in self._pushed_out.get(alloc.id, ()) if held[0] == row]
-        for _, usage, ports, units in pushed_out:
+        preempted = [held for held in self._preempted.get(alloc.id, ()) if held[0] == row]
+        for _, usage, ports, units in preempted:
             self.take(row, usage, -1)
             self._units.free(row, units)
             count_holders(self._freed_ports, row, ports, 1)
         settled = self._place(alloc, row)
-        if isinstance(settled, str) and pushed_out:
-            for _, usage, ports, units in pushed_out:
+        if isinstance(settled, str) and preempted:
+            for _, usage, ports, units in preempted:
                 self.take(row, usage, 1)
                 self._units.take(row, units)
                 count_holders(self._freed_ports, row, ports, -1)
@@ -85,8 +86,8 @@ class PlanCapacity:
     def _place(self, alloc: Allocation, row: int) -> tuple[AllocatedPort, ...] | str:
         usage = amounts(usage_of(alloc.allocated_resources))
         units = units_of(alloc)
-        row_of_tied, before, kept, kept_units = self._tied.get(alloc.id, (-1, (0, 0, 0, 0), (), ()))
-        if row_of_tied == row:
+        replaced_row, before, kept, kept_units = self._replaced.get(alloc.id, (-1, (0, 0, 0, 0), (), ()))
+        if replaced_row == row:
             self.take(row, before, -1)
             count_holders(self._freed_ports, row, kept, 1)
             self._units.free(row, kept_units)
@@ -95,17 +96,17 @@ class PlanCapacity:
             ports = f"has {taken[0]} in use by now"
         elif self.fits(row, usage):
             ports = self.settle_ports(row, alloc.allocated_resources.shared.ports)
-        if row_of_tied == row:
+        if replaced_row == row:
             self._units.take(row, kept_units)
             count_holders(self._freed_ports, row, kept, -1)
         if not isinstance(ports, str):
             self.take(row, usage, 1)
             self._units.take(row, units)
-            if row_of_tied == row:
+            if replaced_row == row:
                 # only one of the two ever runs, never both.
                 rest = [max(0, old - new) for old, new in zip(before, usage, strict=True)]
                 self.take(row, (rest[0], rest[1], rest[2], rest[3]), 1)
-        elif row_of_tied == row:
+        elif replaced_row == row:
             self.take(row, before, 1)
         return ports
 
@@ -131,7 +132,7 @@ class PlanCapacity:
             self._delta = np.zeros((4, self.fleet.length), dtype=np.int64)
         return self._delta
 
-    def room(self, rows: Ints, usage: tuple[int, int, int, int]) -> Ints:
+    def fitting(self, rows: Ints, usage: tuple[int, int, int, int]) -> Ints:
         """The number of placements with that usage that fit on each row."""
         free = self._free(rows)
         most: Ints = np.full(len(rows), _MANY, dtype=np.int64)
@@ -141,7 +142,7 @@ class PlanCapacity:
 
     def fits(self, row: int, usage: tuple[int, int, int, int]) -> bool:
         """True when one more placement fits."""
-        return bool(self.room(np.array([row], dtype=np.int64), usage)[0] >= 1)
+        return bool(self.fitting(np.array([row], dtype=np.int64), usage)[0] >= 1)
 
     def settle_ports(self, row: int, ports: tuple[AllocatedPort, ...]) -> tuple[AllocatedPort, ...] | str:
         """The ports, with taken dynamic ones replaced, or the reason for a refusal."""
@@ -168,7 +169,9 @@ class PlanCapacity:
             if not shared and (planned in mine or self._port_taken(row, planned)):
                 if static:
                     return f"has port {planned} ({label}) in use by now"
-                found = self._another(row, planned, mine | {value for _, value, fixed, _ in asked if fixed})
+                found = self._next_free_port(
+                    row, planned, mine | {value for _, value, fixed, _ in asked if fixed}
+                )
                 if found is None:
                     return "has no dynamic port left"
                 number = found
@@ -182,7 +185,7 @@ class PlanCapacity:
             return True
         return self.fleet.port_taken(row, port, without=self._freed_ports.get(row, _NONE).get(port, 0))
 
-    def _another(self, row: int, planned: int, mine: set[int]) -> int | None:
+    def _next_free_port(self, row: int, planned: int, mine: set[int]) -> int | None:
         """The next free dynamic port after the planned one; the search wraps around at the end of the node's range."""
         low, high = int(self.fleet.port_min[row]), int(self.fleet.port_max[row])
         span = high - low + 1

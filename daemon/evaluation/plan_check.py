@@ -75,7 +75,7 @@ def check_plan(tracker: FleetTracker, plan: Plan, alloc_of: AllocOf) -> Checked:
 class _Checker:
     def __init__(self, tracker: FleetTracker, plan: Plan, alloc_of: AllocOf) -> None:
         self.fleet = tracker.fleet
-        self.room = PlanCapacity(self.fleet, plan, alloc_of)
+        self.capacity = PlanCapacity(self.fleet, plan, alloc_of)
         self.epochs = plan.node_epochs
         self.rejected: dict[str, str] = {}
         self.moved_ports = False
@@ -99,7 +99,7 @@ class _Checker:
         row = self.fleet.row_of.get(alloc.node_id, -1)
         epoch = self.epochs.get(alloc.node_id, 0)
         why = self._unfit(row, epoch)
-        ports = why or self.room.place(alloc, row)
+        ports = why or self.capacity.place(alloc, row)
         if isinstance(ports, str):
             self._reject(alloc.node_id, ports)
             return None
@@ -128,7 +128,7 @@ class _Checker:
             self._reject(block.nodes[i], self._unfit(int(rows[i]), block.node_epochs[i]) or FULL)
         if block is not self.last:
             known = rows >= 0
-            self.room.take_many(rows[known], ask, counts[known])
+            self.capacity.take_many(rows[known], ask, counts[known])
         if keep.all() and values is None:
             return block
         return _cut(block, keep, positions, values) if keep.any() else None
@@ -139,8 +139,8 @@ class _Checker:
         safe = np.maximum(rows, 0)
         epochs = np.array(block.node_epochs, dtype=np.int64)
         good = (rows >= 0) & fleet.alive[safe] & (fleet.state[safe] == READY) & (fleet.epochs[safe] == epochs)
-        room = self.room.room(safe, ask)
-        allowed: Ints = np.where(good, np.minimum(wanted, room), 0)
+        fitting = self.capacity.fitting(safe, ask)
+        allowed: Ints = np.where(good, np.minimum(wanted, fitting), 0)
         return allowed
 
     def _ports(self, block: AllocBlock, rows: Ints, positions: Ints, keep: Mask) -> list[Ints] | None:
@@ -152,7 +152,7 @@ class _Checker:
             planned = tuple(
                 (column, int(numbers[i])) for column, numbers in zip(block.ports, values, strict=True)
             )
-            numbers = self.room.settle_numbers(
+            numbers = self.capacity.settle_numbers(
                 row, [(c.label, value, c.static, c.ignore_collision) for c, value in planned]
             )
             if isinstance(numbers, str):

@@ -50,7 +50,7 @@ class RunQueue:
     def __len__(self) -> int:
         return len(self._waiting)
 
-    def offer(self, evaluation: Evaluation, parent_id: str, limit: int) -> bool:
+    def add(self, evaluation: Evaluation, parent_id: str, limit: int) -> bool:
         """Add the evaluation of a child. Returns False when the child has started already, and needs no turn."""
         key = (evaluation.namespace, parent_id)
         line = self._line(key, limit)

@@ -193,7 +193,7 @@ class EvaluationService:
         if job is None or not job.parent_id or job.stop:
             return False
         parent = self._state.job(job.namespace, job.parent_id)
-        return self.launches.offer(evaluation, job.parent_id, parent.max_running if parent is not None else 0)
+        return self.launches.add(evaluation, job.parent_id, parent.max_running if parent is not None else 0)
 
     def _observe_launched(self, jobs: Sequence[tuple[Job | None, Job | None]]) -> None:
         """Free the places of launched jobs that have ended, and start the next ones."""
@@ -286,9 +286,9 @@ class EvaluationService:
         if self._again:
             return [self._again.pop(0)]
         flights, now_ns = list[Flight](), self._now_ns()
-        most, room = BATCH_ALONE if self.pool.size == 1 else BATCH_SHARED
+        most, budget = BATCH_ALONE if self.pool.size == 1 else BATCH_SHARED
         most = min(most, max(1, self.broker.ready_about // self.pool.size))
-        while room > 0 and len(flights) < most:
+        while budget > 0 and len(flights) < most:
             taken = self.broker.dequeue(EVAL_TYPES, now_ns, fresh_only=bool(flights))
             if taken is None:
                 break
@@ -297,7 +297,7 @@ class EvaluationService:
             if self.broker.deliveries(flight.evaluation.id) > 1:
                 break
             job = self._state.job(flight.evaluation.namespace, flight.evaluation.job_id)
-            room -= sum(group.count for group in job.task_groups) if job is not None else 1
+            budget -= sum(group.count for group in job.task_groups) if job is not None else 1
         return flights
 
     def _input(self, flight: Flight, now_ns: int) -> EvalInput:

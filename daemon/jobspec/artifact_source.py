@@ -31,7 +31,7 @@ _GIT_OPTIONS = ("ref", "depth", "sshkey", _LINKS)
 _NO, _YES = ("false", "0"), ("true", "1")
 _FORCED = re.compile(r"([A-Za-z0-9]+)::(.+)", re.DOTALL)
 _SCP = re.compile(r"([\w.-]+)@([\w.-]+):(?!//)/?(.+)")
-_HOSTERS = ("github.com/", "gitlab.com/", "bitbucket.org/")
+_FORGES = ("github.com/", "gitlab.com/", "bitbucket.org/")
 _COMMIT = re.compile(r"[0-9a-f]{40}")
 _GCS = re.compile(r"(?:(?:https://)?www\.googleapis\.com/storage/v1/|gs://)(.+)")
 #: the path of an object in Google's JSON API, which has the same prefix as the short form.
@@ -75,7 +75,7 @@ class Source(NamedTuple):
     #: symbolic links may point outside the artifact.
     external_links: bool = False
     #: warnings about options that may not do what their author expects.
-    doubts: tuple[str, ...] = ()
+    warnings: tuple[str, ...] = ()
 
     @property
     def is_commit(self) -> bool:
@@ -92,18 +92,18 @@ def read_source(source: str, options: Mapping[str, str]) -> Source:
     parts = _split(url, is_git=is_git)
     # decoded first: an encoded slash separates folders, too
     name = unquote(parts.path).rstrip("/").rpartition("/")[2]
-    given = {**taken, **options}
-    external_links = _flag(_LINKS, given.pop(_LINKS, "false"))
+    settings = {**taken, **options}
+    external_links = _flag(_LINKS, settings.pop(_LINKS, "false"))
     if is_git:
-        return _git(url, name.removesuffix(".git"), inner, given)._replace(external_links=external_links)
+        return _git(url, name.removesuffix(".git"), inner, settings)._replace(external_links=external_links)
     is_s3 = (
         source.strip().lower().startswith("s3:") or _S3.fullmatch(url.removeprefix("https://")) is not None
     )
-    url, doubts = _with_parameters(url, given, is_s3=is_s3)
-    found = _file(url, name, inner, given, bare_checksum="checksum" not in options)
-    if given.get("archive", "").lower() in _YES:
-        doubts += ('archive = "true" names no kind of archive, so the file is not unpacked; leave it out',)
-    return found._replace(doubts=doubts, external_links=external_links)
+    url, warnings = _with_parameters(url, settings, is_s3=is_s3)
+    found = _file(url, name, inner, settings, bare_checksum="checksum" not in options)
+    if settings.get("archive", "").lower() in _YES:
+        warnings += ('archive = "true" names no kind of archive, so the file is not unpacked; leave it out',)
+    return found._replace(warnings=warnings, external_links=external_links)
 
 
 def _flag(key: str, value: str) -> bool:
@@ -119,10 +119,10 @@ def _with_plain_spaces(text: str) -> str:
     return f"{scheme}{slashes}{host}{slash}{path.replace(' ', '%20')}"
 
 
-def _with_parameters(url: str, given: Mapping[str, str], *, is_s3: bool) -> tuple[str, tuple[str, ...]]:
+def _with_parameters(url: str, settings: Mapping[str, str], *, is_s3: bool) -> tuple[str, tuple[str, ...]]:
     """The URL with the options that are not ours in its query, where Nomad puts them too, and warnings."""
-    sent, doubts = {}, []
-    for key, value in given.items():
+    sent, warnings = {}, []
+    for key, value in settings.items():
         if key in _HTTP_OPTIONS:
             continue
         if key.startswith("aws_"):
@@ -132,15 +132,15 @@ def _with_parameters(url: str, given: Mapping[str, str], *, is_s3: bool) -> tupl
         if advice := nearest(key, _HTTP_OPTIONS):
             raise SourceError(f'there is no option "{key}" for such a source', advice, "options")
         if is_s3 and key == "region":
-            doubts.append("region has no effect: the URL alone says where the object is")
+            warnings.append("region has no effect: the URL alone says where the object is")
         elif is_s3 and key == "version":
             sent["versionId"] = value
         else:
             sent[key] = value
-            doubts.append(f'"{key}" is not an option of such a source, and is sent in the query of the URL')
+            warnings.append(f'"{key}" is not an option of such a source, and is sent in the query of the URL')
     if sent:
         url += ("&" if "?" in url else "?") + urlencode(sent)
-    return url, tuple(doubts)
+    return url, tuple(warnings)
 
 
 def _getter(text: str) -> tuple[bool, str]:
@@ -165,7 +165,7 @@ def _getter(text: str) -> tuple[bool, str]:
     if _SCP.fullmatch(text):
         user, host, path = _SCP.fullmatch(text).groups()  # type: ignore[union-attr]
         return True, f"ssh://{user}@{host}/{path}"
-    if text.startswith(_HOSTERS):
+    if text.startswith(_FORGES):
         host, *path = text.split("/")
         if len(path) < 2:
             raise SourceError(f'"{text}" does not name a repository', "github.com/USER/REPOSITORY")
@@ -174,7 +174,7 @@ def _getter(text: str) -> tuple[bool, str]:
 
 
 def _repository(host: str, path: list[str]) -> str:
-    """The URL of a repository at a hoster. What follows its name is a folder in it."""
+    """The URL of a repository at a forge. What follows its name is a folder in it."""
     user, rest = path[0], "/".join(path[1:])
     rest, mark, query = rest.partition("?")
     name, _, inner = rest.partition("/")
@@ -228,39 +228,41 @@ def _split(url: str, *, is_git: bool) -> SplitResult:
     raise SourceError(f'"{url}" is not a URL of {", ".join(known[:-1])} or {known[-1]}', advice)
 
 
-def _git(url: str, name: str, inner: str, given: dict[str, str]) -> Source:
-    if "checksum" in given:
+def _git(url: str, name: str, inner: str, settings: dict[str, str]) -> Source:
+    if "checksum" in settings:
         message = "a repository has no checksum"
         raise SourceError(message, "the id of a commit as ref says the same", "options")
-    for key, value in given.items():
+    for key, value in settings.items():
         if key not in _GIT_OPTIONS and not (key == "archive" and value.lower() in _NO):
             advice = nearest(key, _GIT_OPTIONS) or f"known here: {', '.join(_GIT_OPTIONS)}"
             raise SourceError(f'there is no option "{key}" for such a source', advice, "options")
-    depth = given.get("depth", "0") or "0"
+    depth = settings.get("depth", "0") or "0"
     if not depth.isdecimal():
         raise SourceError(f'depth is a number of commits, not "{depth}"', 'depth = "1"', "options")
-    ref, key = given.get("ref", ""), given.get("sshkey", "")
+    ref, key = settings.get("ref", ""), settings.get("sshkey", "")
     if ref.startswith("-") or any(char.isspace() for char in ref):
         raise SourceError(f'"{ref}" is not a branch, a tag or a commit', "", "options")
-    is_idle = key and not url.startswith("ssh://")
-    doubts = (
-        ("sshkey is used only for submodules over ssh, because the source is no ssh URL",) if is_idle else ()
+    is_unused = key and not url.startswith("ssh://")
+    warnings = (
+        ("sshkey is used only for submodules over ssh, because the source is no ssh URL",)
+        if is_unused
+        else ()
     )
-    return Source(True, url, name, inner, ref=ref, depth=int(depth), ssh_key=key, doubts=doubts)
+    return Source(True, url, name, inner, ref=ref, depth=int(depth), ssh_key=key, warnings=warnings)
 
 
-def _file(url: str, name: str, inner: str, given: dict[str, str], *, bare_checksum: bool) -> Source:
-    wanted = given.get("filename", "")
+def _file(url: str, name: str, inner: str, settings: dict[str, str], *, bare_checksum: bool) -> Source:
+    wanted = settings.get("filename", "")
     if wanted and not is_file_name(wanted):
         raise SourceError(f'filename is a name without folders, not "{wanted}"', "", "options")
     if name and not wanted and not is_file_name(name):
         raise SourceError(
             f"the URL ends with {name!r}, which cannot name a file", 'filename = "NAME" in options'
         )
-    archive = archive_of(name, given.get("archive", ""))
+    archive = archive_of(name, settings.get("archive", ""))
     if inner and archive in ("", *PACKED_FILES):
         raise SourceError(f'"//{inner}" is in an archive or a repository, and {name or url} is neither')
-    value, is_url = given.get("checksum", ""), given.get("checksum", "").startswith("file:")
+    value, is_url = settings.get("checksum", ""), settings.get("checksum", "").startswith("file:")
     checksum = "" if is_url or not value else read_checksum(value, bare=bare_checksum)
     checksum_url = value.removeprefix("file:") if is_url else ""
     if is_url:

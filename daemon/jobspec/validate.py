@@ -16,7 +16,7 @@ from daemon.jobspec.driverconfig import check_task_config, like_known_driver
 from daemon.jobspec.rules.constraints import check_constraints
 from daemon.jobspec.rules.group import check_group
 from daemon.jobspec.rules.launches import check_launches
-from daemon.jobspec.rules.preferences import check_wishes
+from daemon.jobspec.rules.preferences import check_preferences
 from daemon.jobspec.rules.problem import Problem, Report, step
 from daemon.jobspec.rules.unsupported import check_unsupported
 from daemon.model.base import encode
@@ -90,7 +90,7 @@ def _check_all(job: Job, report: Report, check_config: ConfigCheck | None) -> No
     if job.ui is not None:
         _check_ui(job.ui, report.below("ui"))
     check_constraints(job.constraints, report, in_task=False)
-    check_wishes(job, report)
+    check_preferences(job, report)
     check_launches(job, report)
     seen: Counter[str] = Counter()
     #: contents of groups without problems. The groups of a large job have mostly the same one.

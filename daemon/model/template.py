@@ -17,7 +17,7 @@ class ChangeScript(Wire, frozen=True, kw_only=True):
     run_on_first_render: bool = False
 
 
-class Quiet(Wire, frozen=True, kw_only=True):
+class TemplateWait(Wire, frozen=True, kw_only=True):
     """How long the data must not change before the file is rendered again, and how long that may last."""
 
     min_ns: int = 0
@@ -97,7 +97,7 @@ class Template(Wire, frozen=True, kw_only=True):
     rolling: bool = False
     #: longest random delay before the task is told.
     splay_ns: int = 5 * NS_PER_S
-    wait: Quiet | None = None
+    wait: TemplateWait | None = None
     left_delimiter: str = "{{"
     right_delimiter: str = "}}"
     #: render it for each start, and do not follow changes.

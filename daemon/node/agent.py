@@ -118,7 +118,7 @@ class NodeAgent:
         node = make_node(
             self.config, self.identity, self._probes, drivers.infos, drivers.attributes, devices, problems
         )
-        return self._machine.networks.offer(self._volumes.offer(node))
+        return self._machine.networks.advertise(self._volumes.advertise(node))
 
     # start
 
@@ -241,7 +241,7 @@ class NodeAgent:
         await in_thread(self._machine.networks.keep_only, {stored.alloc.id for stored in known})
         self._machine.clock.reach(max((stored.record.told_ns for stored in known), default=0))
         self._allocations.restore(known)
-        await self._drivers.end_strangers()
+        await self._drivers.destroy_orphans()
         await self._client_stop.begin()
         self._allocations.resume()
 

@@ -32,11 +32,11 @@ from daemon.rpc.write_ids import WriteIds
 log = logging.getLogger("encamp.node")
 
 _RETRY_MAX_S = 3.0
-#: after this long a time of refusals, another agent is the node. After a restart it takes a few seconds until the
-#: servers accept the new agent; in a very large cluster longer, and the refusal says how long.
-TWIN_S = 20.0
+#: after being refused for this long, the agent concludes that it is a duplicate. After a restart it takes a few seconds
+#: until the servers accept the new agent; in a very large cluster longer, and the refusal says how long.
+DUPLICATE_AFTER_S = 20.0
 #: changes within this time are registered together.
-_SETTLE_S = 0.2
+_DEBOUNCE_S = 0.2
 
 
 class DuplicateAgent(Exception):
@@ -60,9 +60,9 @@ class Heartbeat:
         self._changed = asyncio.Event()
         self._registered: Node | None = None
         self._random = random.Random()
-        self._writer = WriteIds(f"{self._random.getrandbits(64):016x}")
+        self._write_ids = WriteIds(f"{self._random.getrandbits(64):016x}")
         self._interval_s = BEAT_S
-        self._heard_at = time.monotonic()
+        self._accepted_at = time.monotonic()
         #: since when the servers say that another agent is this node; 0: they do not say so.
         self._refused_at = 0.0
         #: set after a server has accepted the registration and the first heartbeat.
@@ -74,24 +74,24 @@ class Heartbeat:
 
     @property
     def silent_s(self) -> float:
-        """Seconds since a server accepted a heartbeat, or since the start. Where the servers want heartbeats less often
-        than every BEAT_S, they allow for a longer silence, which does not count."""
-        return time.monotonic() - self._heard_at
+        """Seconds since a server accepted a heartbeat, or since the start. The part of a heartbeat interval beyond
+        BEAT_S does not count."""
+        return time.monotonic() - self._accepted_at
 
     async def run(self) -> None:
         """Register and send heartbeats for ever."""
         tries = 0
         while True:
             try:
-                answer = await self._once()
+                answer = await self._beat()
             except EncampError as error:
-                self._judge(error)
+                self._check_duplicate(error)
                 if isinstance(error, NotFound):
                     self._registered = None
                 tries += 1
                 if tries in (1, 5) or tries % 50 == 0:
                     log.warning("no server takes this node's heartbeat (try %d): %s", tries, error)
-                wait_s = self._patience * backoff_s(
+                wait_s = self._backoff_factor * backoff_s(
                     tries, first_s=0.1, max_s=_RETRY_MAX_S, random_=self._random
                 )
             else:
@@ -103,36 +103,38 @@ class Heartbeat:
             await self._wait(wait_s)
 
     @property
-    def _patience(self) -> float:
+    def _backoff_factor(self) -> float:
         """The factor for timeouts and for waits after a failure. Both together stay below a long interval."""
         return max(1.0, self._interval_s / (2 * BEAT_S))
 
-    def _judge(self, error: EncampError) -> None:
-        """Raises Twin when the servers have refused this agent for long enough to be sure."""
+    def _check_duplicate(self, error: EncampError) -> None:
+        """Raises DuplicateAgent when the servers have refused this agent for long enough to be sure."""
         if not isinstance(error, Conflict):
             return
         now = time.monotonic()
         self._refused_at = self._refused_at or now
-        if now - self._refused_at >= max(TWIN_S, 2 * error.details.get("patience_s", 0.0)):
+        if now - self._refused_at >= max(DUPLICATE_AFTER_S, 2 * error.details.get("patience_s", 0.0)):
             raise DuplicateAgent(error.message)
 
-    async def _once(self) -> NodeHeartbeatResponse:
+    async def _beat(self) -> NodeHeartbeatResponse:
         node = self._node()
         if node != self._registered:
             # if no answer comes, the servers may have the old record or the new one
             self._registered = None
-            registration = self._writer.sign(NodeRegisterRequest(node=node))
+            registration = self._write_ids.sign(NodeRegisterRequest(node=node))
             answer = await self._server.call(NODE_REGISTER, registration, timeout_s=NODE_REGISTER_CALL_S)
             self._registered = node
             self._on_answer(answer)
-        request = self._writer.sign(NodeHeartbeatRequest(node_id=node.id, secret_id=node.secret_id))
-        answer = await self._server.call(NODE_HEARTBEAT, request, timeout_s=self._patience * NODE_BEAT_CALL_S)
+        request = self._write_ids.sign(NodeHeartbeatRequest(node_id=node.id, secret_id=node.secret_id))
+        answer = await self._server.call(
+            NODE_HEARTBEAT, request, timeout_s=self._backoff_factor * NODE_BEAT_CALL_S
+        )
         if answer.register_again:
             self._registered = None
             return answer
         self._on_answer(answer)
         self._interval_s = answer.heartbeat_ttl_ns / NS_PER_S
-        self._heard_at = time.monotonic() + max(0.0, self._interval_s - BEAT_S)
+        self._accepted_at = time.monotonic() + max(0.0, self._interval_s - BEAT_S)
         self.ready.set()
         return answer
 
@@ -143,4 +145,4 @@ class Heartbeat:
         except TimeoutError:
             return
         self._changed.clear()
-        await asyncio.sleep(_SETTLE_S)
+        await asyncio.sleep(_DEBOUNCE_S)

@@ -27,7 +27,7 @@ from daemon.model.errors import InvalidInput, Unavailable
 from daemon.model.job import Job
 from daemon.model.volume import DynamicVolume
 from daemon.node.runner.records import AllocRecord
-from plugins.disk_full import lacks_room
+from plugins.disk_full import is_disk_full
 from plugins.private import private_database
 
 log = logging.getLogger("encamp.node")
@@ -99,7 +99,7 @@ class NodeStore:
         try:
             connection = self._connect()
         except sqlite3.DatabaseError as error:
-            if lacks_room(error, self._path.parent, opening=True):
+            if is_disk_full(error, self._path.parent, opening=True):
                 raise Unavailable(
                     f"no space left for the node's local state {self._path}; free some space, then start again",
                     path=str(self._path),

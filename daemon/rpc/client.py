@@ -2,8 +2,8 @@
 
 Theory: there is one connection at a time. When it is lost, its calls in flight fail at once. The client then tries the
 next server after a short wait with jitter. A call that comes in the meantime waits for a few seconds at most. The
-client also leaves a server that does not serve it (failover.py). On each new connection `greet` runs first, then the
-client calls `on_connect`, so that a node can register again.
+client also fails over from a server that has no leader or does not answer (failover.py). On each new connection `greet`
+runs first, then the client calls `on_connect`, so that a node can register again.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from daemon.rpc.dispatch import Dispatcher
 from daemon.rpc.failover import Failover
 from daemon.rpc.peer import Peer
 from daemon.rpc.stream import Stream
-from daemon.rpc.timeouts import STAY_MAX_S
+from daemon.rpc.timeouts import FAILOVER_MAX_S
 from daemon.rpc.transport.curve import Credentials
 from daemon.rpc.transport.handshake import is_unconfirmed
 from daemon.rpc.transport.link import Link
@@ -53,7 +53,7 @@ def patience_s(round_: int) -> float:
     When thousands of clients connect at once, a server needs longer for each. If they all gave up after the same short
     time, it would never finish a handshake.
     """
-    return min(CONNECT_S * 2.0 ** min(round_ - 1, 10), STAY_MAX_S)
+    return min(CONNECT_S * 2.0 ** min(round_ - 1, 10), FAILOVER_MAX_S)
 
 
 class Client:
@@ -70,10 +70,10 @@ class Client:
         random_: random.Random | None = None,
         ready_s: float = READY_S,
         link: type[Link] = Link,
-        look: Callable[[], Awaitable[Sequence[Address]]] | None = None,
+        discover: Callable[[], Awaitable[Sequence[Address]]] | None = None,
     ) -> None:
         """`ready_s`: how long a call waits when there is no connection. `link`: the class that makes one connection;
-        the simulation has its own. `look`: finds the addresses; it is called before the first connection, and again
+        the simulation has its own. `discover`: finds the addresses; it is called before the first connection, and again
         each time that no address has answered."""
         self._addresses = [addresses] if isinstance(addresses, Address) else list(addresses)
         self._dispatcher = dispatcher or Dispatcher()
@@ -82,8 +82,8 @@ class Client:
         self._on_connect = on_connect
         self._random = random_ or random.Random()
         self._ready_s = ready_s
-        self._look = look
-        self._must_look = look is not None
+        self._discover = discover
+        self._must_discover = discover is not None
         self._context: zmq.Context[zmq.Socket[bytes]] | None = None
         self._link_type = link
         self._link: Link | None = None
@@ -91,7 +91,7 @@ class Client:
         self._why = "no server has answered yet"
         #: the servers whose last handshake broke off.
         self._broken_off: set[Address] = set()
-        self._stay = Failover()
+        self._failover = Failover()
         self._scope = Scope("rpc client", on_failure=self._failed)
         self._closing = Scope("closed connections")
 
@@ -116,7 +116,7 @@ class Client:
         # each agent starts with another server, so that the servers share the load
         self._random.shuffle(self._addresses)
         self._context = self._link_type.context()
-        self._scope.spawn(self._stay_connected(self._context), "connection")
+        self._scope.spawn(self._keep_connected(self._context), "connection")
 
     async def call(self, method: Operation[Q, A], request: Q, *, timeout_s: float = 10.0) -> A:
         """Call a unary method. Raises what Peer.call raises; Unavailable, with the reason, when no server answers."""
@@ -135,27 +135,27 @@ class Client:
             answer = await peer.call_raw(name, body, timeout_s=timeout_s)
         except Unavailable as error:
             if error.details.get("no_leader"):
-                self._judge(peer, self._stay.refused, error)
+                self._on_failure(peer, self._failover.should_switch, error)
             raise
         except DeadlineExceeded as error:
             if method is not None and method.is_urgent:
-                self._judge(peer, self._stay.unanswered, error)
+                self._on_failure(peer, self._failover.should_switch_after_timeout, error)
             raise
         if method is not None and method.is_write:
-            self._stay.served()
+            self._failover.reset()
         return answer
 
-    def _judge(self, peer: Peer, must_leave: Callable[[float], bool], why: EncampError) -> None:
+    def _on_failure(self, peer: Peer, should_switch: Callable[[float], bool], why: EncampError) -> None:
         """A call has failed. That counts only if its connection is still the one in use."""
         link, now = self._link, asyncio.get_running_loop().time()
-        if link is not None and link.peer is peer and not link.lost.done() and must_leave(now):
-            self._closing.spawn(self._leave(link, why), "change of server")
+        if link is not None and link.peer is peer and not link.lost.done() and should_switch(now):
+            self._closing.spawn(self._fail_over(link, why), "change of server")
 
-    async def _leave(self, link: Link, why: EncampError) -> None:
-        """Move to the next server, if there is one. Others may have become known since the last look."""
+    async def _fail_over(self, link: Link, why: EncampError) -> None:
+        """Move to the next server, if there is one. Others may have become known since the last discovery."""
         known: Sequence[Address] = self._addresses
-        if len(known) == 1 and self._look is not None:
-            known = await self._look()
+        if len(known) == 1 and self._discover is not None:
+            known = await self._discover()
         if not link.lost.done() and any(address != link.address for address in known):
             link.lost.set_result(Unavailable(f"{link.address} was left: {why}", retry_after_s=1))
 
@@ -165,7 +165,7 @@ class Client:
             return
         self._addresses = list(addresses)
         self._random.shuffle(self._addresses)
-        self._must_look = self._look is not None
+        self._must_discover = self._discover is not None
         link = self._link
         if link is not None and link.address not in self._addresses and not link.lost.done():
             link.lost.set_result(Unavailable(f"{link.address} is no longer configured", retry_after_s=1))
@@ -186,13 +186,13 @@ class Client:
                 raise Unavailable(f"no server can be reached: {self._why}", retry_after_s=1, unsent=True)
         return self._link.peer
 
-    async def _stay_connected(self, context: zmq.Context[zmq.Socket[bytes]]) -> None:
+    async def _keep_connected(self, context: zmq.Context[zmq.Socket[bytes]]) -> None:
         round_ = place = tries = 0
         last: Address | None = None
         while True:
-            if self._must_look and self._look is not None:
-                self._must_look = False
-                found = list(await self._look()) or self._addresses
+            if self._must_discover and self._discover is not None:
+                self._must_discover = False
+                found = list(await self._discover()) or self._addresses
                 # the server that was just left, or did not answer, comes last
                 self._addresses, place = sorted(found, key=lambda each: each == last), 0
             last = self._addresses[place]
@@ -216,7 +216,7 @@ class Client:
             place, tries = place + 1, tries + 1
             if place >= len(self._addresses):
                 round_, place = round_ + 1, 0
-                self._must_look = self._look is not None
+                self._must_discover = self._discover is not None
             await asyncio.sleep(self._wait_s(error, tries))
 
     def _confirmed(self, error: EncampError, address: Address) -> EncampError:

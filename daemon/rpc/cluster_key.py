@@ -59,11 +59,6 @@ def _derived(key: bytes, label: str) -> bytes:
     return HKDF(SHA256(), KEY_BYTES, salt=None, info=f"encamp 1 {label}".encode()).derive(key)
 
 
-def node_keys(cluster: ClusterSecrets) -> Keys:
-    """The keys that a node is given."""
-    return Keys(server=_servers(cluster), join=cluster.joins)
-
-
 def operator_keys(cluster: ClusterSecrets) -> Keys:
     """The keys that an operator is given."""
     return Keys(server=_servers(cluster), operator=tuple(cluster.operators.values()))

@@ -1,8 +1,8 @@
-"""Where a node looks for servers: at the configured addresses, then at those that it has heard of.
+"""Server discovery: a node tries the configured addresses first, then those that it has learned from servers.
 
-Theory: a configured name may stand for several servers, and servers may move. So names are looked up again each time
-that no address has answered. The servers name each other in their answers to the node. Their addresses come last,
-because the configuration is what the operator wants. They help when all configured servers have moved.
+Theory: a configured name may resolve to several servers, and servers may move. So names are resolved again whenever no
+address has answered. Servers list their peers in their answers to the node. These addresses come last, because the
+configuration is what the operator wants; they help when all configured servers have moved.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ _RESOLVE_S = 5.0
 
 
 async def resolve(address: str) -> tuple[str, ...]:
-    """All `IP:port` that an address stands for. A name that nobody knows is returned as it is."""
+    """Resolve an address to all its `IP:port`. An unknown name is returned as it is."""
     try:
         parsed = parse_address(address)
     except InvalidInput:
@@ -42,13 +42,13 @@ async def resolve(address: str) -> tuple[str, ...]:
 
 
 async def resolve_all(addresses: Iterable[str]) -> tuple[str, ...]:
-    """The same for several addresses, without duplicates."""
+    """Resolve several addresses, without duplicates."""
     found = [each for address in addresses for each in await resolve(address)]
     return tuple(dict.fromkeys(found))
 
 
 class Discovery:
-    """The servers of one region. `look` returns their addresses in the order in which to try them."""
+    """The servers of one region. `discover` returns their addresses in the order in which to try them."""
 
     def __init__(
         self,
@@ -58,7 +58,7 @@ class Discovery:
         resolve: Callable[[Iterable[str]], Awaitable[tuple[str, ...]]] = resolve_all,
     ) -> None:
         self._configured = tuple(configured)
-        self._heard: tuple[str, ...] = ()
+        self._learned: tuple[str, ...] = ()
         self._random = random_ or random.Random()
         self._resolve = resolve
 
@@ -72,14 +72,14 @@ class Discovery:
         before, self._configured = self._configured, tuple(addresses)
         return self._configured != before
 
-    def hear(self, addresses: Sequence[str]) -> None:
-        """A server has named the servers of the region. Only servers that have proved their key may be believed."""
-        self._heard = tuple(filter(_is_address, addresses))
+    def learn(self, addresses: Sequence[str]) -> None:
+        """Record the region's servers, as listed by a server. Only authenticated servers may be the source."""
+        self._learned = tuple(filter(_is_address, addresses))
 
-    async def look(self) -> list[Address]:
+    async def discover(self) -> list[Address]:
         """All addresses. Each agent starts with another server, so that the servers share the load."""
         found: dict[Address, None] = {}
-        for group in (self._configured, self._heard):
+        for group in (self._configured, self._learned):
             addresses = [parse_address(address) for address in await self._resolve(group)]
             self._random.shuffle(addresses)
             found.update(dict.fromkeys(addresses))

@@ -161,7 +161,7 @@ class Dispatcher:
         if handler is None or operation.is_stream != (stream is not None):
             raise NotFound(f"this agent does not serve {name}: it has not the role for it")
         if not operation.is_urgent:
-            await self._throttle.take()
+            await self._throttle.admit()
         admit(name, operation.needs, peer.role)
         request = decode(body, operation.request)
         call = Call(operation, authenticate(name, operation.needs, peer, request), timeout_s, stream)

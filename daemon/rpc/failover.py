@@ -1,47 +1,49 @@
-"""When a client leaves a server whose connection stands, but that does not serve it. Pure.
+"""Decides when to fail over from a server that is connected but has no leader or does not answer. Pure.
 
-Theory: the server says that it has no leader, or it leaves urgent calls unanswered. The first time, the client leaves
-at once. While no server serves it, it stays longer and longer with each: when there is no leader at all, changing
-servers only costs them time. As soon as a write has reached the leader, all that is forgotten.
+Theory: on the first such failure the client switches at once. While the failures continue, the time that it spends on
+each server doubles: if there is no leader at all, switching only adds load. A write that reaches the leader resets this
+backoff.
+
+Not here: the switch itself, and failover after a lost connection (`daemon/rpc/client.py`).
 """
 
 from __future__ import annotations
 
 import math
 
-from daemon.rpc.timeouts import STAY_MAX_S
+from daemon.rpc.timeouts import FAILOVER_MAX_S
 
-_STAY_S = 1.0
-#: one late answer may be a busy moment. After two, a node has just the time to try another server.
-_UNANSWERED_MAX = 2
+_HOLD_S = 1.0
+#: one timeout may be a busy moment. After two, a node has just enough time left to try another server.
+_TIMEOUTS_MAX = 2
 
 
 class Failover:
-    """What one client remembers of failures since it last reached the leader."""
+    """The failures of one client since it last reached the leader."""
 
     def __init__(self) -> None:
-        self._stay_s = 0.0
-        self._left_at = -math.inf
-        self._unanswered = 0
+        self._hold_s = 0.0
+        self._switched_at = -math.inf
+        self._timeouts = 0
 
-    def served(self) -> None:
-        """A call has reached the leader."""
-        self._stay_s = 0.0
-        self._unanswered = 0
+    def reset(self) -> None:
+        """Forget all failures, because a call has reached the leader."""
+        self._hold_s = 0.0
+        self._timeouts = 0
 
-    def unanswered(self, now_s: float) -> bool:
-        """An urgent call has timed out. True: leave now."""
-        self._unanswered += 1
-        return self._unanswered >= _UNANSWERED_MAX and self.refused(now_s)
+    def should_switch_after_timeout(self, now_s: float) -> bool:
+        """Record the timeout of an urgent call, and return whether to fail over now."""
+        self._timeouts += 1
+        return self._timeouts >= _TIMEOUTS_MAX and self.should_switch(now_s)
 
-    def refused(self, now_s: float) -> bool:
-        """The server cannot reach a leader. True: leave now."""
-        stayed_s = now_s - self._left_at
-        if stayed_s < self._stay_s:
+    def should_switch(self, now_s: float) -> bool:
+        """Record that the server has no leader, and return whether to fail over now."""
+        connected_s = now_s - self._switched_at
+        if connected_s < self._hold_s:
             return False
-        # a client that only reads is never known to be served
-        is_first = stayed_s > 2 * STAY_MAX_S
-        self._stay_s = _STAY_S if is_first else min(max(_STAY_S, 2 * self._stay_s), STAY_MAX_S)
-        self._left_at = now_s
-        self._unanswered = 0
+        # a client that only reads is never reset
+        is_first = connected_s > 2 * FAILOVER_MAX_S
+        self._hold_s = _HOLD_S if is_first else min(max(_HOLD_S, 2 * self._hold_s), FAILOVER_MAX_S)
+        self._switched_at = now_s
+        self._timeouts = 0
         return True

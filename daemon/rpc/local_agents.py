@@ -21,7 +21,7 @@ def entry(name: PathText, target: PathText) -> str:
     return os.path.join(_entries(name), hashlib.sha256(os.fsencode(target)).hexdigest()[:16])
 
 
-def living(name: PathText, besides: str | None = None) -> list[str]:
+def live_sockets(name: PathText, besides: str | None = None) -> list[str]:
     """The sockets of all agents that accept connections, except `besides`."""
     directory = _entries(name)
     try:
@@ -33,7 +33,7 @@ def living(name: PathText, besides: str | None = None) -> list[str]:
 
 def others(asked: PathText) -> tuple[str, ...]:
     """Addresses of the user's other agents, when a command asks the one at the well-known path `asked`."""
-    return tuple(f"ipc://{path}" for path in living(asked, besides=os.path.realpath(asked)))
+    return tuple(f"ipc://{path}" for path in live_sockets(asked, besides=os.path.realpath(asked)))
 
 
 def answers(path: PathText) -> bool:

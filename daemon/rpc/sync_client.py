@@ -29,7 +29,7 @@ from daemon.rpc.frames import (
     encode_header,
     frames_of,
 )
-from daemon.rpc.local_agents import living, others
+from daemon.rpc.local_agents import live_sockets, others
 from daemon.rpc.transport.handshake import EVENTS, failure, is_unconfirmed, read_event
 from daemon.rpc.write_ids import WriteIds
 
@@ -40,7 +40,7 @@ Q = TypeVar("Q")
 A = TypeVar("A")
 
 #: a stream is dead when nothing has come on it for this long, not even a ping.
-SILENCE_S = 20.0
+IDLE_TIMEOUT_S = 20.0
 
 #: before each round of handshakes. A server that is dying still accepts connections for a moment.
 _HANDSHAKE_PAUSES_S = (0.0, 0.05, 0.25)
@@ -69,7 +69,7 @@ class Connection:
 
             connect(self._socket, credentials, attempt)
         self._next_id = 0
-        self._writer = WriteIds(os.urandom(8).hex())
+        self._write_ids = WriteIds(os.urandom(8).hex())
         #: frames that came with others in one message and are not handled yet.
         self._arrived: deque[tuple[Header, bytes]] = deque()
         self._streams: dict[int, Stream] = {}
@@ -99,7 +99,7 @@ class Connection:
             for target in targets:
                 credentials = None
                 if target.transport == "tcp" and key_file:
-                    # most commands speak to an agent on their own machine, without keys
+                    # most commands call an agent on their own machine, without keys
                     from daemon.rpc.transport.curve import operator_credentials
 
                     credentials = operator_credentials(key_file)
@@ -123,7 +123,7 @@ class Connection:
                 f"no agent answers at {tried}: check that it runs and can be reached, or name another server "
                 "with -address or ENCAMP_ADDR"
             )
-        if here := living(default_socket(environment)):
+        if here := live_sockets(default_socket(environment)):
             found = " or ".join(f"`-address ipc://{path}`" for path in here)
             raise Unavailable(f"no agent answers at {tried}, but yours that are running here do: use {found}")
         raise Unavailable(
@@ -152,7 +152,7 @@ class Connection:
                 errors.append(error)
             if not any(map(is_unconfirmed, errors)):
                 break
-        # what the server has said counts more than a handshake that broke off
+        # an explicit refusal is more informative than an interrupted handshake
         return min(errors, key=lambda each: (not isinstance(each, PermissionDenied), is_unconfirmed(each)))
 
     def _failure(self, timeout_s: float) -> EncampError | None:
@@ -182,7 +182,7 @@ class Connection:
         self._context.term()
 
     def was_closed(self) -> bool:
-        """Whether the agent has closed the connection since this was first asked. Streams just fall silent then."""
+        """Whether the agent has closed the connection since this was first asked. Streams do not report it."""
         if self._monitor is None:
             self._monitor = self._socket.get_monitor_socket(zmq.EVENT_DISCONNECTED, "inproc://closed")
         return bool(self._monitor.poll(0))
@@ -197,7 +197,7 @@ class Connection:
         Raises: what the agent raised; DeadlineExceeded.
         """
         if method.kind is operation.Kind.WRITE and isinstance(request, Write):
-            request = self._writer.sign(request)
+            request = self._write_ids.sign(request)
         call_id = self._request(method.name, encode(request), timeout_s)
         until = time.monotonic() + timeout_s + 0.5
         while True:
@@ -248,7 +248,7 @@ class Connection:
             return False
         stream = self._streams.get(frame[0].call_id)
         if stream is not None and not frame[0].from_initiator:
-            stream._feed(*frame)
+            stream._on_frame(*frame)
         return True
 
 
@@ -264,7 +264,7 @@ class Stream:
         self._consumed = 0
         self._done = False
         self._error: EncampError | None = None
-        self._heard_at = time.monotonic()
+        self._received_at = time.monotonic()
 
     def __enter__(self) -> Stream:
         return self
@@ -333,17 +333,17 @@ class Stream:
     def _wait(self, until: float | None) -> bool:
         """Read one frame. False when `until` has passed. A dead connection ends the stream."""
         now = time.monotonic()
-        silence_left = self._heard_at + SILENCE_S - now
-        left = silence_left if until is None else min(silence_left, until - now)
+        idle_left = self._received_at + IDLE_TIMEOUT_S - now
+        left = idle_left if until is None else min(idle_left, until - now)
         if self._connection._dispatch(left):
             return True
-        if time.monotonic() - self._heard_at >= SILENCE_S:
+        if time.monotonic() - self._received_at >= IDLE_TIMEOUT_S:
             self._finish(Unavailable(f"the agent at {self._connection.address} has gone silent"))
             return True
         return False
 
-    def _feed(self, header: Header, body: bytes) -> None:
-        self._heard_at = time.monotonic()
+    def _on_frame(self, header: Header, body: bytes) -> None:
+        self._received_at = time.monotonic()
         if header.kind == Kind.DATA:
             self._incoming.append(body)
         elif header.kind == Kind.CREDIT:

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import math
 
-#: how often a node sends a heartbeat, and after how long a silence it counts as down. The silence leaves time for two
-#: failed heartbeats and a change of server.
+#: the interval of a node's heartbeats, and the time without one after which it counts as down. That leaves time for two
+#: failed heartbeats and a failover.
 BEAT_S = 3.0
 EXPIRY_S = 10.0
 #: the most heartbeats that all nodes together send in a second: a tenth of what one processor can take. If there are
@@ -28,20 +28,20 @@ NODE_WATCH_S = 60.0
 NODE_WATCH_CALL_S = 75.0
 NODE_FETCH_CALL_S = 30.0
 CATCH_UP_S = 5.0
-#: the longest time that a client spends on one server that cannot serve it, before it tries the next one. After a long
-#: time without a leader, the new one waits so long for each other server before it counts a node's silence.
-STAY_MAX_S = 30.0
+#: the longest time that a client waits before it fails over from a server without a leader. After a long outage, a new
+#: leader allows this long for each other server before it expires a node's heartbeats.
+FAILOVER_MAX_S = 30.0
 
-#: how long a server looks for the leader, if its caller gives it the time.
+#: how long a server waits for a leader, if its caller's timeout allows.
 LEADER_WAIT_S = 8.0
 #: the longest time that a server waits for an answer: a blocking query may take five minutes.
 ANSWER_S = 330.0
 #: how long a former leader has to answer requests that it received as the leader.
 REPLACED_S = 1.0
-#: after this long a silence of the leader, a follower assumes that it has lost contact: an election takes about two
-#: seconds.
+#: a follower that has no message from the leader for this long assumes that it has lost contact: an election takes
+#: about two seconds.
 LOST_S = 4.0
-#: a leader sends messages many times a second. After this long a silence, a missing answer may be lost together with
+#: a leader sends messages many times a second. After this long without one, a pending answer may be lost together with
 #: the leader.
 SILENT_S = 1.0
 #: a follower whose state is so far behind the log stops answering nodes from it.

@@ -20,6 +20,6 @@ class WriteIds:
         self._number = 0
 
     def sign(self, request: W) -> W:
-        """The request with the number of the next write."""
+        """The request, stamped with the id of the next write."""
         self._number += 1
         return replace(request, write_id=WriteId(writer=self._id, number=self._number))

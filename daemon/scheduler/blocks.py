@@ -13,7 +13,7 @@ from daemon.model.resources import AllocatedPort, AllocatedShared, Port
 from daemon.scheduler.context import GroupContext
 from daemon.scheduler.fit.addresses import address_of
 from daemon.scheduler.fit.ports import choose_ports
-from daemon.scheduler.fit.unit_ask import Given
+from daemon.scheduler.fit.unit_ask import AssignedUnits
 from daemon.scheduler.reconcile import reschedule
 from daemon.scheduler.reconcile.decision import Replace
 from daemon.scheduler.usage import group_resources, with_units
@@ -34,11 +34,11 @@ def block_of(at: GroupContext, rows: list[int], indexes: list[int], *, canary: b
     ports = [_take_ports(at, row) for row in rows] if ranker.ports else []
     if ranker.units:
         [row] = rows
-        given = ranker.given(row)
-        if given is None:
+        assigned = ranker.assigned(row)
+        if assigned is None:
             raise _nothing_free("cores or devices", at, row)
-        resources = with_units(resources, given)
-        working.place(row, group.name, ranker.ask_at(row), (), given.names())
+        resources = with_units(resources, assigned)
+        working.place(row, group.name, ranker.ask_at(row), (), assigned.names())
     else:
         working.place_many(distinct, counts, group.name, ranker.ask)
     nodes = distinct.tolist()
@@ -128,12 +128,12 @@ def _addresses(fleet: Fleet, nodes: list[int], port: Port) -> tuple[str, ...]:
 
 
 def row_of(
-    at: GroupContext, request: Replace, row: int, ports: tuple[AllocatedPort, ...], given: Given
+    at: GroupContext, request: Replace, row: int, ports: tuple[AllocatedPort, ...], assigned: AssignedUnits
 ) -> Allocation:
     """Build one allocation that replaces another."""
     plan, group = at.plan, at.group
     job, previous = plan.job, request.previous
-    resources = with_units(group_resources(group, plan.input.config), given)
+    resources = with_units(group_resources(group, plan.input.config), assigned)
     tracker = previous.reschedule_tracker
     if request.reschedule and group.reschedule_policy is not None:
         tracker = reschedule.tracker_of_replacement(previous, group.reschedule_policy, plan.input.now_ns)

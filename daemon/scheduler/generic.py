@@ -44,9 +44,9 @@ def generic_attempt(input_: EvalInput, fleet: Fleet) -> Attempt:
     serves = placer.serves if placer else lambda _alloc, _group: False
     reconciler = Reconciler(input_, serves)
     decisions = reconciler.run()
-    rollouts, new_id = reconciler.rollouts, ids.uuid()
-    outcome.deployment = rollouts.new_deployment(input_.evaluation, new_id, input_.now_ns)
-    outcome.deployment_changes = rollouts.changes
+    deployments, new_id = reconciler.deployments, ids.uuid()
+    outcome.deployment = deployments.new_deployment(input_.evaluation, new_id, input_.now_ns)
+    outcome.deployment_changes = deployments.changes
     for decision in decisions:
         for stop in decision.stops:
             outcome.stops.append(stop_record(stop))
@@ -59,7 +59,7 @@ def generic_attempt(input_: EvalInput, fleet: Fleet) -> Attempt:
         group = input_.job.group(decision.name) if input_.job else None
         if placer is None or group is None or input_.job is None:
             continue
-        member = rollouts.member(group.name, new_id)
+        member = deployments.member(group.name, new_id)
         outcome.in_place.extend(in_place(input_.job, alloc, member) for alloc in decision.in_place)
         outcome.queued[group.name] = 0
         base, older = decision.split_by_version()

@@ -28,7 +28,7 @@ from daemon.scheduler.fit.volumes import GroupVolumes
 from daemon.scheduler.ids import Ids
 from daemon.scheduler.place_group import GroupPlacer, Placed
 from daemon.scheduler.preempt.preempt import Preemption, enabled
-from daemon.scheduler.rank.preferences import Wishes, wishes_of
+from daemon.scheduler.rank.preferences import Preferences, preferences_of
 from daemon.scheduler.rank.ranker import Ranker
 from daemon.scheduler.reconcile.decision import GroupDecision, Replace
 from daemon.scheduler.usage import group_resources
@@ -55,7 +55,7 @@ class Placer:
         self.location = location_checks(job, fleet)
         self.volumes = GroupVolumes(input_, job, fleet)
         self._checks: dict[str, list[Check]] = {}
-        self._wishes: dict[str, Wishes] = {}
+        self._preferences: dict[str, Preferences] = {}
         self._staying = Staying(job, working)
         #: the last group and its result, if all its placements were new and none found a node.
         self._in_vain: tuple[TaskGroup, Placed] | None = None
@@ -73,14 +73,14 @@ class Placer:
             checks = self._checks[group.name] = [*checks, *self.volumes.checks(group)]
         return checks
 
-    def _wishes_of(self, group: TaskGroup) -> Wishes:
-        wishes = self._wishes.get(group.name)
-        if wishes is None:
+    def _preferences_of(self, group: TaskGroup) -> Preferences:
+        preferences = self._preferences.get(group.name)
+        if preferences is None:
             plan = self.plan
-            wishes = self._wishes[group.name] = wishes_of(
+            preferences = self._preferences[group.name] = preferences_of(
                 plan.job, group, plan.fleet, plan.input.config, plan.input.failures
             )
-        return wishes
+        return preferences
 
     def serves(self, alloc: Allocation, group: TaskGroup) -> bool:
         """True when the allocation can stay on its node under the newest spec."""
@@ -128,7 +128,7 @@ class Placer:
             desired=group.count,
             ports=port_ask(group),
             distinct=[*distinct_rules(job, group, working), *self.volumes.single_writer(group)],
-            wishes=self._wishes_of(group),
+            preferences=self._preferences_of(group),
             one_a_row=one_a_row,
             units=unit_ask(group),
         )

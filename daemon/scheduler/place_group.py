@@ -77,27 +77,27 @@ class GroupPlacer(GroupContext):
             ranker.changed(freed)
         if row < 0 and request.tied:
             row = self._pick(request)
-        room = None
+        eviction = None
         if row < 0 or ranker.keys[row] == CLOSED:
-            room = self._make_room(row, self._penalised(request))
-        if room is not None:
-            row = room.row
+            eviction = self._preempt(row, self._penalised(request))
+        if eviction is not None:
+            row = eviction.row
         fits = row >= 0 and ranker.keys[row] != CLOSED
         ports = choose_ports(working, row, ranker.ports, self.plan.ids) if fits else None
-        given = ranker.given(row) if fits else None
-        if ports is None or given is None:
+        assigned = ranker.assigned(row) if fits else None
+        if ports is None or assigned is None:
             if freed >= 0:
                 ranker.changed(working.unstop(previous))
             return False
         ask = ranker.ask_at(row)
-        working.place(row, self.group.name, ask, (port.value for port in ports), given.names())
+        working.place(row, self.group.name, ask, (port.value for port in ports), assigned.names())
         if freed >= 0:
             working.close_pair(previous, row, ask)
             ranker.changed(freed)
         ranker.changed(row)
-        alloc = row_of(self, request, row, ports, given)
-        if room is not None:
-            alloc = self._preempting(alloc, room)
+        alloc = row_of(self, request, row, ports, assigned)
+        if eviction is not None:
+            alloc = self._preempting(alloc, eviction)
         placed.allocs.append(alloc)
         if request.tied:
             placed.stops.append(
@@ -110,41 +110,41 @@ class GroupPlacer(GroupContext):
             )
         return True
 
-    def _make_room(self, row: int, penalised: Iterable[int]) -> Found | None:
+    def _preempt(self, row: int, penalised: Iterable[int]) -> Found | None:
         """End less important work on `row` (-1: on the best node) to make room; None when that does not help."""
         if self.preemption is None:
             return None
         ranker = self.ranker
         if row < 0:
-            room = self.preemption.best(ranker, penalised)
+            eviction = self.preemption.best(ranker, penalised)
         else:
             victims = self.preemption.at(ranker, row)
             parts = self.preemption.parts(ranker, row, victims) if victims else {}
-            room = Found(row, victims, parts) if victims else None
-        if room is not None:
-            self.preemption.evict(room.row, room.victims)
-            ranker.changed(room.row)
-        return room
+            eviction = Found(row, victims, parts) if victims else None
+        if eviction is not None:
+            self.preemption.evict(eviction.row, eviction.victims)
+            ranker.changed(eviction.row)
+        return eviction
 
-    def _preempting(self, alloc: Allocation, room: Found) -> Allocation:
+    def _preempting(self, alloc: Allocation, eviction: Found) -> Allocation:
         """Add the victims' stops to the plan, and name the victims in the allocation that takes their room."""
-        self.placed.evicted += len(room.victims)
+        self.placed.evicted += len(eviction.victims)
         job = self.plan.job
-        words = f'makes room for job "{job.id}" of priority {job.priority}'
+        reason = f'makes room for job "{job.id}" of priority {job.priority}'
         self.placed.stops.extend(
             AllocStop(
                 alloc_id=victim.alloc_id,
                 node_id=alloc.node_id,
                 desired_status=DesiredStatus.EVICT,
-                desired_description=words,
+                desired_description=reason,
                 replaced_by=alloc.id,
             )
-            for victim in room.victims
+            for victim in eviction.victims
         )
-        norm = sum(room.parts.values()) / len(room.parts)
-        score = NodeScore(node_id=alloc.node_id, norm_score=norm, scores=room.parts)
+        norm = sum(eviction.parts.values()) / len(eviction.parts)
+        score = NodeScore(node_id=alloc.node_id, norm_score=norm, scores=eviction.parts)
         metrics = msgspec.structs.replace(alloc.metrics or AllocMetric(), score_meta_data=(score,))
-        preempted = tuple(victim.alloc_id for victim in room.victims)
+        preempted = tuple(victim.alloc_id for victim in eviction.victims)
         return msgspec.structs.replace(alloc, preempted_allocations=preempted, metrics=metrics)
 
     def _penalised(self, request: Replace) -> list[int]:
@@ -193,11 +193,11 @@ class GroupPlacer(GroupContext):
         if self.preemption is None or not self.preemption.known:
             return False
         fits = row < 0 and (row := self.ranker.pick()) >= 0
-        room = None if fits else self._make_room(row, ())
-        if room is None and not fits:
+        eviction = None if fits else self._preempt(row, ())
+        if eviction is None and not fits:
             return False
-        at = room.row if room is not None else row
+        at = eviction.row if eviction is not None else row
         alloc = block_of(self, [at], [index], canary=canary).row(0)
         self.ranker.changed(at)
-        self.placed.allocs.append(alloc if room is None else self._preempting(alloc, room))
+        self.placed.allocs.append(alloc if eviction is None else self._preempting(alloc, eviction))
         return True

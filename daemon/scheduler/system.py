@@ -32,7 +32,7 @@ from daemon.scheduler.rank.ranker import Ranker
 from daemon.scheduler.rank.take import take
 from daemon.scheduler.reconcile.classify import stuck_on_lost_nodes
 from daemon.scheduler.reconcile.decision import GroupDecision, Replace, Stop
-from daemon.scheduler.reconcile.deployments import GroupRollout, Rollouts
+from daemon.scheduler.reconcile.deployments import DeploymentLimits, Deployments
 from daemon.scheduler.reconcile.reconciler import Reconciler, stop_all
 from daemon.scheduler.reconcile.stop_reasons import NODE_LOST, UPDATED
 
@@ -47,7 +47,7 @@ def system_attempt(input_: EvalInput, fleet: Fleet) -> Attempt:
         for decision in reconciler.run():
             outcome.stops.extend(stop_record(stop) for stop in decision.stops)
             outcome.annotations[decision.name] = GroupAnnotation(stop=len(decision.stops))
-        outcome.deployment_changes = reconciler.rollouts.changes
+        outcome.deployment_changes = reconciler.deployments.changes
         return outcome.attempt()
     return _System(input_, job, fleet).run()
 
@@ -62,7 +62,7 @@ class _System:
         self.placer = Placer(input_, job, fleet, ids)
         self.nodes = {node.id: node for node in input_.nodes}
         self.versions = {old.version: old for old in input_.old_jobs}
-        self.rollouts = Rollouts(job, input_.deployment, job.type == JobType.SYSBATCH)
+        self.deployments = Deployments(job, input_.deployment, job.type == JobType.SYSBATCH)
         self.judge = Nodewise(
             job,
             self.versions,
@@ -70,7 +70,7 @@ class _System:
             fleet,
             input_.now_ns,
             self.placer.serves,
-            self.rollouts.begins_anew,
+            self.deployments.begins_anew,
             input_.evaluation.id,
         )
         self.new_id = ids.uuid()
@@ -93,10 +93,10 @@ class _System:
         for name, allocs in sorted(by_group.items()):
             self._stop(stop_all(self.job, name, allocs, self.nodes).stops)
         if not self.only:
-            self.rollouts.finish(self.settled)
+            self.deployments.finish(self.settled)
         evaluation, now_ns = self.input.evaluation, self.input.now_ns
-        self.outcome.deployment = self.rollouts.new_deployment(evaluation, self.new_id, now_ns)
-        self.outcome.deployment_changes = self.rollouts.changes
+        self.outcome.deployment = self.deployments.new_deployment(evaluation, self.new_id, now_ns)
+        self.outcome.deployment_changes = self.deployments.changes
         preemption = self.placer.preemption
         return self.outcome.attempt(preemption.wanted if preemption is not None else ())
 
@@ -139,7 +139,7 @@ class _System:
     def _roll(
         self,
         group: TaskGroup,
-        rollout: GroupRollout,
+        deployment: DeploymentLimits,
         decision: GroupDecision,
         destructive: list[Allocation],
     ) -> None:
@@ -149,16 +149,16 @@ class _System:
             for alloc in self.input.allocs
             if alloc.task_group == group.name and not alloc.server_terminal
         ]
-        marked = sum(rollout.is_canary(alloc) for alloc in held)
+        marked = sum(deployment.is_canary(alloc) for alloc in held)
         wanted = 0
-        if rollout.strategy is not None and destructive and not (rollout.paused or rollout.failed):
-            if rollout.state is not None:
-                wanted = max(0, rollout.state.desired_canaries - marked) if rollout.canarying else 0
-            elif not rollout.deployment_id:
-                wanted = rollout.first_canaries = canary_nodes(rollout.strategy, len(destructive))
+        if deployment.strategy is not None and destructive and not (deployment.paused or deployment.failed):
+            if deployment.state is not None:
+                wanted = max(0, deployment.state.desired_canaries - marked) if deployment.canarying else 0
+            elif not deployment.deployment_id:
+                wanted = deployment.first_canaries = canary_nodes(deployment.strategy, len(destructive))
         budget = wanted
-        if rollout.open:
-            budget = rollout.budget(held, self.job.job_modify_index, len(destructive))
+        if deployment.open:
+            budget = deployment.budget(held, self.job.job_modify_index, len(destructive))
         decision.destructive = [
             Replace(alloc.index, alloc, tied=True, description=UPDATED, canary=bool(wanted))
             for alloc in destructive[:budget]
@@ -166,9 +166,9 @@ class _System:
         decision.waiting = len(destructive) - len(decision.destructive)
         decision.ignored += decision.waiting
 
-    def _placer_of_missing(self, group: TaskGroup, rollout: GroupRollout) -> tuple[Placer, TaskGroup]:
+    def _placer_of_missing(self, group: TaskGroup, deployment: DeploymentLimits) -> tuple[Placer, TaskGroup]:
         """While canaries run, nodes without an allocation get one of the previous version."""
-        if rollout.canarying:
+        if deployment.canarying:
             older = [
                 alloc.job_version
                 for alloc in self.input.allocs
@@ -190,29 +190,29 @@ class _System:
         missing: Mask,
         placed: Placed,
     ) -> None:
-        rollout = self.rollouts.group(group)
-        self._roll(group, rollout, decision, destructive)
+        deployment = self.deployments.group(group)
+        self._roll(group, deployment, decision, destructive)
         view = self.placer.view(group, self.everywhere)
         metric = build_metric(view, with_scores=False)
         full: list[int] = []
         rows = np.flatnonzero(missing & view.ranker.mask).tolist()
         if not self.only:
             total = len(destructive) + len(decision.in_place) + int((view.ranker.left[rows] > 0).sum())
-            self.rollouts.begin(
+            self.deployments.begin(
                 group.name,
-                rollout,
+                deployment,
                 total,
                 ran=any(alloc.job_spec_index == self.job.job_modify_index for alloc in self.input.allocs),
                 changing=bool(destructive or decision.in_place),
             )
-        member = self.placer.plan.deployment_id = self.rollouts.member(group.name, self.new_id)
+        member = self.placer.plan.deployment_id = self.deployments.member(group.name, self.new_id)
         self.outcome.in_place.extend(in_place(self.job, alloc, member) for alloc in decision.in_place)
         changing = self.placer.at(group, view.ranker, metric, placed)
         for request in decision.destructive:
             row = self.placer.plan.working.row(request.previous.node_id)
             if not changing.replace_at(request, row):
                 full.append(row)
-        placer, wanted = self._placer_of_missing(group, rollout)
+        placer, wanted = self._placer_of_missing(group, deployment)
         ranker = view.ranker if placer is self.placer else placer.view(wanted, self.everywhere).ranker
         rows = np.flatnonzero(missing & view.ranker.mask & ranker.mask).tolist()
         chosen = self._fits(placer, wanted, ranker, rows)

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from daemon.model.job import Task, TaskGroup
 from daemon.model.resources import AllocatedResources, AllocatedShared, AllocatedTask, Usage
 from daemon.model.scheduler_config import SchedulerConfig
-from daemon.scheduler.fit.unit_ask import Given
+from daemon.scheduler.fit.unit_ask import AssignedUnits
 
 #: (tasks' asks, disk, oversubscription) -> the result of group_resources; most groups are alike.
 _known: dict[tuple[object, ...], AllocatedResources] = {}
@@ -54,15 +54,15 @@ def group_usage(group: TaskGroup) -> Usage:
     )
 
 
-def with_units(resources: AllocatedResources, given: Given) -> AllocatedResources:
+def with_units(resources: AllocatedResources, assigned: AssignedUnits) -> AllocatedResources:
     """The same with the given devices and cores. Cores count as cpu, with their MHz."""
-    mhz = {task: len(cores) * given.core_mhz for task, cores in given.cores.items()}
+    mhz = {task: len(cores) * assigned.core_mhz for task, cores in assigned.cores.items()}
     tasks = {
         name: replace(
             task,
             cpu_shares=mhz.get(name, task.cpu_shares),
-            reserved_cores=given.cores.get(name, ()),
-            devices=given.devices.get(name, ()),
+            reserved_cores=assigned.cores.get(name, ()),
+            devices=assigned.devices.get(name, ()),
         )
         for name, task in resources.tasks.items()
     }

@@ -61,8 +61,8 @@ def container_name(task_id: str) -> str:
     return f"{plain}-{digest}" if plain else f"task-{digest}"
 
 
-def entrance_name(alloc_id: str) -> str:
-    """The container through which the others join the allocation's network (see entrance)."""
+def pause_container_name(alloc_id: str) -> str:
+    """The container through which the others join the allocation's network (see pause_container.py)."""
     return f"encamp-network-{alloc_id}"
 
 
@@ -166,7 +166,7 @@ def network_mode(task: TaskConfig, config: DockerConfig) -> str:
     if config.network_mode:
         return config.network_mode
     if joins_allocation(task, config):
-        return f"container:{entrance_name(task.alloc_id)}"
+        return f"container:{pause_container_name(task.alloc_id)}"
     return "none" if task.network_mode == "none" else "bridge"
 
 

@@ -36,7 +36,7 @@ def dangling_ids(
 
 
 def _owner(labels: dict[str, str]) -> str:
-    """The task of a container. The entrance to an allocation's network belongs to all its tasks."""
+    """The task of a container. The pause container of an allocation belongs to all its tasks."""
     return str(labels.get(LABEL_TASK) or labels.get(LABEL_ALLOC, ""))
 
 

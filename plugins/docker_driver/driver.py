@@ -355,7 +355,7 @@ class DockerDriver(Driver):
         await self.launcher.parent.removed()
         alloc_id = task_id.partition("/")[0]
         if tracked is None or tracked.state.joined:
-            await self.launcher.entrances.close(alloc_id, self._knows)
+            await self.launcher.pause_containers.close(alloc_id, self._knows)
 
     async def signal(self, task_id: str, signal: str) -> None:
         """Send a signal to the container's main process."""

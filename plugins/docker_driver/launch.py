@@ -55,7 +55,7 @@ class Launcher:
     #: whether an image of `latest` is pulled before each start.
     renews_latest: ClassVar[bool] = True
     #: the engine cannot let a container join a network namespace of the machine.
-    needs_entrance: ClassVar[bool] = True
+    needs_pause_container: ClassVar[bool] = True
 
     def __init__(
         self,
@@ -75,7 +75,7 @@ class Launcher:
         self.settings = settings
         self.pins = pins
         self.parent = parent
-        self.entrances = PauseContainers(engine, node_id, logger)
+        self.pause_containers = PauseContainers(engine, node_id, logger)
         #: names of containers that are being created.
         self._making: set[str] = set()
         self.node_id = node_id
@@ -178,8 +178,8 @@ class Launcher:
         self._making.add(name)
         try:
             info = await self.engine.info()
-            if self.needs_entrance and joins_allocation(task, config):
-                await self.entrances.ensure(task)
+            if self.needs_pause_container and joins_allocation(task, config):
+                await self.pause_containers.ensure(task)
             body = await asyncio.to_thread(self._body, name, task, config, image_id, info)
             container_id = await self._make(name, task, config, body)
         except BaseException:

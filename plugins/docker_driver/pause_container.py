@@ -1,7 +1,7 @@
 """Lets containers join the network of their allocation, which the node has made.
 
 Theory: the engine lets a container join the network of another container, but not a network namespace of the machine.
-So each allocation gets one small container, the entrance, whose only process enters the namespace and then sleeps. The
+So each allocation gets one small pause container, whose only process enters the namespace and then sleeps. The
 containers of the tasks join its network. The programs in it are the machine's own, and its image is empty, so nothing
 is pulled. The engine asks it for the network's statistics; so it stays until the last of these tasks is gone.
 """
@@ -19,7 +19,7 @@ from collections.abc import Callable
 from io import BytesIO
 from typing import Any, Final
 
-from plugins.docker_driver.create import LABEL_ALLOC, LABEL_NODE, entrance_name
+from plugins.docker_driver.create import LABEL_ALLOC, LABEL_NODE, pause_container_name
 from plugins.docker_driver.engine import Engine
 from plugins.docker_driver.stream import EngineError
 from plugins.driver import DriverError, TaskConfig
@@ -31,11 +31,11 @@ _IMAGE: Final = f"{_REPOSITORY}:{_TAG}"
 _PROGRAMS: Final = ("/bin", "/sbin", "/lib", "/lib32", "/lib64", "/libx32", "/usr")
 _NAMESPACE: Final = "/network"
 #: how long its process may take to enter the namespace.
-_ENTER_S: Final = 10.0
+_ENTER_TIMEOUT_S: Final = 10.0
 
 
 class PauseContainers:
-    """Owned by the launcher."""
+    """The pause containers of all allocations. Owned by the launcher."""
 
     def __init__(self, engine: Engine, node_id: str, logger: logging.Logger) -> None:
         self.engine = engine
@@ -45,9 +45,9 @@ class PauseContainers:
         self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
 
     async def ensure(self, task: TaskConfig) -> None:
-        """Make the entrance of the task's allocation, unless there is one. Raises: DriverError."""
+        """Create the pause container of the task's allocation, unless there is one. Raises: DriverError."""
         assert task.network is not None
-        name = entrance_name(task.alloc_id)
+        name = pause_container_name(task.alloc_id)
         async with self._locks[task.alloc_id]:
             try:
                 found = await self.engine.inspect(name)
@@ -57,10 +57,10 @@ class PauseContainers:
             except EngineError as error:
                 if error.status != 404:
                     raise
-            body = entrance_body(task, self.node_id)
+            body = pause_container_body(task, self.node_id)
             try:
                 await self._create(name, body)
-                await self._entered(name, task.network.namespace)
+                await self._wait_until_inside(name, task.network.namespace)
             except BaseException:
                 await asyncio.shield(self._remove(name))
                 raise
@@ -80,15 +80,16 @@ class PauseContainers:
             await self.engine.call(_import_image)
             await self.engine.call(create)
 
-    async def _entered(self, name: str, namespace: str) -> None:
+    async def _wait_until_inside(self, name: str, namespace: str) -> None:
         """Wait until its process is in the namespace: whoever joined earlier would be in another one."""
-        end_s = time.monotonic() + _ENTER_S
+        end_s = time.monotonic() + _ENTER_TIMEOUT_S
         while not _is_inside(found := await self.engine.inspect(name), namespace):
             is_running = bool((found.get("State") or {}).get("Running"))
             if not is_running or time.monotonic() > end_s:
-                said = await self.engine.call(lambda client: client.logs(name))
+                output = await self.engine.call(lambda client: client.logs(name))
                 why = (
-                    said.decode(errors="replace").strip() or "the engine's processes cannot be seen from here"
+                    output.decode(errors="replace").strip()
+                    or "the engine's processes cannot be seen from here"
                 )
                 raise DriverError(
                     f"the container cannot join the allocation's network: {why}", recoverable=True
@@ -96,11 +97,11 @@ class PauseContainers:
             await asyncio.sleep(0.01)
 
     async def close(self, alloc_id: str, is_used: Callable[[str], bool]) -> None:
-        """Remove the entrance of an allocation, unless other tasks use it. Idempotent. Raises: DriverError."""
+        """Remove the pause container of an allocation, unless other tasks use it. Idempotent. Raises: DriverError."""
         async with self._locks[alloc_id]:
             if is_used(alloc_id):
                 return
-            await self._remove(entrance_name(alloc_id))
+            await self._remove(pause_container_name(alloc_id))
         if not is_used(alloc_id):
             self._locks.pop(alloc_id, None)
 
@@ -113,23 +114,23 @@ class PauseContainers:
                 raise
 
 
-def entrance_body(task: TaskConfig, node_id: str) -> dict[str, Any]:
-    """The create request."""
+def pause_container_body(task: TaskConfig, node_id: str) -> dict[str, Any]:
+    """The request that creates a pause container."""
     assert task.network is not None
-    enter, rest = shutil.which("nsenter"), shutil.which("sleep")
-    if not enter or not rest:
+    nsenter, sleep = shutil.which("nsenter"), shutil.which("sleep")
+    if not nsenter or not sleep:
         raise DriverError("nsenter is not installed on this node (Debian: util-linux)")
-    shown = {path: path for path in _PROGRAMS if os.path.exists(path)} | {task.network.namespace: _NAMESPACE}
+    binds = {path: path for path in _PROGRAMS if os.path.exists(path)} | {task.network.namespace: _NAMESPACE}
     return {
         "Image": _IMAGE,
-        "Entrypoint": [enter, f"--net={_NAMESPACE}", rest, "infinity"],
+        "Entrypoint": [nsenter, f"--net={_NAMESPACE}", sleep, "infinity"],
         "Hostname": task.network.hostname,
         "Labels": {LABEL_ALLOC: task.alloc_id, LABEL_NODE: node_id},
         "HostConfig": {
             "NetworkMode": "none",
             "Mounts": [
                 {"Type": "bind", "Source": source, "Target": target, "ReadOnly": True}
-                for source, target in shown.items()
+                for source, target in binds.items()
             ],
             # what it takes to enter a network namespace of the machine
             "CapDrop": ["ALL"],

@@ -44,7 +44,7 @@ def _description(name: str, value: str) -> Description:
     try:
         text = _ask("describe", name, value, LOAD_S)
         description = msgspec.json.decode(text, type=Description)
-    except (PluginTrouble, msgspec.DecodeError):
+    except (PluginProcessError, msgspec.DecodeError):
         text, description = b"{}", Description()
     if cached is not None:
         with suppress(OSError):
@@ -55,7 +55,7 @@ def _description(name: str, value: str) -> Description:
     return description
 
 
-class PluginTrouble(Exception):
+class PluginProcessError(Exception):
     """The plugin's process has failed. The message says how."""
 
 
@@ -71,14 +71,14 @@ def _ask(question: str, name: str, value: str, limit_s: float) -> bytes:
             stdin=subprocess.DEVNULL,
         )
     except subprocess.TimeoutExpired:
-        raise PluginTrouble(
+        raise PluginProcessError(
             f"it did not answer for {limit_s:g} s, because something in it does not return"
         ) from None
     except OSError as error:
-        raise PluginTrouble(str(error)) from error
+        raise PluginProcessError(str(error)) from error
     if done.returncode != 0:
         last = done.stderr.decode(errors="replace").strip().rpartition("\n")[2]
-        raise PluginTrouble(last or f"its process ended with status {done.returncode}")
+        raise PluginProcessError(last or f"its process ended with status {done.returncode}")
     return done.stdout.rstrip(b"\n").rpartition(b"\n")[2]
 
 
@@ -86,7 +86,7 @@ def findings(name: str, value: str) -> list[Finding]:
     """What is wrong with a plugin, and with all that it brings."""
     try:
         return msgspec.json.decode(_ask("examine", name, value, _EXAMINE_S), type=list[Finding])
-    except (PluginTrouble, msgspec.DecodeError) as error:
+    except (PluginProcessError, msgspec.DecodeError) as error:
         return [Finding(about="plugin", problem=str(error))]
 
 

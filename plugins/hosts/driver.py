@@ -262,10 +262,10 @@ class HostedDriver(Driver):
 
         async def ask() -> Fingerprint:
             found = await self._send(await self._channel(0), "fingerprint", Fingerprint)
-            trouble = self.plugin.process.lately
-            if found.health != "healthy" or found.description or not trouble:
+            problem = self.plugin.process.lately
+            if found.health != "healthy" or found.description or not problem:
                 return found
-            return msgspec.structs.replace(found, description=f"Healthy again: its plugin {trouble}")
+            return msgspec.structs.replace(found, description=f"Healthy again: its plugin {problem}")
 
         try:
             return await self.plugin.hosts.here(self.plugin.in_time(ask()))

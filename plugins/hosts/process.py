@@ -83,7 +83,7 @@ class PluginProcess:
     async def _live(self) -> str:
         """Start a process and stay with it until its end. Returns what was wrong, as the end of a sentence."""
         ours, theirs = socket.socketpair()
-        chatter = PluginOutput(self._logger)
+        plugin_output = PluginOutput(self._logger)
         with theirs:
             try:
                 process = await asyncio.create_subprocess_exec(
@@ -106,21 +106,23 @@ class PluginProcess:
                 ours.close()
                 return f"cannot be started: {error}"
         assert process.stderr is not None
-        reading = asyncio.create_task(chatter.read(process.stderr), name=f"output of plugin {self.name}")
+        reading = asyncio.create_task(
+            plugin_output.read(process.stderr), name=f"output of plugin {self.name}"
+        )
         reader, writer = await asyncio.open_connection(sock=ours)
         channel = Channel(reader, writer, self._handler, ANSWER_MAX_BYTES)
         serving = asyncio.create_task(channel.run(), name=f"plugin {self.name}")
         why = ""
         try:
-            why = await self._stay(channel, serving)
+            why = await self._supervise(channel, serving)
         finally:
             why = await self._end(process, channel, serving, kill=bool(why)) or why
             with suppress(TimeoutError):
                 # a child of the plugin may keep the pipe open
                 await asyncio.wait_for(reading, 0.5)
-        return why or _ending(process.returncode or 0, chatter.last)
+        return why or _ending(process.returncode or 0, plugin_output.last)
 
-    async def _stay(self, channel: Channel, serving: asyncio.Task[None]) -> str:
+    async def _supervise(self, channel: Channel, serving: asyncio.Task[None]) -> str:
         """Ask regularly. Returns why the process must be ended; "" when it has ended by itself."""
         limit_s = LOAD_S
         try:

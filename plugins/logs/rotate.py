@@ -101,7 +101,7 @@ class RotatingFile:
                 except OSError:
                     pass  # a directory or another user's file has our name; do not force its removal
 
-    def _room(self) -> tuple[int, int]:
+    def _space(self) -> tuple[int, int]:
         """Return (end of the current file, how many more bytes fit; 0: only the rest of its last line).
 
         If the current file is full or gone, it first switches to the next one.
@@ -141,8 +141,8 @@ class RotatingFile:
 
         Raises: BlockingIOError when the pipe is empty; OSError (ENOSPC, EDQUOT, ...), and the bytes stay in the pipe.
         """
-        end, room = self._room()
-        count = min(count_max, room or self._rest(end, peek(pipe, _COPY_BYTES)))
+        end, space = self._space()
+        count = min(count_max, space or self._rest(end, peek(pipe, _COPY_BYTES)))
         if not count:
             return 0
         if self._can_splice:
@@ -160,8 +160,8 @@ class RotatingFile:
         """Append bytes; switch to new files as often as necessary."""
         at = 0
         while at < len(data):
-            end, room = self._room()
-            count = room or self._rest(end, data, at)
+            end, space = self._space()
+            count = space or self._rest(end, data, at)
             at += os.pwrite(self._fd, memoryview(data)[at : at + count], end)
 
     def close(self) -> None:

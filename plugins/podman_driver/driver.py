@@ -43,7 +43,7 @@ class PodmanLauncher(Launcher):
     """Adds what the docker driver's request does not have."""
 
     renews_latest = False
-    needs_entrance = False
+    needs_pause_container = False
 
     def _body(
         self, name: str, task: TaskConfig, config: DockerConfig, image_id: str, info: dict[str, Any]

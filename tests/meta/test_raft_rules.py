@@ -18,7 +18,7 @@ from tests.unit.consensus.raft import test_core, test_traps
 
 def _asks_change_the_timer(self, message):
     self._context.rearm()
-    self._context.silence = 0
+    self._context.leader_idle_ticks = 0
     return _on_request(self, message)
 
 

@@ -166,10 +166,10 @@ BUGS = {
         view, "node_view", _unheld, "before the turn of its node", 3, "mass_loss"
     ),
     "stay longer with each server that fails": Bug(
-        Failover, "served", _drop, "is healthy", 1, "servers_part_often"
+        Failover, "reset", _drop, "is healthy", 1, "servers_part_often"
     ),
     "stay with a server that hangs": Bug(
-        Failover, "unanswered", _drop, "is healthy", 1, "servers_fall_silent"
+        Failover, "should_switch_after_timeout", _drop, "is healthy", 1, "servers_fall_silent"
     ),
     "count silence at once after an outage": Bug(
         GracePeriod, "grace_s", lambda real: lambda *_: 0.0, "is healthy", 5, "a_majority_returns"

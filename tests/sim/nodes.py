@@ -122,7 +122,7 @@ class NoNetworks:
     def close(self):
         pass
 
-    def offer(self, node):
+    def advertise(self, node):
         return node
 
     def keep_only(self, alloc_ids):
@@ -203,7 +203,7 @@ class SimNode:
         process = CURRENT.get()
         dispatcher = Dispatcher()
         places = Discovery(self._servers, random_=process.random, resolve=as_they_are)
-        client = self._client = sim_client(places.configured, dispatcher, look=places.look)
+        client = self._client = sim_client(places.configured, dispatcher, discover=places.discover)
         await client.start()
         config = NodeConfig(
             data_dir=Path("/simulated") / self.name, name=self.name, dev=True, gc=GcLimits(allocs_max=10)
@@ -216,7 +216,7 @@ class SimNode:
             environ={},
             random_=process.random,
             machine=SimNodeMachine(self),
-            on_servers=places.hear,
+            on_servers=places.learn,
         )
         await agent.start()
         dispatcher.add(agent.endpoints)

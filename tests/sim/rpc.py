@@ -15,12 +15,12 @@ from daemon.model.errors import Unavailable
 from daemon.rpc.client import Client
 from daemon.rpc.dispatch import Dispatcher
 from daemon.rpc.peer import Peer
-from daemon.rpc.transport.idle_timeout import SILENT_S
+from daemon.rpc.transport.idle_timeout import NODE_IDLE_S
 from tests.sim.network import Pipe
 from tests.sim.process import CURRENT
 
 #: seconds without a sign of life after which each side gives a connection up (the heartbeats of daemon.rpc).
-CLIENT_PATIENCE_S = SILENT_S
+CLIENT_PATIENCE_S = NODE_IDLE_S
 SERVER_PATIENCE_S = 15.0
 
 

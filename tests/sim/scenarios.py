@@ -90,7 +90,7 @@ def busy_leader(cluster):
 
     def slow():
         if cluster.leader is not None:
-            applier = cluster.leader.server._log.seat.member.applier
+            applier = cluster.leader.server._log.membership.member.applier
             applier.put, applier.install = partial(late, applier.put), partial(late, applier.install)
             world.saw("the leader applies late")
 

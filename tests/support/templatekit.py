@@ -7,11 +7,11 @@ from contextlib import asynccontextmanager
 from daemon.aio.signal import Signal
 from daemon.api.templates import Found, RestartSlotResponse, SourceKind, SourcesResponse, TokensResponse
 from daemon.model.policies import SECOND, RestartPolicy
-from daemon.model.template import Quiet, Template
+from daemon.model.template import Template, TemplateWait
 from daemon.model.variable import Variable
 from tests.support.nodekit import Server, make_job, make_task, running
 
-SOON = Quiet(min_ns=SECOND // 50, max_ns=SECOND)
+SOON = TemplateWait(min_ns=SECOND // 50, max_ns=SECOND)
 
 
 class Sources(Server):
@@ -24,7 +24,7 @@ class Sources(Server):
         self.changed = Signal()
         self.asked = []
         self.signed = 0
-        self.turn = True
+        self.may_restart = True
 
     def write(self, path, **items):
         self.variables[path] = items
@@ -41,7 +41,7 @@ class Sources(Server):
         return TokensResponse(tokens={name: f"{name}-token-{self.signed}" for name in ("default", "vault")})
 
     async def on_Node_TakeTurn(self, request):
-        return RestartSlotResponse(may_restart=self.turn)
+        return RestartSlotResponse(may_restart=self.may_restart)
 
     def found(self, at, want):
         index = self.changed.value

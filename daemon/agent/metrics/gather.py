@@ -43,7 +43,7 @@ def of_process(pulse: LoopLag, started_s: float) -> Iterator[Figure]:
     now_s = time.monotonic()
     used = resource.getrusage(resource.RUSAGE_SELF)
     pages = int(Path("/proc/self/statm").read_text().split()[1])
-    late, pauses = pulse.lateness, pulse.collections
+    late, pauses = pulse.lag, pulse.collections
     yield figure("encamp_uptime_seconds", now_s - started_s)
     yield figure("encamp_cpu_seconds_total", used.ru_utime + used.ru_stime)
     yield figure("encamp_memory_bytes", pages * resource.getpagesize())

@@ -48,7 +48,7 @@ class Context:
         self.commit_index = log.mark_index
         #: ticks since the election timer was set, and ticks since the last message from a leader.
         self.elapsed = 0
-        self.silence = 0
+        self.leader_idle_ticks = 0
         self.timeout = 0
         #: another member has reported that this server was removed; reset by the next message from a leader.
         self.is_removed = False
@@ -151,14 +151,14 @@ class Context:
         if term > self.term or self.role is not Role.FOLLOWER or self.leader != leader:
             self.become_follower(term, leader)
         self.elapsed = 0
-        self.silence = 0
+        self.leader_idle_ticks = 0
         self.is_removed = False
 
     def hears_leader(self, asker: str) -> bool:
         """True while another election is unnecessary, because a leader other than the asker is known to be alive."""
         if self.role is Role.LEADER:
             return True
-        return self.leader not in ("", asker) and self.silence < self.options.election_ticks
+        return self.leader not in ("", asker) and self.leader_idle_ticks < self.options.election_ticks
 
     def commit_to(self, index: int) -> None:
         """Mark the entries up to this index as committed."""

@@ -80,7 +80,7 @@ class RaftCore(CoreView):
         self._incoming = Incoming(context, self._elections, self._following, self._leading, self._reads)
         context.on_step_down = self._step_down
         #: index of the last entry that was returned for applying, and of the last applied one.
-        self._given_index = mark.index
+        self._emitted_index = mark.index
         self._applied_index = mark.index
         #: the disk is full: nothing is returned for it before the next tick.
         self._is_held = False
@@ -166,7 +166,7 @@ class RaftCore(CoreView):
             return
         self._incoming.take(message)
         # a snapshot that has replaced the log counts as given out and applied
-        self._given_index = max(self._given_index, self._context.log.mark_index)
+        self._emitted_index = max(self._emitted_index, self._context.log.mark_index)
         self._applied_index = max(self._applied_index, self._context.log.mark_index)
 
     def snapshot_message(self, receiver: str, mark: SnapshotMark, config: Config) -> InstallSnapshot:
@@ -227,11 +227,11 @@ class RaftCore(CoreView):
 
     def _take_committed(self) -> tuple[Entry, ...]:
         context = self._context
-        room = context.options.apply_entries_max - (self._given_index - self._applied_index)
-        if self._given_index >= context.commit_index or room <= 0 or self._following.snapshot is not None:
+        room = context.options.apply_entries_max - (self._emitted_index - self._applied_index)
+        if self._emitted_index >= context.commit_index or room <= 0 or self._following.snapshot is not None:
             return ()
-        committed = context.log.slice(self._given_index + 1, context.commit_index, 1 << 62, room)
-        self._given_index = committed[-1].index
+        committed = context.log.slice(self._emitted_index + 1, context.commit_index, 1 << 62, room)
+        self._emitted_index = committed[-1].index
         return committed
 
     def persisted(self, index: int, term: int) -> None:
@@ -283,7 +283,7 @@ class RaftCore(CoreView):
 
     def applied(self, index: int) -> None:
         """Report that the state contains all entries up to this index."""
-        check(index <= self._given_index, "only committed entries are applied", index=index)
+        check(index <= self._emitted_index, "only committed entries are applied", index=index)
         self._applied_index = max(self._applied_index, index)
 
     def compact(self, index: int) -> None:

@@ -32,7 +32,7 @@ class Elections:
         """Count one tick without leading; starts an election after the timeout."""
         context = self._context
         context.elapsed += 1
-        context.silence += 1
+        context.leader_idle_ticks += 1
         context.full_ticks = max(0, context.full_ticks - 1)
         if context.elapsed >= context.timeout:
             context.rearm()

@@ -1,6 +1,6 @@
 """Leading: replication to the other servers, and the commit of entries.
 
-Theory: proposals are appended in memory. Once per turn of the shell, `flush` sends new entries to every server whose
+Theory: proposals are appended in memory. Once per step of the shell, `flush` sends new entries to every server whose
 window has room, even before they are on the leader's own disk. The leader counts itself only for entries on its own
 disk. Counting copies commits an entry only if it is of the leader's own term; older entries are committed with it. A
 follower learns of commits from an empty append, so that its state advances without waiting for a heartbeat.

@@ -61,7 +61,7 @@ class RaftLog:
             self.last_index, self.last_term = entry.index, entry.term
         #: the log is durable up to this index.
         self.persisted_index = self.last_index
-        self._given_index = self.last_index
+        self._emitted_index = self.last_index
         self._truncate_from = 0
         self._writes: deque[_Write] = deque()
 
@@ -106,9 +106,9 @@ class RaftLog:
         del self._entries[index - self.mark_index - 1 :]
         self.last_index = index - 1
         self.last_term = self._entries[-1].term if self._entries else self.mark_term
-        if index <= self._given_index:
+        if index <= self._emitted_index:
             self._truncate_from = min(self._truncate_from or index, index)
-            self._given_index = index - 1
+            self._emitted_index = index - 1
         self.persisted_index = min(self.persisted_index, index - 1)
         for write in self._writes:
             write.through = min(write.through, index - 1)
@@ -125,7 +125,7 @@ class RaftLog:
     def reset(self, mark: SnapshotMark) -> None:
         """Replace everything with a snapshot. Its write to disk is reported like any other write."""
         self._entries.clear()
-        self.mark_index = self.last_index = self._given_index = mark.index
+        self.mark_index = self.last_index = self._emitted_index = mark.index
         self.mark_term = self.last_term = mark.term
         self.persisted_index = 0
         self._truncate_from = 0
@@ -136,13 +136,13 @@ class RaftLog:
     def take_unwritten(self) -> tuple[int, tuple[Entry, ...]]:
         """What must be written: truncate from this index (0: do not truncate), then append these entries."""
         truncate_from, self._truncate_from = self._truncate_from, 0
-        if self._given_index == self.last_index:
+        if self._emitted_index == self.last_index:
             if truncate_from:
                 # not reported separately, but a full disk may refuse it; the completion of any later write includes it
                 self._writes.append(_Write(truncate_from, UNKNOWN, UNKNOWN, truncate_from, False))
             return truncate_from, ()
-        entries = tuple(self._entries[self._given_index - self.mark_index :])
-        self._given_index = self.last_index
+        entries = tuple(self._entries[self._emitted_index - self.mark_index :])
+        self._emitted_index = self.last_index
         self._writes.append(_Write(entries[0].index, self.last_index, self.last_term, truncate_from, False))
         return truncate_from, entries
 
@@ -169,5 +169,5 @@ class RaftLog:
             if write.truncate_from:
                 self._truncate_from = min(write.truncate_from, self._truncate_from or write.truncate_from)
         self._writes.clear()
-        self._given_index = min(self._given_index, first - 1)
+        self._emitted_index = min(self._emitted_index, first - 1)
         return True

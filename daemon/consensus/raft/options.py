@@ -17,7 +17,8 @@ class RaftOptions(Strict, frozen=True, kw_only=True):
 
     #: time between two heartbeats of a leader.
     heartbeat_ticks: int = 1
-    #: minimum silence of a leader before an election; the real timeout is random, between this and twice this value.
+    #: minimum time without a leader's message before an election; the real timeout is random, between this and twice
+    #: this value.
     election_ticks: int = 10
     #: limits of one append.
     append_entries_max: int = 512

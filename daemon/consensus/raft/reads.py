@@ -2,7 +2,7 @@
 
 Theory: if a leader still leads, the answer is its commit index. So it records the index and sends a round of
 heartbeats. When a quorum has answered this round or a later one, no other leader can have been elected before the
-question. All reads of one turn share a round. A new leader knows what is committed only after the first commit of its
+question. All reads of one step share a round. A new leader knows what is committed only after the first commit of its
 own term, so reads wait until then.
 Pure.
 

@@ -82,11 +82,11 @@ class CoreView:
     @property
     def silent_ticks(self) -> int:
         """Ticks since the last message from a leader; 0 for the leader itself."""
-        return 0 if self.role is Role.LEADER else self._context.silence
+        return 0 if self.role is Role.LEADER else self._context.leader_idle_ticks
 
     @property
     def election_ticks(self) -> int:
-        """The minimum silence of a leader before an election."""
+        """The minimum time without a leader's message before an election."""
         return self._context.options.election_ticks
 
     @property

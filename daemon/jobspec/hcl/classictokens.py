@@ -96,7 +96,7 @@ def _string_end(text: str, start: int) -> int:
             return at + 1
         elif text.startswith("${", at):
             found = scan(text[at + 2 :], until_close=True)
-            if found.trouble != "ok":
+            if found.problem != "ok":
                 return -1
             at += 2 + found.offset
         else:

@@ -108,8 +108,8 @@ def _text(parts: list[str | n.Node], scope: Scope, place: Range) -> str:
             chosen = part.then if _condition(part.condition, scope) else part.otherwise
             piece = _text(chosen, scope, part.range)
         elif isinstance(part, n.TemplateFor):
-            turns = _iterate(part.collection, part.names, scope)
-            piece = "".join(_text(part.body, inner, part.range) for inner in turns)
+            iterations = _iterate(part.collection, part.names, scope)
+            piece = "".join(_text(part.body, inner, part.range) for inner in iterations)
         else:
             value = evaluate(part, scope)
             try:
@@ -304,13 +304,13 @@ def _object(node: n.ObjectNode, scope: Scope) -> Any:
 
 
 def _for(node: n.For, scope: Scope) -> Any:
-    turns = _iterate(node.collection, node.names, scope)
+    iterations = _iterate(node.collection, node.names, scope)
     if node.condition is not None:
-        turns = [inner for inner in turns if _condition(node.condition, inner)]
+        iterations = [inner for inner in iterations if _condition(node.condition, inner)]
     if node.key is None:
-        return [evaluate(node.value, inner) for inner in turns]
+        return [evaluate(node.value, inner) for inner in iterations]
     result: dict[str, Any] = {}
-    for inner in turns:
+    for inner in iterations:
         key = _key_text(node.key, inner)
         value = evaluate(node.value, inner)
         if node.group:

@@ -67,7 +67,7 @@ class Expander:
         type_ = block.labels[0][0]
         iterator = self.iterator(given, type_)
         made = []
-        for key, value in self.turns(given["for_each"], scope):
+        for key, value in self.iterations(given["for_each"], scope):
             self.blocks += 1
             if self.blocks > _BLOCKS_MAX:
                 raise fail(f"dynamic blocks make more than {_BLOCKS_MAX} blocks", block.range)
@@ -90,7 +90,7 @@ class Expander:
         raise fail("iterator is a plain name", node.range)
 
     @staticmethod
-    def turns(attribute: n.RawAttribute, scope: Scope) -> list[tuple[Any, Any]]:
+    def iterations(attribute: n.RawAttribute, scope: Scope) -> list[tuple[Any, Any]]:
         """(key, value) for each element of for_each."""
         collection = evaluate(attribute.expression, scope)
         if isinstance(collection, dict):

@@ -77,7 +77,7 @@ def parse_tree(source: Source, text: str, shift: int = 0) -> Any:
 
     heredocs: list[tuple[int, int]] = []
     found = scan(text, heredocs=heredocs)
-    if found.trouble == "deep":
+    if found.problem == "deep":
         place = source.range(found.offset + shift, found.offset + shift + 1)
         raise SyntaxFault(error(f"nested more than {DEPTH_MAX} deep", place))
     try:
@@ -120,12 +120,12 @@ _ADVICE = {
 
 def _explain(source: Source, text: str, at: int, shift: int) -> Diagnostic:
     found = scan(text)
-    trouble = found.trouble
-    if cause := _from_elsewhere(source, (found.offset if trouble == "string" else at) + shift):
+    problem = found.problem
+    if cause := _from_elsewhere(source, (found.offset if problem == "string" else at) + shift):
         return cause
-    if trouble in _OPEN and (found.offset <= at or at >= len(text)):
+    if problem in _OPEN and (found.offset <= at or at >= len(text)):
         place = source.range(found.offset + shift, found.offset + shift + 1)
-        return error(_OPEN[trouble].format(what=found.what), place, suggestion=_ADVICE[trouble])
+        return error(_OPEN[problem].format(what=found.what), place, suggestion=_ADVICE[problem])
     if at >= len(text.rstrip()):
         end = len(text.rstrip()) + shift
         return error("the file ends in the middle of something", source.range(max(0, end - 1), end))
@@ -192,7 +192,7 @@ _COMMENTS = re.compile(r"(?:\s*+(?:#|//)[^\n]*+)++\s*+")
 def _lacks_comma(text: str, at: int, before: str, seen: str) -> bool:
     """Whether an item of a list or an object directly follows another item."""
     opened = scan(text[:at])
-    is_item = opened.trouble == "open" and opened.what in "[({"
+    is_item = opened.problem == "open" and opened.what in "[({"
     if is_item and opened.what == "(":
         is_item = bool(re.search(r"\w\Z", text[: opened.offset]))
     if is_item and opened.what == "{":

@@ -24,7 +24,7 @@ class ScanResult:
     """The result: the place and kind of the first problem, or the end of the scan."""
 
     #: "ok", "deep", "open" (a bracket that is never closed), "string", "comment", "heredoc" (never closed).
-    trouble: str
+    problem: str
     #: offset of the problem; for "ok", the offset after the bracket that ended the scan.
     offset: int
     #: the bracket or the heredoc marker of the problem.
@@ -42,9 +42,9 @@ def scan(
     stack: list[tuple[str, int]] = [("}", at)] if until_close else []
     while True:
         if stack and stack[-1][0] == '"':
-            at, trouble = _in_string(text, at, stack)
-            if trouble:
-                return trouble
+            at, problem = _in_string(text, at, stack)
+            if problem:
+                return problem
         else:
             found = _INTEREST.search(text, at)
             assert found is not None
@@ -65,9 +65,9 @@ def scan(
             elif mark == '"':
                 stack.append(('"', at - 1))
             else:
-                at, trouble = _skip(text, mark, found.start(), at, heredocs)
-                if trouble:
-                    return trouble
+                at, problem = _skip(text, mark, found.start(), at, heredocs)
+                if problem:
+                    return problem
         if len(stack) > DEPTH_MAX:
             return ScanResult("deep", stack[-1][1])
 

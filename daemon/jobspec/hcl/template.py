@@ -176,8 +176,8 @@ def read_template(source: Source, start: int, end: int, read: ReadExpression) ->
 def _read_mark(source: Source, start: int, end: int, mark: str, read: ReadExpression) -> tuple[Piece, int]:
     text = source.text
     found = scan(text[start + 2 : end], until_close=True)
-    if found.trouble != "ok":
-        summary = "nested too deep" if found.trouble == "deep" else f"this {mark} is never closed"
+    if found.problem != "ok":
+        summary = "nested too deep" if found.problem == "deep" else f"this {mark} is never closed"
         advice = f"a literal {mark} is written {mark[0]}{mark}"
         raise DiagnosticError(error(summary, source.range(start, start + 2), suggestion=advice))
     stop = start + 2 + found.offset

@@ -50,9 +50,9 @@ def _check(task: Task, artifact: Artifact, report: Report) -> None:
     _check_mode(artifact, source, report)
     if artifact.destination and "${" not in artifact.destination:
         parts = place_in_allocation(task, artifact.destination).split("/")
-        if trouble := links_trouble(source, parts):
-            report.error("destination", *trouble)
-    for doubt in source.doubts:
+        if problem := links_problem(source, parts):
+            report.error("destination", *problem)
+    for doubt in source.warnings:
         report.warn("options", doubt)
     if source.is_git:
         if artifact.headers:
@@ -63,12 +63,12 @@ def _check(task: Task, artifact: Artifact, report: Report) -> None:
 
 
 def _check_mode(artifact: Artifact, source: Source, report: Report) -> None:
-    trouble = mode_trouble(artifact.mode, source)
-    if trouble and "${" not in artifact.options.get("archive", ""):
-        report.error("mode", *trouble)
+    problem = mode_problem(artifact.mode, source)
+    if problem and "${" not in artifact.options.get("archive", ""):
+        report.error("mode", *problem)
 
 
-def mode_trouble(mode: str, source: Source) -> tuple[str, str] | None:
+def mode_problem(mode: str, source: Source) -> tuple[str, str] | None:
     """Why a source cannot be fetched in this mode, and what to write instead; None when it can."""
     if mode == "file" and source.is_git and not source.inner:
         return "a repository is not a file", "URL//path/of/the/file names one in it"
@@ -80,7 +80,7 @@ def mode_trouble(mode: str, source: Source) -> tuple[str, str] | None:
     return None
 
 
-def links_trouble(source: Source, parts: Sequence[str]) -> tuple[str, str] | None:
+def links_problem(source: Source, parts: Sequence[str]) -> tuple[str, str] | None:
     """Why a source cannot have external links at this place below the allocation, and what to write instead.
 
     They are allowed only where the task could create them itself. The rest of its directory is the root file system

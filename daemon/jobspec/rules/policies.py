@@ -102,7 +102,7 @@ def check_update(update: UpdateStrategy, job_type: JobType, report: Report) -> N
         return
     one_of(report, "health_check", update.health_check, ("checks", "task_states", "manual"))
     _check_health(update, report)
-    _check_rollout(update, job_type, report)
+    _check_deployment(update, job_type, report)
 
 
 def check_migrate(migrate: MigrateStrategy, job_type: JobType, report: Report) -> None:
@@ -150,7 +150,7 @@ def _check_health(
         report.error("min_healthy_time", message)
 
 
-def _check_rollout(update: UpdateStrategy, job_type: JobType, report: Report) -> None:
+def _check_deployment(update: UpdateStrategy, job_type: JobType, report: Report) -> None:
     """Check the canaries and deadlines of an update block."""
     deadline_ns = update.progress_deadline_ns
     report.need(deadline_ns >= 0, "progress_deadline", "progress_deadline cannot be negative")

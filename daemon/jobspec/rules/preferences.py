@@ -16,7 +16,7 @@ _OPERATORS = tuple(
 )
 
 
-def check_wishes(job: Job, report: Report) -> None:
+def check_preferences(job: Job, report: Report) -> None:
     """Check the affinities and spreads of the job, and whether its type supports them at all."""
     check_affinities(job.affinities, report)
     check_spreads(job.spreads, report)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from daemon.jobspec.schema.reader import Fields, Reader
 from daemon.model.artifact import Artifact
-from daemon.model.template import Action, ChangeScript, Identity, Quiet, Secret, Template
+from daemon.model.template import Action, ChangeScript, Identity, Secret, Template, TemplateWait
 
 
 def artifacts(fields: Fields, reader: Reader) -> tuple[Artifact, ...]:
@@ -76,5 +76,5 @@ def _script(fields: Fields) -> ChangeScript:
     return ChangeScript(**fields.pick(*keys, timeout_ns="timeout"))
 
 
-def _quiet(fields: Fields) -> Quiet:
-    return Quiet(**fields.pick(min_ns="min", max_ns="max"))
+def _quiet(fields: Fields) -> TemplateWait:
+    return TemplateWait(**fields.pick(min_ns="min", max_ns="max"))

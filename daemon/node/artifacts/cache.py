@@ -66,7 +66,7 @@ class Cache:
             count = os.fstat(fd).st_size
             if count <= self.limit_bytes:
                 private_directory(self._folder)
-                self._make_room(count)
+                self._evict_for(count)
                 self._take(key, source, name)
         except BaseException:
             os.close(fd)
@@ -94,7 +94,7 @@ class Cache:
         target.chmod(0o600)
         os.utime(target)
 
-    def _make_room(self, count: int) -> None:
+    def _evict_for(self, count: int) -> None:
         """Remove files until another one of this size fits."""
         found = []
         for path in self._folder.iterdir():

@@ -36,7 +36,7 @@ Progress = Callable[[int, int], None]
 #: the name of a file whose URL has no path.
 UNNAMED = "download"
 #: processes at the same time, on the whole node.
-_TOGETHER = 12
+_CONCURRENCY = 12
 _LINE_MAX = 1 << 20
 #: ids of the user without rights where the machine does not name one.
 _NOBODY = 65534
@@ -68,7 +68,7 @@ class Fetcher:
         self._limits = config.artifacts
         self._agent = f"encamp/{config.version or 'dev'}"
         self._cache = Cache(config.data_dir / "artifacts", self._limits.cache_bytes)
-        self._turns = asyncio.Semaphore(_TOGETHER)
+        self._limit = asyncio.Semaphore(_CONCURRENCY)
         #: downloads in progress, by their key in the cache.
         self._loading: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
@@ -132,7 +132,7 @@ class Fetcher:
 
     async def _run(self, order: Order, folder: Folder, progress: Progress) -> None:
         limit_s = self._limits.git_timeout_s if order.is_git else self._limits.timeout_s
-        async with self._turns:
+        async with self._limit:
             try:
                 async with asyncio.timeout(limit_s):
                     end = await _converse(replace(order, folder=folder.fd), progress)

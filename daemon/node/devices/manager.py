@@ -129,14 +129,14 @@ class DeviceManager:
             for device in group.devices
         }
 
-    async def reserve(self, given: Iterable[AllocatedDevice]) -> Reservation:
+    async def reserve(self, allocated: Iterable[AllocatedDevice]) -> Reservation:
         """What a task needs to use the devices that it was given.
 
         Raises: DriverError when one is gone or unhealthy, or when its plugin refuses.
         """
         places = self._places()
         wanted: dict[RemotePlugin, list[str]] = {}
-        for key, id_ in _instances(given):
+        for key, id_ in _instances(allocated):
             if (key, id_) not in places:
                 raise DriverError(f"device {id_} of {key} is not on this node (any more)", recoverable=True)
             plugin, _, device = places[key, id_]
@@ -151,11 +151,11 @@ class DeviceManager:
             mounts=tuple(mount for answer in answers for mount in answer.mounts),
         )
 
-    async def usage(self, given: Iterable[AllocatedDevice] | None = None) -> tuple[DeviceUsage, ...]:
+    async def usage(self, allocated: Iterable[AllocatedDevice] | None = None) -> tuple[DeviceUsage, ...]:
         """What is measured on these devices (default: on all). Devices without measurements are left out."""
         places = self._places()
-        if given is not None:
-            places = {name: places[name] for name in _instances(given) if name in places}
+        if allocated is not None:
+            places = {name: places[name] for name in _instances(allocated) if name in places}
         plugins = list({plugin: None for plugin, _, _ in places.values()})
         answers = await asyncio.gather(*map(_measured, plugins))
         measured = dict(zip(plugins, answers, strict=True))
@@ -174,8 +174,8 @@ def _key(group: DeviceGroup | AllocatedDevice) -> str:
     return f"{group.vendor}/{group.type}/{group.name}"
 
 
-def _instances(given: Iterable[AllocatedDevice]) -> list[tuple[str, str]]:
-    return [(_key(devices), id_) for devices in given for id_ in devices.device_ids]
+def _instances(allocated: Iterable[AllocatedDevice]) -> list[tuple[str, str]]:
+    return [(_key(devices), id_) for devices in allocated for id_ in devices.device_ids]
 
 
 async def _measured(plugin: RemotePlugin) -> dict[str, DeviceStats]:

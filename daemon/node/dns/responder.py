@@ -1,8 +1,8 @@
 """Answers DNS queries over UDP and TCP: for programs of the machine, and for allocations on the bridge.
 
-Theory: allocations send all their queries here, so names that are not ours go on to the machine's name servers. On the
-loopback interface they are refused: there the machine's own resolver is the one that asks. Queries are taken one in
-each turn of the event loop, and each client has a limit, so a flood delays neither heartbeats nor other tasks.
+Theory: allocations send all their queries here, so names that are not ours are forwarded to the machine's name servers.
+On the loopback interface they are refused: there the machine's own resolver is the one that asks. Queries are read one
+per iteration of the event loop, and each client has a limit, so a flood delays neither heartbeats nor other tasks.
 """
 
 from __future__ import annotations
@@ -32,10 +32,10 @@ _BUSY_MAX = 512
 CLIENT_MAX = 128
 #: each of them needs up to two open files. Where these are few, all together must fit into the agent's reserve.
 _FILES_PER_QUERY = 8
-#: until the next try, when a connection could not be accepted.
-_AGAIN_S = 1.0
-#: for one query over TCP with its answer.
-_STREAM_S = 15.0
+#: interval of retries when a connection cannot be accepted.
+_RETRY_S = 1.0
+#: timeout of one query over TCP, with its answer.
+_TCP_TIMEOUT_S = 15.0
 _QUERY_MAX = 1232
 #: ip(7): the address need not exist yet, and the bridge only does while an allocation uses it.
 _IP_FREEBIND = 15
@@ -43,7 +43,7 @@ _LOOPBACK = ipaddress.IPv4Network("127.0.0.0/8")
 
 
 class Responder:
-    """Owned by the node agent."""
+    """The node's DNS server. Owned by the node agent."""
 
     def __init__(self, lookup: Lookup) -> None:
         self._lookup = lookup
@@ -103,7 +103,7 @@ class Responder:
                 connection, sender = await asyncio.get_running_loop().sock_accept(tcp)
             except OSError as error:
                 log.warning("a connection for DNS was not accepted: %s", error)
-                await asyncio.sleep(_AGAIN_S)
+                await asyncio.sleep(_RETRY_S)
                 continue
             self._connected(connection, sender[0], clients)
             await asyncio.sleep(0)
@@ -144,7 +144,7 @@ class Responder:
             reader, writer = await asyncio.open_connection(sock=connection)
             opened.callback(writer.transport.abort)
             while True:
-                async with asyncio.timeout(_STREAM_S):
+                async with asyncio.timeout(_TCP_TIMEOUT_S):
                     answer = await self._answer(
                         (await read_message(reader))[:_QUERY_MAX], client, is_stream=True
                     )
@@ -169,7 +169,7 @@ class Responder:
         if not question.is_ours:
             if not is_on_bridge:
                 return question.refusal()
-            return await self._upstream.ask(query, is_stream=is_stream) or question.failure()
+            return await self._upstream.forward(query, is_stream=is_stream) or question.failure()
         found = await self._lookup.instances(question.namespace, question.service) if question.service else ()
         if found is None:
             return question.failure()

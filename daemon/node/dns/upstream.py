@@ -1,4 +1,4 @@
-"""Passes queries on to the name servers of the machine, byte for byte."""
+"""Forwards queries unchanged to the machine's name servers."""
 
 from __future__ import annotations
 
@@ -11,38 +11,38 @@ from daemon.node.network.etc import read_resolver
 
 RESOLVER = Path("/etc/resolv.conf")
 _PORT = 53
-_ANSWER_S = 3.0
+_TIMEOUT_S = 3.0
 #: as in the C library.
 _SERVERS_MAX = 3
 #: for how long a server that has not answered is asked last.
-_SILENT_S = 30.0
+_PENALTY_S = 30.0
 #: SERVFAIL, NOTIMP and REFUSED: the next server may know (RFC 1034, 5.3.3).
 _TRY_NEXT = (2, 4, 5)
 _HEADER_SIZE = 12
 
 
 class Upstream:
-    """One for each node."""
+    """The upstream name servers of the node."""
 
     def __init__(self) -> None:
         #: server -> until when it is asked last.
-        self._silent_until_s: dict[str, float] = {}
+        self._penalized_until_s: dict[str, float] = {}
 
-    async def ask(self, query: bytes, *, is_stream: bool) -> bytes | None:
+    async def forward(self, query: bytes, *, is_stream: bool) -> bytes | None:
         """The first useful answer, else the last failure; None when no server answers."""
         try:
             servers = read_resolver(RESOLVER.read_text(errors="replace")).servers[:_SERVERS_MAX]
         except OSError:
             return None
         now_s = asyncio.get_running_loop().time()
-        self._silent_until_s = {each: at for each, at in self._silent_until_s.items() if at > now_s}
+        self._penalized_until_s = {each: at for each, at in self._penalized_until_s.items() if at > now_s}
         failure = None
-        for server in sorted(servers, key=self._silent_until_s.__contains__):
+        for server in sorted(servers, key=self._penalized_until_s.__contains__):
             try:
-                async with asyncio.timeout(_ANSWER_S):
+                async with asyncio.timeout(_TIMEOUT_S):
                     answer = await (_over_tcp if is_stream else _over_udp)(server, query)
             except (OSError, EOFError):
-                self._silent_until_s[server] = now_s + _SILENT_S
+                self._penalized_until_s[server] = now_s + _PENALTY_S
                 continue
             if len(answer) >= _HEADER_SIZE:
                 if answer[3] & 0xF not in _TRY_NEXT:
@@ -54,11 +54,11 @@ class Upstream:
 async def _over_udp(server: str, query: bytes) -> bytes:
     loop = asyncio.get_running_loop()
     # a new port for each query, so that nobody can guess where to send a forged answer
-    with socket.socket(socket.AF_INET6 if ":" in server else socket.AF_INET, socket.SOCK_DGRAM) as asking:
-        asking.setblocking(False)
-        await loop.sock_connect(asking, (server, _PORT))
-        await loop.sock_sendall(asking, query)
-        return await loop.sock_recv(asking, 65535)
+    with socket.socket(socket.AF_INET6 if ":" in server else socket.AF_INET, socket.SOCK_DGRAM) as udp:
+        udp.setblocking(False)
+        await loop.sock_connect(udp, (server, _PORT))
+        await loop.sock_sendall(udp, query)
+        return await loop.sock_recv(udp, 65535)
 
 
 async def _over_tcp(server: str, query: bytes) -> bytes:

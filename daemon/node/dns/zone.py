@@ -30,14 +30,14 @@ from daemon.model.service import ServiceInstance
 Address = ipaddress.IPv4Address | ipaddress.IPv6Address
 
 _ZONE = dns.name.from_text("encamp")
-#: nobody keeps an answer: an instance may end at any moment.
+#: answers must not be cached: an instance may end at any moment.
 _TTL = 0
 _SOA = dns.rrset.from_text(_ZONE, _TTL, "IN", "SOA", "encamp. encamp. 1 3600 600 86400 0")
 _APEX = (_SOA, dns.rrset.from_text(_ZONE, _TTL, "IN", "NS", "encamp."))
 _HEADER = struct.Struct("!HH8x")
 #: the most instances in one answer.
 INSTANCES_MAX = 64
-#: the largest datagram that no network splits.
+#: the largest datagram that is never fragmented.
 _DATAGRAM_MAX = 1232
 
 
@@ -66,14 +66,14 @@ class Question:
             raise BadQuery(data) from None
         if query.flags & dns.flags.QR or query.opcode() != dns.opcode.QUERY or len(query.question) != 1:
             raise BadQuery(data)
-        self._room = 65535 if is_stream else min(max(query.payload, 512), _DATAGRAM_MAX)
+        self._max_size = 65535 if is_stream else min(max(query.payload, 512), _DATAGRAM_MAX)
         asked = query.question[0]
         self._name = asked.name
         self._type = asked.rdtype if asked.rdclass == RdataClass.IN else RdataType.NONE
         self.is_ours = self._name.is_subdomain(_ZONE)
-        self._words = [each.decode("latin-1") for each in self._name.labels[:-2]]
+        self._labels = [each.decode("latin-1") for each in self._name.labels[:-2]]
         #: "": the name is not that of a service.
-        self.service, self.namespace, self._tag = _service_in(self._words)
+        self.service, self.namespace, self._tag = _service_in(self._labels)
 
     def refusal(self) -> bytes:
         """The client should ask another server."""
@@ -93,16 +93,16 @@ class Question:
             if each.is_usable and (not self._tag or self._tag in map(str.lower, each.tags))
         ][:INSTANCES_MAX]
         addresses = [address for each in found if (address := _address(each.address))]
-        words = [each.lower() for each in self._words]
-        if words[1:] == ["addr"]:
+        labels = [each.lower() for each in self._labels]
+        if labels[1:] == ["addr"]:
             with suppress(ValueError):
-                addresses.append(ipaddress.ip_address(bytes.fromhex(words[0])))
-        is_branch = len(words) < 2 or words[0] in ("service", "_tcp", "_udp")
+                addresses.append(ipaddress.ip_address(bytes.fromhex(labels[0])))
+        is_branch = len(labels) < 2 or labels[0] in ("service", "_tcp", "_udp")
         response = self._response(Rcode.NOERROR if found or addresses or is_branch else Rcode.NXDOMAIN)
         response.flags |= dns.flags.AA
         if self._type in (RdataType.SRV, RdataType.ANY):
             for each in found:
-                self._add_place(response, each)
+                self._add_srv(response, each)
         records = (
             _APEX if self._name == _ZONE else (_record(self._name, each) for each in dict.fromkeys(addresses))
         )
@@ -111,7 +111,7 @@ class Question:
             response.authority.append(_SOA)
         return self._wire(response)
 
-    def _add_place(self, response: dns.message.Message, instance: ServiceInstance) -> None:
+    def _add_srv(self, response: dns.message.Message, instance: ServiceInstance) -> None:
         address = _address(instance.address)
         # a job may have any text as its address
         with suppress(dns.exception.DNSException, ValueError):
@@ -132,17 +132,17 @@ class Question:
         return response
 
     def _wire(self, response: dns.message.Message) -> bytes:
-        return response.to_wire(max_size=self._room, prefer_truncation=True, want_shuffle=False)
+        return response.to_wire(max_size=self._max_size, prefer_truncation=True, want_shuffle=False)
 
 
-def _service_in(words: list[str]) -> tuple[str, str, str]:
+def _service_in(labels: list[str]) -> tuple[str, str, str]:
     """Name, namespace and tag."""
     namespace = "default"
-    if words and words[-1].lower() != "service":
-        *words, namespace = words
-    if len(words) < 2 or words[-1].lower() != "service":
+    if labels and labels[-1].lower() != "service":
+        *labels, namespace = labels
+    if len(labels) < 2 or labels[-1].lower() != "service":
         return "", "", ""
-    *before, name, _ = words
+    *before, name, _ = labels
     tag = ".".join(before)
     if tag.startswith("_") and name.startswith("_"):
         name, tag = tag[1:], "" if name.lower() in ("_tcp", "_udp") else name[1:]

@@ -20,7 +20,7 @@ import msgspec
 from daemon.aio.scope import Scope
 from daemon.model.node import DriverInfo
 from daemon.node.config import NodeConfig
-from daemon.node.drivers.orphans import end_strangers
+from daemon.node.drivers.orphans import destroy_orphans
 from daemon.node.drivers.remote import RemoteDriver
 from daemon.node.drivers.starts import Starts
 from daemon.node.machine import Machine
@@ -131,17 +131,17 @@ class DriverManager:
         }
         if waiting:
             await self._make_all(waiting)
-            await self.end_strangers(waiting)
+            await self.destroy_orphans(waiting)
             self._on_change()
 
-    async def end_strangers(self, names: Iterable[str] = ()) -> None:
+    async def destroy_orphans(self, names: Iterable[str] = ()) -> None:
         """End tasks of these drivers (default: all drivers) that the node does not know. Takes a limited time."""
         self._starts.keep_only(self._is_known)
         wanted = set(names) or set(self._remotes)
         able = [
             remote for name, remote in self._remotes.items() if name in wanted and self.infos[name].detected
         ]
-        await end_strangers(able, self._is_known)
+        await destroy_orphans(able, self._is_known)
 
     async def _make(self, kind: type[Driver], emit: Callable[[DriverEvent], None]) -> Driver:
         return kind(

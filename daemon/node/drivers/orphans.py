@@ -16,16 +16,16 @@ from daemon.node.drivers.remote import RemoteDriver
 log = logging.getLogger("encamp.node")
 
 
-async def end_strangers(drivers: list[RemoteDriver], is_known: Callable[[str], bool]) -> None:
+async def destroy_orphans(drivers: list[RemoteDriver], is_known: Callable[[str], bool]) -> None:
     """End the tasks of these drivers that the node does not know. Tasks that cannot be ended are logged. Takes a
     limited time."""
-    async with Scope("strangers") as scope:
+    async with Scope("orphans") as scope:
         for driver in drivers:
-            scope.spawn(_look(driver, is_known, scope), driver.name)
+            scope.spawn(_scan(driver, is_known, scope), driver.name)
         await scope.drain()
 
 
-async def _look(driver: RemoteDriver, is_known: Callable[[str], bool], scope: Scope) -> None:
+async def _scan(driver: RemoteDriver, is_known: Callable[[str], bool], scope: Scope) -> None:
     try:
         held = await driver.held()
     except Exception as error:
@@ -35,10 +35,10 @@ async def _look(driver: RemoteDriver, is_known: Callable[[str], bool], scope: Sc
         return
     for task_id in held:
         if not is_known(task_id):
-            scope.spawn(_end(driver, task_id), task_id)
+            scope.spawn(_destroy(driver, task_id), task_id)
 
 
-async def _end(driver: RemoteDriver, task_id: str) -> None:
+async def _destroy(driver: RemoteDriver, task_id: str) -> None:
     log.warning(
         "ending task %s of driver %s: it runs, and this node's state does not know it", task_id, driver.name
     )

@@ -70,7 +70,7 @@ class Starts:
         self._marks = marks
         self._heard = heard
         self._suspects = marks.load()
-        self._turn = asyncio.Lock()
+        self._lock = asyncio.Lock()
         if rebooted:
             for task_id in list(self._suspects):
                 self._forget(task_id)
@@ -93,7 +93,7 @@ class Starts:
                 "mend the driver, or change the job"
             )
         log.warning("the agent ended while it started task %s; one more try", task_id)
-        async with self._turn:
+        async with self._lock:
             # if the agent ends again, the servers must not count the node as lost before the next agent is running
             with contextlib.suppress(TimeoutError):
                 await asyncio.wait_for(self._heard.wait(), _HEARD_S)

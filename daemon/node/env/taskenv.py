@@ -139,12 +139,12 @@ def _names(source: EnvInput) -> dict[str, str]:
     return names
 
 
-def _limits(given: AllocatedTask) -> dict[str, str]:
-    limits = {"NOMAD_CPU_LIMIT": str(given.cpu_shares), "NOMAD_MEMORY_LIMIT": str(given.memory_mb)}
-    if given.reserved_cores:
-        limits["NOMAD_CPU_CORES"] = ",".join(str(core) for core in sorted(given.reserved_cores))
-    if given.memory_max_mb > given.memory_mb:
-        limits["NOMAD_MEMORY_MAX_LIMIT"] = str(given.memory_max_mb)
+def _limits(allocated: AllocatedTask) -> dict[str, str]:
+    limits = {"NOMAD_CPU_LIMIT": str(allocated.cpu_shares), "NOMAD_MEMORY_LIMIT": str(allocated.memory_mb)}
+    if allocated.reserved_cores:
+        limits["NOMAD_CPU_CORES"] = ",".join(str(core) for core in sorted(allocated.reserved_cores))
+    if allocated.memory_max_mb > allocated.memory_mb:
+        limits["NOMAD_MEMORY_MAX_LIMIT"] = str(allocated.memory_max_mb)
     return limits
 
 

@@ -162,7 +162,7 @@ class CniNetworks:
             raise NetworkProblem(f"there is no plugin {plugin['type']!r} in {self._path} (cni_path)")
         return program
 
-    def offer(self, node: Node) -> Node:
+    def advertise(self, node: Node) -> Node:
         """The node's record, with these networks."""
         found = [NodeNetwork(device="", ip="", mode=f"cni/{name}") for name in sorted(self._chains)]
         total = msgspec.structs.replace(node.node_resources, networks=(*node.node_resources.networks, *found))

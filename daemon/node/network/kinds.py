@@ -37,18 +37,18 @@ class AllNetworks:
             path=config.cni_path,
             everywhere=everywhere,
         )
-        turn = asyncio.Lock()
-        self._attaching = Batches(self._attach_all, turn, most=_BATCH_MAX)
-        self._detaching = Batches(self._detach_all, turn, most=_BATCH_MAX)
+        lock = asyncio.Lock()
+        self._attaching = Batches(self._attach_all, lock, most=_BATCH_MAX)
+        self._detaching = Batches(self._detach_all, lock, most=_BATCH_MAX)
 
     def open(self) -> None:
         """Find out what this machine can do. Raises: OSError."""
         self._bridge.open()
         self._cni.open()
 
-    def offer(self, node: Node) -> Node:
+    def advertise(self, node: Node) -> Node:
         """The node's record, with all networks."""
-        return self._cni.offer(self._bridge.offer(node))
+        return self._cni.advertise(self._bridge.advertise(node))
 
     async def attach(
         self, alloc: Allocation, job: Job, group: TaskGroup, texts: Callable[[], Interpolator]

@@ -133,7 +133,7 @@ class Networks:
             return f"bridge_network_subnet_ipv6 {bridge.subnet_ipv6} overlaps {other}; choose another range"
         return ""
 
-    def offer(self, node: Node) -> Node:
+    def advertise(self, node: Node) -> Node:
         """The node's record, with its network for allocations, or the reason why there is none."""
         if self.problem:
             attributes = {**node.attributes, "network.bridge.problem": self.problem}

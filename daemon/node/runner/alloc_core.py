@@ -2,7 +2,7 @@
 
 Theory: the phases are WAITING (for the predecessor) -> PREPARING -> RUNNING -> [DELAYING] -> KILLING -> POSTSTOP ->
 CLEANING -> DONE. A phase may be skipped, but the allocation never returns to an earlier one. After each input,
-`_advance` checks all tasks, and starts or kills those whose turn it is. The allocation counts as complete or failed
+`_advance` checks all tasks, and starts or kills those that are due. The allocation counts as complete or failed
 only when nothing of it is left on the node (DONE).
 
 Not here: the tasks themselves (`task_core`), the order in which they stop (`order`), the reports to the servers
@@ -311,7 +311,7 @@ class AllocCore:
         return effects
 
     def _admit(self, now_ns: int) -> list[Effect]:
-        """Start the tasks whose turn it is."""
+        """Start the tasks that their lifecycle allows to start."""
         ready = self._of(Role.PRESTART, Role.PRESTART_SIDECAR)
         first = all(task.record.state.successful for task in self._of(Role.PRESTART))
         sidecars = all(task.has_started for task in self._of(Role.PRESTART_SIDECAR))

@@ -75,7 +75,7 @@ class VolumeManager:
         self._versions = await self._plugins.find()
         self.heard(await self._store.load_volumes())
 
-    def offer(self, node: Node) -> Node:
+    def advertise(self, node: Node) -> Node:
         """The node's record, with its plugins."""
         found = {plugin_attribute(name): version for name, version in self._versions.items()}
         return replace(node, attributes={**node.attributes, **found})

@@ -1,16 +1,16 @@
-"""Encryption and authentication for ZeroMQ sockets: CURVE, with a gate that decides which keys may connect.
+"""Encryption and authentication for ZeroMQ sockets: CURVE, with an authenticator that admits keys.
 
 Theory: in the handshake both sides prove that they have a key. The client knows the server's key beforehand. The server
-asks its gate (a ZAP handler, one for each context) about the client's key. After that, the identity of a peer comes
-from what the gate wrote on the connection, never from what the peer says: a line `SERIAL KEY`, whose serial number is
-unique for each connection. A guarded socket without its gate accepts no connection.
+asks its authenticator (a ZAP handler, one for each context) about the client's key. After that, the identity of a peer
+comes from what the authenticator wrote on the connection, never from what the peer says: a line `SERIAL KEY`, whose
+serial number is unique for each connection. A guarded socket without its authenticator accepts no connection.
 
 For another transport in this process:
 
-    gate = Gate(context, credentials)     # on the running loop; accepts servers only, unless `admit` says otherwise
-    gate.guard(socket)                    # before socket.bind
-    connect(socket, credentials)          # the calling side, before socket.connect
-    gate.close()                          # before context.term
+    auth = Authenticator(context, credentials)  # on the running loop; accepts only servers, unless `admit` is given
+    auth.guard(socket)                          # before socket.bind
+    connect(socket, credentials)                # the calling side, before socket.connect
+    auth.close()                                # before context.term
 
 Keys are 32 bytes. Names and tables use the public half as 64 hex digits.
 
@@ -87,8 +87,8 @@ def operator_credentials(key_file: str) -> Credentials:
     )
 
 
-class Gate:
-    """Decides in each handshake of one context. It calls `admit` with the peer's public key."""
+class Authenticator:
+    """The ZAP handler of one context. In each handshake, it calls `admit` with the peer's public key."""
 
     def __init__(
         self,
@@ -107,7 +107,7 @@ class Gate:
         self._pump = Pump(self._socket, self._on_request)
 
     def guard(self, socket: zmq.Socket[Any]) -> None:
-        """Make the socket a CURVE server behind this gate."""
+        """Make the socket a CURVE server behind this authenticator."""
         socket.setsockopt(zmq.CURVE_SERVER, 1)
         socket.setsockopt(zmq.CURVE_SECRETKEY, self._credentials.secret)
         socket.setsockopt(zmq.ZAP_DOMAIN, _DOMAIN)
@@ -115,7 +115,7 @@ class Gate:
         socket.setsockopt(zmq.ZAP_ENFORCE_DOMAIN, 1)
 
     def _on_request(self, parts: list[bytes]) -> None:
-        answer = judge(parts[1:], self._admit, self._serials)
+        answer = zap_reply(parts[1:], self._admit, self._serials)
         if answer is not None:
             self._pump.send([parts[0], *answer])
 
@@ -125,7 +125,9 @@ class Gate:
         self._socket.close(0)
 
 
-def judge(request: list[bytes], admit: Callable[[str], bool], serials: Iterator[int]) -> list[bytes] | None:
+def zap_reply(
+    request: list[bytes], admit: Callable[[str], bool], serials: Iterator[int]
+) -> list[bytes] | None:
     """The answer to a ZAP request; None when the message is not a ZAP request. Never raises: a key that cannot be
     checked is refused."""
     if len(request) < 7 or request[0] or request[1] != b"1.0":

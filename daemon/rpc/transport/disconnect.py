@@ -1,4 +1,4 @@
-"""Reaches a single connection of a listening ZeroMQ socket, to inspect it or to cut it. ZeroMQ has no call for this.
+"""Inspects or closes a single connection of a listening ZeroMQ socket. ZeroMQ has no call for this.
 
 Theory: the file descriptor belongs to ZeroMQ, which may have closed it, and the kernel may have reused its number. So
 we work on a duplicate, which cannot change, unless no file descriptor is free for one. We touch it only if it is a
@@ -49,7 +49,7 @@ def _local_port(connection: socket.socket) -> str:
         return ""
 
 
-def sever(fd: int, endpoint: str) -> bool:
+def disconnect(fd: int, endpoint: str) -> bool:
     """Shut the connection down. False when it is gone already."""
     with connection_of(fd, endpoint) as connection:
         if connection is None:

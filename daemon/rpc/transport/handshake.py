@@ -1,7 +1,7 @@
 """Turns the events of a socket monitor into errors that people can understand, while a connection is being made.
 
 Theory: ZeroMQ distinguishes four outcomes. No process listens: the attempt is closed. A process listens, but the
-handshake fails: the keys do not match. The gate refuses our key. Or the connection is established. A server that dies
+handshake fails: the keys do not match. The server refuses our key. Or the connection is established. A server that dies
 during the handshake looks the same as one with other keys, so only a repeated failure says that the keys do not match.
 """
 

@@ -1,9 +1,9 @@
 """Finds TCP connections that have received nothing for too long, by asking the kernel.
 
-Theory: ZeroMQ's heartbeat counts whole frames. So a large frame on a slow line looks like silence, and ZeroMQ would
-close a busy connection. And for each answered ping it searches the timers of all connections, which with thousands of
-them takes more time than everything else. The kernel counts every segment. The pings themselves are still ZeroMQ's: a
-client sends one every 2 s, a server every 10 s.
+Theory: ZeroMQ's heartbeat counts whole frames. So a large frame on a slow line looks like an idle connection, and
+ZeroMQ would close a busy connection. And for each answered ping it searches the timers of all connections, which with
+thousands of them takes more time than everything else. The kernel counts every segment. The pings themselves are still
+ZeroMQ's: a client sends one every 2 s, a server every 10 s.
 """
 
 from __future__ import annotations
@@ -14,12 +14,12 @@ import socket
 import struct
 from collections.abc import Callable
 
-#: after this long a silence, a connection is given up: sooner than the 10 s after which servers give up a silent node.
-SILENT_S = 6.0
-#: the same for callers that may only answer the server's pings, such as commands.
+#: the idle timeout between a node and a server: shorter than the 10 s after which a node counts as down.
+NODE_IDLE_S = 6.0
+#: the idle timeout for callers that may only answer the server's pings, such as commands.
 IDLE_S = 20.0
-#: how often a server looks for connections that are due for a check.
-_TICK_S = 0.5
+#: interval of a server's polls for connections that are due for a check.
+_POLL_S = 0.5
 
 #: offset of tcpi_last_data_recv, in ms, in the kernel's struct tcp_info.
 _LAST_DATA = 52
@@ -38,9 +38,9 @@ class IdleTimeout:
             os.close(own)
             raise
 
-    def seconds(self) -> float:
+    def idle_s(self) -> float:
         """Seconds since the last data came. 0 when there is no connection any more; ZeroMQ reports that case."""
-        return _seconds(self._connection.fileno())
+        return _idle_s(self._connection.fileno())
 
     def close(self) -> None:
         """Close the duplicate. Idempotent."""
@@ -48,41 +48,41 @@ class IdleTimeout:
 
 
 class IdleTimeouts:
-    """Watches connections of one listener, by ZeroMQ's file descriptors. Each is checked when its silence may have
-    become too long."""
+    """Watches the connections of one listener, by ZeroMQ's file descriptors. Each is checked when it may have timed
+    out."""
 
-    def __init__(self, on_silent: Callable[[int], None]) -> None:
-        """`on_silent`: called with a file descriptor, which is no longer watched then."""
-        self._on_silent = on_silent
-        #: file descriptor -> when to check it, and the silence that it is allowed.
+    def __init__(self, on_idle: Callable[[int], None]) -> None:
+        """`on_idle`: called with a file descriptor, which is no longer watched then."""
+        self._on_idle = on_idle
+        #: file descriptor -> when to check it, and its idle timeout.
         self._due: dict[int, tuple[float, float]] = {}
         self._next: asyncio.TimerHandle | None = None
 
     def watch(self, fd: int, *, is_node: bool) -> None:
         """Begin to watch a connection."""
-        limit_s = SILENT_S if is_node else IDLE_S
+        limit_s = NODE_IDLE_S if is_node else IDLE_S
         self._due[fd] = asyncio.get_running_loop().time() + limit_s, limit_s
-        self._plan()
+        self._schedule()
 
     def forget(self, fd: int) -> None:
         """Stop watching it."""
         self._due.pop(fd, None)
 
-    def _plan(self) -> None:
+    def _schedule(self) -> None:
         if self._next is None and self._due:
-            self._next = asyncio.get_running_loop().call_later(_TICK_S, self._look)
+            self._next = asyncio.get_running_loop().call_later(_POLL_S, self._poll)
 
-    def _look(self) -> None:
+    def _poll(self) -> None:
         self._next = None
         now = asyncio.get_running_loop().time()
         for fd, limit_s in [(fd, limit_s) for fd, (due, limit_s) in self._due.items() if due <= now]:
-            seconds = _seconds(fd)
-            if seconds < limit_s:
-                self._due[fd] = now + limit_s - seconds, limit_s
+            idle_s = _idle_s(fd)
+            if idle_s < limit_s:
+                self._due[fd] = now + limit_s - idle_s, limit_s
             else:
                 del self._due[fd]
-                self._on_silent(fd)
-        self._plan()
+                self._on_idle(fd)
+        self._schedule()
 
     def close(self) -> None:
         """Stop watching all of them. Idempotent."""
@@ -92,8 +92,9 @@ class IdleTimeouts:
             self._next = None
 
 
-def _seconds(fd: int) -> float:
-    """It only reads, so it does no harm if ZeroMQ has closed the descriptor and its number is used again."""
+def _idle_s(fd: int) -> float:
+    """Seconds since the last data. It only reads, so it is harmless if ZeroMQ has closed the descriptor and its number
+    was reused."""
     try:
         connection = socket.SocketType(socket.AF_INET, socket.SOCK_STREAM, 0, fd)
         try:

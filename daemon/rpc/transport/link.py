@@ -18,13 +18,13 @@ from daemon.rpc.frames import MESSAGE_BYTES_MAX, PARTS_MAX, Header, encode_heade
 from daemon.rpc.peer import Peer
 from daemon.rpc.transport import handshake
 from daemon.rpc.transport.curve import Credentials, connect
-from daemon.rpc.transport.idle_timeout import SILENT_S, IdleTimeout
+from daemon.rpc.transport.idle_timeout import NODE_IDLE_S, IdleTimeout
 from daemon.rpc.transport.pump import Pump
 
 log = logging.getLogger("encamp.rpc")
 
 #: the shortest time between two checks.
-_LOOK_S = 0.1
+_POLL_MIN_S = 0.1
 #: a machine must accept the TCP connection in this time. The kernel would ask less and less often, and so find a
 #: machine that has just started only after many seconds.
 _TCP_CONNECT_MS = 4_000
@@ -54,10 +54,10 @@ class Link:
         self._socket.setsockopt(zmq.RECONNECT_IVL, -1)
         self._socket.setsockopt(zmq.CONNECT_TIMEOUT, _TCP_CONNECT_MS)
         self._socket.setsockopt(zmq.HEARTBEAT_IVL, 2_000)
-        # over TCP we measure the silence ourselves (transport/idle_timeout.py)
+        # over TCP we measure the idle time ourselves (transport/idle_timeout.py)
         self._socket.setsockopt(zmq.HEARTBEAT_TIMEOUT, 0 if address.transport == "tcp" else 4_000)
-        self._silence: IdleTimeout | None = None
-        self._look: asyncio.TimerHandle | None = None
+        self._idle: IdleTimeout | None = None
+        self._idle_timer: asyncio.TimerHandle | None = None
         if credentials is not None:
             connect(self._socket, credentials, attempt)
         self._monitor = self._socket.get_monitor_socket(handshake.EVENTS | zmq.EVENT_CONNECTED)
@@ -87,13 +87,13 @@ class Link:
     def _on_monitor(self, parts: list[bytes]) -> None:
         event = handshake.read_event(parts)
         if event == zmq.EVENT_CONNECTED:
-            self._listen_to(handshake.read_value(parts))
+            self._watch_idle(handshake.read_value(parts))
             return
         error = handshake.failure(event, self.address, has_keys=self._has_keys)
         if error is None:
             if not self._up.done():
                 self._up.set_result(None)
-                self._look_for_silence()
+                self._check_idle()
         else:
             self._lose(error)
 
@@ -102,24 +102,24 @@ class Link:
             self.lost.set_result(error)
             self.peer.lost(error)
 
-    def _listen_to(self, fd: int) -> None:
-        if self.address.transport == "tcp" and self._silence is None:
+    def _watch_idle(self, fd: int) -> None:
+        if self.address.transport == "tcp" and self._idle is None:
             with suppress(OSError):  # the connection is gone already, and the next event reports that
-                self._silence = IdleTimeout(fd)
+                self._idle = IdleTimeout(fd)
 
-    def _look_for_silence(self) -> None:
-        """Check each time that the silence may have become too long, until the connection is over."""
-        if self._silence is None or self.lost.done():
+    def _check_idle(self) -> None:
+        """Check for an idle timeout whenever one may be due, until the connection ends."""
+        if self._idle is None or self.lost.done():
             return
-        seconds = self._silence.seconds()
-        if seconds >= SILENT_S:
-            self._lose(Unavailable(f"{self.address} was silent for {SILENT_S:g} s", retry_after_s=1))
+        idle_s = self._idle.idle_s()
+        if idle_s >= NODE_IDLE_S:
+            self._lose(Unavailable(f"{self.address} was silent for {NODE_IDLE_S:g} s", retry_after_s=1))
             return
-        wait_s = max(_LOOK_S, SILENT_S - seconds)
-        self._look = asyncio.get_running_loop().call_later(wait_s, self._look_for_silence)
+        wait_s = max(_POLL_MIN_S, NODE_IDLE_S - idle_s)
+        self._idle_timer = asyncio.get_running_loop().call_later(wait_s, self._check_idle)
 
     def _send(self, header: Header, body: bytes) -> None:
-        """Queue a frame. All frames of one turn of the loop leave in one message."""
+        """Queue a frame. All frames of one iteration of the loop leave in one message."""
         if not self._outgoing:
             asyncio.get_running_loop().call_soon(self._flush)
         self._outgoing += (encode_header(header), body)
@@ -150,10 +150,10 @@ class Link:
         self._flush()
         for pump in self._pumps:
             pump.close()
-        if self._look is not None:
-            self._look.cancel()
-        if self._silence is not None:
-            self._silence.close()
+        if self._idle_timer is not None:
+            self._idle_timer.cancel()
+        if self._idle is not None:
+            self._idle.close()
         self._socket.disable_monitor()
         self._monitor.close(0)
         self._socket.close(200)

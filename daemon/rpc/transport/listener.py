@@ -24,8 +24,8 @@ from daemon.rpc.dispatch import Dispatcher
 from daemon.rpc.frames import MESSAGE_BYTES_MAX, PARTS_MAX, Header, Kind, encode_header, frames_of
 from daemon.rpc.peer import Peer
 from daemon.rpc.stream import SendFrame
-from daemon.rpc.transport.curve import Credentials, Gate, read_proof, receive
-from daemon.rpc.transport.disconnect import sever
+from daemon.rpc.transport.curve import Authenticator, Credentials, read_proof, receive
+from daemon.rpc.transport.disconnect import disconnect
 from daemon.rpc.transport.idle_timeout import IdleTimeouts
 from daemon.rpc.transport.preauth_limit import PreauthLimit
 from daemon.rpc.transport.pump import Pump, read_parts
@@ -33,11 +33,11 @@ from daemon.rpc.transport.pump import Pump, read_parts
 log = logging.getLogger("encamp.rpc")
 
 #: seconds between the end of a connection and the ping that checks whether the peer is gone.
-LEAVING_S = 0.05
+PING_DELAY_S = 0.05
 #: the most bytes in one message from a peer whose key is unknown. Enrolling a key takes less than a kilobyte.
-STRANGER_BYTES_MAX = 16 * 1024
-#: maps a public key to its standing; None: the key may not even connect.
-Judge = Callable[[str], Principal | None]
+UNENROLLED_BYTES_MAX = 16 * 1024
+#: maps a public key to its principal; None: the key may not even connect.
+Identify = Callable[[str], Principal | None]
 
 
 class _Connection:
@@ -63,7 +63,7 @@ class _Connection:
 class Listener:
     """Serves a Dispatcher on one address. `peer(number)` returns the Peer for calls back to a caller.
 
-    With `credentials`, TCP is encrypted and `judge` maps a key to its standing. Without them, only callers on this
+    With `credentials`, TCP is encrypted and `identify` maps a key to its principal. Without them, only callers on this
     machine are served, and they have `role`.
     """
 
@@ -72,27 +72,27 @@ class Listener:
         dispatcher: Dispatcher,
         *,
         credentials: Credentials | None = None,
-        judge: Judge | None = None,
+        identify: Identify | None = None,
         role: Role = Role.LOCAL,
     ) -> None:
         self._role = role
         self._dispatcher = dispatcher
         self._credentials = credentials
-        self._judge = judge or self._servers_only
+        self._identify = identify or self._servers_only
         self._context = zmq.Context(io_threads=1)
         self._socket: zmq.Socket[bytes] | None = None
         self._pump: Pump | None = None
-        self._gate: Gate | None = None
+        self._authenticator: Authenticator | None = None
         self._connections: dict[bytes, _Connection] = {}
         self._by_number: dict[int, _Connection] = {}
         self._by_fd: dict[int, _Connection] = {}
         self._by_key: dict[str, dict[int, _Connection]] = {}
-        self._doorstep: PreauthLimit | None = None
+        self._preauth_limit: PreauthLimit | None = None
         #: finds peers that have lost their power or their line: such a connection does not end by itself.
-        self._silences: IdleTimeouts | None = None
+        self._idle_timeouts: IdleTimeouts | None = None
         #: called with the caller of each connection that has ended; not for those that `close` ends.
         self.on_gone: Callable[[Caller], None] = lambda caller: None
-        #: routing id -> the message that is sent to it at the end of this turn of the loop.
+        #: routing id -> the message that is sent to it at the end of this iteration of the loop.
         self._outgoing: dict[bytes, list[bytes]] = {}
         self._numbers = itertools.count(1)
         self._closing = Scope("rpc listener")
@@ -117,8 +117,10 @@ class Listener:
         socket = self._context.socket(zmq.ROUTER)
         _set_options(socket, guarded=guarded)
         if guarded and self._credentials is not None:
-            self._gate = Gate(self._context, self._credentials, lambda key: self._judge(key) is not None)
-            self._gate.guard(socket)
+            self._authenticator = Authenticator(
+                self._context, self._credentials, lambda key: self._identify(key) is not None
+            )
+            self._authenticator.guard(socket)
         try:
             self._bind(socket, address)
         except zmq.ZMQError as error:
@@ -136,8 +138,8 @@ class Listener:
 
         self._pump = Pump(socket, self._on_message, on_unreachable=self._on_unreachable, receive=read)
         if address.transport == "tcp":
-            self._doorstep = PreauthLimit(socket, self.address, self._on_left, guarded=guarded)
-            self._silences = IdleTimeouts(self._on_silent)
+            self._preauth_limit = PreauthLimit(socket, self.address, self._on_disconnect, guarded=guarded)
+            self._idle_timeouts = IdleTimeouts(self._on_idle)
         return self.address
 
     def _bind(self, socket: zmq.Socket[bytes], address: Address) -> None:
@@ -161,18 +163,18 @@ class Listener:
         return connection.peer if connection is not None else None
 
     def review(self, keys: Iterable[str] | None = None) -> None:
-        """Check the standing of these keys again (None: of all keys). A connection whose key has lost its standing is
-        closed at once."""
+        """Identify these keys again (None: all keys). A connection whose key is no longer accepted is closed at
+        once."""
         for key in list(self._by_key) if keys is None else keys:
-            standing = self._judge(key)
+            principal = self._identify(key)
             for connection in list(self._by_key.get(key, {}).values()):
                 caller = connection.caller
-                if standing is None:
+                if principal is None:
                     self._drop(
                         connection.identity, PermissionDenied("the key of this connection was revoked")
                     )
-                elif (standing.role, standing.node_id) != (caller.role, caller.node_id):
-                    connection.caller = self._caller(caller.peer, key, standing)
+                elif (principal.role, principal.node_id) != (caller.role, caller.node_id):
+                    connection.caller = self._caller(caller.peer, key, principal)
                     connection.peer.identify(connection.caller)
                     self._watch(connection)
 
@@ -192,7 +194,7 @@ class Listener:
             connection = self._admit(identity, line)
             if connection is None:
                 return
-        if connection.caller.role is Role.STRANGER and sum(map(len, rest)) > STRANGER_BYTES_MAX:
+        if connection.caller.role is Role.STRANGER and sum(map(len, rest)) > UNENROLLED_BYTES_MAX:
             self._drop(identity, PermissionDenied("nobody knows this key, and it sends more than its name"))
             return
         for header, body in frames:
@@ -203,11 +205,11 @@ class Listener:
         caller, fd = Caller(self._role, peer=number, transport=self.transport), -1
         if line:
             proof = read_proof(line)
-            standing = self._judge(proof.key)
-            if standing is None:
-                sever(proof.fd, self.address)
+            principal = self._identify(proof.key)
+            if principal is None:
+                disconnect(proof.fd, self.address)
                 return None
-            caller, fd = self._caller(number, proof.key, standing), proof.fd
+            caller, fd = self._caller(number, proof.key, principal), proof.fd
 
         def send_frame(header: Header, body: bytes) -> None:
             self._send(identity, encode_header(header), body)
@@ -228,11 +230,11 @@ class Listener:
         return connection
 
     def _watch(self, connection: _Connection) -> None:
-        if self._silences is not None:
-            self._silences.watch(connection.fd, is_node=connection.caller.role is Role.NODE)
+        if self._idle_timeouts is not None:
+            self._idle_timeouts.watch(connection.fd, is_node=connection.caller.role is Role.NODE)
 
     def _send(self, identity: bytes, head: bytes, body: bytes) -> None:
-        """Queue a frame. All frames for one peer in one turn of the loop leave in one message."""
+        """Queue a frame. All frames for one peer in one iteration of the loop leave in one message."""
         waiting = self._outgoing.get(identity)
         if waiting is None:
             if not self._outgoing:
@@ -249,19 +251,19 @@ class Listener:
             if self._pump is not None and not self._pump.send(parts):
                 self._drop(identity, Unavailable("the peer does not read what it is sent"))
 
-    def _caller(self, number: int, key: str, standing: Principal) -> Caller:
+    def _caller(self, number: int, key: str, principal: Principal) -> Caller:
         return Caller(
-            peer=number, transport=self.transport, role=standing.role, key=key, node_id=standing.node_id
+            peer=number, transport=self.transport, role=principal.role, key=key, node_id=principal.node_id
         )
 
-    def _on_left(self, fd: int) -> None:
+    def _on_disconnect(self, fd: int) -> None:
         """A TCP connection has ended. Ping its peer soon, before another connection can take its routing id."""
         connection = self._by_fd.get(fd)
         if connection is not None:
             # ZeroMQ reports the end a moment before it forgets the routing id
-            asyncio.get_running_loop().call_later(LEAVING_S, connection.ping)
+            asyncio.get_running_loop().call_later(PING_DELAY_S, connection.ping)
 
-    def _on_silent(self, fd: int) -> None:
+    def _on_idle(self, fd: int) -> None:
         connection = self._by_fd.get(fd)
         if connection is not None:
             self._drop(connection.identity, Unavailable("the peer was silent for too long"))
@@ -276,8 +278,8 @@ class Listener:
         self._by_number.pop(connection.caller.peer, None)
         if self._by_fd.get(connection.fd) is connection:
             del self._by_fd[connection.fd]
-            if self._silences is not None:
-                self._silences.forget(connection.fd)
+            if self._idle_timeouts is not None:
+                self._idle_timeouts.forget(connection.fd)
         same = self._by_key.get(connection.caller.key, {})
         if same.pop(connection.caller.peer, None) is not None and not same:
             del self._by_key[connection.caller.key]
@@ -286,17 +288,17 @@ class Listener:
         connection.peer.lost(error)
         self.on_gone(connection.caller)
         if cut and connection.fd >= 0:
-            sever(connection.fd, self.address)
+            disconnect(connection.fd, self.address)
         self._closing.spawn(connection.peer.close(), "close peer")
 
     async def close(self) -> None:
         """End all calls, close the socket, and remove the ipc socket file. Idempotent."""
         self.on_gone = lambda caller: None
         self._flush()
-        for door in (self._pump, self._doorstep, self._silences):
-            if door is not None:
+        for part in (self._pump, self._preauth_limit, self._idle_timeouts):
+            if part is not None:
                 # this comes first: a peer that keeps sending would count as a new connection
-                door.close()
+                part.close()
         for identity in list(self._connections):
             self._drop(identity, Unavailable("the agent is shutting down", retry_after_s=1), cut=False)
         await self._closing.drain()
@@ -304,8 +306,8 @@ class Listener:
         if self._socket is not None:
             self._socket.close(200)
             self._socket = None
-        if self._gate is not None:
-            self._gate.close()
+        if self._authenticator is not None:
+            self._authenticator.close()
         self._context.term()
         if self._path is not None:
             self._path.unlink(missing_ok=True)
@@ -319,7 +321,7 @@ def _set_options(socket: zmq.Socket[bytes], *, guarded: bool) -> None:
     socket.setsockopt(zmq.RCVHWM, 10_000)
     socket.setsockopt(zmq.SNDHWM, 10_000)
     socket.setsockopt(zmq.HEARTBEAT_IVL, 10_000)
-    # where thousands connect, we measure the silence ourselves (transport/idle_timeout.py)
+    # where thousands connect, we measure the idle time ourselves (transport/idle_timeout.py)
     socket.setsockopt(zmq.HEARTBEAT_TIMEOUT, 0 if guarded else 15_000)
     # a peer that does not finish its handshake must not block others
     socket.setsockopt(zmq.HANDSHAKE_IVL, 30_000)

@@ -26,7 +26,7 @@ from collections.abc import Callable
 
 import zmq
 
-from daemon.rpc.transport.disconnect import connection_of, sever
+from daemon.rpc.transport.disconnect import connection_of, disconnect
 from daemon.rpc.transport.pump import Pump
 
 log = logging.getLogger("encamp.security")
@@ -36,9 +36,9 @@ HANDSHAKE_BYTES_MAX = 8 * 1024
 #: open files that we keep in reserve for ourselves; a quarter of the limit when the limit is low.
 _OWN_FILES_MAX = 1024
 #: seconds between two checks of the connections that have not proved a key.
-LOOK_S = 0.1
-#: a greeting (64), a WELCOME (170), and room for the ERROR that refuses the peer. A READY is longer.
-_STRANGER_GETS_BYTES = 64 + 170 + 26
+POLL_S = 0.1
+#: a greeting (64), a WELCOME (170), and space for the ERROR that refuses the peer. A READY is longer.
+_PREAUTH_SENT_BYTES = 64 + 170 + 26
 #: where `struct tcp_info` has tcpi_bytes_acked and tcpi_bytes_received.
 _COUNTS = struct.Struct("=120xQQ")
 
@@ -50,16 +50,17 @@ class PreauthLimit:
         self,
         listening: zmq.Socket[bytes],
         endpoint: str,
-        on_left: Callable[[int], None] = lambda fd: None,
+        on_disconnect: Callable[[int], None] = lambda fd: None,
         *,
         guarded: bool = True,
     ) -> None:
-        """`endpoint`: `tcp://host:port`. `on_left` is called with the file descriptor of each connection that ends."""
+        """`endpoint`: `tcp://host:port`. `on_disconnect` is called with the file descriptor of each connection that
+        ends."""
         self._guarded = guarded
         self._refused = 0
         self._listening = listening
         self._endpoint = endpoint
-        self._on_left = on_left
+        self._on_disconnect = on_disconnect
         #: file descriptors of connections that have not proved a key, as far as we know.
         self._waiting: dict[int, None] = {}
         self._next: asyncio.TimerHandle | None = None
@@ -73,10 +74,10 @@ class PreauthLimit:
                 self._refuse(fd)
             elif self._guarded:
                 self._waiting[fd] = None
-                self._plan()
+                self._schedule()
         else:
             self._waiting.pop(fd, None)
-            self._on_left(fd)
+            self._on_disconnect(fd)
 
     def _refuse(self, fd: int) -> None:
         self._refused += 1
@@ -86,23 +87,23 @@ class PreauthLimit:
                 self._refused,
                 fd,
             )
-        sever(fd, self._endpoint)
+        disconnect(fd, self._endpoint)
 
-    def _plan(self) -> None:
+    def _schedule(self) -> None:
         if self._next is None and self._waiting:
-            self._next = asyncio.get_running_loop().call_later(LOOK_S, self._look)
+            self._next = asyncio.get_running_loop().call_later(POLL_S, self._poll)
 
-    def _look(self) -> None:
+    def _poll(self) -> None:
         self._next = None
         for fd in list(self._waiting):
             acknowledged, received = _counts(fd, self._endpoint)
-            if acknowledged > _STRANGER_GETS_BYTES:
+            if acknowledged > _PREAUTH_SENT_BYTES:
                 del self._waiting[fd]
             elif received > HANDSHAKE_BYTES_MAX:
                 log.warning("cut off somebody who has sent %d bytes and proved no key", received)
                 del self._waiting[fd]
-                sever(fd, self._endpoint)
-        self._plan()
+                disconnect(fd, self._endpoint)
+        self._schedule()
 
     def close(self) -> None:
         """Stop watching. Idempotent."""

@@ -1,9 +1,9 @@
-"""Drains a ZeroMQ socket from the asyncio loop, within a time budget for each turn of the loop.
+"""Drains a ZeroMQ socket from the asyncio loop, within a time budget for each iteration of the loop.
 
 Theory: the file descriptor of a ZeroMQ socket is edge-triggered and signals changes of state only. So after every
 wake-up the socket is read until it is empty. Every send, also one that fails, may consume the edge, so a read follows.
-Reading stops when the budget is used up and continues in the next turn, so that no peer starves the loop. Measured:
-51,000 messages/s, compared with 26,000 with zmq.asyncio.
+Reading stops when the budget is used up and continues in the next iteration, so that no peer starves the loop.
+Measured: 51,000 messages/s, compared with 26,000 with zmq.asyncio.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from functools import partial
 
 import zmq
 
-#: seconds of reading in one turn of the loop.
+#: seconds of reading in one iteration of the loop.
 BUDGET_S = 0.005
 #: messages that may queue for all slow peers together. Beyond that, a slow peer that is sent more is given up.
 BACKLOG_MAX = 20_000

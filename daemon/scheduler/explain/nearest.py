@@ -17,7 +17,7 @@ from daemon.fleet.deltas import STATE_WORDS
 from daemon.fleet.fleet import RESOURCES
 from daemon.model.metrics import AllocMetric, NearestMiss
 from daemon.model.policies import Constraint
-from daemon.scheduler.explain.report import GroupView, build_metric, distinct_checks, room_checks
+from daemon.scheduler.explain.report import GroupView, build_metric, capacity_checks, distinct_checks
 from daemon.scheduler.explain.unit_lack import core_words, device_words
 from daemon.scheduler.fit.feasible import Check
 from daemon.scheduler.fit.operators import holds
@@ -47,7 +47,7 @@ class Shortfall:
             *self.view.location,
             *self.view.feasibility,
             *distinct_checks(ranker, ranker.working),
-            *room_checks(ranker),
+            *capacity_checks(ranker),
         ]
         self.failing: Ints = np.zeros(self.fleet.length, dtype=np.int64)
         for check in self.checks:

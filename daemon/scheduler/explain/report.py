@@ -42,7 +42,7 @@ class GroupView(msgspec.Struct):
     suited: Suited | None = None
 
 
-def room_checks(ranker: Ranker) -> list[Check]:
+def capacity_checks(ranker: Ranker) -> list[Check]:
     """Resources and ports as checks, in the order in which a shortage is reported."""
     working = ranker.working
     capacity = working.fleet.capacity

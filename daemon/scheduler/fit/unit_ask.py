@@ -49,7 +49,7 @@ NO_UNITS = UnitAsk()
 
 
 @dataclass
-class Given:
+class AssignedUnits:
     """The units that one allocation gets on a node."""
 
     cores: dict[str, tuple[int, ...]] = field(default_factory=dict)
@@ -109,18 +109,18 @@ def offers(devices: tuple[NodeDevice, ...], ask: UnitAsk) -> bool:
     return _assign(ask, {device.key: healthy(device) for device in devices}, devices) is not None
 
 
-def choose_units(working: Working, row: int, ask: UnitAsk) -> Given | None:
+def choose_units(working: Working, row: int, ask: UnitAsk) -> AssignedUnits | None:
     """Cores and devices for one more allocation; None when too few are free."""
     offered, book = working.fleet.units, working.units
-    found = Given()
+    found = AssignedUnits()
     if ask.cores:
         cores, found.core_mhz = offered.cores.get(row, NO_CORES)
         free = iter(core for core in cores if not book.taken(row, core_unit(core)))
         for task, wanted in ask.cores:
-            given = tuple(islice(free, wanted))
-            if len(given) < wanted:
+            assigned = tuple(islice(free, wanted))
+            if len(assigned) < wanted:
                 return None
-            found.cores[task] = given
+            found.cores[task] = assigned
     if ask.devices:
         devices = offered.devices.get(row, ())
         left = {
@@ -133,10 +133,10 @@ def choose_units(working: Working, row: int, ask: UnitAsk) -> Given | None:
         liked = 0
         for (task, request), (device, ids) in zip(ask.devices, chosen, strict=True):
             liked += liking(device, request)
-            given_device = AllocatedDevice(
+            assigned_device = AllocatedDevice(
                 vendor=device.vendor, type=device.type, name=device.name, device_ids=tuple(ids)
             )
-            found.devices[task] = (*found.devices.get(task, ()), given_device)
+            found.devices[task] = (*found.devices.get(task, ()), assigned_device)
         found.score = liked / ask.weight if ask.weight else 0.0
     return found
 

@@ -125,10 +125,10 @@ class Preemption:
         mask = mask & (fleet.capacity >= ask).all(axis=0)
         rows = np.flatnonzero(mask)
         known = np.isin(rows, list(self.known))
-        room = NODES_MAX - int(np.count_nonzero(known))
-        self.want_rows(ranker, rows[~known], room)
+        limit = NODES_MAX - int(np.count_nonzero(known))
+        self.want_rows(ranker, rows[~known], limit)
 
-    def want_rows(self, ranker: Ranker, rows: Ints, room: int = NODES_A_ROUND) -> None:
+    def want_rows(self, ranker: Ranker, rows: Ints, limit: int = NODES_A_ROUND) -> None:
         """The same for given rows; those that lack least come first."""
         rows = rows[[int(row) not in self.known for row in rows]]
         missing = np.zeros(len(rows), dtype=np.float64)
@@ -138,5 +138,5 @@ class Preemption:
                 missing += np.maximum(0, ranker.ask[i] - free) / ranker.ask[i]
         worth = np.zeros(len(rows)) if ranker.worth is None else -ranker.worth[rows]
         order = np.lexsort((ranker.ties[rows], missing, worth))
-        for row in rows[order][: max(0, min(room, NODES_A_ROUND - len(self.wanted)))].tolist():
+        for row in rows[order][: max(0, min(limit, NODES_A_ROUND - len(self.wanted)))].tolist():
             self.wanted[self.working.fleet.ids[row]] = None

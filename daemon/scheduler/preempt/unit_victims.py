@@ -23,19 +23,19 @@ def unit_victims(
     if not ask or choose_units(working, row, ask) is not None:
         return []
     chosen: list[Neighbour] = []
-    given: set[str] = set()
+    assigned: set[str] = set()
     for count, options in _needs(working, row, ask):
         found = [
             (sum({one.priority for one in victims}), at, victims, free)
             for at, units in enumerate(options)
-            if (outcome := _option(working, row, units - given, count, neighbours, chosen)) is not None
+            if (outcome := _option(working, row, units - assigned, count, neighbours, chosen)) is not None
             for victims, free in (outcome,)
         ]
         if not found:
             return None
         _, _, victims, free = min(found, key=lambda each: each[:2])
         chosen += victims
-        given |= free
+        assigned |= free
     return chosen if _would_do(working, row, ask, chosen) else None
 
 

@@ -30,9 +30,9 @@ def parts_of(ranker: Ranker, rows: list[int], freed: tuple[int, int] = (0, 0)) -
         present = 0 if present_on is None else present_on.item(row)
         if present:
             parts["job-anti-affinity"] = anti_affinity(present, ranker.desired)
-        parts.update((name, column.item(row)) for name, column in ranker.wishes.parts.items())
-        if by_devices and (given := ranker.given(row)) is not None:
-            parts[DEVICES] = given.score
+        parts.update((name, column.item(row)) for name, column in ranker.preferences.parts.items())
+        if by_devices and (assigned := ranker.assigned(row)) is not None:
+            parts[DEVICES] = assigned.score
         if spreads is not None:
             boost = spreads.boost(counts, spreads.combo.item(row))
             if steps(boost):

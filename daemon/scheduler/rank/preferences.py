@@ -1,4 +1,4 @@
-"""What a group prefers: the parts of the score that are known before anything is placed. Pure.
+"""The preferences of a group: the parts of the score that are known before anything is placed. Pure.
 
 Theory: affinities come from the job file. The nodes on which the job failed recently come from the leader, which
 remembers failures longer than the reschedule trackers of allocations do. A failure counts less with time, so that a
@@ -26,7 +26,7 @@ FAILURES = "recent-failures"
 
 
 @dataclass(frozen=True)
-class Wishes:
+class Preferences:
     """Preferences of one group on one fleet."""
 
     #: name of a score part -> its figure for each row; these parts count on every row.
@@ -41,12 +41,12 @@ class Wishes:
         return reduce(np.add, self.parts.values()) if self.parts else None
 
 
-NO_WISHES = Wishes()
+NO_PREFERENCES = Preferences()
 
 
-def wishes_of(
+def preferences_of(
     job: Job, group: TaskGroup, fleet: Fleet, config: SchedulerConfig, failures: Mapping[str, float]
-) -> Wishes:
+) -> Preferences:
     """All preferences of the group. `failures`: node id -> weight of the job's failures there, from 0 to 1."""
     parts = {}
     affinity = affinity_column(fleet, affinities_of(job, group))
@@ -56,4 +56,4 @@ def wishes_of(
     if rows:
         parts[FAILURES] = np.zeros(fleet.length)
         parts[FAILURES][list(rows)] = [-worth for worth in rows.values()]
-    return Wishes(parts, spreads_of(fleet, job, group), config.scheduler_algorithm == SPREAD)
+    return Preferences(parts, spreads_of(fleet, job, group), config.scheduler_algorithm == SPREAD)

@@ -19,8 +19,8 @@ from daemon.fleet.columns import Ints, Mask, true_rows
 from daemon.fleet.units import NO_CORES
 from daemon.scheduler.fit.distinct import Distinct, DistinctHosts, DistinctProperty
 from daemon.scheduler.fit.ports import PortAsk, has_plenty, numbers_per_alloc
-from daemon.scheduler.fit.unit_ask import NO_UNITS, Given, UnitAsk, choose_units
-from daemon.scheduler.rank.preferences import NO_WISHES, Wishes
+from daemon.scheduler.fit.unit_ask import NO_UNITS, AssignedUnits, UnitAsk, choose_units
+from daemon.scheduler.rank.preferences import NO_PREFERENCES, Preferences
 from daemon.scheduler.rank.score import (
     CLOSED,
     Floats,
@@ -38,7 +38,7 @@ from daemon.scheduler.rank.score import (
     steps,
     sum_rows,
 )
-from daemon.scheduler.rank.score_cache import Columns, columns_of, shortage, standing, ties_of
+from daemon.scheduler.rank.score_cache import Columns, cached_scores, columns_of, shortage, ties_of
 from daemon.scheduler.rank.spread import Spreads
 from daemon.scheduler.working import Working
 
@@ -60,7 +60,7 @@ class Ranker:
         desired: int,
         ports: PortAsk,
         distinct: list[Distinct],
-        wishes: Wishes = NO_WISHES,
+        preferences: Preferences = NO_PREFERENCES,
         one_a_row: bool = False,
         units: UnitAsk = NO_UNITS,
     ) -> None:
@@ -74,14 +74,14 @@ class Ranker:
         self.ports = ports
         self.distinct = distinct
         self.ties = ties_of(working.fleet)
-        self.wishes = wishes
-        self.worth = wishes.worth
-        self.rate = loose if wishes.loose else binpack
+        self.preferences = preferences
+        self.worth = preferences.worth
+        self.rate = loose if preferences.loose else binpack
         #: number of score parts that every row has.
-        self.terms = 1 + len(wishes.parts) + bool(units.weight)
+        self.terms = 1 + len(preferences.parts) + bool(units.weight)
         #: cores and devices; if the group asks for any, each row is checked separately.
         self.units = units
-        self.spreads = wishes.spreads
+        self.spreads = preferences.spreads
         #: the score is only packing and anti-affinity, so the fleet's keys are right where the group is not present.
         self.plain = self.worth is None and self.spreads is None
         hosts = any(not isinstance(rule, DistinctProperty) for rule in distinct)
@@ -128,7 +128,7 @@ class Ranker:
     def refresh(self) -> None:
         """Compute everything again."""
         self._best = self._left = self._keys = None
-        self._kept = standing(self.working.fleet, self.ask, spread=self.wishes.loose)
+        self._kept = cached_scores(self.working.fleet, self.ask, spread=self.preferences.loose)
         simple = self._simple and self.working.untouched(self.group)
         if not simple or not has_plenty(self.working, self.ports, self._kept.left):
             self._fill()
@@ -164,10 +164,10 @@ class Ranker:
     def _one_by_one(self) -> None:
         """Rank each row separately when the group asks for cores or devices, because no column contains them."""
         for row in true_rows(self.left > 0).tolist():
-            self.left[row] = self._room(row)
+            self.left[row] = self._fitting(row)
             self.keys[row] = self._key(row) if self.left[row] > 0 else CLOSED
 
-    def given(self, row: int) -> Given | None:
+    def assigned(self, row: int) -> AssignedUnits | None:
         """Cores and devices for one more allocation on the row; None when too few are free."""
         return choose_units(self.working, row, self.units)
 
@@ -195,7 +195,9 @@ class Ranker:
         if not len(rows):
             return
         working = self.working
-        left, pack, *_ = columns_of(working.fleet, self.ask, rows, working.used, spread=self.wishes.loose)
+        left, pack, *_ = columns_of(
+            working.fleet, self.ask, rows, working.used, spread=self.preferences.loose
+        )
         if self._one_a_row:
             np.minimum(left, 1, out=left)
         if self.ports.dynamic:
@@ -226,7 +228,7 @@ class Ranker:
             self.refresh()
             return
         self._best = None
-        self.left[row] = self._room(row)
+        self.left[row] = self._fitting(row)
         self.keys[row] = self._key(row) if self.left[row] > 0 else CLOSED
 
     def numbers(self, row: int) -> int:
@@ -242,23 +244,23 @@ class Ranker:
             for rule in self.distinct
         )
 
-    def _room(self, row: int) -> int:
+    def _fitting(self, row: int) -> int:
         if not self.mask[row]:
             return 0
         working = self.working
-        room = _MANY
+        fitting = _MANY
         for i, amount in enumerate(self.ask_at(row)):
             free = int(working.fleet.capacity[i, row] - working.used[i, row])
-            room = min(room, free // amount if amount > 0 else (_MANY if free >= 0 else 0))
+            fitting = min(fitting, free // amount if amount > 0 else (_MANY if free >= 0 else 0))
         if self.ports.dynamic:
-            room = min(room, int(working.free_dynamic[row]) // int(self._numbers[row]))
+            fitting = min(fitting, int(working.free_dynamic[row]) // int(self._numbers[row]))
         if any(working.port_taken(row, port.value) for port in self.ports.exclusive):
-            room = 0
+            fitting = 0
         if any(isinstance(rule, DistinctHosts) and not rule.is_open(working, row) for rule in self.distinct):
-            room = 0
-        if self.units and room > 0:
-            room = int(self.given(row) is not None)
-        return max(0, min(room, 1) if self._one_a_row else room)
+            fitting = 0
+        if self.units and fitting > 0:
+            fitting = int(self.assigned(row) is not None)
+        return max(0, min(fitting, 1) if self._one_a_row else fitting)
 
     def short(self, rows: Ints) -> NDArray[np.int8]:
         """For each row, the first resource that is short, as an index of RESOURCES; -1: none."""
@@ -289,8 +291,8 @@ class Ranker:
         used, present = self.working.used, int(self.present[row])
         ask = self.ask_at(row)
         pack = self.packed(row, int(used[0, row]) + ask[0], int(used[1, row]) + ask[1])
-        if self.units.weight and (given := self.given(row)) is not None:
-            pack += given.score
+        if self.units.weight and (assigned := self.assigned(row)) is not None:
+            pack += assigned.score
         total = pack + self.worth_of(row) + anti_affinity(present, self.desired)
         return total, self.terms + (present > 0)
 

@@ -1,9 +1,9 @@
-"""Standing: room, packing score and key of every row for one ask, kept from evaluation to evaluation. Pure.
+"""Caches the free capacity, packing score and key of every row for one ask, across evaluations. Pure.
 
 Theory: most evaluations have the same ask as an earlier one, and only a few rows change between two evaluations. So the
 columns are computed once per ask, and later only for rows whose usage has changed. They do not depend on a job: the
-ranker adds masks, ports, anti-affinity and the plan's own changes. Only a few asks are kept; the one that was unused
-for the longest time is dropped.
+ranker adds masks, ports, anti-affinity and the plan's own changes. Only a few asks are cached; the least
+recently used one is evicted.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from daemon.scheduler.rank.score import CLOSED, Floats, exponents, key_rows, pac
 Ask = tuple[int, int, int, int]
 
 #: number of asks whose columns are kept; each takes about 20 bytes per node.
-_KEPT_MAX = 16
+_ENTRIES_MAX = 16
 _MANY = 1 << 40
 #: the order in which a shortage is reported: the limit of allocations, then cpu, memory, disk.
 ORDER = (3, 0, 1, 2)
@@ -41,21 +41,21 @@ class Columns(NamedTuple):
 
 
 @dataclass
-class _Kept:
+class _CacheEntry:
     shape_version: int
     usage_version: int
     columns: Columns
 
 
-def standing(fleet: Fleet, ask: Ask, *, spread: bool = False) -> Columns:
+def cached_scores(fleet: Fleet, ask: Ask, *, spread: bool = False) -> Columns:
     """Columns of all rows for one more of `ask`. Callers must not change them. `spread`: the algorithm."""
-    kept: OrderedDict[tuple[Ask, bool], _Kept] = fleet.cache.setdefault("standing", OrderedDict())
+    kept: OrderedDict[tuple[Ask, bool], _CacheEntry] = fleet.cache.setdefault("scores", OrderedDict())
     key = (ask, spread)
     found = kept.get(key)
     if found is None or found.shape_version != fleet.shape_version:
         columns = _compute(ask, fleet.capacity, fleet.total, lines_of(fleet), ties_of(fleet), spread)
-        found = kept[key] = _Kept(fleet.shape_version, fleet.usage_version, columns)
-        if len(kept) > _KEPT_MAX:
+        found = kept[key] = _CacheEntry(fleet.shape_version, fleet.usage_version, columns)
+        if len(kept) > _ENTRIES_MAX:
             kept.popitem(last=False)
     elif found.usage_version != fleet.usage_version:
         rows = true_rows(fleet.usage_stamp > found.usage_version)
@@ -83,8 +83,8 @@ def _compute(ask: Ask, capacity: Ints, used: Ints, lines: Floats, ties: Ints, sp
         # every allocation takes one of the node's limit of allocations.
         left = free[3]
         for i in range(3):
-            room = free[i] // ask[i] if ask[i] > 0 else np.where(free[i] >= 0, _MANY, 0)
-            np.minimum(left, room, out=left)
+            fitting = free[i] // ask[i] if ask[i] > 0 else np.where(free[i] >= 0, _MANY, 0)
+            np.minimum(left, fitting, out=left)
     np.maximum(left, 0, out=left)
     pack = pack_rows(used, ask, lines, spread=spread)
     keys = key_rows(pack, ties)

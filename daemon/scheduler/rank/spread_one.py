@@ -133,7 +133,7 @@ class OneSpread:
             del self.classes[place]
             self.best.pop(place, None)
 
-    def _offer(self, counter: int, pile: _Pile) -> int:
+    def _push(self, counter: int, pile: _Pile) -> int:
         """After a change of the counter, add its best rows to the heaps of its class. Returns the class."""
         if self.is_even and counter >= 0:
             self.place[counter] = self.counts.counts[counter]
@@ -169,7 +169,7 @@ class OneSpread:
                 if again is not None:
                     heapq.heappush(pile.held, again)
                 others = self.counts.add(counter)
-            after = self._offer(counter, pile)
+            after = self._push(counter, pile)
             for place in list(self.classes) if others else {before, after}:
                 self._compare(place)
         return picks

@@ -87,7 +87,7 @@ class SpreadTake:
         ]
         self.class_of = {combo: self._class(combo) for combo in combos}
         for pile in self.start:
-            self._offer(pile)
+            self._push(pile)
 
     def _class(self, combo: int) -> _Class:
         parts = tuple(
@@ -108,7 +108,7 @@ class SpreadTake:
             return back[0]
         return first
 
-    def _offer(self, pile: int) -> None:
+    def _push(self, pile: int) -> None:
         """Add the pile's best row to the heap of its class."""
         key = self._head(pile)
         one = self.class_of[pile >> 1]
@@ -152,7 +152,7 @@ class SpreadTake:
             key, combo = self._pop(pile)
             row = key & ROW_MASK
             if closing.rules and not closing.take(row):
-                self._offer(pile)
+                self._push(pile)
                 continue
             picks.append(row)
             again = filling.place(row)
@@ -184,8 +184,8 @@ class SpreadTake:
         for each in moved:
             self.dirty.add(self.class_of[each])
             self.class_of[each] = self._class(each)
-            self._offer(2 * each)
-            self._offer(2 * each + 1)
+            self._push(2 * each)
+            self._push(2 * each + 1)
 
     def _stale(self, classes: Iterable[_Class]) -> None:
         for one in classes:

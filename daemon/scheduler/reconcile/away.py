@@ -45,7 +45,7 @@ def set_apart(at: GroupFacts) -> Away:
         if alloc in sets.disconnecting or alloc.client_status == ClientStatus.UNKNOWN
     ]
     for alloc in waiting:
-        counted = not replaced or at.rollout.is_canary(alloc)
+        counted = not replaced or at.deployment.is_canary(alloc)
         if counted and alloc not in sets.untainted:
             sets.untainted.append(alloc)
         elif not counted:

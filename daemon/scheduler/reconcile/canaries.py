@@ -12,19 +12,19 @@ from collections.abc import Iterable
 
 from daemon.model.alloc import Allocation
 from daemon.scheduler.reconcile.decision import Stop
-from daemon.scheduler.reconcile.deployments import GroupRollout
+from daemon.scheduler.reconcile.deployments import DeploymentLimits
 from daemon.scheduler.reconcile.facts import GroupFacts
 from daemon.scheduler.reconcile.stop_reasons import CANARY_MOVED, NOT_PROMOTED
 
 
 def stop_stale(at: GroupFacts) -> None:
-    """Stop marked canaries whose rollout is over or has failed, and those that would have to move."""
-    sets, rollout, decision = at.sets, at.rollout, at.decision
+    """Stop marked canaries whose deployment is over or has failed, and those that would have to move."""
+    sets, deployment, decision = at.sets, at.deployment, at.decision
     for pool in (sets.untainted, sets.disconnecting, sets.migrate):
         for alloc in list(pool):
             if not _marked(alloc) or alloc.server_terminal:
                 continue
-            if rollout.failed or not rollout.is_canary(alloc):
+            if deployment.failed or not deployment.is_canary(alloc):
                 decision.stops.append(Stop(alloc, NOT_PROMOTED))
             elif pool is sets.migrate:
                 decision.stops.append(Stop(alloc, CANARY_MOVED))
@@ -33,10 +33,12 @@ def stop_stale(at: GroupFacts) -> None:
             pool.remove(alloc)
 
 
-def set_aside(allocs: list[Allocation], rollout: GroupRollout) -> tuple[list[Allocation], list[Allocation]]:
+def set_aside(
+    allocs: list[Allocation], deployment: DeploymentLimits
+) -> tuple[list[Allocation], list[Allocation]]:
     """Split into (canaries, others)."""
-    canaries = [alloc for alloc in allocs if rollout.is_canary(alloc)]
-    return canaries, [alloc for alloc in allocs if not rollout.is_canary(alloc)] if canaries else allocs
+    canaries = [alloc for alloc in allocs if deployment.is_canary(alloc)]
+    return canaries, [alloc for alloc in allocs if not deployment.is_canary(alloc)] if canaries else allocs
 
 
 def forget_marked(allocs: list[Allocation]) -> list[Allocation]:

@@ -58,9 +58,9 @@ class GroupDecision(msgspec.Struct):
     migrated: int = 0
     #: destructive updates that wait for the health of others.
     waiting: int = 0
-    #: placements that the rollout holds back.
+    #: placements that the deployment holds back.
     held: int = 0
-    #: some allocations of the current rollout have no health status yet.
+    #: some allocations of the current deployment have no health status yet.
     judging: bool = False
 
     @property

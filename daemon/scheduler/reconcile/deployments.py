@@ -1,10 +1,10 @@
-"""Rollouts: which deployment a pass belongs to, and what it permits in each group. Pure.
+"""Deployments: which deployment a pass belongs to, and what it permits in each group. Pure.
 
 Theory: a deployment belongs to one version of a job. It ends as soon as a newer version is processed. While the current
 one is paused, has failed, or waits for the promotion of its canaries, no update begins and nothing new is added, but
 lost allocations are still replaced. A deployment begins with the first allocation of a version, or with a change of its
 spec. It is complete when nothing is left to do and enough of its allocations are healthy. If a user submits the job
-again after its rollout has failed, a new deployment of the same version begins.
+again after its deployment has failed, a new deployment of the same version begins.
 
 Not here: counting health (daemon/state), deadlines and reverting (the deployment watcher), choosing canaries.
 """
@@ -29,8 +29,8 @@ JOB_STOPPED = "the job was stopped"
 NEWER_VERSION = "a newer version of the job has taken its place"
 
 
-class GroupRollout(msgspec.Struct):
-    """What the rollout permits in one group."""
+class DeploymentLimits(msgspec.Struct):
+    """What the deployment permits in one group."""
 
     #: None: changes of this group begin at once and have no deployment.
     strategy: UpdateStrategy | None
@@ -75,7 +75,7 @@ class GroupRollout(msgspec.Struct):
         return bool(self.deployment_id) and not self.failed and alloc.deployment_id == self.deployment_id
 
     def canaries_wanted(self, destructive: int, existing: int) -> int:
-        """How many canaries are missing. A rollout begins with canaries if it replaces allocations.
+        """How many canaries are missing. A deployment begins with canaries if it replaces allocations.
 
         It then continues with them, even if nothing is left to replace: otherwise nothing would be placed at all.
         """
@@ -117,7 +117,7 @@ def strategy_of(group: TaskGroup, *, batch: bool) -> UpdateStrategy | None:
 
 
 @dataclass
-class Rollouts:
+class Deployments:
     """The deployments that one pass over a job deals with."""
 
     job: Job | None
@@ -145,7 +145,7 @@ class Rollouts:
             self.current, self.retried_id = latest, latest.retries
 
     def begins_anew(self, alloc: Allocation) -> bool:
-        """True when it failed in the rollout that is retried, or runs there and is unhealthy."""
+        """True when it failed in the deployment that is retried, or runs there and is unhealthy."""
         if not self.retried_id or alloc.deployment_id != self.retried_id:
             return False
         sick = alloc.deployment_status is not None and alloc.deployment_status.healthy is False
@@ -159,15 +159,15 @@ class Rollouts:
                 DeploymentChange(deployment_id=deployment.id, status=status, status_description=why)
             )
 
-    def group(self, group: TaskGroup) -> GroupRollout:
-        """What the rollout permits in one group."""
+    def group(self, group: TaskGroup) -> DeploymentLimits:
+        """What the deployment permits in one group."""
         strategy, current = strategy_of(group, batch=self.batch), self.current
         if strategy is not None and self.job is not None and self.job.reverts_to >= 0:
             # a version that is known to be good needs no canaries
             strategy = replace(strategy, canary=0)
         if current is None:
-            return GroupRollout(strategy, retried_id=self.retried_id)
-        return GroupRollout(
+            return DeploymentLimits(strategy, retried_id=self.retried_id)
+        return DeploymentLimits(
             strategy,
             current.id,
             current.task_groups.get(group.name),
@@ -176,13 +176,15 @@ class Rollouts:
             failed=current.status == DeploymentStatus.FAILED,
         )
 
-    def begin(self, name: str, rollout: GroupRollout, total: int, *, ran: bool, changing: bool) -> None:
+    def begin(
+        self, name: str, deployment: DeploymentLimits, total: int, *, ran: bool, changing: bool
+    ) -> None:
         """Add the group to a new deployment, if it needs one.
 
         `ran`: allocations of this version existed already; `changing`: the spec changes allocations.
         """
-        strategy = rollout.strategy
-        if strategy is None or rollout.state is not None or self.current is not None or not total:
+        strategy = deployment.strategy
+        if strategy is None or deployment.state is not None or self.current is not None or not total:
             return
         if self.job is None:
             return
@@ -193,7 +195,7 @@ class Rollouts:
             auto_revert=strategy.auto_revert,
             auto_promote=strategy.auto_promote,
             progress_deadline_ns=strategy.progress_deadline_ns,
-            desired_canaries=rollout.first_canaries,
+            desired_canaries=deployment.first_canaries,
             desired_total=total,
         )
 

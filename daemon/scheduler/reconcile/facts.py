@@ -10,7 +10,7 @@ from daemon.model.job import Job, TaskGroup
 from daemon.model.plan import EvalInput, NodeView
 from daemon.scheduler.reconcile.classify import Sets, node_lost
 from daemon.scheduler.reconcile.decision import GroupDecision
-from daemon.scheduler.reconcile.deployments import GroupRollout, Rollouts
+from daemon.scheduler.reconcile.deployments import DeploymentLimits, Deployments
 from daemon.scheduler.reconcile.failures import Failures
 from daemon.scheduler.reconcile.updates import is_destructive
 
@@ -23,7 +23,7 @@ class JobFacts:
     job: Job
     batch: bool
     nodes: Mapping[str, NodeView]
-    rollouts: Rollouts
+    deployments: Deployments
     serves: Callable[[Allocation, TaskGroup], bool]
     failures: Failures = field(init=False)
     #: (version, group) -> whether the newest spec can only be applied by replacing allocations of that version.
@@ -54,9 +54,9 @@ class JobFacts:
         return self._destructive[key]
 
     def begins_anew(self, alloc: Allocation) -> bool:
-        """True when it failed or was unhealthy in a rollout that is retried, and its node can be reached."""
+        """True when it failed or was unhealthy in a deployment that is retried, and its node can be reached."""
         away = not alloc.client_terminal and self.on_lost_node(alloc)
-        return not away and self.rollouts.begins_anew(alloc)
+        return not away and self.deployments.begins_anew(alloc)
 
     def on_lost_node(self, alloc: Allocation) -> bool:
         """True when the servers hear nothing of its node."""
@@ -65,10 +65,10 @@ class JobFacts:
 
 @dataclass
 class GroupFacts:
-    """One group: what its rollout permits, its allocations, and what has been decided so far."""
+    """One group: what its deployment permits, its allocations, and what has been decided so far."""
 
     job: JobFacts
     group: TaskGroup
-    rollout: GroupRollout
+    deployment: DeploymentLimits
     sets: Sets
     decision: GroupDecision

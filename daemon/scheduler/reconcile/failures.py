@@ -1,8 +1,8 @@
 """Decides which of the ended allocations are replaced now, which later, and which keep their place. Pure.
 
-Theory: a failed allocation keeps its place until its reschedule policy replaces it. If it belongs to an active rollout,
-it is replaced only when the deployment watcher has asked for it. A changed spec ends the wait: what failed under the
-old spec starts again at once, unless the rollout holds new work back.
+Theory: a failed allocation keeps its place until its reschedule policy replaces it. If it belongs to an active
+deployment, it is replaced only when the deployment watcher has asked for it. A changed spec ends the wait: what failed
+under the old spec starts again at once, unless the deployment holds new work back.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus
 from daemon.model.job import TaskGroup
 from daemon.scheduler.reconcile import reschedule
-from daemon.scheduler.reconcile.deployments import GroupRollout
+from daemon.scheduler.reconcile.deployments import DeploymentLimits
 
 
 @dataclass
@@ -27,8 +27,8 @@ class Ended:
     #: failed under an older spec; they start again under the newest.
     renew: list[Allocation] = field(default_factory=list)
     later: list[tuple[int, Allocation]] = field(default_factory=list)
-    #: failed in an active rollout, with the time at which their policy would replace them. If the rollout ends with
-    #: this pass, nothing else asks for their replacement.
+    #: failed in an active deployment, with the time at which their policy would replace them. If the deployment ends
+    #: with this pass, nothing else asks for their replacement.
     unasked: list[tuple[int, Allocation]] = field(default_factory=list)
 
 
@@ -44,7 +44,7 @@ class Failures:
     begins_anew: Callable[[Allocation], bool]
 
     def split(
-        self, group: TaskGroup, rollout: GroupRollout, allocs: list[Allocation], *, renewing: bool
+        self, group: TaskGroup, deployment: DeploymentLimits, allocs: list[Allocation], *, renewing: bool
     ) -> Ended:
         """Sort the allocations. `renewing`: failures under an older spec may start again."""
         ended = Ended()
@@ -59,7 +59,7 @@ class Failures:
                 if renewing and not self.batch and self.changed(alloc):
                     ended.renew.append(alloc)
                 else:
-                    self._failed(group, rollout, alloc, ended)
+                    self._failed(group, deployment, alloc, ended)
             elif self.batch and alloc.client_status == ClientStatus.COMPLETE:
                 ended.kept.append(alloc)
         return ended
@@ -81,8 +81,10 @@ class Failures:
         ended.unasked = [(due, alloc) for due, alloc in ended.unasked if alloc.id not in late]
         return [alloc for alloc in untainted if alloc.id not in late]
 
-    def _failed(self, group: TaskGroup, rollout: GroupRollout, alloc: Allocation, ended: Ended) -> None:
-        due = self._due(group, rollout, alloc)
+    def _failed(
+        self, group: TaskGroup, deployment: DeploymentLimits, alloc: Allocation, ended: Ended
+    ) -> None:
+        due = self._due(group, deployment, alloc)
         if due is not None and self._is_now(alloc, due):
             ended.now.append(alloc)
             return
@@ -91,18 +93,18 @@ class Failures:
             return
         if due is not None:
             ended.later.append((due, alloc))
-        elif rollout.of_active(alloc) and group.reschedule_policy is not None:
+        elif deployment.of_active(alloc) and group.reschedule_policy is not None:
             by_policy = reschedule.due_at_ns(alloc, group.reschedule_policy)
             if by_policy is not None:
                 ended.unasked.append((by_policy, alloc))
 
-    def _due(self, group: TaskGroup, rollout: GroupRollout, alloc: Allocation) -> int | None:
+    def _due(self, group: TaskGroup, deployment: DeploymentLimits, alloc: Allocation) -> int | None:
         policy, asked = group.reschedule_policy, alloc.desired_transition
         if policy is None or not reschedule.enabled(policy):
             return None
         if asked.force_reschedule:
             return self.now_ns
-        if rollout.of_active(alloc) and not asked.reschedule:
+        if deployment.of_active(alloc) and not asked.reschedule:
             return None
         return reschedule.due_at_ns(alloc, policy)
 

@@ -1,9 +1,9 @@
 """Compares one group of a job with its allocations: what stops, what is updated, what is placed. Pure.
 
 Theory: the order of the steps is fixed: sort into sets; split the failed ones; stop the surplus; compare with the
-newest spec; add canaries; fill up to the count; let the rollout say how many updates may begin. The rollout limits the
-rate of destructive updates only, not of placements. Canaries do not count towards the group's count until they are
-promoted, and until then the other allocations stay as they are.
+newest spec; add canaries; fill up to the count; let the deployment say how many updates may begin. The deployment
+limits the rate of destructive updates only, not of placements. Canaries do not count towards the group's count until
+they are promoted, and until then the other allocations stay as they are.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ class GroupPass(GroupFacts):
     """The steps, in order."""
 
     def __init__(self, job: JobFacts, group: TaskGroup, allocs: list[Allocation]) -> None:
-        super().__init__(job, group, job.rollouts.group(group), Sets(), GroupDecision(group.name))
+        super().__init__(job, group, job.deployments.group(group), Sets(), GroupDecision(group.name))
         self.allocs = allocs
         self.ended = Ended()
 
@@ -50,15 +50,17 @@ class GroupPass(GroupFacts):
 
     def _first(self) -> None:
         """A shortcut for a group without allocations, with the same result as `_compared`."""
-        if self.rollout.open:
+        if self.deployment.open:
             self.decision.fresh = list(range(self.group.count))
         else:
             self.decision.held = self.group.count
             self._canaries([], [])
-        self.job.rollouts.begin(self.group.name, self.rollout, self.group.count, ran=False, changing=False)
+        self.job.deployments.begin(
+            self.group.name, self.deployment, self.group.count, ran=False, changing=False
+        )
 
     def _compared(self) -> None:
-        job, group, rollout, decision = self.job, self.group, self.rollout, self.decision
+        job, group, deployment, decision = self.job, self.group, self.deployment, self.decision
         stuck = stuck_on_lost_nodes(self.allocs, job.nodes)
         decision.stops.extend(Stop(alloc, NODE_LOST, ClientStatus.LOST) for alloc in stuck)
         if job.batch:
@@ -78,9 +80,9 @@ class GroupPass(GroupFacts):
         decision.stops.extend(Stop(alloc, NODE_LOST, ClientStatus.LOST) for alloc in sets.lost)
         sets.lost = canaries.forget_marked([*sets.lost, *away.unreplaced])
         renewing = self._may_renew()
-        ended = self.ended = job.failures.split(group, rollout, sets.untainted, renewing=renewing)
-        held, sets.untainted = canaries.set_aside(ended.kept, rollout)
-        again, ended.now = canaries.set_aside(ended.now, rollout)
+        ended = self.ended = job.failures.split(group, deployment, sets.untainted, renewing=renewing)
+        held, sets.untainted = canaries.set_aside(ended.kept, deployment)
+        again, ended.now = canaries.set_aside(ended.now, deployment)
         self._stop_surplus()
         if not (renewing or held) and self._may_renew():
             # canaries would have come first because of running allocations, but these were surplus.
@@ -96,9 +98,9 @@ class GroupPass(GroupFacts):
         self._roll(destructive)
         changing = bool(destructive or decision.in_place)
         ran = any(not job.outdated(alloc) for alloc in self.allocs)
-        job.rollouts.begin(group.name, rollout, total, ran=ran, changing=changing)
-        decision.judging = job.rollouts.waits_for_health(self.allocs)
-        if rollout.canarying:
+        job.deployments.begin(group.name, deployment, total, ran=ran, changing=changing)
+        decision.judging = job.deployments.waits_for_health(self.allocs)
+        if deployment.canarying:
             decision.base = self._base()
         decision.stops = [self._as_lost(stop) for stop in decision.stops]
         # surplus allocations are stopped, so nothing waits for them to come back.
@@ -127,10 +129,12 @@ class GroupPass(GroupFacts):
 
     def _may_renew(self) -> bool:
         """True when failures under an older spec may start again; not while canaries must come first."""
-        rollout = self.rollout
-        first = rollout.strategy is not None and rollout.strategy.canary > 0 and rollout.state is None
+        deployment = self.deployment
+        first = (
+            deployment.strategy is not None and deployment.strategy.canary > 0 and deployment.state is None
+        )
         waits = first and any(self.job.changed(alloc) for alloc in self.sets.untainted if not alloc.terminal)
-        return rollout.open and not waits
+        return deployment.open and not waits
 
     def _base(self) -> Job | None:
         """The newest older version that was accepted: it has allocations that are not canaries.
@@ -146,8 +150,8 @@ class GroupPass(GroupFacts):
     def _stop_surplus(self) -> None:
         sets, ended, decision, count = self.sets, self.ended, self.decision, self.group.count
         newest = self.job.job.job_modify_index
-        gone = taken_over(sets.untainted, self.rollout, newest)
-        gone += taken_over(sets.migrate, self.rollout, newest)
+        gone = taken_over(sets.untainted, self.deployment, newest)
+        gone += taken_over(sets.migrate, self.deployment, newest)
         decision.stops.extend(Stop(alloc, TAKEN_OVER) for alloc in gone)
         pools = (ended.renew, ended.now, sets.migrate, sets.untainted)
         unknown = sum(alloc.client_status == ClientStatus.UNKNOWN for alloc in sets.untainted)
@@ -173,10 +177,10 @@ class GroupPass(GroupFacts):
         return sorted(destructive, key=lambda alloc: alloc.index)
 
     def _canaries(self, existing: list[Allocation], destructive: list[Allocation]) -> None:
-        rollout = self.rollout
-        wanted = rollout.canaries_wanted(len(destructive), len(existing))
-        if rollout.state is None:
-            rollout.first_canaries = wanted
+        deployment = self.deployment
+        wanted = deployment.canaries_wanted(len(destructive), len(existing))
+        if deployment.state is None:
+            deployment.first_canaries = wanted
         self.decision.canaries = canaries.numbers(
             wanted,
             (alloc.index for alloc in existing),
@@ -199,41 +203,41 @@ class GroupPass(GroupFacts):
                 decision.replacements.append(Replace(alloc.index, alloc, tied=False))
 
     def _fill(self, *, hold: bool) -> int:
-        """Fill up to the count. Returns how many are missing; a rollout may hold some of them back."""
-        rollout, sets, ended, decision = self.rollout, self.sets, self.ended, self.decision
+        """Fill up to the count. Returns how many are missing; a deployment may hold some of them back."""
+        deployment, sets, ended, decision = self.deployment, self.sets, self.ended, self.decision
         names = NameIndex(self.group.count, {alloc.index for alloc in (*sets.untainted, *sets.migrate)})
-        room = missing = max(0, self.group.count - len(sets.untainted) - len(sets.migrate))
+        vacant = missing = max(0, self.group.count - len(sets.untainted) - len(sets.migrate))
         if hold:
-            decision.held += room
+            decision.held += vacant
             return missing
-        for alloc in _first(ended.now, room):
-            room -= 1
+        for alloc in _first(ended.now, vacant):
+            vacant -= 1
             forced = alloc.desired_transition.force_reschedule
-            if rollout.failed and alloc.deployment_id == rollout.deployment_id and not forced:
+            if deployment.failed and alloc.deployment_id == deployment.deployment_id and not forced:
                 decision.held += 1
             else:
                 decision.replacements.append(_rescheduled(alloc, names.claim(alloc.index)))
-        for alloc in _first(ended.renew, room):
+        for alloc in _first(ended.renew, vacant):
             decision.replacements.append(
                 Replace(names.claim(alloc.index), alloc, tied=True, description=UPDATED)
             )
-            room -= 1
-        for alloc in _first(sets.lost, room):
+            vacant -= 1
+        for alloc in _first(sets.lost, vacant):
             decision.replacements.append(Replace(names.claim(alloc.index), alloc, tied=False))
-            room -= 1
-        if rollout.open:
-            decision.fresh.extend(names.take(room))
+            vacant -= 1
+        if deployment.open:
+            decision.fresh.extend(names.take(vacant))
         else:
-            decision.held += room
+            decision.held += vacant
         return missing
 
     def _roll(self, destructive: list[Allocation]) -> None:
-        """Begin as many destructive updates as the rollout permits."""
-        rollout, decision = self.rollout, self.decision
+        """Begin as many destructive updates as the deployment permits."""
+        deployment, decision = self.deployment, self.decision
         budget = 0
-        if rollout.open:
-            budget = rollout.budget(self.sets.untainted, self.job.job.job_modify_index, len(destructive))
-            if rollout.strategy is not None:
+        if deployment.open:
+            budget = deployment.budget(self.sets.untainted, self.job.job.job_modify_index, len(destructive))
+            if deployment.strategy is not None:
                 # allocations that a drain moves are also missing for a while
                 budget = max(0, budget - len(decision.replacements) - len(decision.fresh))
         for alloc in destructive[:budget]:

@@ -3,7 +3,7 @@
 Theory: allocations that the job no longer asks for stop. Each group of the job is compared with its allocations
 (group_pass.py).
 
-Not here: which node takes a placement (place.py), and what a rollout permits (rollout.py).
+Not here: which node takes a placement (place.py), and what a deployment permits (deployments.py).
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from daemon.model.job import Job, TaskGroup
 from daemon.model.plan import EvalInput, NodeView
 from daemon.scheduler.reconcile.classify import node_lost
 from daemon.scheduler.reconcile.decision import GroupDecision, Stop
-from daemon.scheduler.reconcile.deployments import Rollouts
+from daemon.scheduler.reconcile.deployments import Deployments
 from daemon.scheduler.reconcile.facts import JobFacts
 from daemon.scheduler.reconcile.group_pass import GroupPass
 from daemon.scheduler.reconcile.stop_reasons import GROUP_GONE, NODE_LOST, NOT_NEEDED, STOPPED
@@ -34,8 +34,10 @@ class Reconciler:
         job = self.input.job
         self.nodes: dict[str, NodeView] = {node.id: node for node in self.input.nodes}
         batch = (self.input.evaluation.type if job is None else job.type) == JobType.BATCH
-        self.rollouts = Rollouts(job, self.input.deployment, batch)
-        self.facts = JobFacts(self.input, job, batch, self.nodes, self.rollouts, self.serves) if job else None
+        self.deployments = Deployments(job, self.input.deployment, batch)
+        self.facts = (
+            JobFacts(self.input, job, batch, self.nodes, self.deployments, self.serves) if job else None
+        )
 
     def run(self) -> list[GroupDecision]:
         """Decisions for all groups: first those of the job, in order, then removed ones that still have allocations."""
@@ -50,7 +52,7 @@ class Reconciler:
                 decisions.append(GroupPass(facts, group, allocs).run())
             else:
                 decisions.append(stop_all(self.input.job, group.name, allocs, self.nodes))
-        if self.rollouts.finish({decision.name: decision.settled for decision in decisions}):
+        if self.deployments.finish({decision.name: decision.settled for decision in decisions}):
             for decision in decisions:
                 decision.later.extend(decision.unasked)
         decisions.extend(

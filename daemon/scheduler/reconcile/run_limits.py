@@ -37,12 +37,12 @@ def _limited(job: Job, group: TaskGroup, item: EvalInput) -> TaskGroup:
     if not group.max_running or group.max_running >= group.count:
         return group
     there = {node.id for node in item.nodes if not node_lost(node)}
-    done, busy = standing(job, group, item.allocs, lambda alloc: alloc.node_id not in there)
+    done, busy = finished_and_active(job, group, item.allocs, lambda alloc: alloc.node_id not in there)
     count = min(group.count, max(len(done) + group.max_running, len(done | busy)))
     return msgspec.structs.replace(group, count=count)
 
 
-def standing(
+def finished_and_active(
     job: Job,
     group: TaskGroup,
     allocs: tuple[Allocation, ...],

@@ -11,15 +11,15 @@ from collections.abc import Iterable
 
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus
-from daemon.scheduler.reconcile.deployments import GroupRollout
+from daemon.scheduler.reconcile.deployments import DeploymentLimits
 
 #: finished, or unreachable: stopping these would not help.
 _KEPT = (ClientStatus.COMPLETE, ClientStatus.UNKNOWN)
 
 
-def taken_over(allocs: list[Allocation], rollout: GroupRollout, newest_spec: int) -> list[Allocation]:
+def taken_over(allocs: list[Allocation], deployment: DeploymentLimits, newest_spec: int) -> list[Allocation]:
     """Remove from `allocs` the old ones whose names promoted canaries have taken, and return them."""
-    names = {alloc.name for alloc in allocs if rollout.promoted_canary(alloc) and not alloc.terminal}
+    names = {alloc.name for alloc in allocs if deployment.promoted_canary(alloc) and not alloc.terminal}
     gone = [
         alloc
         for alloc in allocs

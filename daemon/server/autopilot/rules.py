@@ -100,7 +100,7 @@ class Autopilot:
     def _remove(self, observed: Observation) -> Remove | None:
         if not observed.config.cleanup_dead_servers:
             return None
-        silent = sorted(observed.members, key=lambda member: (-(member.silence_s or 0), member.id))
+        silent = sorted(observed.members, key=lambda member: (-(member.last_contact_s or 0), member.id))
         return next((step for member in silent if (step := self._is_dead(member, observed))), None)
 
     def _is_dead(self, member: PeerStatus, observed: Observation) -> Remove | None:
@@ -108,7 +108,7 @@ class Autopilot:
         if member.id in observed.present:
             return None
         has_left = member.id in observed.left and member.id not in self.healthy_since_s
-        silence_ns = int((member.silence_s or 0) * NS_PER_S)
+        silence_ns = int((member.last_contact_s or 0) * NS_PER_S)
         is_long = silence_ns >= config.dead_server_last_contact_threshold_ns
         since = f"silent for {silence_ns / NS_PER_S:.0f} s"
         if not member.is_voter:
@@ -145,8 +145,8 @@ def is_healthy(member: PeerStatus, observed: Observation) -> bool:
     """True when the leader has heard from it recently, and it is not far behind."""
     config = observed.config
     return (
-        member.silence_s is not None
-        and member.silence_s * NS_PER_S <= config.last_contact_threshold_ns
+        member.last_contact_s is not None
+        and member.last_contact_s * NS_PER_S <= config.last_contact_threshold_ns
         and observed.last_index - member.last_index <= config.max_trailing_logs
     )
 

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from daemon.aio.retry import backoff_s
 from daemon.aio.scope import Scope
 from daemon.api import catalog as api
-from daemon.consensus.bootstrap import Beginning
+from daemon.consensus.bootstrap import InitialLog
 from daemon.consensus.log import Log
 from daemon.consensus.port import Entry, HardState
 from daemon.model.base import decode, encode
@@ -118,10 +118,10 @@ class Bootstrap:
                 log.info("no cluster yet: %s", step.reason)
             self.waits_for = step.reason
         elif isinstance(step, Join):
-            await self._log.seat.join(step.cluster_id)
+            await self._log.membership.join(step.cluster_id)
         elif isinstance(step, Begin):
             entries, hard_state = decode(step.beginning, tuple[tuple[Entry, ...], HardState])
-            await self._log.seat.begin_with(Beginning(step.cluster_id, entries, hard_state))
+            await self._log.membership.start_with(InitialLog(step.cluster_id, entries, hard_state))
         else:
             await self._found(step)
 
@@ -165,7 +165,7 @@ class Bootstrap:
                 self.waits_for = f"server {other.server.name} follows {answer.promised_to}"
                 return
         servers = (self._record, *(other.server for other in step.others.values()))
-        beginning = await self._log.seat.found(servers)
+        beginning = await self._log.membership.bootstrap(servers)
         self._founders = tuple(server.id for server in servers)
         self._beginning = encode((beginning.entries, beginning.hard_state))
 

@@ -16,8 +16,8 @@ FAILED_S = 5.0
 def server_health(member: PeerStatus, record: ServerRecord | None, stable_since_ns: int = 0) -> ServerHealth:
     """The health of one member. `stable_since_ns`: since when the autopilot finds it healthy; 0: it does not."""
     record = record or ServerRecord(id=member.id)
-    silence_s = member.silence_s
-    status = UNKNOWN if silence_s is None else FAILED if silence_s > FAILED_S else ALIVE
+    last_contact_s = member.last_contact_s
+    status = UNKNOWN if last_contact_s is None else FAILED if last_contact_s > FAILED_S else ALIVE
     return ServerHealth(
         id=member.id,
         name=record.name,
@@ -28,7 +28,7 @@ def server_health(member: PeerStatus, record: ServerRecord | None, stable_since_
         status=status,
         leader=member.is_leader,
         voter=member.is_voter,
-        last_contact_ns=-1 if silence_s is None else int(silence_s * NS_PER_S),
+        last_contact_ns=-1 if last_contact_s is None else int(last_contact_s * NS_PER_S),
         last_term=member.last_term,
         last_index=member.last_index,
         healthy=stable_since_ns > 0,

@@ -48,7 +48,7 @@ class Recovery:
             log.warning(
                 "an operator lets this server go on alone; the servers of cluster %s are given up", was
             )
-            await self._log.seat.go_on_alone(self._record)
+            await self._log.membership.recover_alone(self._record)
         state = self._log.state
         return api.RecoverResponse(
             index=state.index,

@@ -57,7 +57,7 @@ class RemovalCheck:
         return (self._clock.wall_ns() - state.calendar.day_ns(self._clock.now_ns())) / NS_PER_S
 
     async def _check(self) -> str:
-        if not self._log.cluster_id or (self._log.leader and self._log.silence_s < POLL_S):
+        if not self._log.cluster_id or (self._log.leader and self._log.last_contact_s < POLL_S):
             return ""
         core = self._log.core
         if core.is_removed:

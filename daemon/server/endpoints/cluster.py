@@ -83,7 +83,7 @@ class ClusterEndpoints:
             while (piece := await call.stream.recv()) is not None:
                 yield piece
 
-        await self._log.seat.receive_snapshot(head, pieces())
+        await self._log.membership.receive_snapshot(head, pieces())
 
     @handles(api.WORKER_LEND)
     async def lend(self, request: api.WorkerLendRequest, call: Call) -> None:

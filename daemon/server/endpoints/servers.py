@@ -61,7 +61,7 @@ class ServerEndpoints:
         return api.MembersResponse(
             index=state.index,
             known_leader=bool(self._log.leader),
-            last_contact_ns=int(self._log.silence_s * 1e9),
+            last_contact_ns=int(self._log.last_contact_s * 1e9),
             cluster_id=self._log.cluster_id,
             region=self._context.region,
             feature_level=state.feature_level,

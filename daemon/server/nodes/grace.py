@@ -10,7 +10,7 @@ from __future__ import annotations
 import math
 from collections import deque
 
-from daemon.rpc.timeouts import LOST_S, STAY_MAX_S
+from daemon.rpc.timeouts import FAILOVER_MAX_S, LOST_S
 
 _KEPT = 16
 
@@ -33,7 +33,7 @@ class GracePeriod:
         if not has_leader:
             self._began_s = now_s
         elif now_s - self._began_s > LOST_S:
-            self._ended.append((now_s, min(now_s - self._began_s, STAY_MAX_S)))
+            self._ended.append((now_s, min(now_s - self._began_s, FAILOVER_MAX_S)))
 
     def grace_s(self, now_s: float, servers: int) -> float:
         """Seconds until a node has had the time to try each of the other servers."""

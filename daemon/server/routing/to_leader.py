@@ -144,7 +144,7 @@ class LeaderRouter:
         if operation is api.NODE_TOKENS and not self._log.state.variables.root_keys:
             # the leader makes the first key
             return self._log.is_leader
-        has_leader = self._log.is_leader or self._log.silence_s < LOST_S
+        has_leader = self._log.is_leader or self._log.last_contact_s < LOST_S
         if has_leader and self.lagging.is_lagging and _must_be_current(operation):
             if caller.role is Role.NODE and not caller.is_forwarded:
                 self.lagging.refuse_once(caller.node_id)
@@ -180,7 +180,7 @@ class LeaderRouter:
             except NotLeader:
                 tries += 1
                 wait_s = backoff_s(tries, first_s=0.05, max_s=0.5, random_=self._random)
-                is_lost = self._log.silence_s > LOST_S
+                is_lost = self._log.last_contact_s > LOST_S
                 if caller.is_from_server or is_lost or loop.time() + wait_s > patient_until:
                     raise
                 await asyncio.sleep(wait_s)
@@ -214,7 +214,9 @@ class LeaderRouter:
         answer = shown(answer, log.state.calendar)
         if log.is_leader or not isinstance(answer, Answer):
             return answer
-        return replace(answer, known_leader=bool(log.leader), last_contact_ns=int(log.silence_s * NS_PER_S))
+        return replace(
+            answer, known_leader=bool(log.leader), last_contact_ns=int(log.last_contact_s * NS_PER_S)
+        )
 
     async def _ask_leader(
         self, operation: Operation[Any, Any], body: bytes, caller: Caller, timeout_s: float
@@ -226,7 +228,7 @@ class LeaderRouter:
         except (Unavailable, DeadlineExceeded) as error:
             is_unsent = error.details.get("unsent")
             is_open = error.details.get("lost") or error.details.get("outcome") == "unknown"
-            is_silent = isinstance(error, DeadlineExceeded) and self._log.silence_s >= SILENT_S
+            is_silent = isinstance(error, DeadlineExceeded) and self._log.last_contact_s >= SILENT_S
             has_id = self._log.state.feature_level >= _KNOWN_SINCE
             if is_unsent or ((is_open or is_silent) and operation.may_retry(has_id=has_id)):
                 raise NotLeader(f"the leader cannot be reached: {error}") from error
@@ -269,8 +271,9 @@ class LeaderRouter:
             return Unavailable(f"no leader: {self._verdict()}", no_leader=True)
         voters = log.core.config.voters
         return Unavailable(
-            f"no leader: this server has not heard of one for {log.silence_s:.0f} s; {len(voters) // 2 + 1} of the "
-            f"{len(voters)} servers must be up and reach each other. Ask another server, or this one with -stale",
+            f"no leader: this server has not heard of one for {log.last_contact_s:.0f} s; {len(voters) // 2 + 1} "
+            f"of the {len(voters)} servers must be up and reach each other. "
+            "Ask another server, or this one with -stale",
             retry_after_s=1,
             no_leader=True,
         )

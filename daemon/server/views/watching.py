@@ -166,7 +166,7 @@ class Views:
             server=self._name,
             region=self._context.region,
             leader=self._leader_name(),
-            last_contact_ns=int(self._log.silence_s * 1e9),
+            last_contact_ns=int(self._log.last_contact_s * 1e9),
             servers=self._known_servers(),
             overview=overview,
             lately=tuple(replace(each, time_ns=day_ns(each.time_ns)) for each in self._news.read()),

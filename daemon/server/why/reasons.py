@@ -19,7 +19,7 @@ from daemon.model.metrics import AllocMetric
 from daemon.model.node import Node
 from daemon.model.scopes import ALL
 from daemon.model.service import Health
-from daemon.scheduler.reconcile.run_limits import standing
+from daemon.scheduler.reconcile.run_limits import finished_and_active
 from daemon.server.context import is_system
 from daemon.server.deployments.fail_fast import cause_of
 from daemon.server.deployments.rules import finished
@@ -274,7 +274,7 @@ def limit_lines(job: Job, group: TaskGroup, allocs: Sequence[Allocation]) -> lis
     """A line for a group in which only some may run at once. Those that failed for good count as finished."""
     if not group.max_running:
         return []
-    done, busy = standing(job, group, tuple(allocs))
+    done, busy = finished_and_active(job, group, tuple(allocs))
     left = group.count - len(done) - len(busy)
     if left <= 0 or len(busy) < group.max_running:
         return []

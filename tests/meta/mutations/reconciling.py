@@ -1,4 +1,4 @@
-"""Mistakes in the reconciler: surplus, canaries, rollouts, failures, nodes out of sight, system jobs."""
+"""Mistakes in the reconciler: surplus, canaries, deployments, failures, nodes out of sight, system jobs."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _ROLLING = (
 _SYSTEM = ("tests/unit/scheduler/test_system_jobs.py", "tests/unit/scheduler/test_system_rollouts.py")
 _SIGHT = ("tests/unit/scheduler/reconcile/test_disconnects.py",)
 
-_ROLLOUT = ("daemon/scheduler/reconcile/deployments.py", _ROLLING)
+_DEPLOYMENTS = ("daemon/scheduler/reconcile/deployments.py", _ROLLING)
 _CANARIES = ("daemon/scheduler/reconcile/canaries.py", _ROLLING)
 _SURPLUS = ("daemon/scheduler/reconcile/surplus.py", _ROLLING)
 _FAILURES = ("daemon/scheduler/reconcile/failures.py", _ROLLING)
@@ -32,29 +32,30 @@ _ENDS = ("daemon/scheduler/reconcile/classify.py", _WHOLE)
 _BEGINNINGS = ("daemon/scheduler/reconcile/deployments.py", _WHOLE)
 _ATTEMPTS = ("daemon/scheduler/reconcile/failures.py", _WHOLE)
 _LINKS = ("daemon/fleet/view.py", _WHOLE)
-_TURNS = ("daemon/scheduler/reconcile/group_pass.py", _WHOLE)
+_UPDATES = ("daemon/scheduler/reconcile/group_pass.py", _WHOLE)
 _HEALTHY = ("daemon/state/allocs/rollout_counts.py", _WHOLE)
 _VERSIONS = ("daemon/state/job_versions.py", _WHOLE)
 _NEWS = ("daemon/server/nodes/evals.py", _WHOLE)
 _COLLECT = ("daemon/server/gc/rules.py", _WHOLE)
 
 _TEXTS: list[tuple[tuple[str, tuple[str, ...]], str, str]] = [
-    (_ROLLOUT, "not (self.paused or self.failed or self.canarying)", "not (self.failed or self.canarying)"),
-    (_ROLLOUT, "not (self.paused or self.failed or self.canarying)", "not (self.paused or self.canarying)"),
-    (_ROLLOUT, "not (self.paused or self.failed or self.canarying)", "not (self.paused or self.failed)"),
-    (_ROLLOUT, "            left -= healthy is None\n", ""),
-    (_ROLLOUT, "                return 0\n            left", "                continue\n            left"),
-    (_ROLLOUT, "if batch or group.update is None or", "if group.update is None or"),
-    (_ROLLOUT, "if deployment.active:", "if False:"),
-    (_ROLLOUT, "if known and not changing and not self.retried_id:", "if False:"),
-    (_ROLLOUT, "group.healthy_allocs < max(group.desired_total, group.desired_canaries)", "False"),
-    (_CANARIES, "if rollout.failed or not rollout.is_canary(alloc):", "if False:"),
+    (_DEPLOYMENTS, "not (self.paused or self.failed or self.canarying)", "not (self.failed or self.canarying)"),
+    (_DEPLOYMENTS, "not (self.paused or self.failed or self.canarying)", "not (self.paused or self.canarying)"),
+    (_DEPLOYMENTS, "not (self.paused or self.failed or self.canarying)", "not (self.paused or self.failed)"),
+    (_DEPLOYMENTS, "            left -= healthy is None\n", ""),
+    (_DEPLOYMENTS, "                return 0\n            left", "                continue\n            left"),
+    (_DEPLOYMENTS, "if batch or group.update is None or", "if group.update is None or"),
+    (_DEPLOYMENTS, "if deployment.active:", "if False:"),
+    (_DEPLOYMENTS, "if known and not changing and not self.retried_id:", "if False:"),
+    (_DEPLOYMENTS, "group.healthy_allocs < max(group.desired_total, group.desired_canaries)", "False"),
+    (_CANARIES, "if deployment.failed or not deployment.is_canary(alloc):", "if False:"),
     (_CANARIES, "chosen = [index for index in going if index not in held][:many]", "chosen: list[int] = []"),
     (_SURPLUS, "alloc.name in names and", "False and"),
     (_SURPLUS, "            alloc.id not in second,\n", ""),
-    (_FAILURES, "if rollout.of_active(alloc) and not asked.reschedule:", "if False:"),
+    (_FAILURES, "if deployment.of_active(alloc) and not asked.reschedule:", "if False:"),
     (_FAILURES, "                    ended.renew.append(alloc)\n", "                    ended.kept.append(alloc)\n"),
-    (_PASS, "if self.rollout.open:\n            self.decision.fresh =", "if True:\n            self.decision.fresh ="),
+    (_PASS, "if self.deployment.open:\n            self.decision.fresh =",
+     "if True:\n            self.decision.fresh ="),
     (_PASS, "decision.base = self._base()", "decision.base = None"),
     (_DECISION, "if not request.canary]", "]"),
     (_AWAY, "at.decision.delayed = [(now_ns + limit_ns, alloc) for alloc in at.sets.lost]", "pass"),
@@ -71,7 +72,7 @@ _TEXTS: list[tuple[tuple[str, tuple[str, ...]], str, str]] = [
     (_CLASSIFY, "alloc.client_status == ClientStatus.RUNNING and wait_ns > 0", "wait_ns > 0"),
     (_CLASSIFY, "return Fate.RECONNECTING if was_away else", "return"),
     (_CLASSIFY, "batch and (drained or did_its_work(alloc))", "batch and did_its_work(alloc)"),
-    (_TURNS, "budget - len(decision.replacements) - len(", "budget - len("),
+    (_UPDATES, "budget - len(decision.replacements) - len(", "budget - len("),
     (_ENDS, "if is_over or now_ns", "if now_ns"),
     (_ENDS, " and not (cut_off and said.isdisjoint(_WITH_THE_REST))", ""),
     (_ENDS, "alloc.client_status == ClientStatus.COMPLETE and bool", "bool"),
@@ -94,7 +95,8 @@ _TEXTS: list[tuple[tuple[str, tuple[str, ...]], str, str]] = [
     (_NODEWISE, "targeted if changed else keeping", "keeping"),
     (_WHOLE_SYSTEM, "min(strategy.max_parallel, -(-", "max(0, -(-"),
     (_WHOLE_SYSTEM, "-(-strategy.canary * changing // 100)", "strategy.canary * changing // 100"),
-    (_WHOLE_SYSTEM, "if not self.only:\n            self.rollouts.fin", "if self.only:\n            self.rollouts.fin"),
+    (_WHOLE_SYSTEM, "if not self.only:\n            self.deployments.fin",
+     "if self.only:\n            self.deployments.fin"),
     (_STATE, "            _cancel_wait(draft, before)\n", ""),
     (_STATE, "and other.followup_eval_id == waiting.id and not other.terminal", "and False"),
     (_LIVENESS, "any(_unheard(alloc) for alloc in allocs)", "False"),

@@ -59,7 +59,7 @@ def stale_tail():
     a, c = table.a, table.c
     table.elect("a")
     table.drop()
-    c.core._context.silence = 1000
+    c.core._context.leader_idle_ticks = 1000
     a.propose(b"x", b"y", b"z")  # 3, 4, 5 of term 2, on a and b only after this
     table.deliver("ab")
     table.heartbeat("a", "ab")
@@ -171,7 +171,7 @@ def longer_but_older():
     table.drop()
     a.start()
     for _ in range(3):
-        table.c.core._context.silence = 1000
+        table.c.core._context.leader_idle_ticks = 1000
         a.call(a.core.campaign)
         table.deliver("ac", votes_only)
     need(not table.leads("a"), "a was elected over a newer log")

@@ -184,7 +184,7 @@ class Table:
         for other in sorted(among):
             server = self.servers[other]
             if other != id_ and server.core is not None and server.core.role is not Role.LEADER:
-                server.core._context.silence = 1000
+                server.core._context.leader_idle_ticks = 1000
         for _ in range(3):  # the first may only teach it the term that the others are in
             self.servers[id_].call(self.servers[id_].core.campaign)
             self.deliver(among, only)

@@ -9,7 +9,7 @@ import time
 
 import pytest
 
-from daemon.rpc.timeouts import BEAT_S, EXPIRY_S, STAY_MAX_S
+from daemon.rpc.timeouts import BEAT_S, EXPIRY_S, FAILOVER_MAX_S
 from tests.support.harness import wait_for
 from tests.support.hosts import hosts
 from tests.support.jobs import service
@@ -58,10 +58,10 @@ def test_a_node_leaves_one_lost_server_after_the_other(site):
 def test_nodes_find_a_bare_majority_after_a_long_outage(site):
     for one, other in itertools.combinations(site.cluster.servers, 2):
         site.net.cut(site.address(one), site.address(other))
-    all_stay_up(site, 1.5 * STAY_MAX_S)
+    all_stay_up(site, 1.5 * FAILOVER_MAX_S)
     lost = statistics.mode(map(site.server_of, site.cluster.nodes))
     site.net.heal()
     part(site, lost)
     wait_for("a leader", lambda: site.leader(lost), 60, site.told)
-    all_stay_up(site, 2 * STAY_MAX_S + EXPIRY_S + BEAT_S)
+    all_stay_up(site, 2 * FAILOVER_MAX_S + EXPIRY_S + BEAT_S)
     assert lost not in map(site.server_of, site.cluster.nodes)

@@ -131,10 +131,10 @@ def opened(directory: Path, **more: bool) -> CniNetworks:
 @real
 @needs_networks
 @pytest.mark.root
-def test_a_node_offers_the_networks_whose_plugins_it_has_with_the_capitals_of_their_names(
+def test_a_node_advertises_the_networks_whose_plugins_it_has_with_the_capitals_of_their_names(
     networks: CniNetworks,
 ) -> None:
-    assert [each.mode for each in networks.offer(Node(id="n", name="n")).node_resources.networks] == [
+    assert [each.mode for each in networks.advertise(Node(id="n", name="n")).node_resources.networks] == [
         "cni/Lan"
     ]
     with pytest.raises(NetworkProblem, match="no network cni/odd"):

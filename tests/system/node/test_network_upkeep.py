@@ -159,7 +159,7 @@ def test_running_allocations_keep_their_bridge_when_the_configuration_names_anot
 def test_a_node_without_networks_says_why(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     node = Node(id="n", name="n")
     good = opened(tmp_path)
-    assert [each.mode for each in good.offer(node).node_resources.networks] == ["bridge"]
+    assert [each.mode for each in good.advertise(node).node_resources.networks] == ["bridge"]
     good.close()
     run("ip", "link", "add", "lan", "type", "bridge")
     run("ip", "address", "add", "172.26.65.1/24", "dev", "lan")
@@ -175,8 +175,8 @@ def test_a_node_without_networks_says_why(tmp_path: Path, monkeypatch: pytest.Mo
     monkeypatch.setattr(os, "geteuid", lambda: 1000)
     user = opened(tmp_path)
     assert "only root" in user.problem
-    assert user.offer(node).attributes["network.bridge.problem"] == user.problem
-    assert user.offer(node).node_resources.networks == ()
+    assert user.advertise(node).attributes["network.bridge.problem"] == user.problem
+    assert user.advertise(node).node_resources.networks == ()
 
 
 def test_a_removal_that_fails_is_repeated_by_the_next_agent(

@@ -23,15 +23,15 @@ def test_a_peak_is_remembered_for_one_to_two_minutes() -> None:
 
 async def test_what_blocks_the_loop_is_seen() -> None:
     beats = []
-    pulse = LoopLag(lambda: beats.append(time.monotonic()))
-    task = asyncio.create_task(pulse.run())
+    loop_lag = LoopLag(lambda: beats.append(time.monotonic()))
+    task = asyncio.create_task(loop_lag.run())
     await until("a beat", lambda: beats)
     busy_until = time.monotonic() + 0.6
     while time.monotonic() < busy_until:
         pass
     gc.collect()
-    await until("the delay to be seen", lambda: pulse.lateness.recent_s(time.monotonic()) > 0.2)
-    assert pulse.collections.count >= 1 and pulse.collections.total_s > 0
+    await until("the delay to be seen", lambda: loop_lag.lag.recent_s(time.monotonic()) > 0.2)
+    assert loop_lag.collections.count >= 1 and loop_lag.collections.total_s > 0
     task.cancel()
     await asyncio.wait([task])
-    assert pulse._collecting not in gc.callbacks
+    assert loop_lag._collecting not in gc.callbacks

@@ -7,7 +7,7 @@ from pathlib import Path
 import msgspec
 
 from daemon.agent.keys import AgentKeys, load_keys
-from daemon.agent.redact import HIDDEN, blank_plugins
+from daemon.agent.redact import REDACTED, redact_plugins
 from daemon.agent.reload import accept, pending
 from daemon.cli.commands.keygen import CLUSTER, NODE, key_files
 from daemon.config.settings import AgentConfig, ClientSettings, LogSettings, ServerSettings
@@ -64,7 +64,7 @@ def test_secrets_of_plugins_are_hidden() -> None:
         "docker": {"auth": {"config": "/etc/auth.json", "password": "a"}, "allow_privileged": True},
         "theirs": {"dsn": "b", "deep": [{"x": "c"}], "size": 3},
     }
-    assert blank_plugins(given) == {
-        "docker": {"auth": {"config": "/etc/auth.json", "password": HIDDEN}, "allow_privileged": True},
-        "theirs": {"dsn": HIDDEN, "deep": [{"x": HIDDEN}], "size": 3},
+    assert redact_plugins(given) == {
+        "docker": {"auth": {"config": "/etc/auth.json", "password": REDACTED}, "allow_privileged": True},
+        "theirs": {"dsn": REDACTED, "deep": [{"x": REDACTED}], "size": 3},
     }

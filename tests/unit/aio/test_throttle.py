@@ -1,4 +1,4 @@
-"""Crowds of work leave the loop its turns. The clock moves only when somebody works."""
+"""Bursts of work do not stall the loop. The clock moves only when somebody works."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable
 import pytest
 
 from daemon.aio.scope import Scope
-from daemon.aio.throttle import TURN_S, Throttle
+from daemon.aio.throttle import BUDGET_S, Throttle
 
 
 class Clock:
@@ -22,7 +22,7 @@ class Clock:
         self.now_s += seconds
 
 
-async def longest_turn_s(clock: Clock, scope: Scope, jobs: list[Callable[[], Awaitable[None]]]) -> float:
+async def longest_iteration_s(clock: Clock, scope: Scope, jobs: list[Callable[[], Awaitable[None]]]) -> float:
     """Start all jobs at once; the longest time that the loop kept somebody else waiting until all were done."""
     for job in jobs:
         scope.spawn(job(), "job")
@@ -35,47 +35,47 @@ async def longest_turn_s(clock: Clock, scope: Scope, jobs: list[Callable[[], Awa
 
 
 @pytest.mark.parametrize("each_s", [0.0001, 0.001, 0.015, 0.05])
-async def test_a_crowd_leaves_the_loop_its_turns(monkeypatch: pytest.MonkeyPatch, each_s: float) -> None:
-    clock, turns, begun = Clock(monkeypatch), Throttle(), list[int]()
+async def test_a_burst_does_not_stall_the_loop(monkeypatch: pytest.MonkeyPatch, each_s: float) -> None:
+    clock, throttle, begun = Clock(monkeypatch), Throttle(), list[int]()
 
     def job(number: int) -> Callable[[], Awaitable[None]]:
         async def handle() -> None:
-            await turns.take()
+            await throttle.admit()
             begun.append(number)
             clock.work(each_s)
 
         return handle
 
     async with Scope("test") as scope:
-        longest_s = await longest_turn_s(clock, scope, [job(number) for number in range(1000)])
+        longest_s = await longest_iteration_s(clock, scope, [job(number) for number in range(1000)])
     assert begun == list(range(1000))
-    assert longest_s <= max(2 * TURN_S, TURN_S + each_s) + 1e-9
+    assert longest_s <= max(2 * BUDGET_S, BUDGET_S + each_s) + 1e-9
 
 
 async def test_slow_work_after_much_quick_work(monkeypatch: pytest.MonkeyPatch) -> None:
     """What the quick ones were allowed is not what the slow ones get."""
-    clock, turns = Clock(monkeypatch), Throttle()
+    clock, throttle = Clock(monkeypatch), Throttle()
 
     async def quick() -> None:
-        await turns.take()
+        await throttle.admit()
         clock.work(0.00001)
 
     async def slow() -> None:
-        await turns.take()
+        await throttle.admit()
         clock.work(0.015)
 
     async with Scope("test") as scope:
-        await longest_turn_s(clock, scope, [quick] * 5000)
-        assert await longest_turn_s(clock, scope, [slow] * 50) <= 2 * TURN_S
+        await longest_iteration_s(clock, scope, [quick] * 5000)
+        assert await longest_iteration_s(clock, scope, [slow] * 50) <= 2 * BUDGET_S
 
 
 async def test_who_gives_up_waiting_is_passed_over(monkeypatch: pytest.MonkeyPatch) -> None:
-    clock, turns, begun = Clock(monkeypatch), Throttle(), list[int]()
+    clock, throttle, begun = Clock(monkeypatch), Throttle(), list[int]()
 
     async def handle(number: int) -> None:
-        await turns.take()
+        await throttle.admit()
         begun.append(number)
-        clock.work(TURN_S)
+        clock.work(BUDGET_S)
 
     async with Scope("test") as scope:
         tasks = [scope.spawn(handle(number), "job") for number in range(4)]
@@ -86,26 +86,26 @@ async def test_who_gives_up_waiting_is_passed_over(monkeypatch: pytest.MonkeyPat
 
 
 async def test_without_a_crowd_nobody_waits() -> None:
-    turns = Throttle()
+    throttle = Throttle()
     for _ in range(100):
-        waiting = asyncio.ensure_future(turns.take())
+        waiting = asyncio.ensure_future(throttle.admit())
         await asyncio.sleep(0)
         assert waiting.done()
 
 
-async def test_other_work_that_fills_each_turn_does_not_starve_the_queue(
+async def test_other_work_that_fills_each_iteration_does_not_starve_the_queue(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    clock, turns = Clock(monkeypatch), Throttle()
+    clock, throttle = Clock(monkeypatch), Throttle()
 
     async def handle() -> None:
-        await turns.take()
-        clock.work(TURN_S / 100)
+        await throttle.admit()
+        clock.work(BUDGET_S / 100)
 
     async with Scope("test") as scope:
         for _ in range(1000):
             scope.spawn(handle(), "job")
         for _ in range(40):
-            clock.work(2 * TURN_S)
+            clock.work(2 * BUDGET_S)
             await asyncio.sleep(0)
         assert not len(scope)

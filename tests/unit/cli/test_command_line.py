@@ -287,6 +287,10 @@ def test_closed_streams_are_no_fault(closed: str) -> None:
 def test_a_flag_may_be_given_its_value(encamp: Encamp) -> None:
     command = load(next(entry for entry in TABLE if entry.path == "alloc exec"))
     typed = ["-i=false", "-t=true", "8a1f", "ls", "-i=x"]
-    wishes = command.make_context("exec", typed).params
-    assert (wishes["interactive"], wishes["tty"], wishes["words"]) == (False, True, ("8a1f", "ls", "-i=x"))
+    preferences = command.make_context("exec", typed).params
+    assert (preferences["interactive"], preferences["tty"], preferences["words"]) == (
+        False,
+        True,
+        ("8a1f", "ls", "-i=x"),
+    )
     assert "-i is true or false, not 'x'" in encamp("exec", "-i=x", "8a1f", "ls").err

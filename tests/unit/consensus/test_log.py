@@ -46,13 +46,13 @@ def threads_of_logs():
 
 async def test_an_idle_log_rests(opened, monkeypatch):
     log = await opened(None, options=LogOptions(tick_s=60.0))
-    turns = []
+    steps = []
     take = log.core.take
-    monkeypatch.setattr(log.core, "take", lambda: turns.append(1) or take())
+    monkeypatch.setattr(log.core, "take", lambda: steps.append(1) or take())
     await log.propose(register())
     for _ in range(1000):
         await asyncio.sleep(0)
-    assert len(turns) < 20
+    assert len(steps) < 20
 
 
 async def test_propose_answers_after_consumers(opened, tmp_path):
@@ -105,9 +105,9 @@ async def test_restart_gives_the_same_state(opened, tmp_path):
     assert again.term == term + 1
     assert again.state.alloc_count == 50
     # the no-op of the new term is the only difference.
-    twin = State.restore(before)
-    twin.apply(twin.index + 1, Noop(time_ns=twin.time_ns))
-    assert list(again.state.snapshot().pieces()) == list(twin.snapshot().pieces())
+    copy = State.restore(before)
+    copy.apply(copy.index + 1, Noop(time_ns=copy.time_ns))
+    assert list(again.state.snapshot().pieces()) == list(copy.snapshot().pieces())
 
 
 async def test_snapshots_cut_the_log(opened, tmp_path):
@@ -236,9 +236,9 @@ async def test_a_full_disk_refuses_writes_and_comes_back(opened, caplog):
     assert caught.value.details["retry_after_s"] == 0.05
     with pytest.raises(Unavailable, match="no space left"):
         log.propose_nowait(register(2))  # refused at once, without asking the disk
-    log.seat.member.kick()
+    log.membership.member.kick()
     for _ in range(5):
-        await asyncio.sleep(0)  # a turn without anything to write says nothing of the disk
+        await asyncio.sleep(0)  # a step without anything to write says nothing of the disk
     assert log.status()["is_full"] and "takes writes again" not in caplog.text
     assert log.state.job("default", "job-0") is not None
     assert log.state.job("default", "job-1") is None

@@ -72,7 +72,7 @@ class Wire:
             for piece in pieces:
                 yield piece
 
-        await peer.log.seat.receive_snapshot(head, given())
+        await peer.log.membership.receive_snapshot(head, given())
 
 
 class FillingStore(SqliteStore):
@@ -105,9 +105,9 @@ class Cluster:
     async def found(self, count=3, options=QUICK):
         logs = [await self.add(options) for _ in range(count)]
         records = [ServerRecord(id=log.server_id) for log in logs]
-        beginning = await logs[0].seat.found(records)
+        beginning = await logs[0].membership.bootstrap(records)
         for log in logs[1:]:
-            await log.seat.begin_with(beginning)
+            await log.membership.start_with(beginning)
         return logs
 
     async def leader(self, but=None):
@@ -193,19 +193,19 @@ async def test_a_server_that_lags_too_far_gets_a_snapshot(cluster, tmp_path, on_
     await (await cluster.leader()).propose(register(200))
     await until(lambda: jobs(behind) == 101)
     # and it comes back from its own disk
-    store = behind.seat.store if not on_disk else FillingStore(behind.seat.store.directory)
+    store = behind.membership.store if not on_disk else FillingStore(behind.membership.store.directory)
     await behind.close()
     cluster.logs.remove(behind)
     again = await cluster.add(KEEPS_LITTLE, store)
     await until(lambda: jobs(again) == 101)
 
 
-async def test_a_leader_whose_disk_is_full_hands_over(cluster, tmp_path):
+async def test_a_leader_whose_disk_is_full_transfers_leadership(cluster, tmp_path):
     cluster.directory = tmp_path
     logs = await cluster.found()
     old = await cluster.leader()
     await old.propose(register(1))
-    old.seat.store.is_full = True
+    old.membership.store.is_full = True
     try:
         # the two others are a quorum: they may have it on disk before this one finds that it has no space
         await old.propose(register(2))
@@ -213,7 +213,7 @@ async def test_a_leader_whose_disk_is_full_hands_over(cluster, tmp_path):
         assert "no space left" in str(error) and error.details["outcome"] == "unknown"
     new = await cluster.leader(but=old)
     await new.propose(register(3))
-    old.seat.store.is_full = False
+    old.membership.store.is_full = False
     await until(lambda: old.state.job("default", "job-3"))
     await until(lambda: len({jobs(log) for log in logs}) == 1)
     assert old.state.job("default", "job-1") and old.fault is None
@@ -225,7 +225,7 @@ async def test_a_cluster_grows_from_one_server(cluster):
     await first.propose(register(1))
     for _ in range(2):
         new = await cluster.add()
-        await new.seat.join(first.cluster_id)
+        await new.membership.join(first.cluster_id)
         await first.change_members(MemberChange(kind=ChangeKind.ADD_NON_VOTER, id=new.server_id))
         await until(lambda new=new: jobs(new) == 1)
         await until(lambda: {member.last_index for member in first.members()} == {first.core.last_index})
@@ -236,7 +236,7 @@ async def test_a_cluster_grows_from_one_server(cluster):
     await leader.propose(register(2))
 
 
-async def test_who_closes_hands_over_first(cluster):
+async def test_who_closes_transfers_leadership_first(cluster):
     await cluster.found()
     leader = await cluster.leader()
     await leader.propose(register(1))
@@ -256,7 +256,7 @@ async def test_one_server_goes_on_alone_and_the_others_stay_away(cluster):
     for log in lost:
         cluster.cut(log)
     before = survivor.cluster_id
-    await survivor.seat.go_on_alone(ServerRecord(id=survivor.server_id))
+    await survivor.membership.recover_alone(ServerRecord(id=survivor.server_id))
     assert survivor.is_leader and survivor.cluster_id not in ("", before)
     await survivor.propose(register(2))
     assert jobs(survivor) == 2 and survivor.state.cluster_id == survivor.cluster_id

@@ -222,7 +222,7 @@ def test_a_failed_write_is_final(tmp_path):
 @contextmanager
 def quota(monkeypatch, size):
     """A limit on file size stands for one on what a user may have: SQLite tells neither from a broken disk."""
-    monkeypatch.setattr(disk_full, "NO_ROOM", (*disk_full.NO_ROOM, errno.EFBIG))
+    monkeypatch.setattr(disk_full, "NO_SPACE", (*disk_full.NO_SPACE, errno.EFBIG))
     before = resource.getrlimit(resource.RLIMIT_FSIZE)
     resource.setrlimit(resource.RLIMIT_FSIZE, (size, before[1]))
     try:

@@ -103,7 +103,7 @@ def test_objects_in_buckets_are_plain_downloads(text, url):
 )
 def test_sources_that_work_in_nomad_are_accepted_with_a_warning_if_they_look_odd(text, options, url, doubt):
     found = read_source(text, options)
-    assert (found.url, found.archive, bool(found.doubts)) == (url, "", bool(doubt))
+    assert (found.url, found.archive, bool(found.warnings)) == (url, "", bool(doubt))
     assert doubt in problems(text, options=options)
 
 

@@ -45,11 +45,11 @@ async def test_a_registration_whose_answer_is_lost_may_have_been_heard() -> None
     def changes(drivers: dict[str, DriverInfo]) -> None:
         nonlocal node
         node = replace(node, drivers=drivers)
-        presence.changed()
+        heartbeats.changed()
 
-    presence = Heartbeat(servers, lambda: node, on_answer=lambda _: None, ready=asyncio.Event())
+    heartbeats = Heartbeat(servers, lambda: node, on_answer=lambda _: None, ready=asyncio.Event())
     async with Scope("test") as scope:
-        scope.spawn(presence.run(), "presence")
+        scope.spawn(heartbeats.run(), "heartbeats")
         await eventually(lambda: servers.known == node, "it is registered")
         servers.lose_answers = True
         changes(ILL)
@@ -62,7 +62,7 @@ async def test_a_registration_whose_answer_is_lost_may_have_been_heard() -> None
 async def test_who_is_refused_for_long_ends_its_tasks_says_nothing_and_stays_away(
     data_dir, monkeypatch
 ) -> None:
-    monkeypatch.setattr("daemon.node.heartbeat.TWIN_S", 0.5)
+    monkeypatch.setattr("daemon.node.heartbeat.DUPLICATE_AFTER_S", 0.5)
     server = Server()
     agent = make_agent(data_dir, server)
     await agent.start()
@@ -87,12 +87,12 @@ async def test_a_node_that_reports_less_often_is_not_silent_in_between() -> None
     """Otherwise it would end its tasks by stop_on_client_after between two heartbeats."""
     node = Node(id="n1", secret_id="s", name="n1", datacenter="dc1", node_resources=NodeResources())
     servers = Servers()
-    presence = Heartbeat(servers, lambda: node, on_answer=lambda _: None, ready=(ready := asyncio.Event()))
+    heartbeats = Heartbeat(servers, lambda: node, on_answer=lambda _: None, ready=(ready := asyncio.Event()))
     async with Scope("test") as scope:
         servers.interval_ns = 60 * 10**9
-        scope.spawn(presence.run(), "presence")
+        scope.spawn(heartbeats.run(), "heartbeats")
         await ready.wait()
-        assert presence.silent_s < -50
+        assert heartbeats.silent_s < -50
 
 
 @pytest.mark.parametrize(("interval_s", "least_s"), [(3, 4), (20, 13)])

@@ -33,18 +33,18 @@ def found(addresses):
 async def test_configured_servers_come_first_and_nobody_comes_twice():
     dns = Dns(servers=("10.0.0.1:4647", "10.0.0.2:4647"))
     places = Discovery(["servers", "10.0.0.3"], random_=random.Random(1), resolve=dns.resolve)
-    places.hear(["10.0.0.9:4647", "10.0.0.2:4647", "ftp://nonsense"])
-    order = found(await places.look())
+    places.learn(["10.0.0.9:4647", "10.0.0.2:4647", "ftp://nonsense"])
+    order = found(await places.discover())
     assert sorted(order[:3]) == ["10.0.0.1:4647", "10.0.0.2:4647", "10.0.0.3:4647"]
     assert order[3:] == ["10.0.0.9:4647"]
     dns.names["servers"] = ("10.0.0.7:4647",)
-    assert "10.0.0.7:4647" in found(await places.look())
+    assert "10.0.0.7:4647" in found(await places.discover())
 
 
 async def test_each_agent_begins_with_another_server():
     names = [f"10.0.0.{n}" for n in range(1, 4)]
     firsts = {
-        found(await Discovery(names, random_=random.Random(seed), resolve=Dns().resolve).look())[0]
+        found(await Discovery(names, random_=random.Random(seed), resolve=Dns().resolve).discover())[0]
         for seed in range(20)
     }
     assert len(firsts) == 3
@@ -70,14 +70,14 @@ async def test_a_client_looks_again_when_nobody_answers():
     places = Discovery(["servers"], resolve=dns.resolve)
     looks = 0
 
-    async def look():
+    async def discover():
         nonlocal looks
         looks += 1
         if looks == 3:
             dns.names["servers"] = (listener.address.removeprefix("tcp://"),)
-        return await places.look()
+        return await places.discover()
 
-    client = Client(parse_address("127.0.0.1:1"), look=look, ready_s=20)
+    client = Client(parse_address("127.0.0.1:1"), discover=discover, ready_s=20)
     await client.start()
     assert (await client.call(api.STATUS_LEADER, api.Query(), timeout_s=20)).leader == "here"
     assert looks == 3, "and not while the connection stands"
@@ -101,10 +101,10 @@ async def test_a_server_that_was_left_is_not_the_next_one_again():
     bad, good = (parse_address(each.address) for each in listeners)
     orders = iter([[parse_address("127.0.0.1:1"), bad], [bad, good]])
 
-    async def look():
+    async def discover():
         return next(orders)
 
-    client = Client(bad, look=look, ready_s=20)
+    client = Client(bad, discover=discover, ready_s=20)
     await client.start()
     with pytest.raises(Unavailable, match="no leader"):
         await client.call(api.STATUS_LEADER, api.Query(), timeout_s=20)

@@ -14,23 +14,28 @@ from daemon.rpc.transport.link import Link
 
 
 def test_without_any_leader_a_client_changes_servers_less_and_less_often():
-    stay = Failover()
-    assert [second for second in range(100) if stay.refused(second)] == [0, 1, 3, 7, 15, 31, 61, 91]
+    failover = Failover()
+    assert [second for second in range(100) if failover.should_switch(second)] == [0, 1, 3, 7, 15, 31, 61, 91]
 
 
 def test_a_client_that_was_served_leaves_the_next_lost_server_at_once():
-    stay = Failover()
+    failover = Failover()
     for second in range(100):
-        stay.refused(second)
-    stay.served()
-    assert [second for second in range(100, 105) if stay.refused(second)] == [100, 101, 103]
+        failover.should_switch(second)
+    failover.reset()
+    assert [second for second in range(100, 105) if failover.should_switch(second)] == [100, 101, 103]
 
 
 def test_only_two_late_answers_in_a_row_are_a_reason_to_leave():
-    stay = Failover()
-    assert not stay.unanswered(0)
-    stay.served()
-    assert [stay.unanswered(second) for second in (3, 6, 9, 12)] == [False, True, False, True]
+    failover = Failover()
+    assert not failover.should_switch_after_timeout(0)
+    failover.reset()
+    assert [failover.should_switch_after_timeout(second) for second in (3, 6, 9, 12)] == [
+        False,
+        True,
+        False,
+        True,
+    ]
 
 
 async def test_the_time_for_a_slow_handshake_is_not_spent_on_a_machine_that_is_off(monkeypatch):

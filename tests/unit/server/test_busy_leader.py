@@ -19,7 +19,7 @@ async def test_the_report_of_an_allocation_that_the_leader_has_not_applied_yet_c
         leader = await network.leader()
         follower = next(host for host in hosts if host is not leader)
         await leader.call(api.NODE_REGISTER, api.NodeRegisterRequest(node=node))
-        applier, held = leader.log.seat.member.applier, []
+        applier, held = leader.log.membership.member.applier, []
         await leader.call(api.JOB_REGISTER, api.JobRegisterRequest(job=make_job()))
         applier.put = held.extend
         (alloc,) = await until("the placement", lambda: list(follower.log.state.allocs_by_node(node.id)))
@@ -28,7 +28,9 @@ async def test_the_report_of_an_allocation_that_the_leader_has_not_applied_yet_c
         running = replace(alloc, client_status=ClientStatus.RUNNING)
         request = api.NodeUpdateAllocRequest(node_id=node.id, secret_id=node.secret_id, updates=(running,))
         report = asyncio.create_task(follower.call(api.NODE_UPDATE_ALLOC, request))
-        await until("the report to arrive", lambda: report.done() or leader.log.seat.member.questions._open)
+        await until(
+            "the report to arrive", lambda: report.done() or leader.log.membership.member.read_index._open
+        )
         del applier.put
         applier.put(held)
         await report

@@ -427,5 +427,5 @@ async def test_a_new_leader_knows_all_work_that_waits(kit: Kit) -> None:
 
 async def test_a_heartbeat_does_not_wait_behind_a_burst_of_requests(kit: Kit, monkeypatch) -> None:
     node = await kit.node()
-    monkeypatch.setattr(kit.dispatcher._throttle, "take", asyncio.Event().wait)
+    monkeypatch.setattr(kit.dispatcher._throttle, "admit", asyncio.Event().wait)
     assert not (await asyncio.wait_for(kit.beat(node), 10)).register_again

@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from daemon.aio.threads import in_thread
 from daemon.fetch.order import printable, shown, size
 from daemon.jobspec.artifact_source import Source, SourceError, read_source
-from daemon.jobspec.rules.artifacts import links_trouble, mode_trouble
+from daemon.jobspec.rules.artifacts import links_problem, mode_problem
 from daemon.model.artifact import Artifact
 from daemon.model.base import encode
 from daemon.model.errors import InvalidInput
@@ -102,12 +102,12 @@ class ArtifactHook(TaskHook):
         """Validate an interpolated artifact. Raises: ArtifactError."""
         try:
             source = read_source(artifact.source, artifact.options)
-            problem = mode_trouble(artifact.mode, source)
+            problem = mode_problem(artifact.mode, source)
             if problem:
                 raise SourceError(*problem)
             default = f"local/{source.name or UNNAMED}" if artifact.mode == "file" else "local/"
             parts = self._destination(artifact.destination or default, is_file=artifact.mode == "file")
-            if problem := links_trouble(source, parts):
+            if problem := links_problem(source, parts):
                 raise SourceError(*problem)
             owner = os.geteuid(), os.getegid()
             if artifact.chown and user:

@@ -80,7 +80,7 @@ def test_a_follower_names_the_leader():
         table.b.core.read_index(1)
 
 
-def test_proposals_of_one_turn_travel_together():
+def test_proposals_of_one_step_travel_together():
     table = cluster()
     for n in range(20):
         table.a.core.propose([b"%d" % n])
@@ -259,7 +259,7 @@ def test_the_last_voter_stays():
         table.a.core.propose_change(change(ChangeKind.REMOVE, "a"))
 
 
-def test_a_leader_removes_itself_and_hands_over():
+def test_a_leader_removes_itself_and_transfers_leadership():
     table = cluster()
     a = table.a
     a.call(a.core.propose_change, change(ChangeKind.REMOVE, "a"))

@@ -208,7 +208,7 @@ def test_a_non_voter_never_votes_and_a_promoted_one_does():
     ask = VoteRequest(
         cluster_id="c1", sender="b", receiver="d", term=3, config_index=1, last_index=9, last_term=2
     )
-    d.core._context.silence = 1000
+    d.core._context.leader_idle_ticks = 1000
     d.call(d.core.step, "b", ask)
     assert [m.is_granted for _, _, m in table.drop()] == [False]
     for _ in range(4):
@@ -219,7 +219,7 @@ def test_a_non_voter_never_votes_and_a_promoted_one_does():
     table.a.call(table.a.core.propose_change, change(ChangeKind.PROMOTE, "d"))
     # d itself has not heard of it, but the asker's members are newer
     table.drop()
-    d.core._context.silence = 1000
+    d.core._context.leader_idle_ticks = 1000
     term = d.core.term + 1
     d.call(
         d.core.step, "b",
@@ -272,7 +272,7 @@ def test_two_snapshots_in_short_time_while_the_disk_is_busy():
     assert c.state == a.state and c.core.persisted_index == a.core.last_index
 
 
-def test_a_leader_whose_disk_is_full_hands_over_and_loses_nothing():
+def test_a_leader_whose_disk_is_full_transfers_leadership_and_loses_nothing():
     table = cluster()
     a = table.a
     a.is_held = True
@@ -385,7 +385,14 @@ def test_a_question_changes_nothing_for_the_asked():
     b = table.b
     b.tick(7)
     context = b.core._context
-    before = (context.term, context.vote, context.elapsed, context.silence, context.timeout, context.leader)
+    before = (
+        context.term,
+        context.vote,
+        context.elapsed,
+        context.leader_idle_ticks,
+        context.timeout,
+        context.leader,
+    )
     ask = VoteRequest(
         cluster_id="c1",
         sender="c",
@@ -397,12 +404,12 @@ def test_a_question_changes_nothing_for_the_asked():
         is_pre=True,
     )
     b.call(b.core.step, "c", ask)
-    context.silence = 100
+    context.leader_idle_ticks = 100
     b.call(b.core.step, "c", ask)
     assert [m.is_granted for _, r, m in table.net if r == "c"] == [True]
-    context.silence = before[3]
+    context.leader_idle_ticks = before[3]
     assert before == (
-        context.term, context.vote, context.elapsed, context.silence, context.timeout, context.leader
+        context.term, context.vote, context.elapsed, context.leader_idle_ticks, context.timeout, context.leader
     )  # fmt: skip
 
 

@@ -117,7 +117,7 @@ async def test_the_forwarder_goes_on_after_a_failure_and_asks_a_silent_server_la
 
     async def find():
         asked.clear()
-        return told(dns.message.from_wire(await forwarder.ask(query, is_stream=False))), "".join(asked)
+        return told(dns.message.from_wire(await forwarder.forward(query, is_stream=False))), "".join(asked)
 
     assert [await find(), await find()] == [("NXDOMAIN", "123"), ("NXDOMAIN", "23")]
     codes["10.0.0.3"] = dns.rcode.REFUSED
@@ -125,7 +125,7 @@ async def test_the_forwarder_goes_on_after_a_failure_and_asks_a_silent_server_la
 
 
 async def test_many_queries_are_one_call_and_few_names_are_kept(monkeypatch):
-    monkeypatch.setattr(lookup, "FRESH_S", 3600)
+    monkeypatch.setattr(lookup, "TTL_S", 3600)
     monkeypatch.setattr(lookup, "NAMES_MAX", 2)
     server = Knowing()
     names = lookup.Lookup(Identity(node_id="n", secret_id="s"), server)
@@ -137,7 +137,7 @@ async def test_many_queries_are_one_call_and_few_names_are_kept(monkeypatch):
 
 @pytest.mark.parametrize("send", [dns.asyncquery.udp, dns.asyncquery.tcp])
 async def test_answers_follow_the_service_and_outlast_the_servers(data_dir, monkeypatch, send):
-    monkeypatch.setattr(lookup, "FRESH_S", 0)
+    monkeypatch.setattr(lookup, "TTL_S", 0)
     server = Knowing()
     async with running(data_dir, server, dns=("127.0.53.1", 0)) as agent:
 

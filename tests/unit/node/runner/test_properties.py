@@ -41,7 +41,7 @@ class World:
         self.statuses = [ClientStatus.PENDING]
         self.prepared = False
         self.reset()
-        self.feed(i.Begin(waits=waits))
+        self.post(i.Begin(waits=waits))
 
     def reset(self) -> None:
         self.queues = {task.name: deque() for task in self.spec.tasks}
@@ -53,14 +53,14 @@ class World:
     def crash(self) -> None:
         self.reset()
         self.core = AllocCore(self.spec, decode(self.stored, AllocRecord))
-        self.feed(i.Resume())
+        self.post(i.Resume())
 
     # the shell
 
-    def feed(self, input) -> None:
+    def post(self, input) -> None:
         self.inputs.append(input)
 
-    def turn(self, crash_before_effects: bool = False) -> None:
+    def iterate(self, crash_before_effects: bool = False) -> None:
         if not self.inputs:
             return
         effects = self.core.step(self.inputs.popleft(), self.now_s * SECOND)
@@ -82,21 +82,21 @@ class World:
             case e.CancelTimer():
                 self.timers.pop((effect.task, effect.timer), None)
             case e.AwaitPredecessor():
-                self.feed(i.PredecessorDone())
+                self.post(i.PredecessorDone())
             case e.Prepare():
                 if not effect.again:
-                    self.feed(i.Prepared())
+                    self.post(i.Prepared())
             case e.TearDown():
-                self.feed(i.TornDown())
+                self.post(i.TornDown())
             case e.TaskEffect():
                 if isinstance(effect, e.Launch):
                     assert not self.core.tasks[effect.task].record.killed, "a killed task starts again"
                 self.queues[effect.task].append(effect)
 
     def task(self, name, input) -> None:
-        self.feed(i.ForTask(task=name, input=input))
+        self.post(i.ForTask(task=name, input=input))
 
-    def hand(self, name: str, choice: int) -> None:
+    def run_effect(self, name: str, choice: int) -> None:
         """Do the next effect of a task."""
         if not self.queues[name]:
             return
@@ -168,13 +168,13 @@ class World:
             case e.Timer.SHUTDOWN_DELAY:
                 self.task(task, i.ShutdownDelayOver())
             case e.Timer.GROUP_DELAY:
-                self.feed(i.GroupDelayOver())
+                self.post(i.GroupDelayOver())
             case e.Timer.HEALTHY:
-                self.feed(i.HealthyLongEnough())
+                self.post(i.HealthyLongEnough())
             case e.Timer.HEALTH_DEADLINE:
-                self.feed(i.HealthDeadline())
+                self.post(i.HealthDeadline())
             case e.Timer.MAX_RUN:
-                self.feed(i.RunTooLong())
+                self.post(i.RunTooLong())
 
     # invariants
 
@@ -197,9 +197,9 @@ class World:
         for _ in range(2000):
             if self.core.record.phase == AllocPhase.DONE:
                 return
-            self.turn()
+            self.iterate()
             for name in self.held:
-                self.hand(name, 0)
+                self.run_effect(name, 0)
                 self.wait(name)
             if not self.inputs and self.timers and not any(self.queues.values()):
                 self.fire(0)
@@ -242,8 +242,8 @@ def specs(draw):
 
 
 ACTS = (
-    ["turn"] * 12
-    + ["hand"] * 12
+    ["iterate"] * 12
+    + ["run_effect"] * 12
     + ["end", "wait", "wait", "fire", "fire", "crash", "half", "stop", "restart"]
 )
 
@@ -254,10 +254,10 @@ def live(world: World, names: list[str], random: Random) -> None:
     for _ in range(random.randrange(200)):
         name, choice = random.choice(names), random.randrange(100)
         match random.choice(ACTS):
-            case "turn":
-                world.turn()
-            case "hand":
-                world.hand(name, choice)
+            case "iterate":
+                world.iterate()
+            case "run_effect":
+                world.run_effect(name, choice)
             case "end" if choice < 50:
                 world.end(name, choice % 3)
             case "wait":
@@ -267,11 +267,11 @@ def live(world: World, names: list[str], random: Random) -> None:
             case "crash":
                 world.crash()
             case "half":
-                world.turn(crash_before_effects=True)
+                world.iterate(crash_before_effects=True)
             case "stop" if choice < 20 and stops:
-                world.feed(i.Stop(reason="test", no_delay=choice % 2 == 0))
+                world.post(i.Stop(reason="test", no_delay=choice % 2 == 0))
             case "restart" if choice < 50:
-                world.feed(
+                world.post(
                     i.RestartTasks(reason="test", task=name if choice % 3 else "", all_tasks=choice % 2 == 0)
                 )
 
@@ -282,7 +282,7 @@ def test_lives(spec, seed, force):
     world = World(spec, waits=seed % 2 == 0)
     names = [task.name for task in spec.tasks]
     live(world, names, Random(seed))
-    world.feed(i.Stop(reason="end of test", force=force))
+    world.post(i.Stop(reason="end of test", force=force))
     # poststop tasks that nobody forces out end by themselves
     for _ in range(50):
         for task in spec.tasks:
@@ -290,9 +290,9 @@ def test_lives(spec, seed, force):
                 world.end(task.name, 0)
             world.wait(task.name)
         for _ in range(10):
-            world.turn()
+            world.iterate()
             for name in names:
-                world.hand(name, 0)
+                world.run_effect(name, 0)
         if world.timers and not world.inputs:
             world.fire(0)
     world.settle()

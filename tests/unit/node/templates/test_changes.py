@@ -109,12 +109,12 @@ async def test_a_task_starts_again_while_the_servers_are_away(tmp_path):
 
 async def test_a_restart_that_is_due_outlives_the_agent(tmp_path):
     server = sources()
-    server.turn = False
+    server.may_restart = False
     async with started(tmp_path, server, template(VARIABLE, rolling=True)) as (agent, alloc, folder):
         server.write("nomad/jobs/job", word="two")
         await until(lambda: (folder / "local/file").read_text() == "two")
         await agent.stop(kill_tasks=False)
-    server.turn = True
+    server.may_restart = True
     async with running(tmp_path, server):
         await until(lambda: events(server, alloc, "Restart Signaled"))
 

@@ -182,12 +182,12 @@ async def test_a_flood_of_output_is_cut_short(caplog):
     stream = asyncio.StreamReader()
     stream.feed_data(b"".join(b"WARNING line %d\n" % number for number in range(500)) + b"x" * 5000)
     stream.feed_eof()
-    chatter = PluginOutput(QUIET)
+    plugin_output = PluginOutput(QUIET)
     with caplog.at_level(logging.INFO):
-        await chatter.read(stream)
+        await plugin_output.read(stream)
     assert caplog.messages[0] == "line 0" and len(caplog.messages) < 110
     assert "more lines of its output were left out" in caplog.messages[-1]
-    assert chatter.last == "x" * 1000
+    assert plugin_output.last == "x" * 1000
 
 
 def test_who_only_checks_job_files_never_imports_a_plugin(tmp_path, monkeypatch):

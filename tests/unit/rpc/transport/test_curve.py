@@ -27,8 +27,15 @@ from daemon.rpc.dispatch import Call, Dispatcher
 from daemon.rpc.keys import Kind, key_text, write_private
 from daemon.rpc.sync_client import Connection
 from daemon.rpc.transport import idle_timeout, preauth_limit
-from daemon.rpc.transport.curve import Credentials, Gate, connect, judge, operator_credentials, public_key
-from daemon.rpc.transport.listener import Judge, Listener
+from daemon.rpc.transport.curve import (
+    Authenticator,
+    Credentials,
+    connect,
+    operator_credentials,
+    public_key,
+    zap_reply,
+)
+from daemon.rpc.transport.listener import Identify, Listener
 
 ANY = parse_address("tcp://127.0.0.1:0")
 
@@ -42,12 +49,12 @@ def pair(cluster: ClusterSecrets) -> Credentials:
 class Server:
     """A listener that notes who called, and lets calls hang on demand."""
 
-    def __init__(self, cluster: ClusterSecrets, judge: Judge | None = None) -> None:
+    def __init__(self, cluster: ClusterSecrets, identify: Identify | None = None) -> None:
         self.callers: list[Caller] = []
         dispatcher = Dispatcher()
         dispatcher.serve(api.STATUS_LEADER, self.leader)
         dispatcher.serve(api.AGENT_SELF, self.hang)
-        self.listener = Listener(dispatcher, credentials=cluster.credentials, judge=judge)
+        self.listener = Listener(dispatcher, credentials=cluster.credentials, identify=identify)
 
     async def leader(self, request: api.Query, call: Call) -> api.LeaderResponse:
         self.callers.append(call.caller)
@@ -60,9 +67,9 @@ class Server:
 
 @asynccontextmanager
 async def serving(
-    cluster: ClusterSecrets, judge: Judge | None = None, where: str = "tcp://127.0.0.1:0"
+    cluster: ClusterSecrets, identify: Identify | None = None, where: str = "tcp://127.0.0.1:0"
 ) -> AsyncIterator[Server]:
-    server = Server(cluster, judge)
+    server = Server(cluster, identify)
     await server.listener.start(parse_address(where))
     try:
         yield server
@@ -135,7 +142,7 @@ async def test_a_key_that_is_taken_away_ends_the_connection(cluster: ClusterSecr
             await ask(client)
             await ask(bystander)
             call = asyncio.ensure_future(client.call(api.AGENT_SELF, api.Query(), timeout_s=60))
-            standing = asyncio.ensure_future(bystander.call(api.AGENT_SELF, api.Query(), timeout_s=60))
+            pending = asyncio.ensure_future(bystander.call(api.AGENT_SELF, api.Query(), timeout_s=60))
             await asyncio.sleep(0)
             del known[node.public]
             server.listener.review(frozenset({node.public}))
@@ -143,8 +150,8 @@ async def test_a_key_that_is_taken_away_ends_the_connection(cluster: ClusterSecr
                 await asyncio.wait_for(call, 5)
             with pytest.raises(Unavailable, match="refuses our key"):
                 await ask(client, 1)
-            assert not standing.done()
-            standing.cancel()
+            assert not pending.done()
+            pending.cancel()
 
 
 async def test_what_a_key_is_may_change_while_it_speaks(cluster: ClusterSecrets) -> None:
@@ -285,7 +292,7 @@ async def test_a_chosen_routing_id_gives_nothing_of_anothers(cluster: ClusterSec
 
 async def test_without_its_gate_a_socket_lets_nobody_in(cluster: ClusterSecrets) -> None:
     context: zmq.Context[zmq.Socket[bytes]] = zmq.Context()
-    gate = Gate(context, cluster.credentials)
+    gate = Authenticator(context, cluster.credentials)
     router = context.socket(zmq.ROUTER)
     gate.guard(router)
     port = router.bind_to_random_port("tcp://127.0.0.1")
@@ -308,11 +315,11 @@ def test_the_gates_answers() -> None:
         raise RuntimeError(key)
 
     def status(parts: list[bytes], admit: object = lambda key: True) -> bytes | None:
-        answer = judge(parts, admit, count(5))  # type: ignore[arg-type]
+        answer = zap_reply(parts, admit, count(5))  # type: ignore[arg-type]
         assert answer is None or (len(answer) == 7 and answer[:3] == [b"", b"1.0", b"7"])
         return answer and answer[3]
 
-    assert judge(request(), lambda key: True, count(5)) == [
+    assert zap_reply(request(), lambda key: True, count(5)) == [
         b"", b"1.0", b"7", b"200", b"", b"5 " + b"6b" * 32, b""
     ]  # fmt: skip
     assert status(request(), lambda key: False) == b"400"
@@ -329,7 +336,7 @@ def test_hostile_requests_never_open_the_gate(cases: int) -> None:
     for _ in range(cases):
         parts = [part if dice.random() < 0.7 else dice.randbytes(dice.randrange(40)) for part in good]
         parts = parts[: dice.randrange(10)] + [dice.randbytes(3)] * dice.choice((0, 0, 1))
-        answer = judge(parts, lambda key: key == "6b" * 32, count(1))
+        answer = zap_reply(parts, lambda key: key == "6b" * 32, count(1))
         if answer is not None and answer[3] == b"200":
             assert (parts[3], parts[6], parts[7:]) == (b"encamp", b"CURVE", [b"k" * 32])
 
@@ -445,8 +452,8 @@ async def test_who_has_proved_nothing_cannot_make_us_keep_megabytes(cluster: Clu
 async def test_a_friend_may_send_much_at_once(
     cluster: ClusterSecrets, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Its first message is larger than any handshake, and on its way while the doorstep is looked at."""
-    monkeypatch.setattr(preauth_limit, "LOOK_S", 0.001)
+    """Its first message is larger than any handshake, and on its way while the pre-authentication limit is checked."""
+    monkeypatch.setattr(preauth_limit, "POLL_S", 0.001)
     async with serving(cluster) as server, calling(server, credentials=cluster.credentials) as client:
         large = api.Query(prefix="x" * (48 << 20))
         answer = await client.call(api.STATUS_LEADER, large, timeout_s=30)
@@ -469,7 +476,7 @@ async def test_a_key_that_nobody_knows_sends_its_name_and_no_more(cluster: Clust
 async def test_a_node_that_falls_silent_is_gone_and_comes_back(
     cluster: ClusterSecrets, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(idle_timeout, "SILENT_S", 0.3)
+    monkeypatch.setattr(idle_timeout, "NODE_IDLE_S", 0.3)
     node, operator = pair(cluster), pair(cluster)
     known = {node.public: Principal(Role.NODE, "n1"), operator.public: Principal(Role.OPERATOR)}
     gone: list[str] = []

@@ -8,21 +8,21 @@ from hypothesis import strategies as st
 
 from daemon.fleet.fleet import Fleet
 from daemon.fleet.reservations import Reservation
-from daemon.scheduler.rank.score_cache import standing
+from daemon.scheduler.rank.score_cache import cached_scores
 from tests.support.fleetkit import make_fleet, make_node
 
 _ROWS = 70
 
 
 def _columns(fleet: Fleet, ask: tuple[int, int, int, int]) -> list[list[int]]:
-    left, _, keys, short = standing(fleet, ask)
+    left, _, keys, short = cached_scores(fleet, ask)
     return [left.tolist(), keys.tolist(), short.tolist()]
 
 
 def _fresh(fleet: Fleet, ask: tuple[int, int, int, int]) -> list[list[int]]:
-    kept = fleet.cache.pop("standing")
+    kept = fleet.cache.pop("scores")
     found = _columns(fleet, ask)
-    fleet.cache["standing"] = kept
+    fleet.cache["scores"] = kept
     return found
 
 
@@ -54,4 +54,4 @@ def test_kept_columns_follow_every_change_of_the_fleet(moves: list[tuple[str, in
             assert _columns(fleet, asks[what]) == _fresh(fleet, asks[what])
     for ask in asks:
         assert _columns(fleet, ask) == _fresh(fleet, ask)
-    assert len(fleet.cache["standing"]) <= 16
+    assert len(fleet.cache["scores"]) <= 16

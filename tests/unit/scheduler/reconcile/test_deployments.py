@@ -14,7 +14,7 @@ from daemon.model.job import Job
 from daemon.model.plan import Attempt, EvalInput
 from daemon.model.policies import ReschedulePolicy, UpdateStrategy
 from daemon.model.tasks import TaskState
-from daemon.scheduler.reconcile.deployments import GroupRollout
+from daemon.scheduler.reconcile.deployments import DeploymentLimits
 from daemon.scheduler.reconcile.group_pass import GroupPass
 from daemon.scheduler.reconcile.reconciler import Reconciler
 from tests.support.fleetkit import MiniWorld, make_eval, make_group, make_job, make_node
@@ -432,7 +432,7 @@ def test_a_group_without_allocations_comes_to_the_same_on_the_short_way(
             one.run()
         else:
             one._compared()
-        found.append((one.decision, reconciler.rollouts.begun, reconciler.rollouts.changes))
+        found.append((one.decision, reconciler.deployments.begun, reconciler.deployments.changes))
     assert found[0] == found[1]
     assert len(found[0][0].fresh) + found[0][0].held == 3
 
@@ -442,5 +442,5 @@ def test_what_is_not_known_to_be_healthy_counts_against_max_parallel() -> None:
     alloc = w.live()[0]
     unknown = msgspec.structs.replace(alloc, deployment_id="d", deployment_status=None)
     healthy = msgspec.structs.replace(unknown, deployment_status=AllocHealth(healthy=True))
-    rollout = GroupRollout(strategy=UpdateStrategy(max_parallel=3), deployment_id="d")
-    assert rollout.budget([healthy, unknown, unknown], 0, 9) == 1
+    limits = DeploymentLimits(strategy=UpdateStrategy(max_parallel=3), deployment_id="d")
+    assert limits.budget([healthy, unknown, unknown], 0, 9) == 1

@@ -28,7 +28,7 @@ DAY_S = 24 * 3600.0
 @dataclass
 class Member:
     is_voter: bool = True
-    silence_s: float = 0.0
+    last_contact_s: float = 0.0
     lag: int = 0
     level: int = 1
 
@@ -48,7 +48,7 @@ class Servers:
 
     def seen(self) -> list[PeerStatus]:
         return [
-            PeerStatus(id_, "", each.is_voter, id_ == "a", each.silence_s, 1000 - each.lag, 1)
+            PeerStatus(id_, "", each.is_voter, id_ == "a", each.last_contact_s, 1000 - each.lag, 1)
             for id_, each in sorted(self.members.items())
         ]
 
@@ -99,7 +99,7 @@ def test_new_servers_get_their_votes_one_by_one_after_a_while_of_health() -> Non
     assert servers.look() == Promote("c")
 
 
-@pytest.mark.parametrize("illness", [{"silence_s": 2.0}, {"lag": 251}])
+@pytest.mark.parametrize("illness", [{"last_contact_s": 2.0}, {"lag": 251}])
 def test_a_moment_of_ill_health_begins_the_wait_anew(illness: dict[str, float]) -> None:
     servers = Servers({"a": Member(), "b": Member(is_voter=False)})
     servers.pass_time(9)
@@ -112,7 +112,7 @@ def test_a_moment_of_ill_health_begins_the_wait_anew(illness: dict[str, float]) 
 
 def test_a_dead_server_stays_until_another_has_taken_its_place() -> None:
     servers = Servers(voters(3))
-    servers.members["c"].silence_s = 6 * MINUTE_S
+    servers.members["c"].last_contact_s = 6 * MINUTE_S
     assert servers.pass_time(60) == []
     servers.members["d"] = Member(is_voter=False)
     steps = servers.pass_time(60)
@@ -123,36 +123,36 @@ def test_a_dead_server_stays_until_another_has_taken_its_place() -> None:
 
 def test_a_server_that_restarts_is_not_removed_even_where_there_is_one_too_many() -> None:
     servers = Servers(voters(4))
-    servers.members["d"].silence_s = 4 * MINUTE_S
+    servers.members["d"].last_contact_s = 4 * MINUTE_S
     assert servers.pass_time(30) == []
 
 
 def test_after_a_long_time_the_dead_go_also_without_replacement_but_three_stay() -> None:
     servers = Servers(voters(5))
-    servers.members["d"].silence_s = servers.members["e"].silence_s = DAY_S - 1
+    servers.members["d"].last_contact_s = servers.members["e"].last_contact_s = DAY_S - 1
     assert servers.pass_time(10) == []
-    servers.members["d"].silence_s = servers.members["e"].silence_s = DAY_S + 1
+    servers.members["d"].last_contact_s = servers.members["e"].last_contact_s = DAY_S + 1
     assert [step.id for step in servers.pass_time(10)] == ["d", "e"]  # type: ignore[union-attr]
-    servers.members["c"].silence_s = 100 * DAY_S
+    servers.members["c"].last_contact_s = 100 * DAY_S
     assert servers.pass_time(10) == []
 
 
 def test_who_is_left_must_have_a_healthy_majority() -> None:
     servers = Servers(voters(6))
     for name in "def":
-        servers.members[name].silence_s = DAY_S + 1
+        servers.members[name].last_contact_s = DAY_S + 1
     # of the five that would be left three are healthy: one may go, and then the next
     assert [step.id for step in servers.pass_time(10)] == ["d", "e", "f"]  # type: ignore[union-attr]
     servers = Servers(voters(6))
     for name in "def":
-        servers.members[name].silence_s = DAY_S + 1
+        servers.members[name].last_contact_s = DAY_S + 1
     servers.members["c"].lag = 1000
     assert servers.pass_time(10) == []
 
 
 def test_a_silent_server_that_others_still_reach_is_not_removed() -> None:
     servers = Servers(voters(5), present=frozenset("abde"))
-    servers.members["d"].silence_s = servers.members["e"].silence_s = DAY_S + 1
+    servers.members["d"].last_contact_s = servers.members["e"].last_contact_s = DAY_S + 1
     assert servers.pass_time(10) == []
     servers.present = frozenset("ab")
     assert [step.id for step in servers.pass_time(10)] == ["d", "e"]  # type: ignore[union-attr]
@@ -161,27 +161,27 @@ def test_a_silent_server_that_others_still_reach_is_not_removed() -> None:
 def test_a_server_that_has_left_is_removed_at_once_if_the_others_can_go_on() -> None:
     servers = Servers(voters(3), left=frozenset("c"))
     assert servers.pass_time(5) == []  # it answers the leader: the news is old
-    servers.members["c"].silence_s = 10.0
+    servers.members["c"].last_contact_s = 10.0
     assert [step.id for step in servers.pass_time(5)] == ["c"]  # type: ignore[union-attr]
-    servers.members["b"].silence_s = 10.0
+    servers.members["b"].last_contact_s = 10.0
     servers.left = frozenset("b")
     assert servers.pass_time(5) == [Remove("b", "it has left the pool")]
     servers = Servers(voters(3), left=frozenset("c"))
-    servers.members["b"].silence_s = servers.members["c"].silence_s = 10.0
+    servers.members["b"].last_contact_s = servers.members["c"].last_contact_s = 10.0
     assert servers.pass_time(5) == []
 
 
 def test_min_quorum_says_how_many_there_should_be() -> None:
     servers = Servers(voters(7), AutopilotConfig(min_quorum=5))
-    servers.members["f"].silence_s = servers.members["g"].silence_s = 6 * MINUTE_S
+    servers.members["f"].last_contact_s = servers.members["g"].last_contact_s = 6 * MINUTE_S
     assert [step.id for step in servers.pass_time(10)] == ["f", "g"]  # type: ignore[union-attr]
-    servers.members["e"].silence_s = 2 * DAY_S
+    servers.members["e"].last_contact_s = 2 * DAY_S
     assert servers.pass_time(10) == []
 
 
 def test_clean_up_can_be_turned_off() -> None:
     servers = Servers(voters(4), AutopilotConfig(cleanup_dead_servers=False))
-    servers.members["d"].silence_s = 2 * DAY_S
+    servers.members["d"].last_contact_s = 2 * DAY_S
     assert servers.pass_time(10) == []
 
 
@@ -226,7 +226,7 @@ def test_failure_tolerance() -> None:
     ):
         servers = Servers(voters(count))
         for name in "gfedcb"[6 - (count - 1) :][:dead]:
-            servers.members[name].silence_s = 10.0
+            servers.members[name].last_contact_s = 10.0
         servers.look()
         assert failure_tolerance(servers.seen(), servers.autopilot.healthy_since_s) == expected, (count, dead)
 

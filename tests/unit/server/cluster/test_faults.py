@@ -72,7 +72,7 @@ async def test_a_server_removed_while_it_was_away_is_told_and_returns_as_a_new_o
     away = next(host for host in hosts if host is not leader)
     old_id = away.id
     away.is_cut = True
-    await until("it to count as failed", lambda: _silence_s(leader, away) > 5)
+    await until("it to count as failed", lambda: _last_contact_s(leader, away) > 5)
     await leader.call(api.RAFT_REMOVE_PEER, api.PeerRequest(id=away.id))
     away.is_cut = False
     verdict = await until("it to be told", lambda: away.server.removal_check.verdict)
@@ -164,7 +164,7 @@ async def test_one_of_three_goes_on_alone_and_the_others_are_told(network: Netwo
     lost.append(leader)
     for host in lost:
         host.is_cut = True
-    await until("the leader to be missed", lambda: left.log.silence_s > 3)
+    await until("the leader to be missed", lambda: left.log.last_contact_s > 3)
     found = await left.call(api.OPERATOR_RECOVER, api.RecoverRequest())
     assert not found.replaces and left.log.cluster_id == leader.log.cluster_id
     assert {server.name for server in found.servers if server.status == "alive"} == {left.name}
@@ -199,14 +199,14 @@ async def test_recovery_is_refused_where_another_server_knows_more(network: Netw
     # what the leader has sent must not arrive after all, so `behind` stays alone until the leader is silent
     for host in hosts:
         host.is_cut = host is not ahead
-    await until("no leader", lambda: behind.log.silence_s > 3 and ahead.log.silence_s > 3)
+    await until("no leader", lambda: behind.log.last_contact_s > 3 and ahead.log.last_contact_s > 3)
     behind.is_cut = False
     with pytest.raises(Conflict, match=f"server {ahead.name} is alive and knows more"):
         await behind.call(api.OPERATOR_RECOVER, api.RecoverRequest(confirmed=True))
 
 
-def _silence_s(leader: Host, other: Host) -> float:
-    return next(each.silence_s or 0.0 for each in leader.log.members() if each.id == other.id)
+def _last_contact_s(leader: Host, other: Host) -> float:
+    return next(each.last_contact_s or 0.0 for each in leader.log.members() if each.id == other.id)
 
 
 async def test_a_request_waits_until_a_new_leader_has_its_services(network: Network) -> None:

@@ -47,7 +47,7 @@ async def test_through_a_follower_and_through_a_third_server(network: Network) -
     seen = record(leader.dispatcher, api.NODE_LIST)
     await follower.call(api.NODE_LIST, api.Query(), READER)
     network.cut |= {(leader.name, follower.name), (follower.name, leader.name)}
-    await until("the leader to be lost", lambda: follower.log.silence_s > LOST_S)
+    await until("the leader to be lost", lambda: follower.log.last_contact_s > LOST_S)
     await follower.call(api.NODE_LIST, api.Query(), READER)
     assert seen == [(Role.READER, "", READER.key)] * 2
 

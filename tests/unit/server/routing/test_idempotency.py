@@ -58,7 +58,7 @@ async def test_a_write_whose_answer_was_lost_does_not_undo_a_later_one(
     await until("A to be written", lambda: mark(leader) == "A")
     assert not first.done()
     later = await leader.call(api.JOB_REGISTER, marked("B"))
-    await until("the link to heal", lambda: first.done() or follower.log.silence_s > heals_after_s)
+    await until("the link to heal", lambda: first.done() or follower.log.last_contact_s > heals_after_s)
     network.cut.clear()
     answer = await asyncio.wait_for(first, 20)
     assert mark(leader) == "B"
@@ -93,7 +93,7 @@ async def test_a_node_hears_in_time_that_its_server_has_lost_the_leader(network:
         pass
     await other.call(api.NODE_HEARTBEAT, beat, caller)
     # what it is to run would be old there, too
-    await until("the silence", lambda: lost.log.silence_s > 4)
+    await until("the silence", lambda: lost.log.last_contact_s > 4)
     with pytest.raises(Unavailable, match="no leader"):
         await lost.call(
             api.NODE_ALLOCS, api.NodeAllocsRequest(node_id=node.id, secret_id=node.secret_id), caller
@@ -108,7 +108,7 @@ async def test_who_cannot_go_elsewhere_is_served_by_way_of_another_server(networ
     node = make_node("n1")
     await lost.call(api.NODE_REGISTER, api.NodeRegisterRequest(node=node))
     network.cut |= {(leader.name, lost.name), (lost.name, leader.name)}
-    await until("the silence", lambda: lost.log.silence_s > 4)
+    await until("the silence", lambda: lost.log.last_contact_s > 4)
     beat = api.NodeHeartbeatRequest(node_id=node.id, secret_id=node.secret_id)
 
     async def beats() -> bool:

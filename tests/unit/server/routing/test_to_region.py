@@ -123,7 +123,7 @@ async def test_a_region_goes_on_when_another_is_gone(network: Network) -> None:
     here, *there = network.hosts.values()
     await until("the second server", lambda: there[1].log.leader)
     there[0].is_cut = True
-    await until("the loss of their leader", lambda: there[1].log.silence_s > LOST_S)
+    await until("the loss of their leader", lambda: there[1].log.last_contact_s > LOST_S)
     # the other server of that region cannot write alone, and says so
     with pytest.raises(Unavailable, match="region 'west' does not answer: w2: no leader"):
         await here.call(api.JOB_REGISTER, api.JobRegisterRequest(job=make_job("x"), region="west"))
@@ -138,7 +138,7 @@ async def test_a_region_goes_on_when_another_is_gone(network: Network) -> None:
     ]
     for host in there:
         host.is_cut = False
-    await until("their leader", lambda: there[1].log.silence_s < LOST_S)
+    await until("their leader", lambda: there[1].log.last_contact_s < LOST_S)
     await here.call(api.JOB_REGISTER, api.JobRegisterRequest(job=make_job("x"), region="west"))
     assert "x" in jobs(there[0])
 

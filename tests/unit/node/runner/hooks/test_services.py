@@ -276,8 +276,8 @@ async def test_an_update_in_place_keeps_the_checks_as_they_are(tmp_path, web):
 
 
 async def test_checks_that_look_the_same_have_results_of_their_own(tmp_path, web):
-    twins = (http(name="same"), http(name="same", path="/other"))
-    services = tuple(Service(name=name, port_label="http", checks=twins) for name in ("a", "b"))
+    duplicates = (http(name="same"), http(name="same", path="/other"))
+    services = tuple(Service(name=name, port_label="http", checks=duplicates) for name in ("a", "b"))
     async with placed(tmp_path, make_job(services=services), port=web.port) as (_server, agent, alloc):
         runner = await until(lambda: agent.runners.get(alloc))
         await until(lambda: sum(row[2] is not None for row in runner.checks.results()) == 4)

@@ -178,9 +178,9 @@ async def test_tokens_come_as_files_and_variables_and_are_renewed_after_half_the
         )
 
 
-async def test_a_restart_in_turn_waits_for_its_turn(tmp_path):
+async def test_a_rolling_restart_waits_for_its_slot(tmp_path):
     server = Sources()
-    server.turn = False
+    server.may_restart = False
     server.write("nomad/jobs/job", word="one")
     async with placed(tmp_path, template(VARIABLE, rolling=True), server=server) as (
         _,
@@ -192,7 +192,7 @@ async def test_a_restart_in_turn_waits_for_its_turn(tmp_path):
         server.write("nomad/jobs/job", word="two")
         await until(lambda: (folder / "local/file").read_text() == "two")
         assert server.allocs[alloc].task_states["web"].restarts == 0
-        server.turn = True
+        server.may_restart = True
         await until(lambda: server.allocs[alloc].task_states["web"].restarts)
 
 
