@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import gc
+import importlib
 import os
 import signal
+from contextlib import suppress
+from pathlib import Path
 
 import pytest
 from hypothesis import settings
@@ -44,6 +47,23 @@ gc.set_threshold(10_000, 10, 10)
 def pytest_configure(config: pytest.Config) -> None:
     for folder, target in TARGETS.items():
         config.addinivalue_line("markers", f"{folder}: is in tests/{folder}, which `make {target}` runs")
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection(session: pytest.Session) -> None:
+    """Each worker of xdist imports its own share of the test modules first, and finds the others compiled.
+
+    In a fresh clone all workers would otherwise rewrite the assertions of all modules, in step.
+    """
+    worker = getattr(session.config, "workerinput", None)
+    if worker is None:
+        return
+    folders = [Path(name).resolve() for name in session.config.args]
+    files = sorted(file for folder in folders if folder.is_dir() for file in folder.rglob("test_*.py"))
+    for file in files[int(worker["workerid"].removeprefix("gw")) :: worker["workercount"]]:
+        # the collection reports what cannot be imported
+        with suppress(Exception, pytest.skip.Exception):
+            importlib.import_module(".".join(file.relative_to(ROOT).with_suffix("").parts))
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:

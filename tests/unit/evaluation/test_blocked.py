@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 from daemon.evaluation.blocked import FORGET_NS, RETRY_NS, BlockedEvals
 from daemon.model.enums import EvalStatus, Trigger
 from daemon.model.evaluation import Evaluation
+from tests.support.banks import examples
 
 NOW = 1_000_000_000_000
 
@@ -162,7 +163,7 @@ EVALS = st.lists(
 )
 
 
-@settings(max_examples=150, deadline=None)
+@settings(max_examples=examples(50, 150), deadline=None)
 @given(EVALS)
 def test_wakes_what_a_scan_of_all_would_wake(steps: list[tuple[Any, ...]]) -> None:
     blocked = BlockedEvals()

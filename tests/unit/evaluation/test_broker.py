@@ -12,6 +12,7 @@ from daemon.evaluation.broker import Broker
 from daemon.model.enums import Trigger
 from daemon.model.errors import Conflict, NotFound
 from daemon.model.evaluation import Evaluation
+from tests.support.banks import examples
 
 SECOND = 1_000_000_000
 ALL = ("service", "batch", "system")
@@ -346,7 +347,7 @@ STEPS = st.lists(
 )
 
 
-@settings(max_examples=150, deadline=None)
+@settings(max_examples=examples(50, 150), deadline=None)
 @given(STEPS)
 def test_behaves_like_a_plain_list(steps: list[tuple[Any, ...]]) -> None:
     broker, twin = Broker(), Twin()

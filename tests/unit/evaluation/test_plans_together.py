@@ -26,6 +26,7 @@ from daemon.model.resources import AllocatedResources, Network
 from daemon.scheduler.schedule import schedule
 from daemon.state import commands as c
 from daemon.state.changes import Changes
+from tests.support.banks import examples
 from tests.support.evalkit import DYNAMIC, STATIC, World, plan_of, stale, world
 from tests.support.fleetkit import NOW, MiniWorld, make_eval, make_group, make_job, make_node
 
@@ -35,7 +36,7 @@ __all__ = ["world"]
 NETWORKS = ((), (DYNAMIC,), (STATIC,))
 
 
-@settings(max_examples=150, deadline=None)
+@settings(max_examples=examples(50, 150), deadline=None)
 @given(
     st.lists(st.tuples(st.integers(500, 3000), st.integers(200, 3000)), min_size=1, max_size=4),
     st.lists(

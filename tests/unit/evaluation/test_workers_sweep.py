@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import socket
 import tempfile
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -25,13 +26,20 @@ async def test_a_long_path_for_temporary_files_is_no_hindrance(
     assert not Path(processes._directory.name if processes._directory else "/none").exists()
 
 
+@pytest.fixture
+def short_path() -> Iterator[Path]:
+    """With a long user name, `tmp_path` is too long for the pool's socket, and the pool uses /tmp instead."""
+    with tempfile.TemporaryDirectory(dir="/tmp") as name:
+        yield Path(name)
+
+
 def test_only_directories_without_a_living_server_are_swept(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    short_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
+    monkeypatch.setattr(tempfile, "tempdir", str(short_path))
     with socket.socket(socket.AF_UNIX) as alive, socket.socket(socket.AF_UNIX) as young:
         for name, listener in (("alive", alive), ("young", young), ("dead", socket.socket(socket.AF_UNIX))):
-            directory = tmp_path / f"encamp-pool-{name}"
+            directory = short_path / f"encamp-pool-{name}"
             directory.mkdir()
             listener.bind(str(directory / "workers"))
             if name == "alive":
@@ -40,7 +48,7 @@ def test_only_directories_without_a_living_server_are_swept(
                 listener.close()
             if name != "young":
                 os.utime(directory, (0, 0))
-        (tmp_path / "encamp-other").mkdir()
+        (short_path / "encamp-other").mkdir()
         workers.sweep()
-    left = {path.name for path in tmp_path.iterdir()}
+    left = {path.name for path in short_path.iterdir()}
     assert left == {"encamp-pool-alive", "encamp-pool-young", "encamp-other"}

@@ -40,9 +40,9 @@ def test_ten_members_keep_the_invariants(block: int) -> None:
         story(seed, 10, keys=(b"k" * 32,) if seed % 2 else ())
 
 
-@pytest.mark.parametrize("seed", bank([0], [1]))
-def test_a_hundred_members_keep_the_invariants(seed: int) -> None:
-    story(seed, 100, faults=8)
+@pytest.mark.parametrize(("seed", "size"), bank([(0, 30)], [(0, 100), (1, 100)]))
+def test_many_members_keep_the_invariants(seed: int, size: int) -> None:
+    story(seed, size, faults=8)
 
 
 @pytest.mark.timeout(400)
@@ -114,7 +114,7 @@ def test_a_join_is_visible_everywhere_within_a_second() -> None:
     assert percentile(took, 0.95) < 1.0
 
 
-@pytest.mark.parametrize(("seed", "hours"), [(1, 1.0), pytest.param(2, 10.0, marks=pytest.mark.long)])
+@pytest.mark.parametrize(("seed", "hours"), bank([(1, 0.25)], [(1, 1.0), (2, 10.0)]))
 def test_no_false_death_with_a_starved_member_and_loss(seed: int, hours: float) -> None:
     """10% loss, and one member that gets no processor for up to 3 s, again and again."""
     world = World(seed)

@@ -15,6 +15,7 @@ from daemon.model.errors import EncampError, InvalidInput, PeerFault
 from daemon.rpc.dispatch import Dispatcher
 from daemon.rpc.frames import Header, Kind, decode_failure, encode_header, frames_of
 from daemon.rpc.peer import CALLS_MAX, Peer
+from tests.support.banks import examples
 
 #: what is put into the required fields of a request.
 _FILLING = {str: "x", int: 1, bool: True, float: 1.0, bytes: b"x"}
@@ -66,7 +67,7 @@ def _reads(type_: Any, raw: bytes) -> bool:
     return True
 
 
-@settings(max_examples=300)
+@settings(max_examples=examples(100, 300))
 @given(st.sampled_from(SAMPLES), st.data())
 def test_damaged_bodies_are_read_or_refused(found: tuple[Any, bytes], draw: Any) -> None:
     type_, raw = found
@@ -74,7 +75,7 @@ def test_damaged_bodies_are_read_or_refused(found: tuple[Any, bytes], draw: Any)
     _reads(type_, draw.draw(st.binary(max_size=40)))
 
 
-@settings(max_examples=150)
+@settings(max_examples=examples(50, 150))
 @given(st.lists(st.binary(max_size=30), max_size=6), st.data())
 def test_damaged_messages_are_read_or_refused(parts: list[bytes], draw: Any) -> None:
     whole = encode_header(Header(Kind.REQUEST, True, 7, "Job.List", 1000))
@@ -99,7 +100,7 @@ FRAMES = st.tuples(
 )
 
 
-@settings(max_examples=200)
+@settings(max_examples=examples(60, 200))
 @given(st.lists(FRAMES, max_size=60), st.sampled_from([Role.STRANGER, Role.NODE, Role.OPERATOR]))
 async def test_a_peer_that_sends_anything_is_answered_or_given_up(
     frames: list[tuple[Header, bytes]], role: Role

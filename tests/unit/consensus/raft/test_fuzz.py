@@ -24,6 +24,7 @@ from daemon.consensus.raft.messages import (
 )
 from daemon.model.base import encode
 from daemon.model.errors import InvalidInput, PeerFault
+from tests.support.banks import examples
 from tests.support.raft.table import Table
 
 small = st.integers(0, 8)
@@ -101,13 +102,13 @@ def takes_or_refuses(messages, leads):
         assert b.core.role in Role
 
 
-@settings(max_examples=300, deadline=None)
+@settings(max_examples=examples(100, 300), deadline=None)
 @given(st.binary(max_size=60))
 def test_bytes_decode_or_are_refused(raw):
     decodes_or_refuses(raw)
 
 
-@settings(max_examples=300, deadline=None)
+@settings(max_examples=examples(100, 300), deadline=None)
 @given(message, st.data())
 def test_damaged_messages_decode_or_are_refused(message_, draw):
     try:
@@ -130,13 +131,13 @@ def test_messages_beyond_all_bounds_are_refused_unread():
         decode_message(b"\xdd\xff\xff\xff\xff\x01")  # says that it has 4 billion elements
 
 
-@settings(max_examples=250, deadline=None, suppress_health_check=[HealthCheck.too_slow])
+@settings(max_examples=examples(80, 250), deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(st.lists(message, min_size=1, max_size=8), st.booleans())
 def test_a_core_takes_or_refuses(messages, leads):
     takes_or_refuses(messages, leads)
 
 
-@settings(max_examples=200, deadline=None)
+@settings(max_examples=examples(60, 200), deadline=None)
 @given(st.one_of(st.binary(max_size=40), members.map(encode)))
 def test_members_are_read_or_refused(raw):
     try:

@@ -7,6 +7,7 @@ from hypothesis import strategies as st
 
 from daemon.consensus.port import Entry, EntryKind, SnapshotMark
 from daemon.consensus.raft.log import UNKNOWN, RaftLog
+from tests.support.banks import examples
 
 steps = st.lists(
     st.one_of(
@@ -49,7 +50,7 @@ def check(log, disk, queue):
     [("append", 1, False), ("take", 0, False), ("truncate", 1, False), ("take", 0, False), ("written", 0, False),
      ("full", 0, False)]
 )  # fmt: skip
-@settings(max_examples=300, deadline=None)
+@settings(max_examples=examples(100, 300), deadline=None)
 @given(steps)
 def test_what_counts_as_durable_is_on_disk(plan):
     log = RaftLog(SnapshotMark(index=0, term=0), ())

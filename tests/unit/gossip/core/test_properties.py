@@ -19,6 +19,7 @@ from gossip.wire.codec import encode, encode_compound, split
 from gossip.wire.envelope import Envelope
 from gossip.wire.keyring import Keyring
 from gossip.wire.stream import FrameReader
+from tests.support.banks import examples
 
 NAMES = ("x", "y")
 
@@ -56,7 +57,7 @@ def believe(facts: list[m.Message]) -> list[tuple[object, ...]]:
     ]
 
 
-@settings(max_examples=300, deadline=None)
+@settings(max_examples=examples(100, 300), deadline=None)
 @given(st.lists(FACTS, max_size=12), st.randoms(use_true_random=False))
 def test_the_order_of_facts_does_not_matter(facts: list[m.Message], order: random.Random) -> None:
     shuffled = list(facts)
@@ -70,7 +71,7 @@ def test_hearing_everything_twice_changes_nothing(facts: list[m.Message]) -> Non
     assert believe(facts + facts) == believe(facts)
 
 
-@settings(max_examples=200, deadline=None)
+@settings(max_examples=examples(60, 200), deadline=None)
 @given(
     st.lists(st.tuples(st.sampled_from("abcdef"), st.integers(1, 60)), max_size=40),
     st.lists(st.tuples(st.integers(0, 150), st.integers(0, 5)), max_size=40),

@@ -19,6 +19,7 @@ from hypothesis import strategies as st
 from daemon.node.dns import lookup, responder, upstream
 from daemon.node.dns.zone import INSTANCES_MAX, BadQuery, Question
 from daemon.node.identity import Identity
+from tests.support.banks import examples
 from tests.support.dnskit import WEB, Knowing, instance, told
 from tests.support.nodekit import running, until
 
@@ -64,7 +65,7 @@ def test_what_does_not_fit_into_a_datagram_comes_over_tcp():
     assert len(told(whole)) == len(whole.additional) == INSTANCES_MAX
 
 
-@settings(max_examples=500)
+@settings(max_examples=examples(160, 500))
 @given(st.dictionaries(st.integers(0, 46), st.integers(0, 255), max_size=4), st.binary(max_size=20))
 def test_a_damaged_query_gets_a_whole_answer_or_none(changes, tail):
     good = dns.message.make_query("web.service.encamp", "SRV", use_edns=0, id=7).to_wire()

@@ -19,6 +19,7 @@ from daemon.node.runner.records import AllocPhase, AllocRecord, Phase
 from daemon.node.runner.specs import AllocSpec, HealthSpec, Role, TaskSpec
 from daemon.node.runner.status import client_status
 from plugins.driver import ExitResult, TaskHandle
+from tests.support.banks import examples
 
 
 class World:
@@ -276,7 +277,7 @@ def live(world: World, names: list[str], random: Random) -> None:
                 )
 
 
-@settings(max_examples=400, deadline=None)
+@settings(max_examples=examples(130, 400), deadline=None)
 @given(specs(), st.integers(0, 2**32), st.booleans())
 def test_lives(spec, seed, force):
     world = World(spec, waits=seed % 2 == 0)

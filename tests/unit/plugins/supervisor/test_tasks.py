@@ -109,7 +109,7 @@ async def test_what_a_task_starts_with(tmp_path):
         os.environ["LEAK"] = "secret of the agent"
         script = (
             "env; ls -l /proc/self/fd; grep -E 'Sig(Blk|Ign|Cgt)' /proc/self/status; umask;"
-            "ps -o sid= -p $$; echo $$"
+            "cut -d ' ' -f 6 /proc/$$/stat; echo $$"
         )
         await client.start(
             spec_of(
@@ -119,7 +119,9 @@ async def test_what_a_task_starts_with(tmp_path):
         await client.wait("w")
         text = log_of(tmp_path, "w").decode()
         names = {line.partition("=")[0] for line in text.splitlines() if "=" in line}
-        assert names <= {"ONLY", "PATH", "PWD", "ROOT", "SHLVL", "_", "OLDPWD"}, names
+        # without cgroups, the supervisor finds the processes of a task by this variable
+        mark = {"ENCAMP_TASK"} if os.geteuid() != 0 else set()
+        assert names <= {"ONLY", "PATH", "PWD", "ROOT", "SHLVL", "_", "OLDPWD", *mark}, names
         fds = [line.split()[8] for line in text.splitlines() if "->" in line]
         assert fds == ["0", "1", "2", "3"], "3 is ls's own"
         masks = {line[:6]: int(line.split()[1], 16) for line in text.splitlines() if line.startswith("Sig")}

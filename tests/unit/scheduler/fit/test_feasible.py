@@ -20,6 +20,7 @@ from daemon.scheduler.fit.targets import constraint_mask
 from daemon.scheduler.ids import Ids
 from daemon.scheduler.usage import group_usage
 from daemon.scheduler.working import Working
+from tests.support.banks import examples
 from tests.support.fleetkit import MiniWorld, make_fleet, make_group, make_job, make_node, make_task
 
 Rows = list[tuple[str, str | None, str | None, bool]]
@@ -123,7 +124,7 @@ OPERANDS = st.sampled_from(
 )
 
 
-@settings(max_examples=150, deadline=None)
+@settings(max_examples=examples(50, 150), deadline=None)
 @given(
     st.lists(st.tuples(WORDS, WORDS), max_size=8),
     OPERANDS,

@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 from daemon.model.plan import Neighbour
 from daemon.model.resources import Usage
 from daemon.scheduler.preempt.victims import choose_victims, fits, preemption_score
+from tests.support.banks import examples
 
 NOBODY = (0, 0, 0, 0)
 
@@ -81,7 +82,7 @@ def test_the_holder_of_a_static_port_goes_if_it_may() -> None:
 SIZES = st.lists(st.tuples(st.sampled_from([10, 20, 30]), st.integers(1, 9), st.integers(1, 9)), max_size=7)
 
 
-@settings(max_examples=200, deadline=None)
+@settings(max_examples=examples(60, 200), deadline=None)
 @given(
     SIZES, st.tuples(st.integers(1, 20), st.integers(1, 20)), st.tuples(st.integers(0, 5), st.integers(0, 5))
 )

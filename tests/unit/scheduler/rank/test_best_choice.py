@@ -15,6 +15,7 @@ from daemon.scheduler.ids import Ids
 from daemon.scheduler.place import Placer
 from daemon.scheduler.rank.parts import parts_of
 from daemon.scheduler.schedule import schedule
+from tests.support.banks import examples
 from tests.support.fleetkit import make_eval, make_fleet, make_group, make_job, make_node
 from tests.support.placement_twin import Twin
 
@@ -83,7 +84,7 @@ def _failures(nodes: list[Node], failed: dict[int, float], job: Job) -> dict[str
     return {nodes[i].id: worth for i, worth in failed.items() if i < len(nodes)}
 
 
-@settings(max_examples=250, deadline=None)
+@settings(max_examples=examples(80, 250), deadline=None)
 @given(
     NODES,
     st.integers(1, 14),
@@ -130,7 +131,7 @@ def test_every_choice_is_the_best_by_brute_force(
     assert attempt.evaluation.queued_allocations["web"] == count - len(chosen)
 
 
-@settings(max_examples=150, deadline=None)
+@settings(max_examples=examples(50, 150), deadline=None)
 @given(
     NODES,
     st.integers(1, 12),

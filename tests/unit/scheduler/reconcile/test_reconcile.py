@@ -27,6 +27,7 @@ from daemon.model.policies import (
     ReschedulePolicy,
     UpdateStrategy,
 )
+from tests.support.banks import examples
 from tests.support.fleetkit import (
     SECOND,
     MiniWorld,
@@ -360,7 +361,7 @@ def is_canary(alloc: Allocation) -> bool:
 @example(
     [("spec", 1), ("run", False), ("node", 3, "disconnected"), ("count", 1)], JobType.SERVICE, 1, 1, True
 )
-@settings(max_examples=200, deadline=None)
+@settings(max_examples=examples(60, 200), deadline=None)
 @given(
     EVENTS,
     st.sampled_from([JobType.SERVICE, JobType.BATCH]),

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, closing, suppress
 
 import pytest
 from msgspec.structs import replace
@@ -31,13 +31,17 @@ class Web:
         self.redirects = {}
 
     async def answer(self, reader, writer):
+        # a check that is stopped leaves in the middle of its request
+        with closing(writer), suppress(asyncio.IncompleteReadError, ConnectionError):
+            await self._answer(reader, writer)
+
+    async def _answer(self, reader, writer):
         request = await reader.readuntil(b"\r\n\r\n")
         self.requests.append(request.decode())
         status, location = self.redirects.get(request.split()[1].decode(), (self.status, ""))
         head = f"HTTP/1.1 {status} X\r\nLocation: {location}\r\nContent-Length: {len(self.body)}\r\n\r\n"
         writer.write(head.encode() + self.body)
         await writer.drain()
-        writer.close()
 
 
 @pytest.fixture
