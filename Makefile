@@ -11,7 +11,9 @@ CACHE ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/encamp
 SOURCES := encamp.py daemon plugins gossip tui
 # most modules of the dependencies are never imported, and Python compiles the others at their first import
 INSTALL := $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile
-PYTEST = $(BIN)/python -m pytest -q -n $(JOBS) --dist loadgroup -rsfE
+# with autoload, pytest rewrites the assertions of every package that has a plugin: all of encamp and of hypothesis
+PLUGINS := --disable-plugin-autoload -p asyncio -p xdist -p randomly -p timeout -p hypothesispytest
+PYTEST = $(BIN)/python -m pytest $(PLUGINS) -q -n $(JOBS) --dist loadgroup -rsfE
 
 .PHONY: help demo cluster test test-system test-interop test-guest test-pythons long check sim soak bench pictures format clean
 

@@ -28,6 +28,8 @@ TARGETS = {
 #: markers of what `make test` promises not to need.
 PRIVILEGED = {"root", "docker", "runc"}
 
+pytest.register_assert_rewrite("plugins.kit")
+
 # a shell lets what it starts in the background ignore Ctrl-C, and so would every program that a test starts
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
