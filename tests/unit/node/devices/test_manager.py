@@ -12,11 +12,13 @@ import msgspec
 import pytest
 
 from daemon.api import catalog as api
+from daemon.api.access import Caller, Role
 from daemon.cli.views.nodes import plugin_problems
 from daemon.model.enums import ClientStatus
 from daemon.model.policies import MINUTE, SECOND, RestartPolicy
 from daemon.model.resources import AllocatedDevice, AllocatedResources, AllocatedTask
 from daemon.node.devices.remote import RemotePlugin
+from daemon.rpc.dispatch import Call
 from plugins.device import (
     Device,
     DeviceGroup,
@@ -226,11 +228,14 @@ async def test_devices_are_measured(data_dir):
     async with running(data_dir, server, devices=[Gpus]) as agent:
         alloc_id = server.place(make_job(), allocated_resources=given("g0"))
         await server.status(alloc_id, ClientStatus.RUNNING)
-        host = await agent.endpoints.host_stats(api.IdQuery(id=agent.node_id))
+        host = await agent.endpoints.host_stats(
+            api.IdQuery(id=agent.node_id), Call(api.NODE_STATS, Caller(Role.LOCAL))
+        )
         assert [(one.id, one.pci_bus_id, one.summary) for one in host.devices] == [
             ("g0", "0000:65:00.0", "load"),
             ("g1", "", "load"),
         ]
-        tasks = (await agent.endpoints.alloc_stats(api.IdQuery(id=alloc_id))).tasks
+        call = Call(api.ALLOC_STATS, Caller(Role.LOCAL))
+        tasks = (await agent.endpoints.alloc_stats(api.IdQuery(id=alloc_id), call)).tasks
         [mine] = tasks["web"].devices
         assert (mine.id, mine.figures) == ("g0", {"load": api.DeviceFigure(value=7, limit=100, unit="%")})
