@@ -1,10 +1,10 @@
-"""RunQueue: launched jobs that wait for their turn, before they enter the broker. Pure.
+"""RunQueue: launched jobs that wait, round-robin, before they enter the broker. Pure.
 
 Theory: a launched job is a child of a periodic or parameterized job. Its first evaluation waits here until two
 conditions are met: its parent has a free place (`max_running`; 0 means no limit), and the broker has fewer than
-`window` such evaluations. Turns rotate between namespaces, and within a namespace between parents. For one parent, the
-child with the highest priority is first, then the oldest. So a hundred thousand dispatches of one job neither fill the
-broker nor delay other jobs. The queue stores nothing outside the state. A child that has not started has a pending
+`window` such evaluations. Admission rotates between namespaces, and within a namespace between parents. For one parent,
+the child with the highest priority is first, then the oldest. So a hundred thousand dispatches of one job neither fill
+the broker nor delay other jobs. The queue stores nothing outside the state. A child that has not started has a pending
 evaluation and no allocation, so after a restart it gets its old position in the queue again.
 
 Invariants (`check_invariants`): a parent is in the round exactly when it has a waiting evaluation and a free place.
@@ -44,14 +44,14 @@ class RunQueue:
         self._lines: dict[JobKey, _Line] = {}
         self._waiting: dict[str, tuple[Evaluation, JobKey]] = {}
         self._released: set[str] = set()
-        #: namespace -> parents that may have a turn; both are in the order of their turns.
+        #: namespace -> parents that may start a child; both are in round-robin order.
         self._round: dict[str, dict[JobKey, None]] = {}
 
     def __len__(self) -> int:
         return len(self._waiting)
 
     def add(self, evaluation: Evaluation, parent_id: str, limit: int) -> bool:
-        """Add the evaluation of a child. Returns False when the child has started already, and needs no turn."""
+        """Add the evaluation of a child. Returns False when the child has started already, and need not wait."""
         key = (evaluation.namespace, parent_id)
         line = self._line(key, limit)
         if evaluation.job_id in line.begun:
@@ -94,7 +94,7 @@ class RunQueue:
             self._settle(key, self._lines[key])
 
     def pull(self, eval_id: str) -> Evaluation | None:
-        """Take an evaluation out of the queue before its turn, because its job is being stopped."""
+        """Take an evaluation out of the queue early, because its job is being stopped."""
         held = self._waiting.get(eval_id)
         if held is None:
             return None
@@ -102,7 +102,7 @@ class RunQueue:
         return held[0]
 
     def take(self) -> list[Evaluation]:
-        """The evaluations whose turn it is now, for the broker."""
+        """The evaluations that are admitted now, for the broker."""
         taken: list[Evaluation] = []
         while self._round and len(self._released) < self.window:
             namespace, parents = next(iter(self._round.items()))
@@ -128,14 +128,14 @@ class RunQueue:
         """Raises InvariantBroken."""
         for key, line in self._lines.items():
             waits = any(each[2] in self._waiting for each in line.waiting)
-            turn = key in self._round.get(key[0], ())
+            in_round = key in self._round.get(key[0], ())
             check(
-                turn == (waits and line.has_place),
+                in_round == (waits and line.has_place),
                 "a parent is in the round when it may take a turn",
                 key=key,
             )
             check(
-                not line.limit or len(line.begun) <= line.limit or not turn,
+                not line.limit or len(line.begun) <= line.limit or not in_round,
                 "a full parent has no turn",
                 key=key,
             )

@@ -188,7 +188,7 @@ class EvaluationService:
             self.broker.remove(after.id)
 
     def _lines_up(self, evaluation: Evaluation) -> bool:
-        """True when it is the first evaluation of a launched job, and waits for its turn."""
+        """True when it is the first evaluation of a launched job, and waits in the run queue."""
         job = self._state.job(evaluation.namespace, evaluation.job_id)
         if job is None or not job.parent_id or job.stop:
             return False

@@ -1,10 +1,10 @@
 """Schedules system and sysbatch jobs: one allocation of each group on every node that can take it. Pure.
 
 Theory: a node that fails a constraint is not a failure. A node that is only full is a failure, and gets a blocked
-evaluation of its own. An evaluation for one node considers that node only, and neither begins nor ends a rollout.
+evaluation of its own. An evaluation for one node considers that node only, and neither begins nor ends a deployment.
 Canaries run on a percentage of the nodes that a change affects. They replace the old allocations there, and are marked
-until promotion. A node without an allocation gets one whatever the rollout does; while canaries run, it gets one of the
-previous version.
+until promotion. A node without an allocation gets one whatever the deployment does; while canaries run, it gets one of
+the previous version.
 """
 
 from __future__ import annotations
@@ -134,7 +134,7 @@ class _System:
             canary=sum(request.canary for request in decision.destructive),
         )
 
-    # -- the rollout -------------------------------------------------------------------------------
+    # -- the deployment ----------------------------------------------------------------------------
 
     def _roll(
         self,

@@ -60,7 +60,7 @@ class PluginProcessError(Exception):
 
 
 def _ask(question: str, name: str, value: str, limit_s: float) -> bytes:
-    """The last line that a process of the plugin prints. Raises: PluginTrouble."""
+    """The last line that a process of the plugin prints. Raises: PluginProcessError."""
     try:
         done = subprocess.run(
             [sys.executable, "-P", "-m", "plugins.hosts", question, name, value],

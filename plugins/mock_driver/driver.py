@@ -222,8 +222,8 @@ class MockDriver(Driver):
     @staticmethod
     async def _print(script: ExecCommand, stream: Literal["stdout", "stderr"], io: ExecIO) -> None:
         text: str = getattr(script, f"{stream}_string")
-        for turn in range(1 + getattr(script, f"{stream}_repeat")):
-            if turn:
+        for repetition in range(1 + getattr(script, f"{stream}_repeat")):
+            if repetition:
                 await asyncio.sleep(seconds(getattr(script, f"{stream}_repeat_duration")))
             if text:
                 await io.output(stream, text.encode())

@@ -109,8 +109,10 @@ def address_in(result: dict[str, Any], *, ipv6: bool = False) -> str:
     # a result may also list addresses of the host's interfaces, which have no sandbox
     inside = [at for at, each in enumerate(result.get("interfaces") or ()) if each.get("sandbox")]
     own = [each for each in ips if each.get("interface") in inside] or ips
-    given = [str(each.get("address", "")).partition("/")[0] for each in own]
-    return next((each for each in given if (":" in each) == ipv6), given[0] if given and not ipv6 else "")
+    addresses = [str(each.get("address", "")).partition("/")[0] for each in own]
+    return next(
+        (each for each in addresses if (":" in each) == ipv6), addresses[0] if addresses and not ipv6 else ""
+    )
 
 
 def dns_in(result: dict[str, Any]) -> DNSConfig:

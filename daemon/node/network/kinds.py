@@ -57,8 +57,8 @@ class AllNetworks:
         ports = alloc.allocated_resources.shared.ports
         kind, _, name = group.networks[0].mode.partition("/")
         if kind == "cni":
-            given = arguments(job, group, texts())
-            network = await asyncio.to_thread(self._cni.attach, alloc.id, ports, name, given)
+            cni_args = arguments(job, group, texts())
+            network = await asyncio.to_thread(self._cni.attach, alloc.id, ports, name, cni_args)
         else:
             network = await self._attaching.do((alloc.id, ports))
         modes = [each.address_mode for each in group.services]
