@@ -1,5 +1,13 @@
-"""Fixtures of all system tests."""
+"""For all system tests: the fork server, and how xdist distributes them."""
+
+import pytest
 
 from tests.support.forkserver import fork_server, real_executable
 
 __all__ = ["fork_server", "real_executable"]
+
+
+def pytest_itemcollected(item):
+    # otherwise each worker would start a podman of its own
+    if "podman_engine" in item.fixturenames:
+        item.add_marker(pytest.mark.xdist_group(f"podman-{item.path.stem}"))

@@ -31,11 +31,12 @@ def test_the_wheel_runs_jobs_and_plugins(tmp_path: Path) -> None:
     assert "tests/" not in names.stdout and "contrib/" not in names.stdout
 
     clean = tmp_path / "clean"
-    venv.create(clean, with_pip=True)
+    venv.create(clean)
     python = clean / "bin" / "python"
     examples = [sources / "contrib/example-driver", sources / "contrib/example-fingerprinter"]
+    pip = [sys.executable, "-m", "pip", "--python", python]
     subprocess.run(
-        [python, "-m", "pip", "install", "-q", "--no-compile", str(wheel), *examples, "pytest"],
+        [*pip, "install", "-q", "--no-compile", wheel, *examples, "pytest"],
         check=True,
         capture_output=True,
         timeout=300,

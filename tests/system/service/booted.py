@@ -28,6 +28,8 @@ KEPT = ("/etc/systemd/system", "/etc/encamp", "/etc/default", "/var/lib/encamp")
 _PATH = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 #: variables that pip and the like need to reach packages.
 _ONLINE = re.compile(r"PIP_|SSL_|REQUESTS_|.*_proxy$", re.IGNORECASE)
+#: pip would compile thousands of modules that nothing imports.
+_QUICK = ("PIP_COMPILE=0", "PIP_DISABLE_PIP_VERSION_CHECK=1")
 NEEDS = ("systemd-nspawn", "systemctl", "nsenter")
 
 
@@ -119,7 +121,7 @@ class Booted:
         network = () if online else ("-n",)
         inside = ("nsenter", "-t", str(self.init), "-m", "-u", "-i", "-p", *network, "--")
         given = [f"{name}={value}" for name, value in os.environ.items() if online and _ONLINE.match(name)]
-        clean = ("/usr/bin/env", "-i", _PATH, "HOME=/root", *given)
+        clean = ("/usr/bin/env", "-i", _PATH, "HOME=/root", *(_QUICK if online else ()), *given)
         done = subprocess.run([*inside, *clean, *words], capture_output=True, text=True, timeout=limit_s)
         said = done.stdout + done.stderr
         assert not check or done.returncode == 0, f"{words}: {done.returncode}\n{said}\n{self.told()}"

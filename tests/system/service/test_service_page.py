@@ -16,7 +16,7 @@ pytestmark = [
     pytest.mark.root,
     pytest.mark.skipif(bool(why_not()), reason=why_not()),
     pytest.mark.timeout(400),
-    pytest.mark.xdist_group("systemd"),
+    pytest.mark.xdist_group("service page"),
 ]
 
 
