@@ -89,6 +89,8 @@ class Podman:
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
+                # the kernel shares the CPU among sessions: in ours, busy tests would starve it
+                start_new_session=True,
             )
         deadline = time.monotonic() + START_TIMEOUT_S
         while not answers(self.endpoint):

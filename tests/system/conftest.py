@@ -11,3 +11,9 @@ def pytest_itemcollected(item):
     # otherwise each worker would start a podman of its own
     if "podman_engine" in item.fixturenames:
         item.add_marker(pytest.mark.xdist_group(f"podman-{item.path.stem}"))
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_collection_modifyitems(items):
+    """Start the tests that ask for extra time first, so that no worker is left alone with one at the end."""
+    items.sort(key=lambda item: item.get_closest_marker("timeout") is None)

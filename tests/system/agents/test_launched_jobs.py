@@ -43,7 +43,12 @@ def test_a_cron_job_makes_up_once_for_what_was_missed(durable_agent: Agent) -> N
 
 
 def test_dispatched_jobs_take_turns(dev_agent: Agent, tmp_path: Path) -> None:
-    dev_agent.run("job", "run", str(ROOT / "contrib" / "jobs" / "encode.nomad.hcl"))
+    # however slow the commands are, the first job still runs when the last one is asked about
+    gate = tmp_path / "gate"
+    text = (ROOT / "contrib" / "jobs" / "encode.nomad.hcl").read_text()
+    assert "sleep 2" in text
+    text = text.replace("sleep 2", f"until [ -e {gate} ]; do sleep 0.1; done; sleep 2")
+    dev_agent.run("job", "run", dev_agent.job(text))
     payload = tmp_path / "film.json"
     payload.write_text("{}")
     refused = dev_agent.run("job", "dispatch", "-detach", "encode", check=False)
@@ -56,7 +61,8 @@ def test_dispatched_jobs_take_turns(dev_agent: Agent, tmp_path: Path) -> None:
         made.append(str(answer["DispatchedJobID"]))
     why = dev_agent.run("job", "why", made[-1], check=False).stdout
     assert "turn" in why
-    most = 0
+    most = wait_for("the first one to run", lambda: children(dev_agent, "encode")["running"])
+    gate.touch()
 
     def all_over() -> bool:
         nonlocal most

@@ -122,7 +122,10 @@ class Booted:
         inside = ("nsenter", "-t", str(self.init), "-m", "-u", "-i", "-p", *network, "--")
         given = [f"{name}={value}" for name, value in os.environ.items() if online and _ONLINE.match(name)]
         clean = ("/usr/bin/env", "-i", _PATH, "HOME=/root", *(_QUICK if online else ()), *given)
-        done = subprocess.run([*inside, *clean, *words], capture_output=True, text=True, timeout=limit_s)
+        # the kernel shares the CPU among sessions: in ours, busy tests would starve an installation
+        done = subprocess.run(
+            [*inside, *clean, *words], capture_output=True, text=True, timeout=limit_s, start_new_session=True
+        )
         said = done.stdout + done.stderr
         assert not check or done.returncode == 0, f"{words}: {done.returncode}\n{said}\n{self.told()}"
         return said

@@ -253,7 +253,12 @@ def test_credentials_reach_the_registry(play: Play, registry: Registry) -> None:
 
 def test_facts_and_errors_are_about_podman(play: Play, podman_engine: Podman) -> None:
     async def story(bench: Bench) -> None:
-        found = await bench.driver.fingerprint()
+        async def answered():
+            found = await bench.driver.fingerprint()
+            return found if "did not answer within" not in found.description else None
+
+        # podman asks dpkg about its helpers each time, which can outlast a fingerprint on a busy machine
+        found = await eventually(answered, "an answer in time", 120)
         assert all(key.startswith("driver.podman") for key in found.attributes)
         assert found.attributes["driver.podman.version"].count(".") == 2
         assert found.attributes["driver.podman.rootless"] == "false"
