@@ -74,6 +74,8 @@ class Podman:
             **os.environ,
             "CONTAINERS_CONF": str(root / "containers.conf"),
             "CONTAINERS_REGISTRIES_CONF": str(root / "registries.conf"),
+            # for /version and /info, podman asks dpkg who owns its helpers: most of a second with the real database
+            "DPKG_ADMINDIR": str(root / "no-dpkg"),
         }
         self._process: subprocess.Popen[bytes] | None = None
 

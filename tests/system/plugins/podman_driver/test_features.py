@@ -257,7 +257,7 @@ def test_facts_and_errors_are_about_podman(play: Play, podman_engine: Podman) ->
             found = await bench.driver.fingerprint()
             return found if "did not answer within" not in found.description else None
 
-        # podman asks dpkg about its helpers each time, which can outlast a fingerprint on a busy machine
+        # podman runs several helpers for its facts, which can outlast a fingerprint on a busy machine
         found = await eventually(answered, "an answer in time", 120)
         assert all(key.startswith("driver.podman") for key in found.attributes)
         assert found.attributes["driver.podman.version"].count(".") == 2
