@@ -1,9 +1,8 @@
-"""The consensus port: the interface between the shell and a consensus core.
+"""The types that the Raft core and its shell exchange.
 
-Theory: a core is sans-I/O. The shell passes proposals, messages, ticks and completions to it. After each of these,
+Theory: the core does no I/O. The shell passes proposals, messages, ticks and completions to it. After each of these,
 `take()` returns what the shell must do: persist, send, apply. The shell does it and reports back: `persisted` when
-entries are on disk, `applied` when they are in the state. A Raft core needs this interface, and a core for a single
-server can use it too, so the shell and all users of the log work with either.
+entries are on disk, `applied` when they are in the state.
 Rules for the shell: it writes the hard state and the entries of one Ready durably in one step. It sends
 `messages_after_sync` only after that, and `messages_before_sync` at once. It applies committed entries in order,
 without waiting for the disk.
@@ -12,9 +11,8 @@ Pure.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from enum import IntEnum
-from typing import Any, Protocol
+from typing import Any
 
 from daemon.model.base import Strict
 
@@ -85,62 +83,3 @@ class Ready(Strict, frozen=True, kw_only=True):
     def to_persist(self) -> bool:
         """True when there is something to write to disk."""
         return bool(self.hard_state or self.entries or self.truncate_from or self.snapshot)
-
-
-class Consensus(Protocol):
-    """A core that orders entries. Not thread-safe; never blocks."""
-
-    @property
-    def role(self) -> Role:
-        """The current role of this server."""
-        ...
-
-    @property
-    def term(self) -> int:
-        """The current term."""
-        ...
-
-    @property
-    def last_index(self) -> int:
-        """Index of the newest entry, persisted or not."""
-        ...
-
-    @property
-    def commit_index(self) -> int:
-        """Index of the newest entry known to be committed."""
-        ...
-
-    def tick(self) -> None:
-        """Count one unit of time."""
-        ...
-
-    def step(self, sender: str, message: Any) -> None:
-        """Handle a message from another server."""
-        ...
-
-    def propose(self, batch: Sequence[bytes]) -> range:
-        """Append commands; returns their indexes.
-
-        Raises: NotLeader.
-        """
-        ...
-
-    def read_index(self, context: int) -> None:
-        """Ask for the index from which a linearizable read may be answered; the answer comes in `Ready.reads`."""
-        ...
-
-    def take(self) -> Ready:
-        """What the shell must do now; everything is returned only once."""
-        ...
-
-    def persisted(self, index: int, term: int) -> None:
-        """Report that the log is durable up to this entry. A late report, for an entry of another term, is ignored."""
-        ...
-
-    def not_persisted(self, index: int) -> None:
-        """Report that the full disk took no entry from this index on: the core deletes them, or stops leading."""
-        ...
-
-    def applied(self, index: int) -> None:
-        """Report that the state contains all entries up to this index."""
-        ...
