@@ -49,3 +49,7 @@ def test_a_deliberate_bug_is_caught(name):
 @pytest.mark.parametrize("name", [name for name in BUGS if name not in QUICKLY_CAUGHT])
 def test_a_rarer_deliberate_bug_is_caught(name):
     assert caught_by(name) is not None, f"{BUGS[name].seeds} seeds did not find it"
+
+
+def test_each_bug_replaces_something_that_exists():
+    assert [name for name, bug in BUGS.items() if not hasattr(bug.owner, bug.name)] == []

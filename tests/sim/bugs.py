@@ -202,7 +202,7 @@ BUGS = {
     "keep changes of tags to oneself": Bug(Gossip, "set_tags", _drop, "has old tags", 1, "short"),
     "join no pool": Bug(GossipPool, "_search", lambda real: _forever, "misses", 1, "short"),
     "answer for another region": Bug(
-        RegionRouter, "elsewhere", lambda real: lambda *_: "", "was written in region", 2, "two_regions"
+        RegionRouter, "_region_of", lambda real: lambda *_: "", "was written in region", 2, "two_regions"
     ),
     "drop the report of a node that is ahead": Bug(
         Log, "read_barrier", lambda real: _read_at_once, "is pending", 10, "busy_leader"
