@@ -220,6 +220,17 @@ async def test_what_fails_when_it_is_stopped_counts_for_nothing(kit: Kit) -> Non
     assert len(kit.server.leader.quarantine.scores) == 0
 
 
+async def test_a_failure_counts_once_although_rescheduling_changes_its_allocation(kit: Kit) -> None:
+    node = await kit.node("n1")
+    soon = ReschedulePolicy(delay_ns=5 * 10**9, delay_function="constant", max_delay_ns=0, unlimited=True)
+    await kit.run_and_settle(make_job(group={"reschedule_policy": soon}))
+    [alloc] = kit.live("web")
+    await kit.report(node, alloc, ClientStatus.FAILED, exit_code=1)
+    await kit.until("the replacement", lambda: kit.live("web"))
+    [blame] = kit.server.leader.quarantine.scores.blames(node.id, time_ns())
+    assert blame.tally.count == 1
+
+
 async def test_launched_jobs_count_as_their_parent_and_a_report_counts_once(kit: Kit) -> None:
     node = await kit.node("n1")
     await kit.run(
