@@ -168,7 +168,7 @@ async def serve(seat: Seat) -> None:
         is_server = credentials is not None and key in credentials.servers
         return Principal(Role.SERVER if is_server else Role.LOCAL)
 
-    listener = Listener(dispatcher, credentials=credentials, judge=judge)
+    listener = Listener(dispatcher, credentials=credentials, identify=judge)
     server.address = await listener.start(parse_address(f"127.0.0.1:{seat.port}"))
     # as an agent does (daemon/agent/run.py).
     gc.freeze()

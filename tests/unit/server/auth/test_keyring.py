@@ -33,7 +33,7 @@ class Guarded(Kit):
 
     def guard(self, cluster: ClusterSecrets) -> Listener:
         keyring = self.server.keyring
-        listener = Listener(self.dispatcher, credentials=cluster.credentials, judge=keyring.identify)
+        listener = Listener(self.dispatcher, credentials=cluster.credentials, identify=keyring.identify)
         keyring.use(cluster, listener.review)
         return listener
 
