@@ -50,7 +50,8 @@ LOSSES = {
         test_traps.test_a_server_removed_while_it_was_cut_off_is_told_so_and_disturbs_nobody,
     ),
     "a removed leader stays": (
-        Changing, "leave_if_removed", lambda self: None, test_core.test_a_leader_removes_itself_and_hands_over,
+        Changing, "leave_if_removed", lambda self: None,
+        test_core.test_a_leader_removes_itself_and_transfers_leadership,
     ),
     "promotion of one that lags": (
         Changing, "_check_caught_up", lambda self, server_id: None,
