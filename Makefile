@@ -48,6 +48,8 @@ cluster: $(VENV)/.base  ## three servers and two nodes on this machine, to play 
 test: $(VENV)/.test  ## units, simulations and a few stories with real agents; needs no root, takes under 5 minutes
 	@$(PYTEST) -m "not long" tests/stories tests/sim tests/unit
 
+# these tests mostly wait for processes
+test-system: JOBS = $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 4)))
 test-system: $(VENV)/.dev  ## engines, namespaces, systemd, upgrades and planted bugs; as root it installs system packages
 	@contrib/dev/prepare-machine
 	@$(PYTEST) -m "not long" tests/system tests/released tests/meta
