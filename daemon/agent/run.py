@@ -46,19 +46,25 @@ class _Stop:
         self._name = ""
         self._asked = asyncio.Event()
         for number in _STOP_SIGNALS:
-            signal.signal(number, self._note)
+            signal.signal(number, self._count)
 
-    def _note(self, number: int, frame: object = None) -> None:
+    def _count(self, number: int, frame: object) -> None:
         if self._name:
             os._exit(130)
+        self._note(number)
+
+    def _note(self, number: int) -> None:
         self._name = signal.Signals(number).name
         self._asked.set()
 
     async def wait(self) -> None:
         """Let the running loop handle the signals, and return when one has come."""
         for number in _STOP_SIGNALS:
+            # the loop may report a signal that `_count` has seen already, so it must not count it again
             asyncio.get_running_loop().add_signal_handler(number, self._note, number)
         await self._asked.wait()
+        for number in _STOP_SIGNALS:
+            signal.signal(number, self._count)
         log.info("caught %s, shutting down", self._name)
 
 

@@ -97,6 +97,7 @@ main()
         ("faulthandler", "enable", signal.SIGINT),
         ("asyncio.selector_events:BaseSelectorEventLoop", "_make_self_pipe", signal.SIGTERM),
         ("asyncio:BaseEventLoop", "run_forever", signal.SIGINT),
+        ("faulthandler", "register", signal.SIGTERM),
     ],
 )
 def test_a_signal_before_the_loop_runs_ends_clean(tmp_path, owner, function, number) -> None:
