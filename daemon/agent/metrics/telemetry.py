@@ -68,8 +68,8 @@ class Telemetry:
         """One line that says what the agent does."""
         server, node = self._roles()
         parts = []
-        if server is not None:
-            status = server.stats()["log"]
+        # a server that is closing has no log
+        if server is not None and (status := server.stats()["log"]):
             role = "leader" if status["role"] == "leader" else "follower" if status["leader"] else "no leader"
             nodes = sum(1 for _ in server.context.state.nodes())
             parts.append(f"server ({role}): {_many(nodes, 'node')}")
