@@ -147,8 +147,11 @@ def _fork(args, request, *streams):
         return Forked(args, request, [each.fileno() for each in (network, *streams)])
 
 
-def spawn(args, *, stdout, env=None, cwd=None, start_new_session=False):
-    """As `local.spawn`."""
+def spawn(args, *, stdout, env=None, cwd=None, start_new_session=True):
+    """As `local.spawn`, but in a new session by default.
+
+    Linux divides the CPU among sessions first. Servers that shared one with all test workers would miss heartbeats.
+    """
     if (request := _request(args, env, cwd)) is None:
         return real_spawn(args, stdout=stdout, env=env, cwd=cwd, start_new_session=start_new_session)
     with open(os.devnull, "rb") as nothing:

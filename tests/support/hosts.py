@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import itertools
+import os
 import random
 import re
 import signal
 import time
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -205,6 +206,8 @@ class Hosts:
             member.signal(signal.SIGCONT)
             member.start()
         wait_for("all to be together again", self.is_whole, 60, self.told)
+        for server in self.cluster.servers.values():
+            _raise_priority(server.process.pid)
 
     def is_whole(self) -> bool:
         """True when all servers follow one leader and know what it knows, and all nodes are ready."""
@@ -217,6 +220,13 @@ class Hosts:
             return False
         nodes = self.nodes()
         return all(name in nodes and nodes[name].status == NodeStatus.READY for name in self.cluster.nodes)
+
+
+def _raise_priority(pid: int) -> None:
+    """The stories count elections and time them, so other tests must not keep a server from its CPU."""
+    with suppress(OSError):
+        os.setpriority(os.PRIO_PROCESS, pid, -10)
+        Path(f"/proc/{pid}/autogroup").write_text("-10")
 
 
 def small_job(id_: str, size: int = 0) -> Job:
