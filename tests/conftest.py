@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 from hypothesis import settings
+from hypothesis.internal.conjecture import providers
 
 from tests import ROOT
 
@@ -49,6 +50,10 @@ gc.set_threshold(10_000, 10, 10)
 def pytest_configure(config: pytest.Config) -> None:
     for folder, target in TARGETS.items():
         config.addinivalue_line("markers", f"{folder}: is in tests/{folder}, which `make {target}` runs")
+    if config.getoption("hypothesis_profile", None) != "new":
+        # Hypothesis draws from the literals of all imported modules, and has no setting against it. The examples would
+        # depend on which tests ran before, and parsing those modules takes 20 seconds.
+        providers._get_local_constants = providers.Constants
 
 
 @pytest.hookimpl(tryfirst=True)
