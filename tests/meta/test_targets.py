@@ -23,4 +23,4 @@ def test_a_target_runs_its_folders_and_ci_calls_it(target):
     )
     named = re.findall(r"(?<= )tests/(\w+)(?=\s)", recipe.stdout)
     assert sorted(named) == sorted(folder for folder in TARGETS if TARGETS[folder] == target)
-    assert target in re.findall(r"^make (\S+)", (ROOT / ".ci/run").read_text(), re.MULTILINE)
+    assert target in re.findall(r"^ *make (\S+)", (ROOT / ".ci/run").read_text(), re.MULTILINE)
