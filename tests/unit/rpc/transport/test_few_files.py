@@ -16,6 +16,7 @@ CHILD = """
     from daemon.rpc.client import Client
     from daemon.rpc.dispatch import Dispatcher
     from daemon.rpc.transport.listener import Listener
+    from daemon.rpc.transport.preauth_limit import files_for_others
 
     async def leader(request, caller):
         return api.LeaderResponse(leader="here")
@@ -37,6 +38,9 @@ CHILD = """
         resource.setrlimit(resource.RLIMIT_NOFILE, (96, 96))
         crowd.stdin.write(b"go\\n")
         assert await crowd.stdout.readline()
+        # ZeroMQ closes a refused connection in its own thread, after the peer has seen the end
+        while any(os.path.lexists(f"/proc/self/fd/{fd}") for fd in range(files_for_others(), 96)):
+            await asyncio.sleep(0.01)
         # what the process needs for itself is still to be had
         for _ in range(3):
             mine = Listener(Dispatcher())
