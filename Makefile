@@ -2,8 +2,8 @@
 PYTHON ?= python3
 VENV := .venv
 BIN := $(VENV)/bin
-# many tests wait more than they compute, so one more than there are cores
-JOBS ?= $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 1)))
+# many tests wait more than they compute, so two more than there are cores
+JOBS ?= $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 2)))
 # without the cache of compiled files every process that a test starts would compile all of encamp
 unexport PYTHONDONTWRITEBYTECODE
 # for what is slow to build and independent of the checkout
@@ -48,7 +48,7 @@ cluster: $(VENV)/.base  ## three servers and two nodes on this machine, to play 
 test: $(VENV)/.test  ## units, simulations and a few stories with real agents; needs no root, takes under 5 minutes
 	@$(PYTEST) -m "not long" tests/stories tests/sim tests/unit
 
-# these tests mostly wait for processes
+# these tests wait even more
 test-system: JOBS = $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 4)))
 test-system: $(VENV)/.dev  ## engines, namespaces, systemd, upgrades and planted bugs; as root it installs system packages
 	@contrib/dev/prepare-machine
