@@ -15,7 +15,7 @@ INSTALL := $(BIN)/python -m pip install --quiet --disable-pip-version-check --no
 PLUGINS := --disable-plugin-autoload -p asyncio -p xdist -p randomly -p timeout -p hypothesispytest
 PYTEST = $(BIN)/python -m pytest $(PLUGINS) -q -n $(JOBS) --dist loadgroup -rsfE
 
-.PHONY: help demo cluster test test-system test-interop test-guest test-pythons long check sim soak bench pictures format clean
+.PHONY: help demo cluster test test-system test-interop test-guest test-pythons long check sim soak bench docs pictures format clean
 
 help:  ## what can be made
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /  make \1\t/'
@@ -86,6 +86,9 @@ soak: $(VENV)/.dev  ## simulate clusters from new seeds: MINUTES=10, PLAN=name
 
 bench: $(VENV)/.dev  ## measure: NAME=c1m for one workload, SCALE=0.1 for a quick look, OUT=FILE for JSON
 	@$(BIN)/python -m tests.meta.bench $(if $(NAME),--name $(NAME)) $(if $(SCALE),--scale $(SCALE)) $(if $(OUT),--out $(OUT))
+
+docs: $(VENV)/.base  ## write the pages of docs/reference from the code's tables
+	@$(BIN)/python -m daemon.cli.reference.pages docs/reference
 
 pictures: $(VENV)/.dev  ## draw the pictures of the terminal UI in the manual again
 	@$(BIN)/python contrib/pictures/take.py

@@ -10,7 +10,7 @@ from importlib.resources import files
 from importlib.resources.abc import Traversable
 
 #: folders with pages for users; pages about encamp's internals are for readers of the source.
-_FOLDERS = ("", "manual")
+_FOLDERS = ("", "manual", "reference")
 _LINK = re.compile(r"(?<!\w)\[([^\]]+)\]\(([^)\s]+)\)")
 
 

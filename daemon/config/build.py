@@ -42,7 +42,7 @@ from daemon.config.tables import (
 )
 from daemon.jobspec.body import wrap
 from daemon.jobspec.diagnostics import Diagnostic, error, nearest
-from daemon.jobspec.schema.tables import BlockDef
+from daemon.jobspec.schema.blocks import BlockDef
 from daemon.jobspec.schema.values import convert
 from daemon.jobspec.source import Source
 from daemon.model.base import NS_PER_S

@@ -11,8 +11,9 @@ from daemon.jobspec.parse import place_problem
 from daemon.jobspec.read import decode_text, read_plain
 from daemon.jobspec.rules.volumes import check_volume
 from daemon.jobspec.schema import policies
+from daemon.jobspec.schema.blocks import BlockDef, Child, Key
 from daemon.jobspec.schema.reader import Fields, Reader
-from daemon.jobspec.schema.tables import CONSTRAINT, BlockDef, Child, Key
+from daemon.jobspec.schema.tables import CONSTRAINT
 from daemon.jobspec.support import Support
 from daemon.model.volume import ACCESS_MODES, ATTACHMENT_MODES, MKDIR, DynamicVolume
 

@@ -15,8 +15,8 @@ from dataclasses import dataclass
 from daemon.jobspec.body import Block
 from daemon.jobspec.diagnostics import Diagnostic, nearest, ordered
 from daemon.jobspec.read import decode_text, read_plain
+from daemon.jobspec.schema.blocks import BlockDef, Child, keys
 from daemon.jobspec.schema.reader import Fields, Reader
-from daemon.jobspec.schema.tables import BlockDef, Child, Key
 from daemon.jobspec.source import Source
 from daemon.jobspec.support import Support
 from daemon.model.enums import NodeStatus
@@ -32,16 +32,12 @@ _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]*")
 _MHZ_PER_CORE = 2500
 
 
-def _keys(**kinds: str) -> tuple[Key, ...]:
-    return tuple(Key(name, kind) for name, kind in kinds.items())
-
-
-RESERVED = BlockDef("reserved", _keys(cpu="int", memory="int", disk="int"))
-HOST_VOLUME = BlockDef("host_volume", _keys(read_only="bool"))
-ACROSS = BlockDef("across", _keys(values="strings"))
+RESERVED = BlockDef("reserved", keys(cpu="int", memory="int", disk="int"))
+HOST_VOLUME = BlockDef("host_volume", keys(read_only="bool"))
+ACROSS = BlockDef("across", keys(values="strings"))
 MACHINE = BlockDef(
     "machine",
-    _keys(
+    keys(
         count="int",
         cpu="int",
         memory="int",

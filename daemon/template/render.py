@@ -47,6 +47,7 @@ _MUST = (
     "push", "regexFind", "regexFindAll", "regexMatch", "regexReplaceAll", "regexReplaceAllLiteral", "regexSplit",
     "rest", "reverse", "slice", "toJson", "toPrettyJson", "toRawJson", "uniq", "without",
 )  # fmt: skip
+MUST_FORMS = tuple(f"sprig_must{name[0].upper()}{name[1:]}" for name in _MUST)
 _SPRIG |= {f"must{name[0].upper()}{name[1:]}": _SPRIG[name] for name in _MUST}
 _PURE: Functions = {
     **operations.FUNCTIONS, **texts.FUNCTIONS, **numbers.FUNCTIONS, **json_text.FUNCTIONS, **yaml_text.FUNCTIONS,
@@ -60,6 +61,15 @@ _OTHERS = frozenset(
     {"and", "or", "sockaddr", *DENIED, *LOOKUPS, *TIMED, *(f"sprig_{name}" for name in sprig_random.DRAWS)}
 )
 NAMES = frozenset(_PURE) | _OTHERS
+#: the functions whose parameters the reference shows.
+SIGNATURES: Functions = {
+    **_PURE,
+    **{
+        f"sprig_{name}": call
+        for table in (sprig_times.CLOCK, sprig_random.DRAWS, sprig_certificates.CERTIFICATES)
+        for name, call in table.items()
+    },
+}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -21,40 +21,55 @@ class _Block(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
 class BindOptions(_Block, frozen=True, kw_only=True):
     """`bind_options` of a mount."""
 
+    #: The mount propagation, such as `rprivate` or `rslave`. The default is the engine's.
     propagation: str = ""
 
 
 class VolumeDriver(_Block, frozen=True, kw_only=True):
     """`driver_config` of a volume mount."""
 
+    #: The name of the volume driver.
     name: str = ""
+    #: Its options.
     options: dict[str, str] = {}
 
 
 class VolumeOptions(_Block, frozen=True, kw_only=True):
     """`volume_options` of a mount."""
 
+    #: Do not fill a new volume with the image's files at the target.
     no_copy: bool = False
+    #: Labels of the volume.
     labels: dict[str, str] = {}
+    #: The driver that provides the volume.
     driver_config: VolumeDriver | None = None
 
 
 class TmpfsOptions(_Block, frozen=True, kw_only=True):
     """`tmpfs_options` of a mount. `size` in bytes, `mode` as a decimal number, as Nomad has them."""
 
+    #: The size in bytes.
     size: int = 0
+    #: The permissions, as a decimal number.
     mode: int = 0
 
 
 class MountBlock(_Block, frozen=True, kw_only=True):
     """A `mount` block. `type`: volume (default), bind or tmpfs."""
 
+    #: The absolute path in the container.
     target: str
+    #: `volume`, `bind` or `tmpfs`.
     type: str = "volume"
+    #: The name of the volume, or the path to bind. Host paths and named volumes need the agent's `volumes.enabled`.
     source: str = ""
+    #: Mount it read-only.
     readonly: bool = False
+    #: Options for the type `bind`.
     bind_options: BindOptions | None = None
+    #: Options for the type `volume`.
     volume_options: VolumeOptions | None = None
+    #: Options for the type `tmpfs`.
     tmpfs_options: TmpfsOptions | None = None
 
     def problems(self) -> Problems:
@@ -79,17 +94,24 @@ class MountBlock(_Block, frozen=True, kw_only=True):
 class AuthBlock(_Block, frozen=True, kw_only=True):
     """Credentials for the image's registry."""
 
+    #: The user name at the registry.
     username: str = ""
+    #: The password or access token.
     password: str = ""
+    #: The email address, which few registries need.
     email: str = ""
+    #: The registry's address.
     server_address: str = ""
 
 
 class LoggingBlock(_Block, frozen=True, kw_only=True):
     """The engine's own log driver. `type` and `driver` mean the same."""
 
+    #: The engine's log driver, such as `local` or `journald`.
     type: str = ""
+    #: The same as `type`.
     driver: str = ""
+    #: The options of the log driver.
     config: dict[str, str] = {}
 
     def problems(self) -> Problems:
@@ -102,8 +124,11 @@ class LoggingBlock(_Block, frozen=True, kw_only=True):
 class Device(_Block, frozen=True, kw_only=True):
     """A host device that the container can use."""
 
+    #: The device file on the node.
     host_path: str
+    #: Its path in the container. The default is `host_path`.
     container_path: str = ""
+    #: Any of `r` (read), `w` (write) and `m` (mknod).
     cgroup_permissions: str = "rwm"
 
     def problems(self) -> Problems:
@@ -116,6 +141,7 @@ class Device(_Block, frozen=True, kw_only=True):
 class HealthChecks(_Block, frozen=True, kw_only=True):
     """Whether the image's own HEALTHCHECK runs."""
 
+    #: Do not run the image's HEALTHCHECK.
     disable: bool = False
 
 
@@ -128,63 +154,118 @@ class DockerConfig(_Block, frozen=True, kw_only=True):
         "tmpfs": 'use a block instead: mount { type = "tmpfs" }, with the path as its target',
     }
 
+    #: The image, such as `redis:7`.
     image: str
+    #: The command, instead of the image's CMD.
     command: str = ""
+    #: The arguments after `command`.
     args: list[str] = []
+    #: The entry point, instead of the image's ENTRYPOINT.
     entrypoint: list[str] | None = None
+    #: The labels of the group's ports that are published.
     ports: list[str] = []
+    #: For legacy ports in `resources`: the port in the container for each label.
     port_map: dict[str, int] = {}
+    #: Mounts as `SOURCE:TARGET[:OPTIONS]`. A relative source is in the task's directory; other host paths need the
+    #: agent's `volumes.enabled`.
     volumes: list[str] = []
+    #: The volume driver for the named volumes in `volumes`.
     volume_driver: str = ""
+    #: A volume, bind or tmpfs mount; the block may be repeated.
     mount: list[MountBlock] = []
+    #: The older name of `mount`.
     mounts: list[MountBlock] = []
+    #: `bridge`, `host`, `none`, `container:NAME`, or the name of a network of the engine.
     network_mode: str = ""
+    #: Further names of the container in a user-defined network.
     network_aliases: list[str] = []
+    #: A fixed IPv4 address in a user-defined network.
     ipv4_address: str = ""
+    #: A fixed IPv6 address in a user-defined network.
     ipv6_address: str = ""
+    #: The MAC address. It has no effect with `network_mode = "host"`.
     mac_address: str = ""
+    #: The container's host name.
     hostname: str = ""
+    #: Entries for `/etc/hosts`, as `NAME:ADDRESS`.
     extra_hosts: list[str] = []
+    #: The container's name servers.
     dns_servers: list[str] = []
+    #: Its search domains.
     dns_search_domains: list[str] = []
+    #: Its resolver options.
     dns_options: list[str] = []
+    #: Labels of the container.
     labels: dict[str, str] = {}
+    #: The engine's log driver for this container.
     logging: LoggingBlock | None = None
+    #: Credentials for the image's registry.
     auth: AuthBlock | None = None
+    #: Pull without credentials if the credential helper fails.
     auth_soft_fail: bool = False
+    #: Pull the image before each start, even if the node has it.
     force_pull: bool = False
+    #: The longest pull. The default is the agent's `image_pull_timeout`.
     image_pull_timeout: str = ""
+    #: Load the image from this archive in the task's `local` directory instead of pulling it.
     load: str = ""
+    #: The working directory in the container.
     work_dir: str = ""
+    #: Allocate a pseudo-terminal.
     tty: bool = False
+    #: Keep standard input open.
     interactive: bool = False
+    #: Run an init process as PID 1, which reaps zombies and forwards signals.
     init: bool = False
+    #: Give the container all rights on the node. The agent's `allow_privileged` must be set.
     privileged: bool = False
+    #: Linux capabilities to add, such as `net_admin`. The agent's `allow_caps` must list them.
     cap_add: list[str] = []
+    #: Linux capabilities to remove, or `all`.
     cap_drop: list[str] = []
+    #: Security options of the engine. Those that do not just remove rights need the agent's `allow_security_opt`.
     security_opt: list[str] = []
+    #: Mount the container's root file system read-only.
     readonly_rootfs: bool = False
+    #: Supplementary groups of the container's user.
     group_add: list[str] = []
+    #: Limit the task to its `cpu`, even when the node is idle.
     cpu_hard_limit: bool = False
+    #: The period of that limit, in microseconds.
     cpu_cfs_period: int = 100_000
+    #: The cores that the container may use, such as `0-2,7`.
     cpuset_cpus: str = ""
-    #: MiB, above the reservation in `resources`; 0: the task's own limit.
+    #: A memory limit in MB above the task's `memory`; 0 keeps the task's own limit.
     memory_hard_limit: int = 0
+    #: The most processes and threads; 0 means the agent's `pids_limit`.
     pids_limit: int = 0
+    #: The higher it is, the sooner the kernel kills the task when memory runs out.
     oom_score_adj: int = 0
-    #: bytes.
+    #: The size of `/dev/shm` in bytes; 0 means the engine's default.
     shm_size: int = 0
+    #: Options of the engine's storage driver, such as `size`.
     storage_opt: dict[str, str] = {}
+    #: Kernel parameters to set in the container.
     sysctl: dict[str, str] = {}
+    #: Resource limits by name, each as `SOFT` or `SOFT:HARD`.
     ulimit: dict[str, str] = {}
+    #: Device files of the node for the container. They need the agent's `volumes.enabled` or `allow_privileged`.
     devices: list[Device] = []
+    #: The OCI runtime. The agent's `allow_runtimes` must list it.
     runtime: str = ""
+    #: The cgroup namespace: `host` or `private`.
     cgroupns: str = ""
+    #: The IPC namespace. The agent's `allowed_modes.ipc` must list it.
     ipc_mode: str = ""
+    #: The PID namespace, such as `host`. The agent's `allowed_modes.pid` must list it.
     pid_mode: str = ""
+    #: The UTS namespace, such as `host`. The agent's `allowed_modes.uts` must list it.
     uts_mode: str = ""
+    #: The user namespace, such as `host`. The agent's `allowed_modes.userns` must list it.
     userns_mode: str = ""
+    #: Controls the image's own health check.
     healthchecks: HealthChecks | None = None
+    #: How often creation is retried when a container of that name exists; 0 means the agent's setting.
     container_exists_attempts: int = 0
 
     def problems(self) -> Problems:

@@ -28,15 +28,20 @@ class _Block(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
 class AuthSettings(_Block, frozen=True, kw_only=True):
     """Where registry passwords come from: a file that `docker login` wrote, or a credential helper."""
 
+    #: A file with credentials, as `docker login` writes it.
     config: str = ""
+    #: A credential helper: `NAME` for the program `docker-credential-NAME`.
     helper: str = ""
 
 
 class TlsSettings(_Block, frozen=True, kw_only=True):
     """Files for an engine behind TLS."""
 
+    #: The file with the client certificate.
     cert: str = ""
+    #: The file with its private key.
     key: str = ""
+    #: The file with the CA that has signed the engine's certificate.
     ca: str = ""
 
 
@@ -46,41 +51,57 @@ class LoggingSettings(_Block, frozen=True, kw_only=True):
     Empty: the one that keeps most output, because a task can write faster than the driver reads.
     """
 
+    #: The engine's log driver. The default is `local`, or `json-file` if the engine lacks that.
     type: str = ""
+    #: The options of the log driver.
     config: dict[str, str] = {}
 
 
 class DanglingSettings(_Block, frozen=True, kw_only=True):
     """Removal of containers that have this node's label and whose task is unknown."""
 
+    #: Remove them.
     enabled: bool = True
+    #: How often the driver searches for them.
     period: str = "5m"
+    #: How old a container must be before it is removed.
     creation_grace: str = "5m"
+    #: Only log what would be removed.
     dry_run: bool = False
 
 
 class GcSettings(_Block, frozen=True, kw_only=True):
     """What is removed after use. `image_delay`: how long an unused image stays."""
 
+    #: Delete images that encamp has pulled or loaded when no task uses them.
     image: bool = True
+    #: How long an unused image is kept.
     image_delay: str = "3m"
+    #: Remove a container when its task has ended.
     container: bool = True
+    #: Containers that have this node's label but belong to no known task.
     dangling_containers: DanglingSettings = DanglingSettings()
 
 
 class VolumesSettings(_Block, frozen=True, kw_only=True):
     """Whether jobs may mount host paths."""
 
+    #: Allow jobs to mount host paths and named volumes.
     enabled: bool = False
+    #: The SELinux label, such as `z`, for the task's mounted directories.
     selinuxlabel: str = ""
 
 
 class AllowedModes(_Block, frozen=True, kw_only=True):
     """Namespace modes that jobs may ask for, in addition to their own private ones."""
 
+    #: The values that jobs may use for `pid_mode`.
     pid: tuple[str, ...] = ()
+    #: The values that jobs may use for `ipc_mode`.
     ipc: tuple[str, ...] = ("private", "shareable", "none")
+    #: The values that jobs may use for `userns_mode`.
     userns: tuple[str, ...] = ()
+    #: The values that jobs may use for `uts_mode`.
     uts: tuple[str, ...] = ()
 
 
@@ -93,27 +114,45 @@ class DockerSettings(_Block, frozen=True, kw_only=True):
         "windows_allow_insecure_container_admin": "it exists on Windows only",
     }
 
+    #: The engine's address, as `unix:///PATH` or `tcp://HOST:PORT`. The default is the usual socket.
     endpoint: str = ""
+    #: Where registry credentials come from when the job has none.
     auth: AuthSettings = AuthSettings()
+    #: The files for an engine behind TLS.
     tls: TlsSettings = TlsSettings()
+    #: Facts to add as container labels: `job_name`, `job_id`, `task_group_name`, `task_name`, `namespace`, `node_name`,
+    #: `node_id`, `short_alloc_id`, or `*` for all.
     extra_labels: list[str] = []
+    #: The log driver for tasks that set none.
     logging: LoggingSettings = LoggingSettings()
+    #: What is removed after use.
     gc: GcSettings = GcSettings()
+    #: Whether jobs may mount host paths.
     volumes: VolumesSettings = VolumesSettings()
+    #: Allow `privileged = true`.
     allow_privileged: bool = False
+    #: The capabilities that containers may have.
     allow_caps: tuple[str, ...] = DEFAULT_CAPS
+    #: The runtimes that jobs may ask for.
     allow_runtimes: tuple[str, ...] = ("runc", "nvidia")
-    #: the runtime of tasks that have an NVIDIA GPU. It adds the vendor's libraries to the container.
+    #: The runtime of tasks that have an NVIDIA GPU. It adds the vendor's libraries to the container.
     nvidia_runtime: str = "nvidia"
-    #: `security_opt` may contain these, besides what removes rights: `apparmor=web`, or patterns as `label=level:*`.
+    #: Values for `security_opt` besides those that remove rights, such as `apparmor=web`, or patterns such as
+    #: `label=level:*`.
     allow_security_opt: tuple[str, ...] = ()
+    #: The namespaces that jobs may ask for besides their private ones.
     allowed_modes: AllowedModes = AllowedModes()
+    #: The longest pull, for tasks that set none.
     image_pull_timeout: str = "5m"
-    #: a pull without any progress for this long is cancelled.
+    #: A pull that makes no progress for this long is cancelled.
     pull_activity_timeout: str = "2m"
+    #: How often creation is retried when a container of that name exists.
     container_exists_attempts: int = 5
+    #: The `oom_score_adj` of tasks that set none.
     oom_score_adj: int = 0
+    #: The most processes and threads of one container; 0 means no limit.
     pids_limit: int = 0
+    #: Do not copy the output of containers to the tasks' logs.
     disable_log_collection: bool = False
 
     def problems(self) -> Problems:

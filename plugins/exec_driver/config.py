@@ -40,12 +40,15 @@ def _misplaced(host: str, inside: str) -> str:
 class IsolationConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """Keys of all isolated tasks, whatever they run. Paths are those inside the task."""
 
-    #: an absolute path; the default is /.
+    #: The working directory, as an absolute path inside the task. The default is `/`.
     work_dir: str = ""
-    #: private or host; empty: the operator's default.
+    #: `private` or `host`: whether the task has its own process ids. The default is the agent's `default_pid_mode`.
     pid_mode: str = ""
+    #: `private` or `host`, for System V IPC. The default is the agent's `default_ipc_mode`.
     ipc_mode: str = ""
+    #: Linux capabilities to add, such as `NET_ADMIN`. The agent's `allow_caps` must list them.
     cap_add: list[str] = []
+    #: Linux capabilities to remove, or `all`.
     cap_drop: list[str] = []
 
     def problems(self) -> list[tuple[str, str]]:
@@ -64,8 +67,9 @@ class IsolationConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
 class ExecConfig(IsolationConfig, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A task's `config` block."""
 
-    #: an absolute path, or a name that is searched in /local, / and the search path.
+    #: The program: an absolute path inside the task, or a name that is searched in `/local`, `/` and `PATH`.
     command: str
+    #: Its arguments.
     args: list[str] = []
 
     def problems(self) -> list[tuple[str, str]]:
@@ -77,29 +81,36 @@ class ExecConfig(IsolationConfig, frozen=True, kw_only=True, forbid_unknown_fiel
 class AllowedModes(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """Namespaces of the host that jobs may request: `["host"]`."""
 
+    #: The values of `pid_mode` that jobs may use besides `private`: `["host"]`.
     pid: tuple[str, ...] = ()
+    #: The same for `ipc_mode`.
     ipc: tuple[str, ...] = ()
 
 
 class ExecPluginConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The agent's plugin block."""
 
+    #: Do not use pivot_root(2), for nodes whose root file system is a RAM disk.
     no_pivot_root: bool = False
+    #: The `pid_mode` of tasks that set none.
     default_pid_mode: str = "private"
+    #: The `ipc_mode` of tasks that set none.
     default_ipc_mode: str = "private"
+    #: The host namespaces that jobs may ask for.
     allowed_modes: AllowedModes = AllowedModes()
-    #: host path -> path inside the task. It replaces the default system directories and /etc; empty: the default.
+    #: Host paths, each with its path inside the task. They replace the default system directories and `/etc`.
     chroot_env: dict[str, str] = {}
-    #: user ids from which each allocation gets its own; empty: all allocations run as `nobody`.
+    #: The user ids from which each allocation gets its own; if empty, all allocations run as `nobody`.
     dynamic_uids: str = DYNAMIC_UIDS
-    #: capabilities that `cap_add` may request; the default set is always allowed.
+    #: The capabilities that `cap_add` may ask for. The default set is always allowed.
     allow_caps: list[str] = msgspec.field(default_factory=lambda: list(DEFAULT))
-    #: ids and ranges such as `0,10-20`.
+    #: User ids and ranges, such as `0,10-20`, that tasks may not run as.
     denied_host_uids: str = ""
+    #: The same for group ids.
     denied_host_gids: str = ""
-    #: whether `user = "root"` is allowed.
+    #: Allow `user = "root"`.
     allow_root: bool = False
-    #: the most processes and threads of one task; 0: no limit.
+    #: The most processes and threads of one task; 0 means no limit.
     pids_limit: int = 8192
 
     def problems(self) -> list[tuple[str, str]]:

@@ -12,12 +12,15 @@ from plugins.exec_driver.config import IsolationConfig
 class JavaConfig(IsolationConfig, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A task's `config` block. The task directory is the root directory of the task."""
 
+    #: The jar to run, as a path inside the task.
     jar_path: str = ""
-    #: the class to run; not needed if the manifest of the jar names it.
+    #: The class to run; not needed if the jar's manifest names it.
     main_class: str = msgspec.field(default="", name="class")
-    #: directories and jars, separated by colons.
+    #: Directories and jars, separated by colons.
     class_path: str = ""
+    #: Options for the JVM, such as `-Xmx256m`.
     jvm_options: list[str] = []
+    #: The arguments of the program.
     args: list[str] = []
 
     def problems(self) -> list[tuple[str, str]]:

@@ -60,27 +60,37 @@ class ExecCommand(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
 class MockConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A task's `config` block."""
 
-    #: message with which the start fails.
+    #: The message with which the start fails.
     start_error: str = ""
+    #: Let the restart policy retry that failure.
     start_error_recoverable: bool = False
-    #: how long the start takes.
+    #: How long the start takes.
     start_block_for: str = ""
-    #: how long the task ignores the signal of `stop`.
+    #: How long the task ignores the signal that stops it.
     kill_after: str = ""
-    #: how long the task runs; empty: it ends at once.
+    #: How long it runs; by default it exits at once.
     run_for: str = ""
+    #: Its exit code.
     exit_code: int = 0
+    #: The number of the signal that ends it.
     exit_signal: int = 0
+    #: The error that is reported with its exit.
     exit_err_msg: str = ""
-    #: message with which sending a signal fails.
+    #: The message with which sending a signal fails.
     signal_error: str = ""
+    #: The text that it writes to standard output.
     stdout_string: str = ""
-    #: how many more times it is written, and the time in between.
+    #: How many more times that text is written.
     stdout_repeat: int = 0
+    #: The time between two of these writes.
     stdout_repeat_duration: str = ""
+    #: The text that it writes to standard error.
     stderr_string: str = ""
+    #: How many more times that text is written.
     stderr_repeat: int = 0
+    #: The time between two of these writes.
     stderr_repeat_duration: str = ""
+    #: What a command does that is run inside the task. If it prints nothing, it echoes its input.
     exec_command: ExecCommand | None = None
 
     def problems(self) -> list[tuple[str, str]]:

@@ -11,9 +11,11 @@ from plugins.docker_driver.units import duration_s
 class NvidiaSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The whole plugin block."""
 
+    #: Offer the node's NVIDIA GPUs to jobs.
     enabled: bool = True
-    #: ids, or the beginnings of ids, of GPUs that jobs do not get.
+    #: Ids, or prefixes of ids, of GPUs that jobs do not get.
     ignored_gpu_ids: tuple[str, ...] = ()
+    #: How often the plugin checks the GPUs; at least 1s.
     fingerprint_period: str = "1m"
 
     def problems(self) -> Problems:

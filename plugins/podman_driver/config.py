@@ -37,6 +37,7 @@ class PodmanAuth(_Block, frozen=True, kw_only=True):
 
     username: str = ""
     password: str = ""
+    #: Must be true. List an insecure registry in the node's `/etc/containers/registries.conf` instead.
     tls_verify: bool = True
 
     def problems(self) -> Problems:
@@ -48,7 +49,9 @@ class PodmanAuth(_Block, frozen=True, kw_only=True):
 class PodmanLogging(_Block, frozen=True, kw_only=True):
     """Where podman keeps the output until it is read: in a file of its own ("nomad") or in the journal."""
 
+    #: `nomad` (a file of podman's, the default) or `journald`.
     driver: str = ""
+    #: The options of `journald`.
     options: dict[str, str] = {}
 
     def problems(self) -> Problems:
@@ -82,18 +85,20 @@ class PodmanConfig(_Block, frozen=True, kw_only=True):
     command: str = ""
     args: list[str] = []
     entrypoint: list[str] | str | None = None
+    #: The working directory in the container.
     working_dir: str = ""
     ports: list[str] = []
     port_map: dict[str, int] = {}
     volumes: list[str] = []
-    #: paths in the container, each with options if wanted: `/run:size=64m`.
+    #: Paths in the container that get a tmpfs, each with optional options: `/run:size=64m`.
     tmpfs: list[str] = []
-    #: host path, path in the container, permissions: `/dev/fuse:/dev/fuse:rw`.
+    #: Devices as `HOST_PATH:CONTAINER_PATH:PERMISSIONS`, such as `/dev/fuse:/dev/fuse:rw`.
     devices: list[str] = []
-    #: bridge, host, none, slirp4netns, container:ID, or task:NAME for a task of the same allocation.
+    #: `bridge`, `host`, `none`, `slirp4netns`, `container:ID`, or `task:NAME` for a task of the same allocation.
     network_mode: str = ""
     hostname: str = ""
     extra_hosts: list[str] = []
+    #: The container's name servers.
     dns: list[str] = []
     labels: dict[str, str] = {}
     logging: PodmanLogging | None = None
@@ -108,18 +113,24 @@ class PodmanConfig(_Block, frozen=True, kw_only=True):
     cap_add: list[str] = []
     cap_drop: list[str] = []
     security_opt: list[str] = []
+    #: SELinux labels of the container's processes. The agent's `allow_security_opt` must allow them.
     selinux_opts: list[str] = []
+    #: The AppArmor profile. The agent's `allow_security_opt` must allow it.
     apparmor_profile: str = ""
+    #: The user namespace: `host`, `auto`, `keep-id` or `nomap`.
     userns: str = ""
     sysctl: dict[str, str] = {}
     ulimit: dict[str, str] = {}
     cpu_hard_limit: bool = False
     cpu_cfs_period: int = 100_000
     pids_limit: int = 0
+    #: The size of `/dev/shm`, such as `64m`.
     shm_size: str = ""
+    #: A soft memory limit, such as `100m`.
     memory_reservation: str = ""
-    #: memory and swap together.
+    #: The limit of memory and swap together; -1 means no limit.
     memory_swap: str = ""
+    #: How readily the kernel swaps the container's memory, from 0 to 100.
     memory_swappiness: int | None = None
 
     def problems(self) -> Problems:

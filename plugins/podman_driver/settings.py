@@ -34,14 +34,14 @@ class PodmanSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
         "socket": "a node has one podman; give its socket_path",
     }
 
-    #: the socket of podman's API: a path, or unix:///PATH; empty: the usual one of the agent's user.
+    #: The socket of podman's API, as a path or `unix:///PATH`. The default is the usual one of the agent's user.
     socket_path: str = ""
     auth: AuthSettings = AuthSettings()
     logging: PodmanLogging = PodmanLogging()
     gc: GcSettings = GcSettings()
     volumes: VolumesSettings = VolumesSettings()
     extra_labels: list[str] = []
-    #: for tasks without `dns`.
+    #: The name servers of tasks that set no `dns`.
     dns_servers: list[str] = []
     disable_log_collection: bool = False
     allow_privileged: bool = False

@@ -12,17 +12,19 @@ from plugins.supervisor.users import parse_ranges
 class RawExecConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A task's `config` block."""
 
-    #: an absolute path, or a name that is searched in the task directory and the search path.
+    #: The program: an absolute path, or a name that is searched in the task's directory and in `PATH`.
     command: str
+    #: Its arguments.
     args: list[str] = []
-    #: an absolute path; the default is the task directory.
+    #: The working directory, as an absolute path. The default is the task's directory.
     work_dir: str = ""
-    #: an existing cgroup that the task joins instead of its own; absolute, or relative to the cgroup mount.
+    #: An existing cgroup that the task joins instead of its own; absolute, or relative to the cgroup mount.
     cgroup_v2_override: str = ""
-    #: controller -> existing cgroup that the task joins instead of its own.
+    #: For each controller, an existing cgroup that the task joins instead of its own.
     cgroup_v1_override: dict[str, str] = {}
+    #: From -1000 to 1000; the higher it is, the sooner the kernel kills the task when memory runs out.
     oom_score_adj: int = 0
-    #: names or patterns (`AWS_*`) of environment variables that the task does not get.
+    #: Names or patterns (`AWS_*`) of environment variables that the task does not get.
     denied_envvars: list[str] = []
 
     def problems(self) -> list[tuple[str, str]]:
@@ -40,10 +42,13 @@ class RawExecConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
 class RawExecPluginConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The agent's plugin block."""
 
+    #: Allow raw_exec tasks, which are not isolated. `-dev` sets it.
     enabled: bool = False
-    #: ids and ranges such as `0,10-20`.
+    #: User ids and ranges, such as `0,10-20`, that tasks may not run as.
     denied_host_uids: str = ""
+    #: The same for group ids.
     denied_host_gids: str = ""
+    #: Names or patterns of environment variables that no task gets.
     denied_envvars: list[str] = []
 
     def problems(self) -> list[tuple[str, str]]:

@@ -14,7 +14,7 @@ from msgspec import Struct, field
 from daemon.jobspec.body import Attribute, Block, Body, Value, freeform
 from daemon.jobspec.diagnostics import Diagnostic, error, nearest, warning
 from daemon.jobspec.rules.problem import step
-from daemon.jobspec.schema.tables import BlockDef, Child
+from daemon.jobspec.schema.blocks import BlockDef, Child
 from daemon.jobspec.schema.values import convert
 from daemon.jobspec.source import Range
 from daemon.jobspec.support import JOB, Support
@@ -133,7 +133,7 @@ class Reader:
         try:
             result.values[name] = convert(key.kind, attribute.value, api=self.api)
         except ValueError as failure:
-            self.report(f'"{name}": {failure}', attribute.value.range)
+            self.report(f'"{name}": {failure}', attribute.value.range, key.doc)
             self.broken.add((*result.path, name))
             return
         if self.support.is_unsupported_value(definition.name, name, str(result.values[name])):

@@ -1,379 +1,389 @@
-"""The blocks and keys of job files that encamp supports. The table of unsupported ones is in `support`."""
+"""The blocks and keys of job files, with the sentences for the reference. `support.py` lists unsupported ones."""
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-from functools import cached_property
+from daemon.jobspec.schema.blocks import Child, Key, block
 
-
-@dataclass(frozen=True, slots=True)
-class Key:
-    """An attribute. `kind`: string, int, number, bool, duration, strings, map, size."""
-
-    name: str
-    kind: str
-    #: only used in the HTTP API's JSON.
-    hidden: bool = False
-
-
-@dataclass(frozen=True, slots=True)
-class Child:
-    """A block inside a block. `many`: it may be repeated. `block` None: it is free-form, and is read as one object."""
-
-    name: str
-    block: BlockDef | None
-    many: bool = False
-    labels: int = 0
-    #: the kind of block that is implied around it, with the same label.
-    within: str = ""
-
-
-@dataclass(frozen=True)
-class BlockDef:
-    """A block with its keys and inner blocks."""
-
-    name: str
-    keys: tuple[Key, ...] = ()
-    children: tuple[Child, ...] = ()
-
-    def key(self, name: str) -> Key | None:
-        """The attribute with this name."""
-        return self._keys_by_name.get(name)
-
-    def child(self, name: str) -> Child | None:
-        """The inner block with this name."""
-        return self._children_by_name.get(name)
-
-    @cached_property
-    def _keys_by_name(self) -> dict[str, Key]:
-        return {key.name: key for key in self.keys}
-
-    @cached_property
-    def _children_by_name(self) -> dict[str, Child]:
-        return {child.name: child for child in self.children}
-
-
-def _keys(**kinds: str) -> tuple[Key, ...]:
-    return tuple(Key(name, kind) for name, kind in kinds.items())
-
-
-CONSTRAINT = BlockDef(
-    "constraint",
-    _keys(
-        attribute="string",
-        operator="string",
-        value="string",
-        version="string",
-        semver="string",
-        regexp="string",
-        set_contains="string",
-        distinct_hosts="bool",
-        distinct_property="string",
-    ),
+# fmt: off
+CONSTRAINT = block("constraint",
+    "A condition that a node must meet. A node must meet all constraints of the job, the group and its tasks.",
+    Key("attribute", "string", "none",
+        "The node property to compare, such as `${attr.kernel.name}` or `${meta.rack}`."),
+    Key("operator", "string", '`"="`',
+        "`=`, `==`, `is`, `!=`, `not`, `<`, `<=`, `>`, `>=`, `version`, `semver`, `regexp`, `set_contains`, "
+        "`set_contains_all`, `set_contains_any`, `is_set`, `is_not_set`, `distinct_hosts` or `distinct_property`."),
+    Key("value", "string", "none",
+        "The value to compare the attribute with; for `distinct_property`, how many allocations may share a "
+        "value."),
+    Key("version", "string", "none", 'Short for the operator `version` with this value, such as `">= 1.2, < 2"`.'),
+    Key("semver", "string", "none",
+        "Short for the operator `semver`, which orders pre-releases as Semantic Versioning does."),
+    Key("regexp", "string", "none", "Short for the operator `regexp` with this RE2 pattern."),
+    Key("set_contains", "string", "none",
+        "Short for the operator `set_contains`: the attribute must have all of these comma-separated values."),
+    Key("distinct_hosts", "bool", "false", "Place each allocation on a different node."),
+    Key("distinct_property", "string", "none", "Place allocations on nodes with different values of this attribute."),
 )
-AFFINITY = BlockDef(
-    "affinity",
-    _keys(
-        attribute="string",
-        operator="string",
-        value="string",
-        version="string",
-        semver="string",
-        regexp="string",
-        set_contains="string",
-        set_contains_all="string",
-        set_contains_any="string",
-        weight="int",
-    ),
+AFFINITY = block("affinity", "A preference for nodes, which changes their score. System jobs cannot have one.",
+    Key("attribute", "string", "none", "The node property to compare."),
+    Key("operator", "string", '`"="`',
+        "As in a constraint, except for `is_set`, `is_not_set`, `distinct_hosts` and `distinct_property`."),
+    Key("value", "string", "none", "The value to compare the attribute with."),
+    Key("version", "string", "none", "Short for the operator `version` with this value."),
+    Key("semver", "string", "none", "Short for the operator `semver` with this value."),
+    Key("regexp", "string", "none", "Short for the operator `regexp` with this RE2 pattern."),
+    Key("set_contains", "string", "none", "Short for the operator `set_contains` with these comma-separated values."),
+    Key("set_contains_all", "string", "none", "The same as `set_contains`."),
+    Key("set_contains_any", "string", "none",
+        "Prefer nodes whose attribute has at least one of these comma-separated values."),
+    Key("weight", "int", "`50`", "From -100 to 100, but not 0. A negative weight avoids the nodes that match."),
 )
-SPREAD_TARGET = BlockDef("target", _keys(percent="int"))
-SPREAD = BlockDef(
-    "spread",
-    _keys(attribute="string", weight="int"),
-    (Child("target", SPREAD_TARGET, many=True, labels=1),),
+SPREAD_TARGET = block("target",
+    "The share of the allocations for one value of the attribute; the label `*` covers all other values.",
+    Key("percent", "int", "`0`", "The share, from 0 to 100."),
 )
-UPDATE = BlockDef(
-    "update",
-    _keys(
-        max_parallel="int",
-        health_check="string",
-        min_healthy_time="duration",
-        healthy_deadline="duration",
-        progress_deadline="duration",
-        auto_revert="bool",
-        auto_promote="bool",
-        canary="int",
-    ),
+SPREAD = block("spread",
+    "Distributes the allocations of a group over the values of an attribute: evenly, or by `target` blocks.",
+    Key("attribute", "string", "required", "The node property to spread over, such as `${node.datacenter}`."),
+    Key("weight", "int", "`50`", "From 1 to 100, relative to the other spread blocks of the group and job."),
+    Child("target", SPREAD_TARGET, many=True, labels=1),
 )
-MIGRATE = BlockDef(
-    "migrate",
-    _keys(
-        max_parallel="int",
-        health_check="string",
-        min_healthy_time="duration",
-        healthy_deadline="duration",
-    ),
+UPDATE = block("update", "How a deployment replaces the allocations of a service or system job when the job changes.",
+    Key("max_parallel", "int", "`1`",
+        "How many allocations are replaced at a time; 0 replaces all at once, without a deployment."),
+    Key("health_check", "string", '`"checks"`',
+        "What makes an allocation healthy: `checks` (its tasks run and its checks pass), `task_states` (its tasks "
+        "run) or `manual`."),
+    Key("min_healthy_time", "duration", '`"10s"`',
+        "How long an allocation must pass the health check before it counts as healthy."),
+    Key("healthy_deadline", "duration", '`"5m"`',
+        "The time after which an allocation that is not healthy counts as unhealthy."),
+    Key("progress_deadline", "duration", '`"10m"`',
+        "The deployment fails if no allocation becomes healthy for this long; with 0, at the first unhealthy one."),
+    Key("auto_revert", "bool", "`false`", "Restore the last stable version of the job if the deployment fails."),
+    Key("auto_promote", "bool", "`false`", "Promote the canaries as soon as all of them are healthy."),
+    Key("canary", "int", "`0`",
+        "How many allocations of the new version start beside the old ones and wait for promotion; in system "
+        "jobs, a percentage of the nodes."),
 )
-DISCONNECT = BlockDef(
-    "disconnect",
-    _keys(lost_after="duration", stop_on_client_after="duration", replace="bool", reconcile="string"),
+MIGRATE = block("migrate", "How quickly the allocations of a service leave a node that is drained.",
+    Key("max_parallel", "int", "`1`", "How many allocations of the group may be missing or not yet healthy at a time."),
+    Key("health_check", "string", '`"checks"`', "What makes a replacement healthy: `checks` or `task_states`."),
+    Key("min_healthy_time", "duration", '`"10s"`',
+        "How long a replacement must pass the health check before it counts as healthy."),
+    Key("healthy_deadline", "duration", '`"5m"`',
+        "The time after which a replacement that is not healthy counts as unhealthy."),
 )
-SCALING = BlockDef("scaling", _keys(min="int", max="int", enabled="bool"), (Child("policy", None),))
-RESCHEDULE = BlockDef(
-    "reschedule",
-    _keys(
-        attempts="int",
-        interval="duration",
-        delay="duration",
-        delay_function="string",
-        max_delay="duration",
-        unlimited="bool",
-    ),
+DISCONNECT = block("disconnect", "What happens to the allocations of a node that the servers cannot reach.",
+    Key("lost_after", "duration", '`"0s"`',
+        "How long the allocations keep the status `unknown` before they are lost; 0 marks them as lost at once."),
+    Key("stop_on_client_after", "duration", "never",
+        "The node stops the allocations when it has not reached a server for this long."),
+    Key("replace", "bool", "`true`", "Start replacements while the allocations are `unknown`."),
+    Key("reconcile", "string", '`"best_score"`',
+        "Which allocation continues when the node returns: `best_score`, `keep_original`, `keep_replacement` or "
+        "`longest_running`."),
 )
-RESTART = BlockDef(
-    "restart",
-    _keys(attempts="int", interval="duration", delay="duration", mode="string", render_templates="bool"),
+SCALING = block("scaling",
+    'In a group, the limits of `encamp job scale`. In a task (`"cpu"` or `"mem"`), it is only stored for '
+    "external autoscalers.",
+    Key("min", "int", "the group's count", "The lowest count. A group without a `count` starts with it."),
+    Key("max", "int", "required in a group", "The highest count."),
+    Key("enabled", "bool", "`true`", "Stored for external autoscalers; encamp ignores it."),
+    Child("policy", None, doc="Settings for an external autoscaler; encamp only stores them."),
 )
-EPHEMERAL_DISK = BlockDef("ephemeral_disk", _keys(size="int", sticky="bool", migrate="bool"))
-PORT = BlockDef("port", _keys(static="int", to="int", ignore_collision="bool", host_network="string"))
-DNS = BlockDef("dns", _keys(servers="strings", searches="strings", options="strings"))
-CNI = BlockDef("cni", _keys(args="map"))
-NETWORK = BlockDef(
-    "network",
-    _keys(mode="string", hostname="string"),
-    (Child("port", PORT, many=True, labels=1), Child("dns", DNS), Child("cni", CNI)),
+RESCHEDULE = block("reschedule",
+    "How failed allocations are replaced, preferably on another node. System and sysbatch jobs are not "
+    "rescheduled.",
+    Key("attempts", "int", "0; batch: 1",
+        "How many replacements are allowed within `interval`, unless `unlimited` is set."),
+    Key("interval", "duration", "none; batch: 24h", "The sliding window in which `attempts` are counted."),
+    Key("delay", "duration", "30s; batch: 5s", "The wait before the first replacement."),
+    Key("delay_function", "string", "exponential; batch: constant",
+        "How the wait grows: `constant`, `exponential` or `fibonacci`."),
+    Key("max_delay", "duration", "1h; batch: none", "The longest wait."),
+    Key("unlimited", "bool", "true; batch: false", "Replace failed allocations however often they fail."),
 )
-#: the classic form: only the ports of a task's network are used.
-TASK_NETWORK = BlockDef("task network", (), (Child("port", PORT, many=True, labels=1),))
-VOLUME = BlockDef(
-    "volume",
-    _keys(
-        type="string",
-        source="string",
-        read_only="bool",
-        per_alloc="bool",
-        sticky="bool",
-        access_mode="string",
-        attachment_mode="string",
-    ),
-    (Child("mount_options", BlockDef("mount_options", _keys(mount_flags="strings"))),),
+RESTART = block("restart",
+    "How a task is restarted on its node after it has exited; in batch jobs, after it has failed.",
+    Key("attempts", "int", "2; batch: 3", "How many restarts are allowed within `interval`."),
+    Key("interval", "duration", "30m; batch: 24h", "The window in which `attempts` are counted."),
+    Key("delay", "duration", '`"15s"`', "The wait before each restart."),
+    Key("mode", "string", '`"fail"`',
+        "When the attempts are used up, `fail` fails the allocation and `delay` waits for the next interval."),
+    Key("render_templates", "bool", "`false`", "Render all templates again before each restart."),
 )
-VOLUME_MOUNT = BlockDef(
-    "volume_mount",
-    _keys(volume="string", destination="string", read_only="bool", propagation_mode="string"),
+EPHEMERAL_DISK = block("ephemeral_disk", "The allocation's own directory on the node.",
+    Key("size", "int", "`300`", "The disk space in MB that the scheduler reserves. It is not enforced."),
+    Key("sticky", "bool", "`false`", "Prefer the same node for a replacement, which then keeps the data."),
+    Key("migrate", "bool", "`false`", "Also copy the data to a replacement on another node."),
 )
-#: no check ever warns, so both values of `ignore_warnings` ask for what happens anyway.
-CHECK_RESTART = BlockDef("check_restart", _keys(limit="int", grace="duration", ignore_warnings="bool"))
-CHECK = BlockDef(
-    "check",
-    _keys(
-        name="string",
-        type="string",
-        port="string",
-        address_mode="string",
-        path="string",
-        protocol="string",
-        method="string",
-        body="string",
-        interval="duration",
-        timeout="duration",
-        tls_skip_verify="bool",
-        on_update="string",
-        success_before_passing="int",
-        failures_before_critical="int",
-    ),
-    (Child("header", None), Child("check_restart", CHECK_RESTART)),
+PORT = block("port", "A port of the node. Tasks get its number as `NOMAD_PORT_<label>`.",
+    Key("static", "int", "a dynamic port", "A fixed port number on the node."),
+    Key("to", "int", "none",
+        "The port inside the allocation's network or container; -1 means the same number as on the node."),
+    Key("ignore_collision", "bool", "`false`", "Allow several allocations on one node to use this static port."),
+    Key("host_network", "string", "the node's address",
+        "The name of a `host_network` in the agent's configuration, whose address the port uses."),
 )
-SERVICE = BlockDef(
-    "service",
-    _keys(
-        name="string",
-        port="string",
-        provider="string",
-        tags="strings",
-        canary_tags="strings",
-        address="string",
-        address_mode="string",
-        on_update="string",
-    ),
-    (
-        Child("check", CHECK, many=True),
-        Child("check_restart", CHECK_RESTART),
-        Child("meta", None),
-        Child("canary_meta", None),
-    ),
+DNS = block("dns",
+    "The resolver settings of the tasks. Keys that are left out keep the node's values. raw_exec ignores the "
+    "block.",
+    Key("servers", "strings", "the node's", "IP addresses of name servers."),
+    Key("searches", "strings", "the node's", "Search domains."),
+    Key("options", "strings", "the node's", "Resolver options, such as `ndots:2`."),
 )
-CHANGE_SCRIPT = BlockDef(
-    "change_script",
-    _keys(
-        command="string", args="strings", timeout="duration", fail_on_error="bool", run_on_first_render="bool"
-    ),
+CNI = block("cni", "Settings for a network of the mode `cni/NAME`.",
+    Key("args", "map", "none", "Values that the CNI plugins get in `CNI_ARGS`."),
 )
-TEMPLATE = BlockDef(
-    "template",
-    _keys(
-        data="string",
-        source="string",
-        destination="string",
-        change_mode="string",
-        change_signal="string",
-        env="bool",
-        perms="string",
-        uid="int",
-        gid="int",
-        splay="duration",
-        left_delimiter="string",
-        right_delimiter="string",
-        once="bool",
-        rolling="bool",
-        error_on_missing_key="bool",
-    ),
-    (
-        Child("change_script", CHANGE_SCRIPT),
-        Child("wait", BlockDef("wait", _keys(min="duration", max="duration"))),
-    ),
+NETWORK = block("network", "The network and the ports of a group.",
+    Key("mode", "string", '`"host"`',
+        "`host` shares the node's network; `bridge`, `cni/NAME` and `none` give each allocation its own."),
+    Key("hostname", "string", "none", "The host name of the tasks, with the modes `bridge` and `cni/NAME`."),
+    Child("port", PORT, many=True, labels=1), Child("dns", DNS), Child("cni", CNI),
 )
-ARTIFACT = BlockDef(
-    "artifact",
-    _keys(source="string", destination="string", mode="string", chown="bool", insecure="bool"),
-    (Child("options", None), Child("headers", None)),
+TASK_NETWORK = block("task network", "The legacy place for ports. They are moved to the group, with a warning.",
+    Child("port", PORT, many=True, labels=1),
 )
-SECRET = BlockDef("secret", _keys(provider="string", path="string"))
-IDENTITY = BlockDef(
-    "identity",
-    _keys(
-        name="string",
-        aud="strings",
-        env="bool",
-        file="bool",
-        filepath="string",
-        ttl="duration",
-        change_mode="string",
-        change_signal="string",
-    ),
+MOUNT_OPTIONS = block("mount_options", "How tasks mount the volume.",
+    Key("mount_flags", "strings", "none", "Flags of mount(8), such as `noexec`."),
 )
-ACTION = BlockDef("action", _keys(command="string", args="strings"))
-LOGS = BlockDef(
-    "logs", _keys(max_files="int", max_file_size="int", disabled="bool", rate_limit="size", quote="bool")
+VOLUME = block("volume", "A host volume that the group needs. Only nodes that have it are used.",
+    Key("type", "string", '`"host"`', "The kind of volume; only `host` is supported."),
+    Key("source", "string", "required", "The name of the volume on the node."),
+    Key("read_only", "bool", "`false`", "Allow tasks to read it only."),
+    Key("per_alloc", "bool", "`false`",
+        "Give each allocation its own volume, named `SOURCE[INDEX]`. Not in system jobs."),
+    Key("sticky", "bool", "`false`", "Give a replacement the same dynamic volume as the allocation that it replaces."),
+    Key("access_mode", "string", "by `read_only`",
+        "What a dynamic volume must allow: `single-node-reader-only`, `single-node-writer`, "
+        "`single-node-single-writer` or `single-node-multi-writer`."),
+    Key("attachment_mode", "string", "file-system", "What a dynamic volume must be: `file-system` or `block-device`."),
+    Child("mount_options", MOUNT_OPTIONS),
 )
-LIFECYCLE = BlockDef("lifecycle", _keys(hook="string", sidecar="bool"))
-DISPATCH_PAYLOAD = BlockDef("dispatch_payload", _keys(file="string"))
-PERIODIC = BlockDef(
-    "periodic",
-    _keys(
-        cron="string",
-        crons="strings",
-        enabled="bool",
-        prohibit_overlap="bool",
-        time_zone="string",
-        missed="string",
-    ),
+VOLUME_MOUNT = block("volume_mount", "Mounts a volume of the group in the task.",
+    Key("volume", "string", "required", "The label of the group's `volume` block."),
+    Key("destination", "string", "required", "The path inside the task."),
+    Key("read_only", "bool", "`false`", "Mount it read-only."),
+    Key("propagation_mode", "string", '`"private"`',
+        "How later mounts propagate: `private`, `host-to-task` or `bidirectional`."),
 )
-PARAMETERIZED = BlockDef(
-    "parameterized", _keys(payload="string", meta_required="strings", meta_optional="strings")
+CHECK_RESTART = block("check_restart",
+    "Restarts the task, or all tasks for a service of the group, when a check keeps failing.",
+    Key("limit", "int", "`0`", "Restart after this many failures in a row; 0 never restarts."),
+    Key("grace", "duration", '`"1s"`', "Ignore failures for this long after a start."),
+    Key("ignore_warnings", "bool", "`false`", "Has no effect, because checks never warn."),
 )
-DEVICE = BlockDef(
-    "device",
-    _keys(count="int"),
-    (Child("constraint", CONSTRAINT, many=True), Child("affinity", AFFINITY, many=True)),
+CHECK = block("check", "A health check of the service, which the node repeats.",
+    Key("name", "string", "from the service's name", "The name in messages and in `encamp alloc checks`."),
+    Key("type", "string", "required", "`http` passes with a status below 400, and `tcp` when a connection succeeds."),
+    Key("port", "string", "the service's port", "A port label or a number."),
+    Key("address_mode", "string", "host", "Which address is checked: `host`, `driver`, `alloc` or `alloc_ipv6`."),
+    Key("path", "string", "required for `http`", "The path of the request, which may have a query."),
+    Key("protocol", "string", '`"http"`', "`http` or `https`."),
+    Key("method", "string", '`"GET"`', "The HTTP method."),
+    Key("body", "string", "none", "The body of the request."),
+    Key("interval", "duration", "required", "The time between two checks; at least 1s."),
+    Key("timeout", "duration", "required", "The longest wait for an answer; at least 1s."),
+    Key("tls_skip_verify", "bool", "`false`", "Accept any certificate."),
+    Key("on_update", "string", "the service's", "With `ignore`, failures do not block a deployment."),
+    Key("success_before_passing", "int", "`0`",
+        "How many successes in a row make the check pass; with 0, the first one does."),
+    Key("failures_before_critical", "int", "`0`",
+        "How many failures in a row make the check fail; with 0, the first one does."),
+    Child("header", None, doc="HTTP headers of the request; each value is a string or a list of strings."),
+    Child("check_restart", CHECK_RESTART),
 )
-RESOURCES = BlockDef(
-    "resources",
-    _keys(cpu="int", cores="int", memory="int", memory_max="int"),
-    (Child("network", TASK_NETWORK, many=True), Child("device", DEVICE, many=True, labels=1)),
+SERVICE = block("service", "Registers an address and a port under a name, by which other programs discover them.",
+    Key("name", "string", "JOB-GROUP[-TASK]", "The name: 1 to 63 letters, digits and dashes."),
+    Key("port", "string", "none", "A port label of the group, or a number."),
+    Key("provider", "string", '`"nomad"`', "Only `nomad` is supported, which means encamp's own catalog."),
+    Key("tags", "strings", "none", "Strings that clients can filter by."),
+    Key("canary_tags", "strings", "`tags`", "The tags of canaries until they are promoted."),
+    Key("address", "string", "the node's", "Another address to register."),
+    Key("address_mode", "string", '`"auto"`',
+        "`auto` and `host` register the node's address, `driver` the container's, and `alloc` or `alloc_ipv6` the "
+        "allocation's own."),
+    Key("on_update", "string", '`"require_healthy"`',
+        "The default for its checks; with `ignore`, their failures do not block a deployment."),
+    Child("check", CHECK, many=True), Child("check_restart", CHECK_RESTART),
+    Child("meta", None, doc="Key-value pairs that are registered with the service."),
+    Child("canary_meta", None, doc="The `meta` of canaries until they are promoted."),
 )
-TASK = BlockDef(
-    "task",
-    (
-        *_keys(
-            driver="string",
-            user="string",
-            leader="bool",
-            kill_timeout="duration",
-            kill_signal="string",
-            shutdown_delay="duration",
-        ),
-        Key("port_labels", "map", hidden=True),
-    ),
-    (
-        Child("config", None),
-        Child("env", None),
-        Child("meta", None),
-        Child("resources", RESOURCES),
-        Child("constraint", CONSTRAINT, many=True),
-        Child("affinity", AFFINITY, many=True),
-        Child("volume_mount", VOLUME_MOUNT, many=True),
-        Child("restart", RESTART),
-        Child("logs", LOGS),
-        Child("lifecycle", LIFECYCLE),
-        Child("dispatch_payload", DISPATCH_PAYLOAD),
-        Child("service", SERVICE, many=True),
-        Child("artifact", ARTIFACT, many=True),
-        Child("template", TEMPLATE, many=True),
-        Child("secret", SECRET, many=True, labels=1),
-        Child("action", ACTION, many=True, labels=1),
-        Child("identity", IDENTITY, many=True),
-        Child("scaling", SCALING, many=True, labels=1),
-    ),
+CHANGE_SCRIPT = block("change_script", 'The command for `change_mode = "script"`. It runs inside the task.',
+    Key("command", "string", "required", "The program."),
+    Key("args", "strings", "none", "Its arguments."),
+    Key("timeout", "duration", '`"5s"`', "How long it may run."),
+    Key("fail_on_error", "bool", "`false`", "Restart the task if the command fails."),
+    Key("run_on_first_render", "bool", "`false`", "Also run it when the task has started."),
 )
-GROUP = BlockDef(
-    "group",
-    _keys(
-        count="int",
-        shutdown_delay="duration",
-        max_run_duration="duration",
-        max_running="int",
-        max_client_disconnect="duration",
-        stop_after_client_disconnect="duration",
-    ),
-    (
-        Child("constraint", CONSTRAINT, many=True),
-        Child("affinity", AFFINITY, many=True),
-        Child("spread", SPREAD, many=True),
-        Child("task", TASK, many=True, labels=1),
-        Child("volume", VOLUME, many=True, labels=1),
-        Child("network", NETWORK, many=True),
-        Child("restart", RESTART),
-        Child("reschedule", RESCHEDULE),
-        Child("update", UPDATE),
-        Child("migrate", MIGRATE),
-        Child("disconnect", DISCONNECT),
-        Child("scaling", SCALING),
-        Child("ephemeral_disk", EPHEMERAL_DISK),
-        Child("secret", SECRET, many=True, labels=1),
-        Child("service", SERVICE, many=True),
-        Child("meta", None),
-    ),
+WAIT = block("wait", "Debounces rendering. Without the block, `min` is 1s and `max` is 10s.",
+    Key("min", "duration", "none", "Render only after the data has not changed for this long."),
+    Key("max", "duration", "4 times `min`", "Render after this long at the latest, even if the data keeps changing."),
 )
-LINK = BlockDef("link", _keys(label="string", url="string"))
-UI = BlockDef("ui", _keys(description="string"), (Child("link", LINK, many=True),))
-JOB = BlockDef(
-    "job",
-    _keys(
-        region="string",
-        namespace="string",
-        id="string",
-        name="string",
-        type="string",
-        priority="int",
-        all_at_once="bool",
-        datacenters="strings",
-        node_pool="string",
-        max_running="int",
-    ),
-    (
-        Child("ui", UI),
-        Child("secret", SECRET, many=True, labels=1),
-        Child("periodic", PERIODIC),
-        Child("parameterized", PARAMETERIZED),
-        Child("constraint", CONSTRAINT, many=True),
-        Child("affinity", AFFINITY, many=True),
-        Child("spread", SPREAD, many=True),
-        Child("group", GROUP, many=True, labels=1),
-        Child("task", TASK, many=True, labels=1, within="group"),
-        Child("update", UPDATE),
-        Child("migrate", MIGRATE),
-        Child("reschedule", RESCHEDULE),
-        Child("meta", None),
-    ),
+TEMPLATE = block("template",
+    "A file that the node renders from variables, services and the task's environment, and keeps up to date.",
+    Key("data", "string", "none", "The text of the template. Either `data` or `source` is required."),
+    Key("source", "string", "none", "The path of a file with the template, relative to the task's directory."),
+    Key("destination", "string", "required", "The path of the rendered file, relative to the task's directory."),
+    Key("change_mode", "string", '`"restart"`',
+        "What happens when the file changes: `restart`, `signal`, `script` or `noop`."),
+    Key("change_signal", "string", "SIGHUP", 'The signal for `change_mode = "signal"`.'),
+    Key("env", "bool", "`false`", "Read the file as `NAME=VALUE` lines, and add them to the task's environment."),
+    Key("perms", "string", '`"0644"`',
+        "The file's mode in octal. In `secrets/` the default is 0600 if the node knows the task's user."),
+    Key("uid", "int", "the task's user", "The file's owner."),
+    Key("gid", "int", "the task's group", "The file's group."),
+    Key("splay", "duration", '`"5s"`', "The longest random delay before `change_mode` is applied."),
+    Key("left_delimiter", "string", '`"{{"`', "The text that opens an action."),
+    Key("right_delimiter", "string", '`"}}"`', "The text that closes an action."),
+    Key("once", "bool", "`false`", "Render before each start, but do not watch for changes."),
+    Key("rolling", "bool", "`false`",
+        "Restart only as many allocations at a time as the group's `update` block allows."),
+    Key("error_on_missing_key", "bool", "`false`", "Treat a missing key of a map as an error."),
+    Child("change_script", CHANGE_SCRIPT), Child("wait", WAIT),
 )
+ARTIFACT = block("artifact", "A file, archive or git repository that the node downloads before the task starts.",
+    Key("source", "string", "required", "The URL."),
+    Key("destination", "string", "local/", "Where it is saved, relative to the task's directory."),
+    Key("mode", "string", '`"any"`',
+        "With `any` and `dir` the destination is a directory; with `file` it is the file itself."),
+    Key("chown", "bool", "`false`", "Give the files to the task's `user`."),
+    Key("insecure", "bool", "`false`", "Accept any TLS certificate and any ssh host key."),
+    Child("options", None, doc=
+        "`checksum`, `archive`, `filename` and `external_links`; for git also `ref`, `depth` and `sshkey`."),
+    Child("headers", None, doc="HTTP headers of the request."),
+)
+SECRET = block("secret",
+    "Reads a variable, whose items `config` and `env` can use as `${secret.NAME.KEY}`. In a job or group it "
+    "applies to all tasks.",
+    Key("provider", "string", '`"nomad"`', "Only `nomad` is supported, which means encamp's own variables."),
+    Key("path", "string", "required", "The path of the variable."),
+)
+IDENTITY = block("identity", "A signed token (JWT) with which the task proves its identity to other programs.",
+    Key("name", "string", '`"default"`', "Distinguishes the identities of a task."),
+    Key("aud", "strings", "nomadproject.io for `default`", "The audiences of the token."),
+    Key("env", "bool", "`false`", "Pass the token as `NOMAD_TOKEN`, or as `NOMAD_TOKEN_<name>`."),
+    Key("file", "bool", "`false`", "Write the token to a file."),
+    Key("filepath", "string", "`secrets/nomad_token`, `secrets/nomad_NAME.jwt`",
+        "The path of that file, relative to the task's directory."),
+    Key("ttl", "duration", "never expires", "The token's lifetime. The node renews it in time."),
+    Key("change_mode", "string", '`"noop"`', "What happens when the token is renewed: `noop`, `restart` or `signal`."),
+    Key("change_signal", "string", "SIGHUP", 'The signal for `change_mode = "signal"`.'),
+)
+ACTION = block("action", "A named command that users run in the task with `encamp job action`.",
+    Key("command", "string", "required", "The program."),
+    Key("args", "strings", "none", "Its arguments."),
+)
+LOGS = block("logs", "How much of the task's output the node keeps.",
+    Key("max_files", "int", "`10`", "How many files are kept of standard output, and of standard error."),
+    Key("max_file_size", "int", "`10`", "The size of each file in MB."),
+    Key("disabled", "bool", "`false`", "Discard the output."),
+    Key("rate_limit", "size", "`0`", 'The most bytes per second, such as `"512KB"`; 0 means no limit.'),
+    Key("quote", "bool", "`true`",
+        "Add the last lines of standard error to the event of a failure. Turn it off if the task may print "
+        "secrets."),
+)
+LIFECYCLE = block("lifecycle", "Runs the task before or after the main tasks.",
+    Key("hook", "string", "required", "`prestart`, `poststart` or `poststop`."),
+    Key("sidecar", "bool", "`false`", "Keep the task running for as long as the main tasks run."),
+)
+DISPATCH_PAYLOAD = block("dispatch_payload", "Writes the payload of a dispatched job to a file.",
+    Key("file", "string", "required", "The file's path inside the task's `local` directory."),
+)
+PERIODIC = block("periodic", "Launches a batch job on a cron schedule.",
+    Key("cron", "string", "none", "One cron expression; the older form of `crons`."),
+    Key("crons", "strings", "required", "Cron expressions; the job is launched whenever one of them matches."),
+    Key("enabled", "bool", "`true`", "With false, nothing is launched."),
+    Key("prohibit_overlap", "bool", "`false`", "Skip a launch while the previous one still runs."),
+    Key("time_zone", "string", '`"UTC"`', "The IANA time zone of the expressions."),
+    Key("missed", "string", '`"once"`',
+        "What happens to launches that were missed: `once` launches the latest, `all` each of them, and `skip` "
+        "none."),
+)
+PARAMETERIZED = block("parameterized", "Makes a batch job a template that `encamp job dispatch` launches.",
+    Key("payload", "string", '`"optional"`',
+        "Whether a dispatch has a payload: `optional`, `required` or `forbidden`."),
+    Key("meta_required", "strings", "none", "The `meta` keys that a dispatch must set."),
+    Key("meta_optional", "strings", "none", "The `meta` keys that a dispatch may set."),
+)
+DEVICE = block("device", "Devices that the task needs. The label is `TYPE`, `VENDOR/TYPE` or `VENDOR/TYPE/MODEL`.",
+    Key("count", "int", "`1`", "How many devices of one model."),
+    Child("constraint", CONSTRAINT, many=True), Child("affinity", AFFINITY, many=True),
+)
+RESOURCES = block("resources", "What the scheduler reserves for the task.",
+    Key("cpu", "int", "`100`", "CPU time in MHz."),
+    Key("cores", "int", "none", "Whole cores that are reserved for the task, instead of `cpu`."),
+    Key("memory", "int", "`300`", "Memory in MB. It is also the limit, unless `memory_max` is set."),
+    Key("memory_max", "int", "`memory`",
+        "A higher memory limit in MB, which the scheduler does not reserve; -1 means no limit."),
+    Child("network", TASK_NETWORK, many=True), Child("device", DEVICE, many=True, labels=1),
+)
+TASK = block("task", "One program. Directly inside a job, it gets a group of its own name.",
+    Key("driver", "string", "required",
+        "The driver that runs it: `docker`, `podman`, `exec`, `raw_exec`, `java`, or a plugin."),
+    Key("user", "string", "depends on the driver", "The user that runs it."),
+    Key("leader", "bool", "`false`", "Stop the other tasks of the allocation when this one exits."),
+    Key("kill_timeout", "duration", '`"5s"`',
+        "The time between `kill_signal` and SIGKILL; the node's `max_kill_timeout` limits it."),
+    Key("kill_signal", "string", "depends on the driver", "The signal that asks the task to stop."),
+    Key("shutdown_delay", "duration", '`"0s"`', "The time between deregistering the task's services and stopping it."),
+    Key("port_labels", "map", hidden=True),
+    Child("config", None, doc="The settings of the driver; see `encamp help driver-config`."),
+    Child("env", None, doc="Environment variables of the task."),
+    Child("meta", None, doc=
+        "Values that the task gets as `NOMAD_META_<key>`. They override those of the group and job."),
+    Child("resources", RESOURCES), Child("constraint", CONSTRAINT, many=True), Child("affinity", AFFINITY, many=True),
+    Child("volume_mount", VOLUME_MOUNT, many=True), Child("restart", RESTART), Child("logs", LOGS),
+    Child("lifecycle", LIFECYCLE), Child("dispatch_payload", DISPATCH_PAYLOAD), Child("service", SERVICE, many=True),
+    Child("artifact", ARTIFACT, many=True), Child("template", TEMPLATE, many=True),
+    Child("secret", SECRET, many=True, labels=1), Child("action", ACTION, many=True, labels=1),
+    Child("identity", IDENTITY, many=True), Child("scaling", SCALING, many=True, labels=1),
+)
+GROUP = block("group", "Tasks that run together on one node. Each copy of the group is an allocation.",
+    Key("count", "int", "`1`", "How many allocations run."),
+    Key("shutdown_delay", "duration", '`"0s"`',
+        "The time between deregistering the group's services and stopping its tasks."),
+    Key("max_run_duration", "duration", "no limit",
+        "In a batch job, an allocation fails when it has run for this long."),
+    Key("max_running", "int", "`0`", "In a batch job, how many allocations run at a time; 0 means all."),
+    Key("max_client_disconnect", "duration", "none", "The older form of `disconnect.lost_after`."),
+    Key("stop_after_client_disconnect", "duration", "none", "The older form of `disconnect.stop_on_client_after`."),
+    Child("constraint", CONSTRAINT, many=True), Child("affinity", AFFINITY, many=True),
+    Child("spread", SPREAD, many=True), Child("task", TASK, many=True, labels=1),
+    Child("volume", VOLUME, many=True, labels=1), Child("network", NETWORK, many=True), Child("restart", RESTART),
+    Child("reschedule", RESCHEDULE), Child("update", UPDATE), Child("migrate", MIGRATE),
+    Child("disconnect", DISCONNECT), Child("scaling", SCALING), Child("ephemeral_disk", EPHEMERAL_DISK),
+    Child("secret", SECRET, many=True, labels=1), Child("service", SERVICE, many=True),
+    Child("meta", None, doc="Values that the group's tasks get as `NOMAD_META_<key>`. They override those of the job."),
+)
+LINK = block("link", "A link that is shown with the job.",
+    Key("label", "string", "none", "The link's text."),
+    Key("url", "string", "none", "Its address."),
+)
+UI = block("ui", "What `encamp job status` and the terminal UI show about the job.",
+    Key("description", "string", "none", "A description of at most 1,000 characters."),
+    Child("link", LINK, many=True),
+)
+JOB = block("job", "The outermost block. Its label is the job's id.",
+    Key("region", "string", "the server's", "The region in which the job runs."),
+    Key("namespace", "string", '`"default"`', "The namespace that the job belongs to."),
+    Key("id", "string", "the label", "The job's id, which is unique in its namespace."),
+    Key("name", "string", "the label", "The job's display name."),
+    Key("type", "string", '`"service"`', "`service`, `batch`, `system` or `sysbatch`; see `encamp help job-types`."),
+    Key("priority", "int", "`50`",
+        "From 1 to 100. Higher priorities are scheduled first, and may preempt jobs that are lower by at least "
+        "10."),
+    Key("all_at_once", "bool", "`false`", "Apply a plan completely or not at all when it conflicts with another one."),
+    Key("datacenters", "strings", '`["*"]`', "The datacenters whose nodes may be used; `*` is a wildcard."),
+    Key("node_pool", "string", '`"default"`', "The pool whose nodes may be used; `all` means every node."),
+    Key("max_running", "int", "`0`",
+        "In a periodic or parameterized job, how many launches run at a time; 0 means no limit."),
+    Child("ui", UI), Child("secret", SECRET, many=True, labels=1), Child("periodic", PERIODIC),
+    Child("parameterized", PARAMETERIZED), Child("constraint", CONSTRAINT, many=True),
+    Child("affinity", AFFINITY, many=True), Child("spread", SPREAD, many=True),
+    Child("group", GROUP, many=True, labels=1), Child("task", TASK, many=True, labels=1, within="group"),
+    Child("update", UPDATE), Child("migrate", MIGRATE), Child("reschedule", RESCHEDULE),
+    Child("meta", None, doc="Values that all tasks get as `NOMAD_META_<key>`."),
+)
+# fmt: on

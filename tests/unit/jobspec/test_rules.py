@@ -12,7 +12,8 @@ from daemon.jobspec.diagnostics import to_json as diagnostics_json
 from daemon.jobspec.duration import format_duration, parse_duration
 from daemon.jobspec.parse import parse_job
 from daemon.jobspec.rules.policies import delays
-from daemon.jobspec.schema.tables import JOB, BlockDef
+from daemon.jobspec.schema.blocks import BlockDef
+from daemon.jobspec.schema.tables import JOB
 from daemon.jobspec.support import IGNORED, REFUSED, UNSUPPORTED, UNSUPPORTED_VALUES
 from daemon.jobspec.validate import SoundJobs, validate_job
 from daemon.model.defaults import canonicalize

@@ -1,0 +1,77 @@
+"""One sentence for each property of a node that the agent and the built-in plugins set, for the reference. Data only.
+
+An attribute whose value cannot be determined is missing. Those with `unique.` differ from node to node.
+"""
+
+# fmt: off
+ATTRIBUTES = {
+    "The node": {
+        "node.unique.id": "The node's id.",
+        "node.unique.name": "The node's name.",
+        "node.datacenter": "Its datacenter.",
+        "node.class": "Its `node_class`.",
+        "node.pool": "Its node pool.",
+        "node.region": "Its region; only in tasks, not in constraints.",
+        "meta.<key>": "A value of `client.meta` in the agent's configuration.",
+        "attr.nomad.version": "The agent's version of encamp, under the name that Nomad's job files use.",
+        "attr.encamp.feature_level": "The agent's feature level, which decides which job keys it understands.",
+    },
+    "Hardware": {
+        "attr.cpu.arch": "The architecture by Go's name, such as `amd64` or `arm64`.",
+        "attr.cpu.modelname": "The processor's model.",
+        "attr.cpu.numcores": "The number of cores that the agent may use.",
+        "attr.cpu.reservablecores": "The number of cores that `cores` can reserve.",
+        "attr.cpu.frequency": "The speed of the fastest core in MHz.",
+        "attr.cpu.frequency.source": "Where that figure was read.",
+        "attr.cpu.totalcompute": "The speed of all cores together in MHz.",
+        "attr.cpu.usablecompute": "The same without what `reserved` keeps back.",
+        "attr.numa.node.count": "The number of NUMA nodes.",
+        "attr.memory.totalbytes": "The memory in bytes.",
+        "attr.unique.storage.volume": "The device that has the allocations' directories.",
+        "attr.unique.storage.bytestotal": "Its size in bytes.",
+        "attr.unique.storage.bytesfree": "Its free space in bytes.",
+    },
+    "Operating system": {
+        "attr.kernel.name": "`linux`.",
+        "attr.kernel.version": "The kernel's release, as `uname -r` prints it.",
+        "attr.kernel.arch": "The architecture, as `uname -m` prints it.",
+        "attr.kernel.landlock": "The version of Landlock, such as `v4`.",
+        "attr.os.name": "The distribution, such as `debian`.",
+        "attr.os.version": "Its version.",
+        "attr.os.signals": "The names of the signals that tasks can be sent, separated by commas.",
+        "attr.os.cgroups.version": "`1` or `2`.",
+        "attr.unique.cgroup.mountpoint": "Where the cgroups are mounted.",
+        "attr.unique.hostname": "The host name.",
+    },
+    "Network": {
+        "attr.unique.network.ip-address": "The address that tasks get by default.",
+        "attr.network.bridge": "The IPv4 range of the bridge, if the node supports the network mode `bridge`.",
+        "attr.network.bridge.problem": "Why it does not.",
+    },
+    "Drivers and plugins": {
+        "attr.driver.<name>": "`1` if the node has this driver.",
+        "attr.driver.docker.version": "The engine's version. podman has the same attributes under `driver.podman`.",
+        "attr.driver.docker.api_version": "The version of its API.",
+        "attr.driver.docker.bridge_ip": "The gateway of its default network.",
+        "attr.driver.docker.os_type": "The operating system of its containers.",
+        "attr.driver.docker.runtimes": "Its OCI runtimes, separated by commas.",
+        "attr.driver.docker.storage_driver": "Its storage driver.",
+        "attr.driver.docker.cgroup_version": "The cgroup version that it uses.",
+        "attr.driver.docker.rootless": "Whether it runs without root; only podman reports this.",
+        "attr.driver.docker.privileged.enabled": "`true` if the agent allows privileged containers.",
+        "attr.driver.docker.volumes.enabled": "`true` if the agent allows mounts of host paths.",
+        "attr.driver.exec.runtime": "The OCI runtime of exec tasks.",
+        "attr.driver.java.version": "The version of the JVM.",
+        "attr.driver.java.runtime": "Its runtime, as `java -version` prints it.",
+        "attr.driver.java.vm": "Its virtual machine.",
+        "attr.plugins.host_volume.<name>.version": "The version of a plugin for dynamic host volumes.",
+        "attr.unique.plugin.problem.<name>": "Why a third-party plugin does not work.",
+    },
+    "Devices, in the constraints and affinities of a `device` block": {
+        "device.vendor": "The vendor, such as `nvidia`.",
+        "device.type": "The type, such as `gpu`.",
+        "device.model": "The model.",
+        "device.ids": "The ids of the devices.",
+        "device.attr.<name>": "An attribute from the device's plugin, such as `memory`. Values may have units.",
+    },
+}
