@@ -11,6 +11,7 @@ from importlib.resources.abc import Traversable
 
 #: folders with pages for users; pages about encamp's internals are for readers of the source.
 _FOLDERS = ("", "manual", "reference")
+_COMMENT = re.compile(r"^<!--.*-->\n\n", re.MULTILINE)
 _LINK = re.compile(r"(?<!\w)\[([^\]]+)\]\(([^)\s]+)\)")
 
 
@@ -18,6 +19,8 @@ def pages() -> dict[str, Traversable]:
     """All pages by topic, sorted by topic."""
     root = files("daemon") / "docs"
     found = [page for folder in _FOLDERS for page in (root / folder).iterdir() if page.name.endswith(".md")]
+    # `encamp help` prints an index of its own
+    found = [page for page in found if page.name != "README.md"]
     return {page.name.removesuffix(".md"): page for page in sorted(found, key=lambda page: page.name)}
 
 
@@ -27,7 +30,8 @@ def heading(text: str) -> str:
 
 
 def without_links(text: str, topics: frozenset[str]) -> str:
-    """A page with its links replaced by text: the command that shows the other page, or the address."""
+    """A page without comments, and with its links replaced by text: the command that shows the other page, or the
+    address."""
 
     def worded(link: re.Match[str]) -> str:
         label, target = link.groups()
@@ -39,4 +43,4 @@ def without_links(text: str, topics: frozenset[str]) -> str:
         named = f"`encamp help {topic}`"
         return named if label.endswith(".md") else f"{label} ({named})"
 
-    return _LINK.sub(worded, text)
+    return _LINK.sub(worded, _COMMENT.sub("", text))

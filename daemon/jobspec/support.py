@@ -4,7 +4,7 @@ Theory: encamp never silently ignores what a user writes. An entry here makes a 
 position. Some values are accepted, because they request exactly what happens anyway. `IGNORED` has keys that Nomad
 ignores too; they cause a warning. When a later version supports a feature, remove its entry.
 
-docs/compatibility.md shows these tables to users.
+docs/reference/unsupported.md is generated from these tables.
 """
 
 from __future__ import annotations

@@ -111,9 +111,14 @@ def test_the_architecture_page_names_folders_and_files_that_exist() -> None:
     ids=relative,
 )
 def test_links_between_pages_lead_somewhere(page: Path) -> None:
-    for target in re.findall(r"\]\(([^)#]+)(?:#[^)]*)?\)", page.read_text()):
+    for target, anchor in re.findall(r"\]\(([^)#]*)(?:#([^)]*))?\)", page.read_text()):
         if "://" not in target:
-            assert (page.parent / target).exists(), f"{relative(page)} links to {target}"
+            linked = page.parent / target if target else page
+            assert linked.exists(), f"{relative(page)} links to {target}"
+            if anchor:
+                headings = re.findall(r"^#+ (.*)$", linked.read_text().lower(), re.MULTILINE)
+                anchors = {re.sub(r"[^\w -]", "", each).replace(" ", "-") for each in headings}
+                assert anchor in anchors, f"{relative(page)} links to {target}#{anchor}"
 
 
 def test_a_worker_imports_neither_asyncio_zmq_nor_textual() -> None:

@@ -59,7 +59,7 @@ def _lines(path: str, page: Page, section: Section, entry: Entry | None) -> list
         where = path if page.column == "key" else f"{entry.name}  ({page.title}: {section.title})"
         return [*_entry(where, entry, ""), source]
     lines = [
-        path,
+        section.title if page.topic == "commands" else path,
         *(f"  {line}".rstrip() for part in section.doc.split("\n") for line in _wrapped(part, "") or [""]),
     ]
     return [

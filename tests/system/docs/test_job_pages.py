@@ -13,6 +13,7 @@ import pytest
 
 from daemon.jobspec.parse import parse_job
 from daemon.jobspec.schema import tables
+from daemon.jobspec.schema.blocks import BlockDef
 from daemon.model.enums import JobType
 from daemon.model.job import Job
 from tests.support.harness import ROOT, Agent, wait_for
@@ -44,7 +45,7 @@ def parsed(text: str) -> Job:
     return result.job
 
 
-def blocks_of(block: tables.BlockDef, seen: set[str]) -> Iterator[str]:
+def blocks_of(block: BlockDef, seen: set[str]) -> Iterator[str]:
     """Names of all blocks that a job file may have; those without keys of their own (`policy`) are data."""
     for child in block.children:
         if child.name not in seen and child.name != "policy":

@@ -11,6 +11,7 @@ from daemon.cli.reference.pages import PAGES, index
 from daemon.cli.registry import TABLE
 from daemon.config.load import load_config
 from daemon.config.tables import AGENT
+from daemon.jobspec import support
 from daemon.jobspec.hcl.functions import registry
 from daemon.jobspec.parse import parse_job
 from daemon.jobspec.schema.tables import JOB
@@ -61,6 +62,12 @@ def test_every_function_and_command_is_listed() -> None:
     assert names("hcl-functions") == {*registry.REGISTRY, "can", "try", "convert"}
     titles = {section.title for _, page, section, _ in index() if page.topic == "commands"}
     assert titles == {"Global options", *(f"encamp {entry.path}" for entry in TABLE if entry.target)}
+
+
+def test_every_unsupported_key_is_listed() -> None:
+    listed = names("unsupported")
+    for table in (support.UNSUPPORTED, support.IGNORED, support.REFUSED, support.UNSUPPORTED_VALUES):
+        assert {f"{block}.{key}" for block, key in table} <= listed
 
 
 def test_every_built_in_plugin_is_listed_with_its_own_structs() -> None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from typing import Any
 
 import msgspec
@@ -24,7 +23,6 @@ from daemon.model.policies import (
     ReschedulePolicy,
     UpdateStrategy,
 )
-from tests import ROOT
 
 
 def make_task(**changes: Any) -> Task:
@@ -225,14 +223,6 @@ def test_the_support_table_speaks_of_blocks_that_exist_and_nothing_twice() -> No
             assert key not in known[block], f"{block}.{key} is acted on and listed as not"
     for block, key in UNSUPPORTED_VALUES:
         assert key in known[block]
-
-
-def test_the_documentation_lists_every_row() -> None:
-    text = (ROOT / "docs" / "compatibility.md").read_text()
-    rows = set(re.findall(r"^\| `([\w ]+)` \| (.+?) \|", text, re.MULTILINE))
-    listed = {(block, key) for block, keys in rows for key in re.findall(r"`([\w]+)`", keys)}
-    wanted = set(UNSUPPORTED) | set(IGNORED) | set(REFUSED)
-    assert wanted <= listed, sorted(wanted - listed)
 
 
 def test_diagnostics_as_json() -> None:

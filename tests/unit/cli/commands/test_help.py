@@ -14,8 +14,11 @@ from tests import ROOT
 def test_all_pages_are_listed_with_their_titles(capsys):
     assert main(["help"]) == 0
     out = capsys.readouterr().out
-    for page in [*(ROOT / "docs").glob("*.md"), *(ROOT / "docs/manual").glob("*.md")]:
-        assert re.search(rf"^{page.stem} +\S", out, re.MULTILINE), page
+    index = (ROOT / "docs/README.md").read_text()
+    for page in (ROOT / "docs").rglob("*.md"):
+        if page.stem != "README" and page.parent.name != "decisions":
+            assert re.search(rf"^{page.stem} +\S", out, re.MULTILINE), page
+            assert f"]({page.relative_to(ROOT / 'docs')})" in index, page
 
 
 @pytest.mark.parametrize("topic", list(pages()))
@@ -35,6 +38,7 @@ def test_a_page_is_shown_without_links_that_lead_nowhere(topic, capsys):
         ("([why](decisions/two-clocks.md))", "(why)"),
         ("[pipx](https://pipx.pypa.io)", "pipx"),
         ("[a tool](https://pipx.pypa.io)", "a tool (https://pipx.pypa.io)"),
+        ("# A\n\n<!-- generated -->\n\ntext", "# A\n\ntext"),
         ("`a[0](b)` stays", "`a[0](b)` stays"),
     ],
 )
