@@ -139,7 +139,7 @@ def test_the_configurations_of_the_page_are_read(tmp_path: Path) -> None:
 @pytest.mark.timeout(600)
 def test_the_page_is_true(reader: Reader) -> None:
     cluster = reader.cluster
-    keygen, *look = commands("Form one")
+    keygen, *look = commands("Set up the servers")
     assert reader.type(keygen).returncode == 0
     cluster.start()
     reader.wait_voters("server1", "server2", "server3")
@@ -163,15 +163,15 @@ def test_the_page_is_true(reader: Reader) -> None:
     fourth.start()
     reader.wait_voters("server1", "server2", "server3", "server4")
     fourth.kill()
-    reader.do("Take a server out")
+    reader.do("Remove a server")
     reader.wait_voters("server1", "server2", "server3")
     del cluster.members["server4"], cluster.servers["server4"]
     cluster.write()
-    reader.do("Lose a server")
+    reader.do("Replace a failed server")
 
     lost = [cluster.servers["server1"], cluster.servers["server2"]]
     reader.lose(*lost)
-    reader.do("Lose most of them", "server3")
+    reader.do("Recover from the loss of quorum", "server3")
     for member in lost:
         member.start()
     reader.wait_voters("server1", "server2", "server3", server="server3")

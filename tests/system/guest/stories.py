@@ -274,7 +274,7 @@ def test_backups_and_debugging(guest):
     follow(guest, *block("Backups", "shell timer"))
     guest.run("systemctl start encamp-backup")
     assert guest.run("stat -c %a /var/backups/encamp-*.snap") == "600"
-    assert "encamp-debug-" in follow(guest, *block("When something is wrong", "shell trouble"))
+    assert "encamp-debug-" in follow(guest, *block("Troubleshooting", "shell trouble"))
 
 
 # ---- drivers ----

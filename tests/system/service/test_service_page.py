@@ -65,7 +65,7 @@ def test_one_machine(machine: Booted) -> None:
     follow(machine, *block("Backups", "shell timer"))
     machine.run("systemctl", "start", "encamp-backup")
     assert machine.run("sh", "-c", "stat -c %a /var/backups/encamp-*.snap").strip() == "600"
-    said = follow(machine, *block("When something is wrong", "shell trouble"))
+    said = follow(machine, *block("Troubleshooting", "shell trouble"))
     assert "encamp-debug-" in said and "== task" in said + machine.journal()
     follow(machine, *block("Replace a machine", "shell remove"))
     assert text_of(machine, "ActiveState") == "inactive"

@@ -452,24 +452,21 @@ def test_tables_and_settings_agree() -> None:
 
 
 def test_the_documentation_names_every_key() -> None:
-    text = (ROOT / "docs" / "agent-configuration.md").read_text()
-    named = set(re.findall(r"`(?:\w+\.)*(\w+)`", text))
+    text = (ROOT / "docs" / "reference" / "agent-keys.md").read_text()
+    named = set(re.findall(r"^\| `(\w+)` \|", text, re.MULTILINE))
     for definition in (
         AGENT,
         CLIENT,
         *(child.block for child in (*AGENT.children, *CLIENT.children) if child.block),
     ):
         assert {key.name for key in definition.keys} <= named, definition.name
-    assert {key for _, key in (*SUPPORT.unsupported, *SUPPORT.refused)} <= named
 
 
 def test_the_documentation_lists_what_is_not_acted_on_and_nothing_else() -> None:
-    text = (ROOT / "docs" / "agent-configuration.md").read_text()
-    items = re.findall(r"^- (at the top|in `(\w+)`[^:]*): (.*?)(?=^- |\Z)", text, re.MULTILINE | re.DOTALL)
-    listed = {
-        (block or "configuration", key) for _, block, keys in items for key in re.findall(r"`(\w+)`", keys)
-    }
-    assert listed == set(SUPPORT.unsupported)
+    text = (ROOT / "docs" / "reference" / "unsupported.md").read_text()
+    (section,) = (part for part in text.split("\n## ") if part.startswith("Agent configuration: errors\n"))
+    listed = set(re.findall(r"^\| `(\w+)\.(\w+)` \|", section, re.MULTILINE))
+    assert listed == {*SUPPORT.unsupported, *SUPPORT.refused}
 
 
 @pytest.mark.parametrize("data", ['name = "müller"\n'.encode("cp1252"), b"\x00\x01", b'name = "a\n', None])
