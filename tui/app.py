@@ -386,7 +386,7 @@ class Tui(App[None]):
         def in_task(task: str) -> None:
             command = ("alloc", "exec", "-task", task, target["alloc"], "/bin/sh")
             with self.suspend():
-                print(f"A shell in {clean(task)} of {clean(target['name'])}; `exit` or ~. goes back.")
+                print(f"A shell in {clean(task)} of {clean(target['name'])}; `exit` or ~. returns to the UI.")
                 code = subprocess.run(
                     self.runner.command(command, target["namespace"]), check=False
                 ).returncode

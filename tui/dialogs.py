@@ -142,6 +142,6 @@ def help_text(keymap: Mapping[str, str], *, read_only: bool) -> str:
     lines += [
         "Dangerous actions ask first. `m` lists all actions on the selected object.",
         "`:` takes a page and a search, as in `:jobs web`, or any command.",
-        'Own keys are lines like logs = "L" in ~/.config/encamp/keys.toml.',
+        'Rebind keys with lines like logs = "L" in ~/.config/encamp/keys.toml.',
     ]
     return "\n".join(lines)

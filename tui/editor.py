@@ -29,9 +29,7 @@ from tui.lines import Lines
 from tui.output import Pane
 from tui.page import NO_ROWS, Page
 
-_DIFFERS = (
-    "The job is not what its text says: it was scaled, or got values from files or from the environment."
-)
+_DIFFERS = "The job differs from its source: it was scaled, or got values from files or from the environment."
 
 
 class EditorPage(Page):
@@ -108,7 +106,7 @@ class EditorPage(Page):
             except NotFound:
                 text = await self.app.runner.read(("job", "inspect", job), namespace)
                 self._is_as_written = True
-                said.show("The servers have no text of this version of the job, so this is its JSON.")
+                said.show("The servers have no source for this version of the job, so this is its JSON.")
             else:
                 text = kept.source
                 self._flags = ("-hcl1",) if kept.format == "hcl1" else ()
@@ -203,7 +201,7 @@ class EditorPage(Page):
         if not is_kept:
             with suppress(EncampError):
                 is_kept = text.strip() == (await self._source()).source.strip()
-        if is_kept or await self.app.push_screen_wait(Confirm("Leave, and forget what you have changed?")):
+        if is_kept or await self.app.push_screen_wait(Confirm("Leave and discard your changes?")):
             self.app.go_back()
 
     async def _job(self) -> Job | None:

@@ -118,7 +118,7 @@ class EventsPage(OwnRowsPage):
                                 heard_at = time.monotonic()
                                 self.take(data)
                             elif time.monotonic() - heard_at > IDLE_TIMEOUT_S:
-                                raise Unavailable("the agent does not answer any more")
+                                raise Unavailable("the agent has stopped responding")
                 finally:
                     connection.close()
             except EncampError as error:

@@ -35,7 +35,7 @@ def head(frame: ViewFrame | None, lost: str, age_s: float, *, is_paused: bool, r
     if lost:
         text.append(f"  {span(age_s)} old: {lost}", "bold yellow")
     elif is_paused:
-        text.append(f"  paused {span(age_s)} ago; z goes on", "bold yellow")
+        text.append(f"  paused {span(age_s)} ago; z resumes", "bold yellow")
     elif not frame.leader:
         text.append(f"  no leader since {span(frame.last_contact_ns / 1e9)}", "yellow")
     if read_only:

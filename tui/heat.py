@@ -141,4 +141,4 @@ def legend(source: str) -> list[Styled]:
     found = [Styled(f"{'CPU' if source == 'cpu' else 'Memory'}  ", "bold")]
     for limit, sign, style in STEPS:
         found += [Styled(f"{sign} ", style), Styled(f"<{limit}%  " if limit < 100 else "full  ")]
-    return [*found, CLOSED, Styled(" no new work  "), BAD, Styled(" away")]
+    return [*found, CLOSED, Styled(" ineligible  "), BAD, Styled(" unreachable")]

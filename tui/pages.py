@@ -139,7 +139,7 @@ class OverviewPage(Page):
         """Only the jobs that need attention."""
         rows = [dict(zip(frame.columns, row, strict=False)) for row in frame.rows]
         lacking = [row for row in rows if row["missing"] or row["queued"]]
-        grid.show_rows(lacking, 0, len(lacking), note="all jobs run as they should")
+        grid.show_rows(lacking, 0, len(lacking), note="no job needs attention")
         self._note = f"{many(len(lacking), 'job')} to check" if lacking else ""
 
     def draw(self) -> None:

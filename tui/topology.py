@@ -128,7 +128,7 @@ class TopologyPage(Page):
             rows = [dict(zip(frame.columns, row, strict=False)) for row in frame.rows]
             self._map.show_rows(rows, "nothing matches" if self.spec.search else "there is no node yet")
             away = sum(map(heat.is_away, rows))
-            self._note = many(len(rows), "node") + (f", {away:,} away" if away else "")
+            self._note = many(len(rows), "node") + (f", {away:,} unreachable" if away else "")
         self.draw()
 
     @property

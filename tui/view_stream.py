@@ -88,7 +88,7 @@ class ViewStream:
                 except EncampError as error:
                     self._lose(str(error))
                 except TimeoutError:
-                    self._lose("the agent does not answer any more")
+                    self._lose("the agent has stopped responding")
                 if self.settings.address != first:
                     break
             if not (self._is_over or self._must_reconnect):

@@ -36,8 +36,10 @@ def main() -> int:
     )
     parser.add_argument("-servers", type=int, default=3, metavar="N")
     parser.add_argument("-nodes", type=int, default=2, metavar="N")
-    parser.add_argument("-regions", type=int, default=1, choices=(1, 2), help="2: the second one is west")
-    parser.add_argument("-directory", type=Path, metavar="DIR", help="keep everything there")
+    parser.add_argument("-regions", type=int, default=1, choices=(1, 2), help="2 adds a second region, west")
+    parser.add_argument(
+        "-directory", type=Path, metavar="DIR", help="directory in which to keep the data and logs"
+    )
     options = parser.parse_args()
     directory = options.directory or Path(tempfile.mkdtemp(prefix="encamp-cluster-"))
     size = {"servers": options.servers, "nodes": options.nodes}
@@ -60,7 +62,7 @@ def main() -> int:
         is_kept = options.directory is not None
         print()
     finally:
-        print("ending all agents ...")
+        print("stopping all agents ...")
         for cluster in clusters:
             cluster.stop()
         if is_kept:

@@ -1,4 +1,4 @@
-# A rollout that takes itself back: the release "broken" ends at once, and the newest one that was good comes again.
+# Automatic revert: the release "broken" exits immediately, so the deployment fails and the last stable version returns.
 #
 #   encamp job run contrib/jobs/revert.nomad.hcl
 #   encamp job run -var release=broken contrib/jobs/revert.nomad.hcl
@@ -15,7 +15,7 @@ job "revert" {
     update {
       auto_revert       = true
       min_healthy_time  = "1s"
-      progress_deadline = "0s" # the first unhealthy allocation ends the rollout
+      progress_deadline = "0s" # the first unhealthy allocation fails the deployment
     }
 
     restart {

@@ -38,6 +38,6 @@ def _own_address(bind_addr: str, service: str) -> str:
             return str(probe.getsockname()[0])
         except OSError as error:
             raise InvalidInput(
-                f"the agent listens on {bind_addr}, and this machine has no default route to tell its address by: say "
-                f'what others shall use, e.g. advertise {{ {service} = "10.0.0.5" }}'
+                f"the agent listens on {bind_addr}, and this machine has no default route from which to detect "
+                f'its address: set the address to advertise, e.g. advertise {{ {service} = "10.0.0.5" }}'
             ) from error

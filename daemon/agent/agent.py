@@ -140,7 +140,7 @@ class Agent:
             fcntl.flock(self._lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except OSError:
             raise Unavailable(
-                f"{self.data_dir} belongs to a running agent already; stop that one or set data_dir"
+                f"{self.data_dir} is in use by a running agent; stop that agent or set data_dir"
             ) from None
         os.ftruncate(self._lock, 0)
         os.pwrite(self._lock, f"{os.getpid()}\n".encode(), 0)
@@ -226,8 +226,8 @@ class Agent:
         self._name = WellKnownName(own)
         if not self._name.claim():
             log.warning(
-                "commands without an address speak with another agent, if any: %s is not ours. For this one give them "
-                "`-address ipc://%s`, or set ENCAMP_ADDR to that",
+                "commands without -address will not reach this agent: %s is not its socket. Use `-address "
+                "ipc://%s`, or set ENCAMP_ADDR to that address",
                 self._name.path,
                 own,
             )

@@ -102,11 +102,9 @@ class HttpListener:
         try:
             code = await self._run()
         except (OSError, Unavailable) as error:
-            log.error("the process that answers HTTP was not started, and is tried again: %s", error)
+            log.error("the HTTP process failed to start, and will be retried: %s", error)
         else:
-            log.error(
-                "the process that answers HTTP has ended with %d; the next request starts another", code
-            )
+            log.error("the HTTP process exited with %d; the next request starts a new one", code)
         await asyncio.sleep(_AGAIN_S)
         self._wait()
 
@@ -137,7 +135,7 @@ class HttpListener:
 
     @staticmethod
     def _failed(task: str, error: BaseException) -> None:
-        log.critical("HTTP is not answered any more: %s", error, exc_info=error)
+        log.critical("the agent has stopped serving HTTP: %s", error, exc_info=error)
 
     async def close(self) -> None:
         """End the process and stop listening. Idempotent."""

@@ -56,7 +56,7 @@ def load_keys(config: AgentConfig, data_dir: Path) -> AgentKeys:
         keys = read_keys(path)
     except OSError as error:
         raise InvalidInput(
-            f"key_file {path} cannot be read: {error.strerror}; `encamp operator keygen` makes key files"
+            f"key_file {path} cannot be read: {error.strerror}; `encamp operator keygen` creates key files"
         ) from error
     if config.server.enabled:
         if not keys.cluster:
@@ -102,7 +102,9 @@ def _own(path: Path, keys: Keys) -> Credentials:
         write_private(path, key_text(Kind.AGENT, secrets.token_bytes(KEY_BYTES)) + "\n")
     found = read_keys(path).agent
     if not found:
-        raise InvalidInput(f"{path} holds no agent's key; remove it, and the agent makes itself a new one")
+        raise InvalidInput(
+            f"{path} does not contain an agent key; delete the file, and the agent generates a new key"
+        )
     return Credentials(
         secret=found[0], public=public_key(found[0]), servers=tuple(key.hex() for key in keys.server)
     )

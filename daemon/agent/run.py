@@ -168,7 +168,7 @@ async def _main(
             ending: asyncio.Future[Any] = asyncio.ensure_future(agent.wait_fatal())
             await asyncio.wait([ending, stop], return_when=asyncio.FIRST_COMPLETED)
             if ending.done():
-                log.critical("the agent ends: %s", ending.result())
+                log.critical("the agent is exiting: %s", ending.result())
                 code = 1
             ending.cancel()
     finally:

@@ -166,11 +166,11 @@ Permission = InCluster | InNamespace | OwnNode | OwnKey | Servers
 
 _ADVICE = {
     Role.OPERATOR: "an operator's key is for commands",
-    Role.READER: "this key may only read; `encamp operator keys create` without -read-only makes one that may do more",
+    Role.READER: "this key may only read; `encamp operator keys create` without -read-only creates one that may write",
     Role.HTTP: "it is not available over HTTP",
-    Role.NODE: "a node's key speaks for its node only; commands need an operator's: use the operator.key of `encamp "
-    "operator keygen` with -key-file, or add its operator key to this agent's key_file",
-    Role.STRANGER: "nobody knows this key; a node enrols with the join key in its key_file",
+    Role.NODE: "a node's key is valid only for its node; commands need an operator's key: use the operator.key of "
+    "`encamp operator keygen` with -key-file, or add its operator key to this agent's key_file",
+    Role.STRANGER: "this key is unknown; a node enrolls with the join key in its key_file",
 }
 
 
@@ -222,7 +222,7 @@ def _check_own(name: str, needs: Permission, caller: Caller, request: Any) -> No
         named = needs if isinstance(needs, OwnNode) else getattr(needs, "of", None)
         node_id = attrgetter(named.field)(request) if named is not None else ""
         if node_id != caller.node_id:
-            why = f"this key is that of node {caller.node_id}, and cannot speak for {node_id!r}"
+            why = f"this key belongs to node {caller.node_id}, and is not valid for {node_id!r}"
             _refuse(name, f"{why}; was its data_dir copied?")
 
 

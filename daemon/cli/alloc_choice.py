@@ -20,7 +20,7 @@ def choose(
     Raises: InvalidInput, NotFound.
     """
     if not typed:
-        raise InvalidInput("give an allocation, or -job and a job")
+        raise InvalidInput("specify an allocation, or a job with -job")
     if job:
         found = _of_job(session, typed, group, task)
     else:
@@ -67,5 +67,5 @@ def choose_task(alloc: Allocation, job: Job | None, typed: str) -> str:
     if len(names) == 1 or len(main) == 1:
         return (main or names)[0]
     raise InvalidInput(
-        f"allocation {alloc.id[:8]} has several tasks; say which with -task: {', '.join(names) or '(none known yet)'}"
+        f"allocation {alloc.id[:8]} has several tasks; select one with -task: {', '.join(names) or '(none known yet)'}"
     )

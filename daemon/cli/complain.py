@@ -10,9 +10,9 @@ from daemon.cli.console import Console
 from daemon.model.errors import EncampError
 
 _ADVICE = {
-    "not_leader": "Try again in a moment: the servers are choosing a leader.",
-    "deadline": "It may or may not have taken effect: look before you try again.",
-    "invariant": "This is a fault of encamp itself; please report it with the agent's log.",
+    "not_leader": "Try again in a moment: the servers are electing a leader.",
+    "deadline": "The request may or may not have taken effect: check before you retry.",
+    "invariant": "This is a bug in encamp; please report it with the agent's log.",
 }
 
 

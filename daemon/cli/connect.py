@@ -33,7 +33,7 @@ def session(
         connection = connect(settings.address, settings.key_file)
     if connection.others and is_typed:
         console.note(
-            f"This asks the agent at {connection.address}. Others of yours run here too: name one with "
+            f"Using the agent at {connection.address}. You have other agents on this machine: select one with "
             f"`-address {connection.others[0]}`" + "".join(f" or `{each}`" for each in connection.others[1:])
         )
     try:

@@ -29,7 +29,7 @@ class _Duration(click.ParamType[float]):
             return float(value)
         found = seconds(str(value))
         if found is None:
-            self.fail(f"{value!r} is no length of time; write it as 90s, 5m or 1h30m", param, ctx)
+            self.fail(f"{value!r} is not a valid duration; write it as 90s, 5m or 1h30m", param, ctx)
         return found
 
 

@@ -75,10 +75,10 @@ def read_file(file: str) -> tuple[str, bytes]:
     if file == "-":
         return "<stdin>", sys.stdin.buffer.read(FILE_BYTES_MAX + 1)
     if file.startswith(("http://", "https://")):
-        raise InvalidInput(f"{file}: a URL is not read; use `curl -fsS {file} | encamp job run -`")
+        raise InvalidInput(f"{file}: URLs are not supported; use `curl -fsS {file} | encamp job run -`")
     path = Path(file)
     if path.is_dir():
-        raise InvalidInput(f"{file} is a directory; give a job file")
+        raise InvalidInput(f"{file} is a directory; specify a job file")
     with path.open("rb") as opened:
         return file, opened.read(FILE_BYTES_MAX + 1)
 

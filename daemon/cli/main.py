@@ -95,7 +95,7 @@ def _run(args: Sequence[str]) -> int:
         result = top.main(list(args), prog_name="encamp", standalone_mode=False)
     except click.exceptions.NoArgsIsHelpError as error:
         if sys.stdout.isatty() and _has_agent():
-            sys.stdout.write("An agent runs here: `encamp tui` shows what it does.\n\n")
+            sys.stdout.write("An agent is running on this machine: `encamp tui` shows its cluster.\n\n")
         sys.stdout.write(f"{error.message}\n")
         return 0
     except click.UsageError as error:

@@ -35,7 +35,7 @@ def pick(typed: str, found: Sequence[tuple[str, ...]], header: Sequence[str], no
         rows = table(header, found[:_SHOWN])
         more = [f"... and {len(found) - _SHOWN} more"] if len(found) > _SHOWN else []
         listed = "\n".join([*rows, *more])
-        raise InvalidInput(f'"{typed}" is the prefix of {len(found)} {noun}s; give more of it:\n{listed}')
+        raise InvalidInput(f'"{typed}" is the prefix of {len(found)} {noun}s; use a longer prefix:\n{listed}')
     return 0
 
 
@@ -55,7 +55,7 @@ def job(session: Session, typed: str) -> JobStub:
     exact = [stub for stub in found if stub.id == typed]
     if len(exact) > 1:
         names = ", ".join(stub.namespace for stub in exact)
-        raise InvalidInput(f'job "{typed}" exists in the namespaces {names}; say which with -namespace')
+        raise InvalidInput(f'job "{typed}" exists in the namespaces {names}; select one with -namespace')
     at = pick(
         typed,
         [(stub.id, stub.type, stub.status, stub.namespace) for stub in found],

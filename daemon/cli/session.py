@@ -168,13 +168,15 @@ class Session:
             and not getattr(answer, "index", 1)
         ):
             self.console.note(
-                "no leader is known, and this server has not read its log since its start: "
-                "it shows nothing, whatever it has"
+                "no leader is known, and this server has not applied its log since it started: the result is "
+                "empty even if it has data"
             )
         elif self.settings.stale and not getattr(answer, "known_leader", True):
-            self.console.note(f"no leader is known; this was so {silence_s:.0f} s ago")
+            self.console.note(f"no leader is known; this data is {silence_s:.0f} s old")
         elif self.settings.stale and silence_s >= _OLD_S:
-            self.console.note(f"the server that answered has not heard of the leader for {silence_s:.0f} s")
+            self.console.note(
+                f"the server that answered has had no contact with the leader for {silence_s:.0f} s"
+            )
         return answer
 
     def _request(self, method: Operation[Any, Any], fields: dict[str, Any]) -> Any:

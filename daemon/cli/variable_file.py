@@ -48,7 +48,7 @@ def read_variable(file: str) -> VariableFile:
     if document is not None:
         found = [each for each in document.found if each.is_error]
     if found or document is None or document.body is None:
-        raise InvalidInput(f"{name} is no variable:\n\n{render(found)}")
+        raise InvalidInput(f"{name} is not a valid variable specification:\n\n{render(found)}")
     return _checked(document.body)
 
 
@@ -127,7 +127,7 @@ def _content(name: str, data: bytes) -> str:
         return read_text(data)
     except NotText as error:
         raise InvalidInput(
-            f"{name} is no text: {error.message}; encode it, for example with base64"
+            f"{name} is not UTF-8 text: {error.message}; encode it, for example with base64"
         ) from None
 
 

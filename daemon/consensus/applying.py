@@ -156,7 +156,7 @@ def own_term(entry: Entry, term: int) -> bool:
 def unknown(because: str, **details: Any) -> Unavailable:
     """An error for a proposer whose entry may or may not take effect."""
     return Unavailable(
-        f"{because}; whether this was written is not known: look at the state, then try again",
+        f"{because}; whether this was written is not known: check the state, then try again",
         outcome="unknown",
         **details,
     )

@@ -245,7 +245,7 @@ class Engine:
         if not len(self._queue):
             return
         error = self.full or NotLeader(
-            "this server does not lead any more; nothing was written, try again", leader=self.core.leader
+            "this server is no longer the leader; nothing was written, try again", leader=self.core.leader
         )
         while batch := self._queue.take():
             for proposal in batch:
@@ -257,7 +257,7 @@ class Engine:
         """Handle durable writes: send the messages that had to wait for them."""
         is_news = any(ready.to_persist for ready in batch)
         if self.full is not None and is_news:
-            _log.warning("the log %s takes writes again", self._where)
+            _log.warning("the log %s accepts writes again", self._where)
             self.full = None
         for ready in batch:
             if ready.entries:

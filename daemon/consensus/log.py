@@ -176,7 +176,7 @@ class Log:
                     await engine.applier.progressed.wait_past(engine.applier.progressed.value)
         except TimeoutError as error:
             raise DeadlineExceeded(
-                f"the members' change for server {change.id} was not committed within {timeout_s:g} s; it may "
+                f"the membership change for server {change.id} was not committed within {timeout_s:g} s; it may "
                 "still take effect"
             ) from error
 
@@ -232,11 +232,11 @@ class Log:
         check_level(self.state, command)
         engine = self.membership.member
         if engine.fault is not None:
-            raise Unavailable(f"the log takes no writes: {engine.fault}", retry_after_s=None)
+            raise Unavailable(f"the log accepts no writes: {engine.fault}", retry_after_s=None)
         if engine.full is not None and asyncio.get_running_loop().time() < engine.full_until_s:
             raise Unavailable(str(engine.full), retry_after_s=self._options.full_pause_s)
         if engine.core.role is not Role.LEADER:
-            raise NotLeader("this server does not lead; nothing was written", leader=engine.core.leader)
+            raise NotLeader("this server is not the leader; nothing was written", leader=engine.core.leader)
         future = self.membership.queue.put(command)
         engine.kick()
         return future

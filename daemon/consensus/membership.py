@@ -77,7 +77,7 @@ class Membership:
         """The engine. Raises: Unavailable while this server belongs to no cluster."""
         if self.engine is None:
             raise Unavailable(
-                "this server is of no cluster yet: it waits for the other servers that it was told to join",
+                "this server has not joined a cluster yet: it waits for the other servers that it was told to join",
                 retry_after_s=1,
             )
         return self.engine

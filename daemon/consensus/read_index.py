@@ -44,8 +44,8 @@ class ReadIndex:
             done, _ = await asyncio.wait([future], timeout=timeout_s)
             if not done:
                 raise DeadlineExceeded(
-                    f"the other servers have not confirmed within {timeout_s:g} s that this one leads; "
-                    "try again, or ask for a stale answer"
+                    f"the other servers have not confirmed within {timeout_s:g} s that this server is the "
+                    "leader; try again, or ask for a stale answer"
                 )
             future.result()
         finally:
@@ -79,6 +79,8 @@ class ReadIndex:
         if future is None or future.done():
             return
         if is_lost:
-            fail(future, NotLeader("this server does not lead any more; ask again", leader=self._core.leader))
+            fail(
+                future, NotLeader("this server is no longer the leader; try again", leader=self._core.leader)
+            )
         else:
             future.set_result(None)

@@ -48,8 +48,8 @@ def restore(store: LogStore, state_type: type[State]) -> Restored:
         )
     if store.last_index < mark.index:
         raise StoreCorrupt(
-            f"the log {store.where} ends at entry {store.last_index}, before its snapshot at {mark.index}: it is "
-            "of an earlier time. Restore the whole directory from one backup.",
+            f"the log {store.where} ends at entry {store.last_index}, before its snapshot at {mark.index}: the "
+            "log is older than the snapshot. Restore the whole directory from one backup.",
             path=store.where,
         )
     return Restored(state, mark, store.slice(mark.index + 1, store.last_index))

@@ -106,8 +106,9 @@ class SqliteStore:
             )
         if '"STRICT"' in str(error):
             return StoreBroken(
-                f"{self.where} was made with SQLite 3.37 or later, and this machine has {sqlite3.sqlite_version}, "
-                "which cannot read it: start this server where SQLite is as new"
+                f"{self.where} was made with SQLite 3.37 or later, and this machine has "
+                f"{sqlite3.sqlite_version}, which cannot read it: start this server on a machine with SQLite "
+                "3.37 or later"
             )
         return self._corrupt(f"cannot be read: {error}")
 
@@ -139,7 +140,7 @@ class SqliteStore:
         if not self._mark.open():
             raise self._corrupt(f"has a damaged companion {self._mark.path.name}")
         if self._mark.store_id != meta.store_id:
-            raise self._corrupt(f"and {self._mark.path.name} are of different servers")
+            raise self._corrupt(f"and {self._mark.path.name} belong to different servers")
         if self.last_index < self._mark.index:
             raise self._corrupt(
                 f"ends at entry {self.last_index}, but entry {self._mark.index} was acknowledged: "

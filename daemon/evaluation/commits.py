@@ -232,7 +232,7 @@ class Commits:
         try:
             return self._propose(command)
         except EncampError as error:
-            log.warning("%s was not taken by the log: %s", type(command).__name__, error)
+            log.warning("%s could not be written to the log: %s", type(command).__name__, error)
             return None
 
 

@@ -68,4 +68,4 @@ class DryRuns:
 
     def close(self) -> None:
         """Fail all open dry runs."""
-        self.lose(list(self._open), "the server is shutting down, or does not lead any more")
+        self.lose(list(self._open), "the server is shutting down, or is no longer the leader")

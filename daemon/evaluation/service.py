@@ -354,7 +354,7 @@ class EvaluationService:
         for id_ in eval_ids:
             flight = self._flights.pop(id_, None)
             if flight is not None:
-                log.warning("evaluation %s goes back to the queue: %s", id_, why)
+                log.warning("evaluation %s is requeued: %s", id_, why)
                 self.commits.nack(flight)
         self._wake()
 

@@ -142,8 +142,8 @@ class WorkerProcesses:
             self._directory = tempfile.TemporaryDirectory(prefix=_PREFIX, dir=_place())
         except OSError as error:
             raise Unavailable(
-                f"no place for the socket of the evaluation workers: {error}; set TMPDIR to a directory with a short "
-                "path that this user may write to"
+                f"cannot create the socket of the evaluation workers: {error}; set TMPDIR to a directory with a "
+                "short path that this user may write to"
             ) from error
         self._context = zmq.Context()
         self._socket = self._context.socket(zmq.ROUTER)

@@ -64,7 +64,7 @@ class Api:
         }
 
         async def unknown(request: Request) -> Response:
-            raise NotFound(f"encamp does not answer {request.url.path}; it answers {', '.join(known)}")
+            raise NotFound(f"encamp does not serve {request.url.path}; it serves {', '.join(known)}")
 
         known = list(routes)
         routes["/{other:path}"] = unknown
@@ -89,12 +89,12 @@ class Api:
         here = (request.scope.get("server") or ("", 0))[0]
         if request.url.path == _path(AGENT_METRICS):
             # whoever reaches the address of the metrics may read them
-            return "" if self._setup.serves_metrics else "the agent's configuration does not ask for metrics"
+            return "" if self._setup.serves_metrics else "the agent's configuration does not enable metrics"
         client = request.client.host if request.client is not None else ""
         if here != self._setup.address and self._setup.address not in ("0.0.0.0", "::"):
             return "only metrics are served at this address"
         if not self._setup.may_ask(client):
-            return f"{client} may not ask: http.networks in the agent's configuration names who may"
+            return f"{client} is not allowed: http.networks in the agent's configuration lists the allowed networks"
         if request.url.path == JWKS:
             # these keys are public, and a reverse proxy is the usual way to offer them over TLS
             return ""
@@ -104,9 +104,14 @@ class Api:
             (each for each in map(str.strip, reversed(behind.split(","))) if not _is_local(each)), ""
         )
         if origin and not self._setup.may_ask(origin):
-            return f"{origin} (X-Forwarded-For) may not ask: http.networks in the configuration names who may"
+            return (
+                f"{origin} (X-Forwarded-For) is not allowed: http.networks in the agent's configuration lists "
+                "the allowed networks"
+            )
         return (
-            "" if is_plain_host(request.headers.get("host", "")) else "ask by an IP address, or by localhost"
+            ""
+            if is_plain_host(request.headers.get("host", ""))
+            else "use an IP address or localhost as the host name"
         )
 
     async def _ask(self, request: Request, method: Operation[Q, A], query: Q, wait_ns: int = 0) -> A:
@@ -146,7 +151,7 @@ class Api:
         """GET /v1/event/stream?topic=Service: a line whenever services have changed, so that proxies ask again."""
         given = request.query_params
         if set(given.getlist("topic")) not in ({"Service"}, {"Service:*"}):
-            raise InvalidInput("over HTTP there are only events of all services: ask for topic=Service")
+            raise InvalidInput("over HTTP, only the events of all services are available: use topic=Service")
         query = replace(Query(**shape.query_fields(given)), per_page=1, min_query_index=0)
         first = await self._ask(request, SERVICE_LIST, query)
         query = replace(query, min_query_index=first.index, max_query_time_ns=HEARTBEAT_S * _NS)

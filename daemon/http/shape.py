@@ -116,6 +116,8 @@ def matching(rows: Sequence[ServiceInstance], text: str) -> Sequence[ServiceInst
     elif (found := _IN.match(text)) is not None:
         tag, negated = found[1], found[2]
     else:
-        raise InvalidInput(f"the filter {text!r} is not supported; one such as 'Tags contains \"a\"' is")
+        raise InvalidInput(
+            f"the filter {text!r} is not supported; use a filter such as 'Tags contains \"a\"'"
+        )
     tag = re.sub(r"\\(.)", r"\1", tag)
     return [row for row in rows if (tag in row.tags) != bool(negated)]

@@ -51,9 +51,9 @@ class Address(msgspec.Struct, frozen=True):
         """Raises InvalidInput unless the address may be used without encryption."""
         if not self.is_private:
             raise InvalidInput(
-                f"{self} is beyond this machine, where nothing is said without keys: give a key file (`key_file` in "
-                "an agent's configuration, -key-file or ENCAMP_KEY_FILE for commands); `encamp operator keygen` "
-                "makes them"
+                f"{self} is not a local address, and remote connections need keys: specify a key file "
+                "(`key_file` in an agent's configuration, -key-file or ENCAMP_KEY_FILE for commands); `encamp "
+                "operator keygen` creates them"
             )
 
 

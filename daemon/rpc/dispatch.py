@@ -159,7 +159,7 @@ class Dispatcher:
         if operation is None:
             raise NotFound(f"no such RPC method: {name!r}; the caller may be newer than this agent")
         if handler is None or operation.is_stream != (stream is not None):
-            raise NotFound(f"this agent does not serve {name}: it has not the role for it")
+            raise NotFound(f"this agent does not serve {name}: it does not have the required role")
         if not operation.is_urgent:
             await self._throttle.admit()
         admit(name, operation.needs, peer.role)

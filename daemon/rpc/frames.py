@@ -108,7 +108,7 @@ def decode_header(data: bytes | memoryview) -> Header:
         raise PeerFault(f"not an encamp RPC frame: {error}") from error
     if header.protocol != PROTOCOL:
         raise PeerFault(
-            f"RPC protocol {header.protocol} is spoken there, {PROTOCOL} here: upgrade the older side"
+            f"the peer uses RPC protocol {header.protocol}, this side {PROTOCOL}: upgrade the older side"
         )
     return header
 

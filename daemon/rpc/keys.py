@@ -73,7 +73,7 @@ def parse_keys(text: str, where: str) -> Keys:
             if key not in found[kind]:
                 found[kind].append(key)
     if not any(found.values()):
-        raise InvalidInput(f"{where} holds no key; `encamp operator keygen` makes them")
+        raise InvalidInput(f"{where} holds no key; `encamp operator keygen` creates them")
     return Keys(**{kind: tuple(keys) for kind, keys in found.items()})
 
 
@@ -82,7 +82,7 @@ def _parse(word: str, where: str) -> tuple[str, bytes]:
     kind, _, letters = rest.partition("-")
     if prefix != "encamp" or kind not in list(Kind):
         kinds = ", ".join(f"encamp-{each.value}-..." for each in Kind)
-        raise InvalidInput(f"{where}: this is no key of encamp; keys look like {kinds}")
+        raise InvalidInput(f"{where}: this is not an encamp key; keys look like {kinds}")
     try:
         key = base64.b64decode(letters + "=", altchars=b"-_", validate=True)
     except ValueError:
@@ -120,7 +120,7 @@ def _text(data: bytes, path: Path) -> str:
     try:
         return read_text(data)
     except NotText as error:
-        raise InvalidInput(f"{path} is no key file: {error.message}") from None
+        raise InvalidInput(f"{path} is not a key file: {error.message}") from None
 
 
 def join_proof(join_key: bytes, key: str, node_id: str) -> bytes:

@@ -125,7 +125,9 @@ class Connection:
             )
         if here := live_sockets(default_socket(environment)):
             found = " or ".join(f"`-address ipc://{path}`" for path in here)
-            raise Unavailable(f"no agent answers at {tried}, but yours that are running here do: use {found}")
+            raise Unavailable(
+                f"no agent answers at {tried}, but you have other agents running on this machine: use {found}"
+            )
         raise Unavailable(
             f"no agent answers at {tried}: start one with `encamp agent -dev`, or name its address "
             "with -address or ENCAMP_ADDR"
@@ -338,7 +340,7 @@ class Stream:
         if self._connection._dispatch(left):
             return True
         if time.monotonic() - self._received_at >= IDLE_TIMEOUT_S:
-            self._finish(Unavailable(f"the agent at {self._connection.address} has gone silent"))
+            self._finish(Unavailable(f"the agent at {self._connection.address} has stopped responding"))
             return True
         return False
 

@@ -50,7 +50,7 @@ class Admission:
         room = 2 if stopping else 1
         for count, limit, words in (
             (load.evaluations, limits.evaluations, "evaluations wait for a worker"),
-            (load.launches, limits.launches, "launched jobs wait for their turn"),
+            (load.launches, limits.launches, "launched jobs are queued"),
             (load.proposals, limits.proposals, "writes wait for the disk"),
         ):
             if count >= limit * room:

@@ -61,7 +61,7 @@ class Backups:
             try:
                 await self.write()
             except OSError as error:
-                log.error("no backup could be written to %s: %s", self._config.directory, error)
+                log.error("cannot write a backup to %s: %s", self._config.directory, error)
                 await asyncio.sleep(min(RETRY_S, self._config.interval_s))
 
     async def write(self) -> Path:

@@ -140,8 +140,8 @@ class ServerContext:
         """
         if not await self.index_signal.wait_past(index - 1, CATCH_UP_S) and not self.is_leader():
             raise Unavailable(
-                f"this server is at entry {self.state.index} and the node knows of entry {index}; "
-                "it lags, or has lost the others",
+                f"this server is at entry {self.state.index} and the node knows of entry {index}; the server is "
+                "lagging, or has lost contact with the other servers",
                 retry_after_s=1,
             )
 
@@ -149,7 +149,7 @@ class ServerContext:
         """Raises PermissionDenied while operators allow no new work."""
         if self.state.scheduler_config.reject_job_registration:
             raise PermissionDenied(
-                f"{what} was not accepted: reject_job_registration is set; an operator ends that with "
+                f"{what} was not accepted: reject_job_registration is set; an operator can unset it with "
                 "`encamp operator scheduler set-config -reject-job-registration false`"
             )
 

@@ -21,7 +21,7 @@ class Controller(ABC):
 
     #: how a pass that has failed is logged: "<failure>: <error>".
     log = logging.getLogger("encamp.server")
-    failure = "a task of the leader is retried"
+    failure = "a task of the leader failed and will be retried"
     failure_level = logging.WARNING
     #: the wait after a pass that has failed.
     retry_s = 1.0

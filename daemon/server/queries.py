@@ -72,7 +72,7 @@ def find(
     if len(found) > 1:
         ids = [row.id for row in found[:20]]
         raise InvalidInput(
-            f"{text!r} begins the ids of {len(found)} {kind}s: {', '.join(ids[:5])}", candidates=ids
+            f"{text!r} is a prefix of the ids of {len(found)} {kind}s: {', '.join(ids[:5])}", candidates=ids
         )
     return found[0]
 

@@ -266,7 +266,7 @@ class Server:
     def leader(self) -> Leader:
         """The leader's services. Raises: NotLeader."""
         if self._leader is None:
-            raise NotLeader("this server does not lead at the moment; ask again")
+            raise NotLeader("this server is not the leader at the moment; try again")
         return self._leader
 
     def get_leader(self) -> Leader:
@@ -359,7 +359,8 @@ class Server:
         """Log it clearly when the log can no longer be written: reads continue, writes fail until a restart."""
         fault = await log_.wait_fault()
         log.critical(
-            "this server takes no writes any more: %s; reads go on; restart it once that is mended", fault
+            "this server no longer accepts writes: %s; reads still work; fix the cause, then restart the server",
+            fault,
         )
 
     async def _check_keys(self, log_: Log) -> None:

@@ -99,7 +99,7 @@ def _kinds(fields: Fields, reader: Reader, source: Source) -> list[Kind]:
                 f'"{name}" cannot be the name of a machine', place, "use letters, digits, - _ and ."
             )
         if name in seen:
-            reader.report(f'machine "{name}" is there twice', place, "give one of them another name")
+            reader.report(f'machine "{name}" is defined twice', place, "give one of them another name")
         seen.add(name)
         kinds.append(_kind(machine, reader))
     if not kinds and not reader.found:
@@ -132,7 +132,11 @@ def _kind(fields: Fields, reader: Reader) -> Kind:
     high = _number(fields, reader, "max_dynamic_port", 32_000)
     if not low <= high <= 65_535:
         place = reader.places.get((*fields.path, "max_dynamic_port"), fields.range)
-        reader.report(f"the range of dynamic ports is {low} to {high}", place, "it must rise, up to 65535")
+        reader.report(
+            f"the range of dynamic ports is {low} to {high}",
+            place,
+            "the range must be ascending, and end at 65535 or below",
+        )
     return Kind(
         name=name,
         count=count,
@@ -200,7 +204,7 @@ def _across(fields: Fields, reader: Reader) -> Across:
     space, _, key = target.partition(".")
     if target not in FIELDS and not (space in ("meta", "attr") and key):
         advice = nearest(target, FIELDS) or f"use {', '.join(FIELDS)}, meta.KEY or attr.KEY"
-        reader.report(f'values cannot be dealt across "{target}"', place, advice)
+        reader.report(f'values cannot be distributed across "{target}"', place, advice)
     values = tuple(fields.values.get("values", ()))
     if not values and (*fields.path, "values") not in reader.broken:
         reader.report(f'across "{target}" has no values', fields.range, 'write values = ["a", "b"]')

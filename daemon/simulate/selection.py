@@ -25,7 +25,7 @@ def target_of(text: str) -> str:
         return key
     known = (*FIELDS, "node", *_ALIASES)
     advice = nearest(key, known) or f"use {', '.join((*FIELDS, 'node'))}, meta.KEY or attr.KEY"
-    raise InvalidInput(f'there is no "{text}" to tell nodes apart by; {advice}')
+    raise InvalidInput(f'nodes cannot be selected by "{text}"; {advice}')
 
 
 def selected(nodes: Iterable[Node], text: str) -> list[Node]:

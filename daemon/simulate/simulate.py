@@ -205,5 +205,5 @@ def _why_gone(world: World, victim: Allocation) -> str:
     if job is not None and job.type in _NODE_BOUND:
         return "bound to its node"
     if world.missing.get((victim.namespace, victim.job_id), {}).get(victim.task_group):
-        return "no node has room for it"
+        return "no node has capacity for it"
     return NOT_REPLACED

@@ -46,7 +46,7 @@ def restart(session: Session, alloc: str, task_argument: str | None, task: str, 
     """Restart the main tasks of an allocation in place, or one task, or all tasks."""
     task = task or task_argument or ""
     if task and all_tasks:
-        raise InvalidInput("-all-tasks and a task exclude each other")
+        raise InvalidInput("-all-tasks and a task are mutually exclusive")
     found = resolve.allocation(session, alloc)
     session.call(
         ALLOC_RESTART,

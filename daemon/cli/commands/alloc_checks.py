@@ -29,4 +29,6 @@ def checks(session: Session, alloc: str, as_json: bool) -> None:
     elif results:
         session.console.lines(view.checks(list(results.values()), color=session.console.color))
     else:
-        session.console.line("No checks are being made: the services have none, or their tasks do not run.")
+        session.console.line(
+            "No checks are running: the services define none, or their tasks are not running."
+        )

@@ -78,12 +78,12 @@ def exec_(
     """
     typed, argv = (job, words) if job else (words[0] if words else "", words[1:])
     if not argv:
-        raise InvalidInput("give the command to run, as in `encamp alloc exec 8a1f /bin/sh`")
+        raise InvalidInput("specify the command to run, as in `encamp alloc exec 8a1f /bin/sh`")
     chosen, spec = alloc_choice.choose(session, typed, job=bool(job), group=group, task=task)
     name = alloc_choice.choose_task(chosen, spec, task)
     here = sys.stdin.isatty() and sys.stdout.isatty()
     if tty and not here:
-        session.console.warn("there is no terminal here; going on without one")
+        session.console.warn("no terminal is available; continuing without one")
     terminal = here and interactive and tty is not False
     char = b"" if escape == "none" else escape.encode()[:1]
     return run(session, chosen, name, terminal=terminal, interactive=interactive, escape=char, command=argv)

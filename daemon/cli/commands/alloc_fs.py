@@ -25,7 +25,12 @@ from daemon.model.errors import InvalidInput
 @option("-stat", "stat", is_flag=True, help="Show information about the path, not its content.")
 @option("-H", "human", is_flag=True, help="Show sizes in KiB, MiB and GiB.")
 @option("-f", "follow", is_flag=True, help="Continue to print what is added to the file.")
-@option("-tail", "tail", is_flag=True, help="Print only the end: the last 10 lines, or what -n or -c says.")
+@option(
+    "-tail",
+    "tail",
+    is_flag=True,
+    help="Print only the end: the last 10 lines, or the amount set by -n or -c.",
+)
 @option("-n", "lines", type=click.IntRange(min=0), default=None, help="Print only the last N lines.")
 @option("-c", "count_bytes", type=click.IntRange(min=0), default=None, help="Print only the last N bytes.")
 @option(
@@ -53,7 +58,7 @@ def fs(
 ) -> None:
     """List a directory of an allocation, or print a file. PATH is relative to the allocation's directory."""
     if lines is not None and count_bytes is not None:
-        raise InvalidInput("-n and -c exclude each other")
+        raise InvalidInput("-n and -c are mutually exclusive")
     if job and alloc:
         # With -job the first argument is the path.
         path, alloc = alloc, None

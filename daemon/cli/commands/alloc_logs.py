@@ -31,7 +31,12 @@ TAIL_LINES = 10
 )
 @option("-stdout", "stdout", is_flag=True, help="Print standard output. This is the default.")
 @option("-stderr", "stderr", is_flag=True, help="Print standard error.")
-@option("-tail", "tail", is_flag=True, help="Print only the end: the last 10 lines, or what -n or -c says.")
+@option(
+    "-tail",
+    "tail",
+    is_flag=True,
+    help="Print only the end: the last 10 lines, or the amount set by -n or -c.",
+)
 @option("-n", "lines", type=click.IntRange(min=0), default=None, help="Print only the last N lines.")
 @option("-c", "count_bytes", type=click.IntRange(min=0), default=None, help="Print only the last N bytes.")
 @option(
@@ -61,9 +66,9 @@ def logs(
 ) -> None:
     """Show the output of a task exactly as the task wrote it."""
     if stdout and stderr:
-        raise InvalidInput("-stdout and -stderr exclude each other; -f alone follows both")
+        raise InvalidInput("-stdout and -stderr are mutually exclusive; -f alone follows both")
     if lines is not None and count_bytes is not None:
-        raise InvalidInput("-n and -c exclude each other")
+        raise InvalidInput("-n and -c are mutually exclusive")
     if job and alloc:
         # With -job the first argument is the task.
         task_argument, alloc = alloc, None

@@ -68,14 +68,14 @@ def status(session: Session, deployment: str | None, monitor: bool, verbose: boo
     """
     if deployment is None:
         if monitor:
-            raise InvalidInput("say which deployment to follow; `encamp deployment list` lists them")
+            raise InvalidInput("specify which deployment to follow; `encamp deployment list` lists them")
         _list(session, "", "", verbose, as_json)
         return 0
     row = resolve.deployment(session, deployment)
     console = session.console
     if monitor:
         if as_json:
-            raise InvalidInput("-monitor follows in words; leave out -json, or ask again without -monitor")
+            raise InvalidInput("-monitor has no JSON output; omit either -json or -monitor")
         return Follower(session, row.namespace, verbose=verbose).rollout(row.id).exit_code
     if as_json:
         allocs = session.call(DEPLOYMENT_ALLOCS, id=row.id).allocations
@@ -100,7 +100,7 @@ def status(session: Session, deployment: str | None, monitor: bool, verbose: boo
 def promote(
     session: Session, deployment: str, groups: tuple[str, ...], detach: bool, verbose: bool, as_json: bool
 ) -> int:
-    """Roll out the new version to the rest, after its canaries. All canaries must be healthy.
+    """Promote the canaries, and deploy the new version to the remaining allocations. All canaries must be healthy.
 
     Follows the deployment to its end.
     """
@@ -146,7 +146,7 @@ def _steered(
     session.console.line(f'Deployment "{row.id[:8]}" of job "{row.job_id}" {word}')
     if answer.reverted_job_version is not None:
         version = answer.reverted_job_version
-        session.console.line(f'Job "{row.job_id}" is back at what it was, as version {version}')
+        session.console.line(f'Job "{row.job_id}" was reverted; its new version is {version}')
 
 
 @command("fail", example="encamp deployment fail 5f3a")
@@ -155,7 +155,7 @@ def _steered(
 @with_session
 def fail(session: Session, deployment: str, as_json: bool) -> None:
     """Mark a deployment as failed. With auto_revert, the job returns to its newest stable version."""
-    _steered(session, deployment, as_json, DEPLOYMENT_FAIL, "has failed, as you wished")
+    _steered(session, deployment, as_json, DEPLOYMENT_FAIL, "was marked as failed")
 
 
 @command("pause", example="encamp deployment pause 5f3a")
@@ -169,7 +169,7 @@ def pause(session: Session, deployment: str, as_json: bool) -> None:
         deployment,
         as_json,
         DEPLOYMENT_PAUSE,
-        "is paused; `encamp deployment resume` lets it go on",
+        "is paused; `encamp deployment resume` resumes it",
         pause=True,
     )
 
@@ -180,4 +180,4 @@ def pause(session: Session, deployment: str, as_json: bool) -> None:
 @with_session
 def resume(session: Session, deployment: str, as_json: bool) -> None:
     """Continue a paused deployment; its deadline starts again."""
-    _steered(session, deployment, as_json, DEPLOYMENT_PAUSE, "goes on", pause=False)
+    _steered(session, deployment, as_json, DEPLOYMENT_PAUSE, "was resumed", pause=False)

@@ -36,7 +36,8 @@ def generate() -> None:
 def list_(session: Session, wan: bool, as_json: bool) -> None:
     """List the keys with which the servers encrypt their gossip, by their fingerprints.
 
-    The first keys follow from the cluster key. Those cannot be removed here, because they change with the key file.
+    The initial keys are derived from the cluster key. They cannot be removed here, because they change with the key
+    file.
     """
     _show(session, session.call(GOSSIP_KEYRING, wan=wan, timeout_s=STEP_S), as_json)
 
@@ -47,7 +48,7 @@ def list_(session: Session, wan: bool, as_json: bool) -> None:
 @json_option
 @with_session
 def install(session: Session, key: str, wan: bool, as_json: bool) -> None:
-    """Make all servers accept a new key.
+    """Install a new key on all servers.
 
     `-` reads it from standard input, so that other users of this machine cannot see it.
     """
@@ -70,7 +71,7 @@ def use(session: Session, key: str, wan: bool, as_json: bool) -> None:
 @json_option
 @with_session
 def remove(session: Session, key: str, wan: bool, as_json: bool) -> None:
-    """Make all servers refuse a key that none of them encrypts with. `-` reads it from standard input."""
+    """Remove a key that no server encrypts with. `-` reads it from standard input."""
     _step(session, "remove", key, wan, as_json)
 
 

@@ -73,7 +73,7 @@ def _template(name: str) -> str:
     "install-service",
     example="encamp operator install-service -role both -dry-run\nencamp operator install-service -role node",
 )
-@option("-role", "role", type=click.Choice(["server", "node", "both"]), help="What this machine shall be.")
+@option("-role", "role", type=click.Choice(["server", "node", "both"]), help="Role of this machine.")
 @option("-dry-run", "dry_run", is_flag=True, help="Show the files, and write nothing.")
 @option("-remove", "remove", is_flag=True, help="Remove the service; configuration and data stay.")
 @option(
@@ -82,7 +82,7 @@ def _template(name: str) -> str:
     type=click.Path(path_type=Path),
     default=Path("/"),
     metavar="DIR",
-    help="Write below DIR, to make packages.",
+    help="Write the files under DIR, for building packages.",
 )
 @click.pass_context
 def install(ctx: click.Context, /, role: str | None, dry_run: bool, remove: bool, root: Path) -> int:
@@ -99,7 +99,7 @@ def install(ctx: click.Context, /, role: str | None, dry_run: bool, remove: bool
     if remove:
         return _remove(console, root)
     if role is None:
-        raise click.UsageError("give -role server, -role node or -role both", ctx=ctx)
+        raise click.UsageError("specify -role server, -role node or -role both", ctx=ctx)
     program = _program()
     found = plan(role, program)
     if dry_run:
@@ -170,7 +170,7 @@ def _check(found: list[File], root: Path) -> None:
     ]
     if foreign:
         raise Conflict(
-            f"{', '.join(foreign)} was not written by this command, and is not overwritten: move it away"
+            f"{', '.join(foreign)} was not written by this command, and is not overwritten: move or delete it first"
         )
 
 

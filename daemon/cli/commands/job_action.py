@@ -39,7 +39,7 @@ from daemon.model.errors import InvalidInput, NotFound
 def action(session: Session, action: str, job: str, group: str, task: str, alloc: str) -> int:
     """Run an action in a running task, and exit with its exit code. Without a name, list the actions of the job."""
     if not job and not alloc:
-        raise InvalidInput("say where with -job JOB or -allocation ALLOC")
+        raise InvalidInput("specify -job JOB or -allocation ALLOC")
     chosen, spec = alloc_choice.choose(session, alloc or job, job=not alloc, group=group, task=task)
     found = spec.group(chosen.task_group) if spec is not None else None
     tasks = [each for each in (found.tasks if found is not None else ()) if task in ("", each.name)]
@@ -52,6 +52,6 @@ def action(session: Session, action: str, job: str, group: str, task: str, alloc
         raise NotFound(f"there is no action {action!r} here; there are: {', '.join(names) or 'none'}")
     if len(having) > 1:
         raise InvalidInput(
-            f"several tasks have an action {action!r}; say which with -task: {', '.join(having)}"
+            f"several tasks have an action {action!r}; select one with -task: {', '.join(having)}"
         )
     return run(session, chosen, having[0], action=action)

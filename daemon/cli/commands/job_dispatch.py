@@ -78,7 +78,7 @@ def dispatch(
     """Launch a parameterized job. PAYLOAD is a file, or `-` for stdin, of at most 16 KiB.
 
     Exits 2 when the new job could not be placed, or, with -wait, when it has failed. With max_running, the new job may
-    have to wait for its turn. Without -wait, the command then stops following after 10 s and exits 0.
+    be queued. Without -wait, the command then stops following after 10 s and exits 0.
     """
     stub = resolve.job(session, job)
     answer = session.call(
@@ -105,7 +105,7 @@ def dispatch(
     verdict = follower.evaluation(answer.eval_id, limit_s=min(timeout_s, limit_s))
     if in_turns and not wait and verdict.outcome is Outcome.TIMED_OUT:
         session.console.progress(
-            [f"`encamp job why {answer.dispatched_job_id}` says how many are ahead of it"]
+            [f"`encamp job why {answer.dispatched_job_id}` shows its position in the queue"]
         )
         return 0
     if verdict.outcome is not Outcome.PLACED or not wait:
@@ -148,9 +148,7 @@ def _payload(source: str | None) -> bytes:
     except OSError as error:
         raise InvalidInput(f"the payload {source} cannot be read: {error.strerror}") from error
     if len(data) > PAYLOAD_BYTES_MAX:
-        raise InvalidInput(
-            f"the payload has more than {PAYLOAD_BYTES_MAX} bytes, which is all that a dispatch carries"
-        )
+        raise InvalidInput(f"the payload has more than {PAYLOAD_BYTES_MAX} bytes, the limit for a dispatch")
     return data
 
 

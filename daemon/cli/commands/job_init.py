@@ -37,20 +37,20 @@ job "example" {
 """
 
 LONG = """\
-# A small web server, run as a plain process. The raw_exec driver is on in
-# `encamp agent -dev`; elsewhere the agent's configuration must allow it.
+# A small web server, run as a plain process. The raw_exec driver is enabled in
+# `encamp agent -dev`; elsewhere the agent's configuration must enable it.
 job "example" {
-  # service: runs until it is stopped. batch: runs to its end. system: once on every node.
-  # sysbatch: to its end on every node.
+  # service: runs until it is stopped. batch: runs to completion. system: runs on every node.
+  # sysbatch: runs to completion on every node.
   type        = "service"
   datacenters = ["*"]
 
   group "web" {
-    # How many copies. Each gets its own ports and its own directory.
+    # The number of allocations. Each gets its own ports and its own directory.
     count = 1
 
     network {
-      # A port that the scheduler chooses. `static = 8080` would ask for that very one.
+      # A dynamic port, which the scheduler chooses. For a fixed port, set `static = 8080`.
       port "http" {}
     }
 
@@ -73,11 +73,11 @@ job "example" {
       }
     }
 
-    # How long the group still runs after its service was withdrawn, so that clients can finish.
+    # How long the tasks keep running after the service is deregistered, so that open requests can finish.
     shutdown_delay = "2s"
 
-    # A task that exits is started again on its node: so often, so quickly, then it counts as failed
-    # and is placed anew as the reschedule block says.
+    # A task that exits is restarted on the same node. When the attempts within the interval are used up,
+    # the allocation fails and is rescheduled according to the reschedule block.
     restart {
       attempts = 2
       interval = "30m"
@@ -110,7 +110,7 @@ job "example" {
 EOF
       }
 
-      # Passwords belong into variables, and into the directory `secrets`, which is in memory. After
+      # Keep passwords in variables, and render them into the in-memory directory `secrets`. After
       # `encamp var put nomad/jobs/example password=1234` the task restarts with PASSWORD in its environment.
       template {
         destination = "secrets/app.env"
@@ -126,13 +126,13 @@ EOF
         GREETING = "hello"
       }
 
-      # MHz and MiB. The scheduler finds a node that has them to spare.
+      # MHz and MiB. The scheduler picks a node with that much free capacity.
       resources {
         cpu    = 100
         memory = 64
       }
 
-      # Output is kept in files of this size, this many of them.
+      # Log rotation: the number of files to keep, and the size of each in MiB.
       logs {
         max_files     = 3
         max_file_size = 10
@@ -156,7 +156,7 @@ def init(ctx: click.Context, file: str, short: bool) -> None:
         with path.open("x") as opened:
             opened.write(SHORT if short else LONG)
     except FileExistsError as error:
-        raise Conflict(f"{file} exists already; give another name") from error
+        raise Conflict(f"{file} already exists; choose another name") from error
     Console(settings_of(ctx).color).line(
         f"Example job file written to {file}; `encamp job run {file}` runs it"
     )

@@ -92,7 +92,7 @@ class _Logs:
         if not started:
             if launched := self._launched():
                 raise NotFound(
-                    f'job "{self._job_id}" is not run itself; its launches have output: {launched}'
+                    f'job "{self._job_id}" only launches other jobs; read their logs instead: {launched}'
                 )
             raise NotFound(
                 f'job "{self._job_id}" has no output yet; `encamp job why {self._job_id}` says why'
@@ -196,4 +196,4 @@ def _compile(grep: str) -> re.Pattern[bytes] | None:
     try:
         return re.compile(grep.encode())
     except re.error as error:
-        raise InvalidInput(f"-grep {grep!r} is no regular expression: {error}") from error
+        raise InvalidInput(f"-grep {grep!r} is not a valid regular expression: {error}") from error

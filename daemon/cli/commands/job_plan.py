@@ -27,7 +27,7 @@ FAILED = 255
 @verbose_option
 @click.pass_context
 def plan(ctx: click.Context, /, file: str, diff: bool, json_output: bool, verbose: bool, **given: Any) -> int:
-    """Show what `job run` would change, and what could be placed, without any change.
+    """Show what `job run` would change, and what could be placed, without submitting the job.
 
     A job, group or task that is added or removed is only named; -verbose shows its fields.
 

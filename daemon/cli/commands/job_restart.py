@@ -51,7 +51,7 @@ ACT_S = 60.0
     type=DURATION,
     default=300.0,
     metavar="TIME",
-    help="Longest time for a batch to run again. Default: 5m.",
+    help="Timeout for a batch to be running again. Default: 5m.",
 )
 @option("-group", "group", default="", help="Restart only allocations of this group.")
 @option("-task", "task", default="", help="Restart only this task of each allocation.")
@@ -90,7 +90,7 @@ def restart(
 ) -> int:
     """Restart the running allocations of a job in batches. Waits after each batch until it runs again."""
     if task and all_tasks:
-        raise InvalidInput("-task and -all-tasks exclude each other")
+        raise InvalidInput("-task and -all-tasks are mutually exclusive")
     stub = resolve.job(session, job)
     pages = session.pages(ALLOC_LIST, job=stub.id, namespace=stub.namespace)
     running = [
@@ -155,7 +155,7 @@ class _Batch:
                 self._session.call(
                     ALLOC_RESTART, task=self._task, all_tasks=self._all_tasks, timeout_s=ACT_S, **at
                 )
-            self._follower.say([Line(f'Allocation "{alloc.id[:8]}" is asked to restart')])
+            self._follower.say([Line(f'Allocation "{alloc.id[:8]}" is restarting')])
 
     def wait(self, timeout_s: float) -> None:
         """Wait until all allocations run again.
@@ -171,7 +171,7 @@ class _Batch:
                 spared = frozenset[str]() if self._all_tasks else sidecars(self._job, before.task_group)
                 if after is not None and restarted(before, after, self._task, self._reschedule, spared):
                     left.remove(before)
-                    self._follower.say([Line(f'Allocation "{after.id[:8]}" runs')])
+                    self._follower.say([Line(f'Allocation "{after.id[:8]}" is running')])
             if not left:
                 return
             if time.monotonic() > until:

@@ -92,8 +92,8 @@ def run(
     stdin.
 
     Exits 0 only when the job has reached that state. Exits 2 when something could not be placed: the job stays
-    submitted, and the rest is placed when there is room. Exits 1 on any other failure, and 130 after Ctrl-C, which
-    leaves the job submitted.
+    submitted, and the rest is placed when capacity becomes available. Exits 1 on any other failure, and 130 after
+    Ctrl-C, which leaves the job submitted.
     """
     settings = settings_of(ctx)
     settings.merge_environment(os.environ)
@@ -184,7 +184,7 @@ def _follow(
             Verdict(
                 Outcome.BLOCKED,
                 f'Job "{job.id}" is submitted, but not all of it could be placed',
-                (f"`encamp job why {job.id}` says what would place it.",),
+                (f"`encamp job why {job.id}` explains why.",),
             )
         )
     if verdict.outcome is not Outcome.PLACED:
@@ -193,7 +193,7 @@ def _follow(
     job = follower.fetch(JOB_GET, id=job.id).job
     is_over = job.type in (JobType.BATCH, JobType.SYSBATCH) and job.status == JobStatus.DEAD
     if is_over and not follower.allocs and any(group.count for group in job.task_groups):
-        again = f"`encamp job stop {job.id}` and this command again run it anew."
+        again = f"`encamp job stop {job.id}` followed by this command runs it again."
         head = f"Nothing was run: version {answer.version} has run before, and nothing in it has changed."
         follower.say([Line(head, info=True), Line(f"    {again}", bare=True)])
         return follower.completion(job, answer.version, timeout_s)
@@ -202,7 +202,9 @@ def _follow(
         return follower.health(job, answer.version, timeout_s, since_index=since, until_healthy=until_healthy)
     if wait:
         return follower.completion(job, answer.version, timeout_s)
-    return follower.end(Verdict(Outcome.PLACED, f'Job "{job.id}" is placed; -wait would wait for its end'))
+    return follower.end(
+        Verdict(Outcome.PLACED, f'Job "{job.id}" is placed; use -wait to wait until it is complete')
+    )
 
 
 def _result(session: Session, job: Job, answer: JobRegisterResponse, verdict: Verdict) -> dict[str, Any]:

@@ -73,7 +73,7 @@ def stop(
         nodes = ", ".join(sorted({each.node_name or each.node_id[:8] for each in unheard}))
         count = many(len(unheard), "allocation")
         session.console.warn(
-            f"{count} may still run: nobody hears of {nodes}. Tasks there end when their node is back"
+            f"{count} may still run: no heartbeat from {nodes}. The tasks stop when their node reconnects"
         )
     if purge and verdict.exit_code == 0:
         session.call(JOB_DEREGISTER, purge=True, **wish)
@@ -86,6 +86,6 @@ def stop(
 
 def _confirm(typed: str, found: str) -> None:
     if not sys.stdin.isatty():
-        raise InvalidInput(f'"{typed}" is only the beginning of job "{found}": give the whole id, or -yes')
+        raise InvalidInput(f'"{typed}" is only a prefix of job "{found}": specify the full id, or -yes')
     if not click.confirm(f'Stop job "{found}"?', default=False):
         raise click.Abort

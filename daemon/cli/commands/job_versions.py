@@ -32,7 +32,7 @@ REVERT_S = 24 * 3600.0
 def promote(
     session: Session, job: str, groups: tuple[str, ...], detach: bool, verbose: bool, as_json: bool
 ) -> int:
-    """Roll out the new version to the rest of a job, after its canaries. All canaries must be healthy.
+    """Promote a job's canaries, and deploy the new version to the remaining allocations. All canaries must be healthy.
 
     Follows the deployment to its end; exits 1 when it fails.
     """
@@ -93,7 +93,7 @@ def revert(
     stub = resolve.job(session, job)
     at: dict[str, Any] = {"namespace": stub.namespace}
     if (version is None) == (not tag):
-        raise InvalidInput("give a version, or -tag NAME")
+        raise InvalidInput("specify a version, or -tag NAME")
     if version is None:
         version = _tagged(session, stub.id, tag, at)
     if version == stub.version:
@@ -139,7 +139,7 @@ def _bring_back(
     if as_json:
         session.console.json(to_json(answer, indent=2))
         session.console.progress_to_stderr = True
-    session.console.progress([f'Job "{stub.id}": version {version} comes back as version {answer.version}'])
+    session.console.progress([f'Job "{stub.id}": version {version} is restored as version {answer.version}'])
     if detach or not answer.eval_id:
         if not as_json:
             session.console.line(f"Evaluation ID: {answer.eval_id}")
@@ -166,18 +166,18 @@ def _tagged(session: Session, job_id: str, tag: str, at: dict[str, Any]) -> int:
 
 @command("apply", example="encamp job tag apply -name good -version 3 web")
 @click.argument("job", shell_complete=complete.jobs)
-@option("-name", "name", required=True, help="Name for the version.")
+@option("-name", "name", required=True, help="Name of the tag.")
 @option(
     "-version",
     "version",
     type=click.IntRange(min=0),
     default=None,
-    help="Version to name. Default: the latest.",
+    help="Version to tag. Default: the latest.",
 )
 @option("-description", "description", default="", help="Description of the version.")
 @with_session
 def tag_apply(session: Session, job: str, name: str, version: int | None, description: str) -> None:
-    """Give a version of a job a name. The servers keep a named version, however many versions follow."""
+    """Tag a version of a job. Tagged versions are never garbage collected."""
     stub = resolve.job(session, job)
     answer = session.call(
         JOB_TAG,
@@ -187,15 +187,15 @@ def tag_apply(session: Session, job: str, name: str, version: int | None, descri
         description=description,
         namespace=stub.namespace,
     )
-    session.console.line(f'Version {answer.version} of job "{stub.id}" is called "{name}"')
+    session.console.line(f'Version {answer.version} of job "{stub.id}" is tagged "{name}"')
 
 
 @command("unset", example="encamp job tag unset -name good web")
 @click.argument("job", shell_complete=complete.jobs)
-@option("-name", "name", required=True, help="Name to remove.")
+@option("-name", "name", required=True, help="Tag to remove.")
 @with_session
 def tag_unset(session: Session, job: str, name: str) -> None:
-    """Remove a name from its version. The servers may then delete that version like any other."""
+    """Remove a tag from its version. The version can then be garbage collected like any other."""
     stub = resolve.job(session, job)
     session.call(JOB_TAG, job_id=stub.id, name=name, unset=True, namespace=stub.namespace)
-    session.console.line(f'No version of job "{stub.id}" is called "{name}" any more')
+    session.console.line(f'Removed the tag "{name}" from job "{stub.id}"')

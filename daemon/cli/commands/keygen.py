@@ -46,7 +46,7 @@ def keygen(ctx: click.Context, directory: Path, source: str | None, add: bool, a
     taken = [str(directory / name) for name in texts if (directory / name).exists()]
     if taken:
         raise Conflict(
-            f"{', '.join(taken)} exists already, and keys are never written over: name another directory"
+            f"{', '.join(taken)} already exists, and keys are never overwritten: choose another directory"
         )
     for name, text in texts.items():
         write_private(directory / name, text)

@@ -25,8 +25,10 @@ DEADLINE_S = 3600.0
     example="encamp node drain -enable -deadline 30m -m 'new disk' 3c9e\nencamp node drain -disable 3c9e",
 )
 @click.argument("node", required=False, shell_complete=complete.nodes)
-@option("-enable", "enable", is_flag=True, help="Start a drain. The node takes no new work.")
-@option("-disable", "disable", is_flag=True, help="Cancel the drain. The node takes new work again.")
+@option(
+    "-enable", "enable", is_flag=True, help="Start a drain. The node becomes ineligible for new allocations."
+)
+@option("-disable", "disable", is_flag=True, help="Cancel the drain. The node becomes eligible again.")
 @option("-monitor", "monitor", is_flag=True, help="Follow a drain that is in progress.")
 @option(
     "-deadline",
@@ -34,22 +36,22 @@ DEADLINE_S = 3600.0
     type=DURATION,
     default=None,
     metavar="TIME",
-    help="Time after which all remaining work is moved or stopped. Default: 1h.",
+    help="Time after which all remaining allocations are migrated or stopped. Default: 1h.",
 )
 @option(
     "-force",
     "force",
     is_flag=True,
-    help="Move or stop all work at once, regardless of the jobs' migrate blocks.",
+    help="Migrate or stop all allocations at once, regardless of the jobs' migrate blocks.",
 )
 @option(
     "-no-deadline",
     "no_deadline",
     is_flag=True,
-    help="Wait without a time limit until all work has moved or ended.",
+    help="Wait without a time limit until all allocations have migrated or ended.",
 )
 @option("-ignore-system", "ignore_system", is_flag=True, help="Do not stop system jobs.")
-@option("-keep-ineligible", "keep", is_flag=True, help="With -disable: the node still takes no new work.")
+@option("-keep-ineligible", "keep", is_flag=True, help="With -disable: keep the node ineligible.")
 @option("-m", "message", default="", metavar="TEXT", help="Reason for the drain. `node status` shows it.")
 @option(
     "-meta",
@@ -83,19 +85,20 @@ def drain(
     verbose: bool,
     as_json: bool,
 ) -> int:
-    """Move all work off a node, at the pace that the jobs' migrate blocks allow, and follow the drain to its end.
+    """Migrate all allocations off a node, at the pace that the jobs' migrate blocks allow, and follow the drain to its
+    end.
 
-    Services move step by step. Batch work may finish until the deadline. System jobs stop last. Afterwards, the node
+    Services move step by step. Batch jobs may finish until the deadline. System jobs stop last. Afterwards, the node
     stays ineligible until `encamp node eligibility -enable`. Ctrl-C stops only the output, not the drain.
     """
     if enable + disable > 1 or not (enable or disable or monitor):
-        raise InvalidInput("give one of -enable, -disable and -monitor")
+        raise InvalidInput("specify one of -enable, -disable and -monitor")
     if sum((deadline_s is not None, force, no_deadline)) > 1:
-        raise InvalidInput("-deadline, -force and -no-deadline exclude each other")
+        raise InvalidInput("-deadline, -force and -no-deadline are mutually exclusive")
     if not enable and (deadline_s is not None or force or no_deadline or ignore_system):
-        raise InvalidInput("-deadline, -force, -no-deadline and -ignore-system belong to -enable")
+        raise InvalidInput("-deadline, -force, -no-deadline and -ignore-system require -enable")
     if keep and not disable:
-        raise InvalidInput("-keep-ineligible belongs to -disable; after a drain a node is ineligible anyway")
+        raise InvalidInput("-keep-ineligible requires -disable; after a drain a node is ineligible anyway")
     notes = _notes(message, meta)
     found = _node(session, node, self_, ask=not (yes or monitor))
     if not (enable or disable):
@@ -109,7 +112,9 @@ def drain(
     if enable:
         length = -1.0 if force else 0.0 if no_deadline else DEADLINE_S if deadline_s is None else deadline_s
         if length == 0 and not no_deadline:
-            raise InvalidInput("a deadline of 0 is none: give -no-deadline, or -force to move everything now")
+            raise InvalidInput(
+                "the deadline must be greater than 0: use -no-deadline, or -force to migrate everything now"
+            )
         spec = DrainSpec(deadline_ns=int(length * NS_PER_S), ignore_system_jobs=ignore_system)
     answer = session.call(
         NODE_DRAIN, node_id=found.id, drain_spec=spec, mark_eligible=disable and not keep, meta=notes
@@ -129,7 +134,7 @@ def _say(
     elif enable:
         session.console.line(f'Node "{node.id}" drain strategy set')
     else:
-        left = "stays ineligible" if keep else "takes new work again"
+        left = "stays ineligible" if keep else "is eligible again"
         session.console.line(f'Node "{node.id}" drain strategy unset; it {left}')
 
 
@@ -137,14 +142,14 @@ def _node(session: Session, typed: str | None, self_: bool, *, ask: bool) -> Nod
     if self_:
         typed = session.call(AGENT_SELF).node_id
     if not typed:
-        raise InvalidInput("give a node: its id, a prefix of it, its name, or -self")
+        raise InvalidInput("specify a node: its id, a prefix of it, its name, or -self")
     found = resolve.node(session, typed)
     if ask and typed not in (found.id, found.name):
         if not sys.stdin.isatty():
             raise InvalidInput(
-                f'"{typed}" is only the beginning of node "{found.id}": give the whole id, its name, or -yes'
+                f'"{typed}" is only a prefix of node "{found.id}": specify the full id, its name, or -yes'
             )
-        if not click.confirm(f'Drain: is node "{found.id}" ({found.name}) meant?', default=False):
+        if not click.confirm(f'Change the drain of node "{found.id}" ({found.name})?', default=False):
             raise click.Abort
     return found
 

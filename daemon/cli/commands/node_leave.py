@@ -25,8 +25,15 @@ LOOK_S = 0.5
 
 
 @command("leave", example="encamp node leave -deadline 2m\nencamp node leave -undo")
-@option("-deadline", "deadline_s", type=DURATION, default=120.0, metavar="TIME", help="Default: 2m.")
-@option("-undo", "undo", is_flag=True, help="The machine is back: let its node take work again.")
+@option(
+    "-deadline",
+    "deadline_s",
+    type=DURATION,
+    default=120.0,
+    metavar="TIME",
+    help="Time after which the remaining allocations are stopped. Default: 2m.",
+)
+@option("-undo", "undo", is_flag=True, help="Make the node eligible again after the machine has started.")
 @with_session
 def leave(session: Session, deadline_s: float, undo: bool) -> int:
     """Drain the node of this machine and wait until its tasks have stopped.
@@ -37,7 +44,7 @@ def leave(session: Session, deadline_s: float, undo: bool) -> int:
     """
     node_id = session.call(AGENT_SELF).node_id
     if not node_id:
-        session.console.line("This agent is no node: there is nothing to move")
+        session.console.line("This agent is not a node: there is nothing to drain")
         return 0
     if undo:
         return _return(session, node_id)
@@ -73,10 +80,10 @@ def _return(session: Session, node_id: str) -> int:
                 raise
             time.sleep(LOOK_S)
     if not _left(node):
-        session.console.line("The node did not leave: nothing to undo")
+        session.console.line("The node was not drained by `node leave`: nothing to undo")
         return 0
     session.call(NODE_DRAIN, node_id=node_id, drain_spec=None, mark_eligible=True, meta={MARK: "returned"})
-    session.console.line("The node takes new work again")
+    session.console.line("The node is eligible again")
     return 0
 
 

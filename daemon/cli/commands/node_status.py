@@ -41,7 +41,7 @@ def status(
     if self_:
         node = session.call(AGENT_SELF).node_id
         if not node:
-            raise InvalidInput("the agent that answers is no node; name one, `encamp node status` lists them")
+            raise InvalidInput("this agent is not a node; specify a node (`encamp node status` lists them)")
     if node is not None:
         _one(session, resolve.node(session, node).id, stats, verbose, as_json)
         return
@@ -88,7 +88,7 @@ def _stats(session: Session, answer: NodeResponse, allocs: list[Allocation], ver
     try:
         usage = session.call(NODE_STATS, id=answer.node.id)
     except EncampError as error:
-        console.warn(f"no usage of node {answer.node.id[:8]}: {error}")
+        console.warn(f"cannot read the resource usage of node {answer.node.id[:8]}: {error}")
         return
     console.section("Host Resource Utilization", view.host_usage(usage, color=console.color))
     measured = devices.usage(usage.devices, verbose=verbose, color=console.color)
@@ -100,7 +100,7 @@ def _stats(session: Session, answer: NodeResponse, allocs: list[Allocation], ver
         try:
             tasks = session.call(ALLOC_STATS, id=alloc.id, namespace=alloc.namespace).tasks
         except EncampError as error:
-            console.warn(f"no usage of allocation {alloc.id[:8]}: {error}")
+            console.warn(f"cannot read the resource usage of allocation {alloc.id[:8]}: {error}")
             continue
         rows += [
             [alloc.id[:8], name, f"{used.cpu_mhz:.0f} MHz", size(used.memory_rss_bytes), str(used.pids)]

@@ -63,7 +63,7 @@ def show(
     if blocked is not None and not answer.job.stop:
         explained = session.call(EVAL_GET, id=blocked.id, **at)
         console.section("Placement Failure", failures(blocked.failed_tg_allocs, explained.explanations))
-        console.line(f"`encamp job why {stub.id}` says what would place it.")
+        console.line(f"`encamp job why {stub.id}` explains why.")
     if latest is not None:
         console.section("Latest Deployment", deployment_view.whole(latest, **verbose_color))
     shown = allocs

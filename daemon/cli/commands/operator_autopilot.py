@@ -56,7 +56,7 @@ def get_config(session: Session, as_json: bool) -> None:
     "-server-stabilization-time",
     "stabilization",
     type=DURATION,
-    help="A new server gets its vote after it was healthy for this time.",
+    help="A new server becomes a voter after it has been healthy for this time.",
 )
 @option(
     "-replaced-server-threshold",
@@ -74,7 +74,7 @@ def get_config(session: Session, as_json: bool) -> None:
     "-min-quorum",
     "min_quorum",
     type=click.IntRange(0),
-    help="Smallest number of voters that removals leave; never fewer than 3.",
+    help="Minimum number of voters to keep when removing servers; never fewer than 3.",
 )
 @option(
     "-check-index",
@@ -112,7 +112,7 @@ def set_config(
     changed: dict[str, Any] = {n: int(value * NS_PER_S) for n, value in times.items() if value is not None}
     changed.update((name, value) for name, value in others.items() if value is not None)
     if not changed:
-        raise InvalidInput("give at least one setting; `encamp operator autopilot get-config` shows them")
+        raise InvalidInput("specify at least one setting; `encamp operator autopilot get-config` shows them")
     config = session.call(AUTOPILOT_GET_CONFIG).config
     # always compare with the version that was read here, so that two operators do not overwrite each other's changes
     answer = session.call(

@@ -25,7 +25,12 @@ from daemon.model.errors import EncampError
 
 @command("debug", example="encamp operator debug -duration 30s")
 @option(
-    "-duration", "duration_s", type=DURATION, default=5.0, metavar="TIME", help="Of the log; default: 5s."
+    "-duration",
+    "duration_s",
+    type=DURATION,
+    default=5.0,
+    metavar="TIME",
+    help="How long to capture the log. Default: 5s.",
 )
 @option(
     "-output",

@@ -38,7 +38,7 @@ def key_list(
 ) -> list[str]:
     """The table of keys. Pure."""
     if not keys:
-        return ["No keys: this agent speaks on its own machine only"]
+        return ["No keys: this agent accepts local connections only"]
     rows: list[list[Cell]] = [
         [
             short(key.id, verbose),
@@ -60,8 +60,8 @@ def key_list(
 def revoke(session: Session, key: str, as_json: bool) -> None:
     """Revoke a key, and close its connections at once. KEY is its first digits; NODE is the full id of its node.
 
-    A revoked key never becomes valid again. The node can enrol with a new key: remove agent.key from its data_dir.
-    Anybody who has read the node's join key can also enrol. Therefore rotate the cluster key, too, after a break-in on
+    A revoked key never becomes valid again. The node can enroll with a new key: remove agent.key from its data_dir.
+    Anybody who has read the node's join key can also enroll. Therefore rotate the cluster key, too, after a break-in on
     a machine.
     """
     revoked = session.call(KEY_REVOKE, id=key).key
@@ -76,7 +76,7 @@ def revoke(session: Session, key: str, as_json: bool) -> None:
 @command("create", example="encamp operator keys create alice alice.key")
 @click.argument("name")
 @click.argument("file", type=click.Path(path_type=Path))
-@option("-read-only", "read_only", is_flag=True, help="The key may look at everything, and change nothing.")
+@option("-read-only", "read_only", is_flag=True, help="Create a read-only key.")
 @with_session
 def create(session: Session, name: str, file: Path, read_only: bool) -> None:
     """Create a key file for another operator. Each operator has a separate key, which can be revoked separately.
@@ -86,7 +86,7 @@ def create(session: Session, name: str, file: Path, read_only: bool) -> None:
     from daemon.rpc.transport.curve import public_key
 
     if file.exists():
-        raise Conflict(f"{file} exists already, and keys are never written over: name another file")
+        raise Conflict(f"{file} already exists, and keys are never overwritten: choose another file")
     secret = secrets.token_bytes(KEY_BYTES)
     servers = session.call(KEY_ADD, key=public_key(secret), name=name, read_only=read_only).servers
     lines = [*(key_text(Kind.SERVER, bytes.fromhex(key)) for key in servers), key_text(Kind.OPERATOR, secret)]
@@ -97,7 +97,7 @@ def create(session: Session, name: str, file: Path, read_only: bool) -> None:
 @command("accept", example="encamp operator keys accept -region west alice KEY")
 @click.argument("name")
 @click.argument("key")
-@option("-read-only", "read_only", is_flag=True, help="Here, the key may change nothing.")
+@option("-read-only", "read_only", is_flag=True, help="Make the key read-only in this region.")
 @with_session
 def accept(session: Session, name: str, key: str, read_only: bool) -> None:
     """Accept an operator's key that was created in another region. `operator keys list -verbose` shows KEY there.

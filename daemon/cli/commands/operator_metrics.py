@@ -18,7 +18,7 @@ from daemon.model.base import to_json
 )
 @with_session
 def metrics(session: Session, format_: str) -> None:
-    """Print the current metrics of the agent that answers.
+    """Print the current metrics of the agent that this command connects to.
 
     `encamp help metrics` explains them, and how to collect them with Prometheus.
     """

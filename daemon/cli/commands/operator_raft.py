@@ -27,7 +27,7 @@ _peer_option = option("-peer-id", "peer_id", metavar="ID", help="Id of the serve
 @json_option
 @with_session
 def list_peers(session: Session, verbose: bool, as_json: bool) -> None:
-    """List the servers that take part in the consensus, and which of them vote."""
+    """List the Raft peers, and which of them are voters."""
     servers = session.call(SERVER_MEMBERS).servers
     if as_json:
         session.console.json(to_json(servers, indent=2))
@@ -47,7 +47,7 @@ def remove_peer(session: Session, server: str | None, peer_id: str | None, as_js
     """
     named = server or peer_id
     if not named:
-        raise InvalidInput("name the server to remove; `encamp operator raft list-peers` lists them")
+        raise InvalidInput("specify the server to remove; `encamp operator raft list-peers` lists them")
     removed = session.call(RAFT_REMOVE_PEER, id=named, timeout_s=CHANGE_S).server
     _say(session, removed, f"Removed server {_words(removed)}", as_json)
 
@@ -60,7 +60,7 @@ def remove_peer(session: Session, server: str | None, peer_id: str | None, as_js
 def transfer_leadership(session: Session, server: str | None, peer_id: str | None, as_json: bool) -> None:
     """Make another server the leader, for example before maintenance. Without SERVER, the best candidate is chosen."""
     leader = session.call(RAFT_TRANSFER, id=server or peer_id or "", timeout_s=CHANGE_S).server
-    _say(session, leader, f"Server {_words(leader)} leads now", as_json)
+    _say(session, leader, f"Server {_words(leader)} is now the leader", as_json)
 
 
 def _words(server: ServerHealth) -> str:

@@ -37,8 +37,9 @@ def recover(session: Session, yes: bool, as_json: bool) -> None:
         return
     session.console.lines(
         [
-            f"This server leads the cluster {answer.cluster_id} alone, from index {answer.index} on.",
-            "Now start new servers that join it: one alone has nobody to take over.",
+            f"This server is the leader and only member of cluster {answer.cluster_id}, starting at index "
+            f"{answer.index}.",
+            "Now start new servers that join it: a single server cannot fail over.",
         ]
     )
 
@@ -49,13 +50,13 @@ def _confirm(session: Session, found: RecoverResponse) -> None:
     console.lines(
         [
             "",
-            f"The last change known here is of {iso(found.time_ns)} ({age(found.time_ns, time.time_ns())})."
+            f"The last change on this server is from {iso(found.time_ns)} ({age(found.time_ns, time.time_ns())})."
             if found.time_ns
-            else "This server has not read its log since its start; what is in it comes back when it goes on alone.",
-            "What the lost servers have acknowledged since is lost. They can never come back as they are.",
+            else "This server has not applied its log since it started; the recovery will apply it.",
+            "Later writes that only the lost servers stored will be lost. Those servers cannot rejoin with their data.",
         ]
     )
     if not sys.stdin.isatty():
-        raise InvalidInput("nothing was changed; say -yes to let this server go on alone")
-    if not click.confirm("Let this server go on alone?", default=False):
+        raise InvalidInput("nothing was changed; use -yes to recover with this server alone")
+    if not click.confirm("Recover with this server alone?", default=False):
         raise click.Abort

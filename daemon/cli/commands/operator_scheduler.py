@@ -53,12 +53,12 @@ def get_config(session: Session, as_json: bool) -> None:
 @_switch("-preempt-service-scheduler", "Service jobs may preempt allocations of lower priority.")
 @_switch("-memory-oversubscription", "Tasks may use more memory than they reserve, up to memory_max.")
 @_switch("-reject-job-registration", "Refuse to submit, dispatch and scale jobs.")
-@_switch("-pause-eval-broker", "Pause the processing of evaluations. Running work continues.")
+@_switch("-pause-eval-broker", "Pause the processing of evaluations. Running allocations continue.")
 @option(
     "-quarantine",
     "quarantine",
     type=click.Choice(QUARANTINE_MODES),
-    help="Nodes where many jobs fail: off ignores them, observe reports them, on gives them no new work.",
+    help="Nodes where many jobs fail: off ignores them, observe reports them, on quarantines them.",
 )
 @option(
     "-quarantine-jobs",
@@ -82,7 +82,8 @@ def get_config(session: Session, as_json: bool) -> None:
     "-mass-loss-share",
     "mass_loss",
     type=click.IntRange(0, 100),
-    help="Replace at most the work of this share of the nodes within a minute, in percent; 0: no limit.",
+    help="Largest share of nodes, in percent, whose allocations are replaced per minute when nodes are lost; 0: "
+    "no limit.",
 )
 @option(
     "-check-index",
@@ -134,7 +135,7 @@ def set_config(
     changed = {name: value for name, value in given.items() if value is not None}
     marking = _quarantine(quarantine, jobs, share, half_life_s)
     if not (changed or kinds or marking):
-        raise InvalidInput("give at least one setting; `encamp operator scheduler get-config` shows them")
+        raise InvalidInput("specify at least one setting; `encamp operator scheduler get-config` shows them")
     # always compare with the version that was read here, so that two operators do not overwrite each other's changes
     answer = session.call(
         SCHEDULER_SET_CONFIG,

@@ -29,7 +29,7 @@ _FILE = click.Path(path_type=Path, dir_okay=False)
     "-stale",
     "stale",
     is_flag=True,
-    help="Save the state of the server that answers, even without a leader. It may be out of date.",
+    help="Save the state of the server that this command connects to, even without a leader. It may be out of date.",
 )
 @json_option
 @with_session
@@ -110,9 +110,9 @@ def restore(session: Session, file: Path, yes: bool, as_json: bool) -> None:
     """
     header = _checked(file).header
     if not yes:
-        question = f"Replace the state of this cluster by that of {iso(header.day_ns)}?"
+        question = f"Replace the state of this cluster with the snapshot {iso(header.day_ns)}?"
         if not sys.stdin.isatty():
-            raise InvalidInput(f"{question} Say so with -yes")
+            raise InvalidInput(f"{question} Confirm with -yes")
         if not click.confirm(question, default=False):
             raise click.Abort
     with session.stream(SNAPSHOT_RESTORE) as stream:
@@ -121,9 +121,9 @@ def restore(session: Session, file: Path, yes: bool, as_json: bool) -> None:
         stream.close_sending()
         answer = stream.recv()
     if answer is None:
-        raise InvalidInput("the servers have not said that the state was restored; look at it")
+        raise InvalidInput("the servers did not confirm the restore; check the state of the cluster")
     index = decode(answer, SnapshotRestored).index
     if as_json:
         session.console.json(to_json({"Index": index, "SavedIndex": header.index}, indent=2))
     else:
-        session.console.line(f"The state of {iso(header.day_ns)} is in force since index {index}")
+        session.console.line(f"Restored the snapshot {iso(header.day_ns)} at index {index}")

@@ -18,7 +18,7 @@ from daemon.model.errors import Conflict, InvalidInput, NotFound
 @json_option
 @click.pass_context
 def list_(ctx: click.Context, as_json: bool) -> None:
-    """List the plugins that are installed on this machine, and what they bring. Needs no agent."""
+    """List the plugins that are installed on this machine, and what they provide. Needs no agent."""
     from plugins.hosts.descriptions import descriptions
     from plugins.manager import BUILT_IN, PluginManager, usurpers
 
@@ -71,8 +71,8 @@ def list_(ctx: click.Context, as_json: bool) -> None:
 @click.argument("names", nargs=-1)
 @click.pass_context
 def doctor(ctx: click.Context, names: tuple[str, ...]) -> None:
-    """Examine plugins as an agent on this machine would use them, by default those of others. Exits 1 when one has a
-    problem."""
+    """Check plugins as an agent on this machine would load them, by default all third-party plugins. Exits 1 when
+    one has a problem."""
     from plugins.hosts.calls import Finding
     from plugins.hosts.descriptions import findings
     from plugins.manager import PluginManager, installed_points, usurpers
@@ -117,12 +117,12 @@ def new(ctx: click.Context, name: str) -> None:
     from plugins.manager import BUILT_IN
 
     if not name.replace("-", "_").isidentifier() or not name.isascii() or name != name.lower():
-        raise InvalidInput(f"{name!r} is no name for a driver: use lower case letters, digits and dashes")
+        raise InvalidInput(f"{name!r} is not a valid driver name: use lower case letters, digits and dashes")
     if name in BUILT_IN:
-        raise Conflict(f"encamp has a plugin {name!r} itself; give another name")
+        raise Conflict(f"encamp has a built-in plugin {name!r}; choose another name")
     place = Path(name)
     if place.exists():
-        raise Conflict(f"{place} exists already; give another name")
+        raise Conflict(f"{place} already exists; choose another name")
     for path, text in package(name).items():
         (place / path).parent.mkdir(parents=True, exist_ok=True)
         (place / path).write_text(text)

@@ -14,7 +14,7 @@ from daemon.model.base import to_json
 @json_option
 @with_session
 def list_(session: Session, as_json: bool) -> None:
-    """List the regions that the server knows, with its own. `-region NAME` sends any command to one of them."""
+    """List the regions that the server knows, including its own. `-region NAME` sends any command to one of them."""
     answer = session.call(REGION_LIST)
     if as_json:
         session.console.json(to_json(answer.regions, indent=2))

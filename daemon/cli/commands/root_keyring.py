@@ -28,21 +28,29 @@ def list_(session: Session, as_json: bool) -> None:
 @click.argument("key")
 @with_session
 def remove(session: Session, key: str) -> None:
-    """Forget an old key. Tokens that it has signed are worth nothing from then on."""
+    """Remove an old key. Tokens that were signed with it become invalid."""
     session.call(ROOT_KEY_REMOVE, id=key)
     session.console.line(f"Removed the key {key}.")
 
 
 @command("rotate", example="encamp operator root keyring rotate")
-@option("-now", "now", is_flag=True, help="Accepted for Nomad's sake: the new key is always in use at once.")
 @option(
-    "-full", "full", is_flag=True, help="Accepted for Nomad's sake: all variables are always encrypted anew."
+    "-now",
+    "now",
+    is_flag=True,
+    help="Accepted for Nomad compatibility: the new key always takes effect immediately.",
+)
+@option(
+    "-full",
+    "full",
+    is_flag=True,
+    help="Accepted for Nomad compatibility: all variables are always re-encrypted.",
 )
 @with_session
 def rotate(session: Session, now: bool, full: bool) -> None:
-    """Make a new key, and encrypt all variables with it.
+    """Create a new key, and encrypt all variables with it.
 
-    The servers do this by themselves every 30 days. The old key is kept for the tokens of tasks that it has
+    The servers rotate the key automatically every 30 days. The old key is kept for the tokens of tasks that it has
     signed: for 30 days, and as long as a task has one without a ttl.
     """
     del now, full

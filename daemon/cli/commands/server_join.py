@@ -19,15 +19,15 @@ JOIN_S = 30.0
 
 @command("join", example="encamp server join 10.0.0.5")
 @click.argument("addresses", metavar="ADDRESS...", nargs=-1, required=True)
-@wan_option("The addresses are those of servers of other regions.")
+@wan_option("The addresses belong to servers in other regions.")
 @json_option
 @with_session
 def join(session: Session, addresses: tuple[str, ...], wan: bool, as_json: bool) -> None:
-    """Make the server that answers find other servers. ADDRESS is that of another server, with the port of its RPC.
+    """Join this server to other servers. ADDRESS is the RPC address of another server.
 
     One address is enough: all servers of both groups then know each other. A server without a cluster joins that of the
-    others. Servers of two clusters refuse each other, unless `-wan` joins them as two regions. For a server that shall
-    also find the others after a restart, set `retry_join` or `retry_join_wan` in its configuration.
+    others. Servers of two clusters refuse each other, unless `-wan` joins them as two regions. To rejoin automatically
+    after a restart, set `retry_join` or `retry_join_wan` in the server's configuration.
     """
     answer = session.call(SERVER_JOIN, addresses=addresses, wan=wan, timeout_s=JOIN_S)
     if as_json:
@@ -42,11 +42,11 @@ def join(session: Session, addresses: tuple[str, ...], wan: bool, as_json: bool)
 
 @command("force-leave", example="encamp server force-leave server-3")
 @click.argument("server", shell_complete=complete.servers)
-@wan_option("The server is one of another region; the others then forget it.")
+@wan_option("The server is in another region; remove it from the WAN gossip pool.")
 @json_option
 @with_session
 def force_leave(session: Session, server: str, wan: bool, as_json: bool) -> None:
-    """Declare that a failed server does not return. SERVER is its name or id. It is then removed from the cluster."""
+    """Force a failed server to leave the cluster. SERVER is its name or id."""
     answer = session.call(SERVER_FORCE_LEAVE, id=server, wan=wan)
     if as_json:
         session.console.json(to_json(answer, indent=2))

@@ -53,10 +53,10 @@ def info(session: Session, service: str, verbose: bool, as_json: bool) -> None:
 @click.argument("instance")
 @with_session
 def delete(session: Session, service: str, instance: str) -> None:
-    """Remove an instance that should not be there any more.
+    """Deregister a stale service instance.
 
-    Nodes and servers remove instances by themselves when an allocation ends. INSTANCE is the id that `encamp service
-    info -verbose SERVICE` shows.
+    Nodes and servers deregister instances automatically when an allocation ends. INSTANCE is the id that `encamp
+    service info -verbose SERVICE` shows.
     """
     session.call(SERVICE_DELETE, name=service, id=instance, namespace=session.namespace)
     session.console.line(f"Removed instance {instance} of service {service}.")

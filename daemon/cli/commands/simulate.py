@@ -61,7 +61,7 @@ encamp simulate -lose meta.rack=r1"""
     "seed",
     type=click.IntRange(min=0),
     default=0,
-    help="Seed that decides between equal nodes. Default: 0.",
+    help="Seed for breaking ties between nodes. Default: 0.",
 )
 @option(
     "-var", "variables", multiple=True, metavar="NAME=VALUE", help="Value of a variable. Can be repeated."
@@ -104,7 +104,7 @@ def simulate(
     settings.merge_environment(os.environ)
     console = Console(settings.color)
     if not files and not lose:
-        raise InvalidInput("there is nothing to simulate: give job files, -lose, or both")
+        raise InvalidInput("there is nothing to simulate: specify job files, -lose, or both")
     world, kinds = _from_file(console, fleet, seed) if fleet is not None else _live(console, settings, seed)
     jobs = _jobs(console, settings, files, variables, var_files)
     where = target_of(by) if by is not None else _by(world)
@@ -171,7 +171,9 @@ def _jobs(
             bad.append(file)
             continue
         if job.key in jobs:
-            raise InvalidInput(f"{file} and {jobs[job.key][1]} are both of job {job.id!r}; give one of them")
+            raise InvalidInput(
+                f"{file} and {jobs[job.key][1]} both define job {job.id!r}; specify only one of them"
+            )
         jobs[job.key] = (job, file)
     if bad:
         raise job_file.BadJobFile(f"refused: {', '.join(bad)}; nothing was simulated")

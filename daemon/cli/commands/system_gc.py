@@ -13,5 +13,5 @@ GC_S = 60.0
 @command("gc", example="encamp system gc")
 @with_session
 def gc(session: Session) -> None:
-    """Delete ended jobs, evaluations and allocations, and nodes that are down, now instead of at their usual age."""
+    """Run garbage collection now: delete ended jobs, evaluations and allocations, and nodes that are down."""
     session.call(SYSTEM_GC, timeout_s=GC_S)

@@ -17,12 +17,14 @@ _OTHER_SCREEN, _FIRST_SCREEN = "\x1b[?1049h\x1b[?25l\x1b[2J\x1b[H", "\x1b[?25h\x
 
 
 @command("tui", example="encamp tui\nencamp tui -read-only")
-@option("-read-only", "read_only", is_flag=True, help="Hide everything that changes something.")
+@option("-read-only", "read_only", is_flag=True, help="Disable all actions that change the cluster.")
 @click.pass_context
 def tui(context: click.Context, read_only: bool) -> None:
-    """Watch and steer the cluster on the whole terminal. `?` lists the keys, `ctrl+c` ends it."""
+    """Open the terminal UI to watch and manage the cluster. `?` lists the keys, `ctrl+c` quits."""
     if not (sys.stdin.isatty() and sys.stdout.isatty()):
-        raise InvalidInput("this needs a terminal; `encamp job status` and the other commands do not")
+        raise InvalidInput(
+            "the terminal UI needs a terminal; `encamp job status` and the other commands do not"
+        )
     settings = settings_of(context)
     settings.merge_environment(os.environ)
     # the toolkit takes longer to load than everything else: until then, the title stands where it will stay

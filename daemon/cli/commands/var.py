@@ -22,7 +22,7 @@ _out = option(
     "-out",
     "out",
     type=click.Choice(["table", "json", "hcl", "none"]),
-    help="The form of the output. Default: a table on a terminal, else JSON.",
+    help="Output format. Default: a table on a terminal, else JSON.",
 )
 _check_index = option(
     "-check-index",
@@ -39,7 +39,7 @@ _check_index = option(
 )
 @click.argument("what", metavar="PATH|@FILE|-", shell_complete=complete.variables)
 @click.argument("items", nargs=-1, metavar="[@FILE] [KEY=VALUE]...")
-@option("-force", "force", is_flag=True, help="Replace whatever is there.")
+@option("-force", "force", is_flag=True, help="Overwrite an existing variable.")
 @_check_index
 @option(
     "-job",
@@ -52,7 +52,7 @@ _check_index = option(
     "-in",
     "form",
     type=click.Choice(["hcl", "json"]),
-    help="Accepted for Nomad's sake: the form is recognised by itself.",
+    help="Accepted for Nomad compatibility: the format is detected automatically.",
 )
 @_out
 @with_session
@@ -68,8 +68,8 @@ def put(
 ) -> None:
     """Write a variable, with all of its items.
 
-    Without -force and -check-index, an existing variable is not replaced. One from a file or from `var get` is replaced
-    if nobody has changed it since.
+    Without -force and -check-index, an existing variable is not replaced. If the input has a modify index, as the
+    output of `var get` does, the variable is replaced only if it still has that index.
     """
     del form
     words = list(items)
@@ -147,7 +147,7 @@ def get(session: Session, path: str, item: str | None, out: str | None) -> None:
     "-out",
     "out",
     type=click.Choice(["table", "json", "terse"]),
-    help="The form of the output; terse: the paths alone. Default: a table on a terminal, else JSON.",
+    help="Output format; terse prints only the paths. Default: a table on a terminal, else JSON.",
 )
 @with_session
 def list_(session: Session, prefix: str, out: str | None) -> None:
@@ -202,7 +202,7 @@ _JSON = """\
 
 @command("init", example="encamp var init\nencamp var init -out json db.nv.json")
 @click.argument("file", default="")
-@option("-out", "out", type=click.Choice(["hcl", "json"]), default="hcl", help="The form of the file.")
+@option("-out", "out", type=click.Choice(["hcl", "json"]), default="hcl", help="Format of the file.")
 @option("-quiet", "quiet", is_flag=True, help="Print nothing.")
 @click.pass_context
 def init(ctx: click.Context, /, file: str, out: str, quiet: bool) -> None:
@@ -212,6 +212,6 @@ def init(ctx: click.Context, /, file: str, out: str, quiet: bool) -> None:
         with path.open("x") as opened:
             opened.write(_HCL if out == "hcl" else _JSON)
     except FileExistsError:
-        raise Conflict(f"{path} exists already; give another name") from None
+        raise Conflict(f"{path} already exists; choose another name") from None
     if not quiet:
         Console(settings_of(ctx).color).line(f"Wrote {path}. Submit it with `encamp var put @{path}`.")

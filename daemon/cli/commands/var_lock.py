@@ -57,7 +57,7 @@ _WAIT_NS = 60 * NS_PER_S
     "delay_s",
     type=DURATION,
     default=DELAY_NS / NS_PER_S,
-    help="How much longer it lasts for others. Default: 15s.",
+    help="How long others must wait for the lock after it has expired. Default: 15s.",
 )
 @option(
     "-max-retry",
@@ -207,7 +207,9 @@ class _Lease:
         except NotFound:
             return
         except EncampError as error:
-            self._session.console.warn(f"the lock was not released, and expires by itself: {error.message}")
+            self._session.console.warn(
+                f"the lock was not released, and will expire after its ttl: {error.message}"
+            )
 
 
 def _run(lease: _Lease, line: list[str]) -> Outcome:

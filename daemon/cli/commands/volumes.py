@@ -28,7 +28,7 @@ _type_option = option(
 )
 _detach_option = option("-detach", is_flag=True, help="Do not wait for the node.")
 _id_option = option(
-    "-id", "volume_id", default="", metavar="ID", help="Change this volume, and make no new one."
+    "-id", "volume_id", default="", metavar="ID", help="Update this volume instead of creating one."
 )
 
 
@@ -40,7 +40,7 @@ _id_option = option(
 @_detach_option
 @with_session
 def create(session: Session, file: str, volume_id: str, detach: bool) -> None:
-    """Make a host volume on a node, and wait until jobs can use it.
+    """Create a host volume on a node, and wait until jobs can use it.
 
     A file with an `id` changes that volume. `encamp help volumes` explains the file.
     """
@@ -53,7 +53,7 @@ def create(session: Session, file: str, volume_id: str, detach: bool) -> None:
 @_detach_option
 @with_session
 def register(session: Session, file: str, volume_id: str, detach: bool) -> None:
-    """Make a host volume of a directory that exists. The file names its `node_id` and `host_path`."""
+    """Register an existing directory as a host volume. The file names its `node_id` and `host_path`."""
     _put(session, file, volume_id, detach=detach, register=True)
 
 
@@ -66,7 +66,7 @@ def _put(session: Session, file: str, volume_id: str, *, detach: bool, register:
     new_id = str(uuid.uuid4())
     wanted, found = read_volume(data, name, new_id=new_id, register=register)
     if wanted is None:
-        raise InvalidInput(f"{name} is no valid volume:\n\n{render(found)}")
+        raise InvalidInput(f"{name} is not a valid volume specification:\n\n{render(found)}")
     for each in found:
         session.console.note(each.summary)
     namespace = wanted.namespace or session.namespace
@@ -84,7 +84,7 @@ def _put(session: Session, file: str, volume_id: str, *, detach: bool, register:
     if volume.id == new_id:
         # a record of what was never made would keep the name from the next try
         session.call(VOLUME_DELETE, id=volume.id, force=True, namespace=namespace)
-    state = "was not made" if volume.id == new_id else f"is {volume.state}"
+    state = "was not created" if volume.id == new_id else f"is {volume.state}"
     raise Conflict(f'volume "{volume.name}" {state}: {clean(volume.state_description)}')
 
 
@@ -105,12 +105,14 @@ def _outcome(session: Session, volume_id: str, namespace: str) -> DynamicVolume:
                 return found.volume
             index = found.index
     raise DeadlineExceeded(
-        f"the node is still at work; `encamp volume status {short(volume_id)}` shows how it ends"
+        f"the node has not finished yet; `encamp volume status {short(volume_id)}` shows the result"
     )
 
 
 @command("list", example="encamp volume list\nencamp volume list -node 4d2f")
-@option("-node", default="", metavar="ID", help="Only those of this node.", shell_complete=complete.nodes)
+@option(
+    "-node", default="", metavar="ID", help="List only volumes on this node.", shell_complete=complete.nodes
+)
 @_type_option
 @verbose_option
 @json_option
@@ -151,7 +153,11 @@ def status(session: Session, volume: str, verbose: bool, as_json: bool) -> None:
 
 @command("delete", example="encamp volume delete data\nencamp volume delete -force 8a1f03c2")
 @click.argument("volume", shell_complete=complete.volumes)
-@option("-force", is_flag=True, help="Only forget it, and leave its data: for a node that is gone.")
+@option(
+    "-force",
+    is_flag=True,
+    help="Deregister the volume without deleting its data, for example when its node is gone.",
+)
 @_type_option
 @_detach_option
 @with_session
@@ -165,7 +171,7 @@ def delete(session: Session, volume: str, force: bool, detach: bool) -> None:
     with suppress(NotFound):
         why = clean(_outcome(session, found.id, session.namespace).state_description)
         raise Conflict(
-            f'volume "{found.name}" is not deleted yet: {why}; its node tries again, or -force forgets it'
+            f'volume "{found.name}" is not deleted yet: {why}; its node will retry, or -force deregisters it'
         )
     stays = found.host_path and (force or not found.plugin_id)
     rest = f"; {clean(found.host_path)} stays on its node" if stays else ""

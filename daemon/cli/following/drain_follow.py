@@ -44,7 +44,9 @@ def follow(session: Session, node: NodeStub, *, verbose: bool = False) -> int:
             return 0 if watch.outcome == "complete" else 1
         ended_s = time.monotonic() if ended_s is None else ended_s
         if time.monotonic() - ended_s > STOPPING_S:
-            follower.say([Line(f'Node "{id_}": something still stops after {span(STOPPING_S)}', info=True)])
+            follower.say(
+                [Line(f'Node "{id_}": allocations are still stopping after {span(STOPPING_S)}', info=True)]
+            )
             return 1
 
 

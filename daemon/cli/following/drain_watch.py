@@ -65,7 +65,11 @@ class DrainWatch:
         if now_s < self._data_due_s:
             return []
         self._data_due_s = now_s + REMIND_S
-        return [Line("Leave the machine on: replacements that get their disks from it have not started yet")]
+        return [
+            Line(
+                "Keep the machine running: replacements that migrate their disks from it have not started yet"
+            )
+        ]
 
     def _node(self, node: Node, now_ns: int) -> list[Line]:
         before, self._strategy = self._strategy, node.drain_strategy
@@ -73,7 +77,9 @@ class DrainWatch:
         if node.drain_strategy is not None:
             if before is None:
                 return [
-                    Line(f'Node "{id_}" drains; {deadline_words(node.drain_strategy, now_ns)}', info=True)
+                    Line(
+                        f'Node "{id_}" is draining; {deadline_words(node.drain_strategy, now_ns)}', info=True
+                    )
                 ]
             if before != node.drain_strategy:
                 words = deadline_words(node.drain_strategy, now_ns)
@@ -146,8 +152,8 @@ class DrainWatch:
             named = ", ".join(f'{count} of "{job}"' for job, count in places.most_common(5))
             lines.append(
                 Line(
-                    f"No other node takes {named} (`encamp job why {next(iter(places))}` says why): it runs on here "
-                    "until there is room elsewhere, and is stopped at the deadline"
+                    f"No other node can run {named} (`encamp job why {next(iter(places))}` says why): it keeps "
+                    "running here until another node has capacity, and is stopped at the deadline"
                 )
             )
         return lines
@@ -162,8 +168,8 @@ class DrainWatch:
 def deadline_words(strategy: DrainStrategy, now_ns: int) -> str:
     """The time that the drain still waits, in words."""
     if strategy.deadline_ns < 0:
-        return "everything is moved now"
+        return "all allocations are migrated now"
     if not strategy.force_deadline_ns:
         return "without deadline"
     left_s = (strategy.force_deadline_ns - now_ns) / NS_PER_S
-    return f"what is left is moved in {span(left_s)}" if left_s > 0 else "the deadline is over"
+    return f"the deadline is in {span(left_s)}" if left_s > 0 else "the deadline has passed"

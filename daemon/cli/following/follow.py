@@ -87,7 +87,7 @@ class Follower:
             except (NotLeader, Unavailable, DeadlineExceeded) as error:
                 if time.monotonic() > until:
                     raise
-                self.say([Line(f"The agent cannot answer now ({error.message}); trying again")])
+                self.say([Line(f"The agent is unavailable ({error.message}); retrying")])
                 time.sleep(POLL_S)
 
     def changed(self, method: Operation[Any, A], **fields: Any) -> A:
@@ -123,7 +123,7 @@ class Follower:
             self._evaluated_ns = each.create_time_ns
             if each.failed_tg_allocs or each.status == "blocked":
                 count = many(len(each.failed_tg_allocs), "group")
-                return Verdict(Outcome.BLOCKED, f"{count} could not be placed whole")
+                return Verdict(Outcome.BLOCKED, f"{count} could not be placed completely")
             if each.status != "complete":
                 about = f": {each.status_description}" if each.status_description else ""
                 return Verdict(Outcome.FAILED, f'Evaluation "{short(each.id)}" ended as {each.status}{about}')
@@ -206,7 +206,9 @@ class Follower:
         while True:
             row = self.changed(DEPLOYMENT_GET, id=deployment_id).deployment
             if row is None:
-                raise NotFound(f"deployment {deployment_id} was collected while it was followed")
+                raise NotFound(
+                    f"deployment {deployment_id} was garbage collected while it was being followed"
+                )
             if watch is None:
                 watch = RolloutWatch(row.job_id, row.job_version, until_healthy=True, verbose=self._verbose)
             lines, verdict = watch.step(row)
@@ -259,5 +261,5 @@ def evaluation(session: Session, eval_id: str, namespace: str, *, verbose: bool 
         return Follower(session, namespace, verbose=verbose).evaluation(eval_id)
     except NotFound as error:
         raise NotFound(
-            f"{error.message}; it may have been collected: `encamp eval list` lists what is left"
+            f"{error.message}; it may have been garbage collected: `encamp eval list` lists what is left"
         ) from error

@@ -127,7 +127,7 @@ class HealthJudge:
         if complete and self.job.type == JobType.SYSTEM and not current and self.job.task_groups:
             return lines, Verdict(
                 Outcome.BLOCKED,
-                f'Job "{self.job.id}" runs nowhere: no node is eligible; it is placed when one joins',
+                f'Job "{self.job.id}" is not running: no node is eligible; it is placed when one joins',
             )
         return lines, self._success(current) if complete else None
 
@@ -150,7 +150,7 @@ class HealthJudge:
     def _success(self, current: Sequence[Allocation]) -> Verdict:
         count = len(current)
         what = "all its allocations are healthy" if count != 1 else "its allocation is healthy"
-        text = f"{count} running, {what}" if count else "nothing was asked to run"
+        text = f"{count} running, {what}" if count else "no allocations were requested"
         return Verdict(Outcome.HEALTHY, f'Job "{self.job.id}" is up: {text}')
 
     def _is_healthy(self, now_s: float, alloc: Allocation, group: TaskGroup) -> bool:
@@ -176,8 +176,8 @@ class HealthJudge:
         bad = [each for each in mine if not each.all_run or _restarts(each)]
         return Verdict(
             Outcome.TIMED_OUT,
-            f'Job "{self.job.id}": group "{group.name}" has {healthy} of {wanted} healthy, and none more became so '
-            f"within its healthy_deadline of {span(limit_s)}",
+            f'Job "{self.job.id}": group "{group.name}" has {healthy} of {wanted} healthy, and no more became '
+            f"healthy within its healthy_deadline of {span(limit_s)}",
             (*(line for each in bad[:3] for line in last_words(each)), _logs(self.job.id)),
         )
 
@@ -213,7 +213,7 @@ def _ailment(alloc: Allocation) -> str:
 
 
 def _logs(job_id: str) -> str:
-    return f"`encamp job logs -stderr -all {job_id}` shows all that was written."
+    return f"`encamp job logs -stderr -all {job_id}` shows the full error output."
 
 
 def why_bad(allocs: Iterable[Allocation], version: int, known: str) -> list[str]:
@@ -228,12 +228,15 @@ def why_bad(allocs: Iterable[Allocation], version: int, known: str) -> list[str]
     newest = max(bad, key=lambda each: each.create_index)
     id_ = newest.id[:8]
     head = f'allocation "{id_}" of group "{clean(newest.task_group)}" {_ailment(newest)}'
-    logs = f"`encamp alloc logs -stderr {id_}` shows what it wrote, `encamp job logs -stderr -all {newest.job_id}` all."
+    logs = (
+        f"`encamp alloc logs -stderr {id_}` shows its error output, `encamp job logs -stderr -all "
+        f"{newest.job_id}` that of all allocations."
+    )
     return [head, *last_words(newest, known), logs]
 
 
 def _unhealthy_verdict(job: Job, alloc: Allocation) -> Verdict:
-    then = " It will be replaced as the reschedule block says." if alloc.followup_eval_id else ""
+    then = " It will be rescheduled according to the reschedule block." if alloc.followup_eval_id else ""
     id_ = alloc.id[:8]
     return Verdict(
         Outcome.UNHEALTHY,
@@ -266,7 +269,9 @@ def judge_complete(job: Job, status: str, version: int, allocs: Sequence[Allocat
     if not bad and newest:
         return Verdict(Outcome.COMPLETE, f'Job "{job.id}" is complete')
     if not newest:
-        return Verdict(Outcome.FAILED, f'Job "{job.id}" is over, and nothing of version {version} has run')
+        return Verdict(
+            Outcome.FAILED, f'Job "{job.id}" has ended, and no allocation of version {version} has run'
+        )
     words = [*(line for each in bad[:3] for line in last_words(each)), _logs(job.id)]
     shown = ", ".join(f'"{each.id[:8]}" ({each.client_status})' for each in bad[:5])
     return Verdict(Outcome.FAILED, f'Job "{job.id}" has failed: allocation {shown}', tuple(words))

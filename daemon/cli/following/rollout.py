@@ -94,5 +94,7 @@ class RolloutWatch:
         return Verdict(
             Outcome.PROMOTABLE,
             f'Job "{self.job_id}": {count} {verb} for promotion',
-            (f"`encamp job promote {self.job_id}` deploys version {self.version} to the rest.",),
+            (
+                f"`encamp job promote {self.job_id}` deploys version {self.version} to the remaining allocations.",
+            ),
         )

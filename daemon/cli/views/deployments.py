@@ -91,7 +91,7 @@ def unready_canaries(
         health = alloc.deployment_status.healthy if alloc.deployment_status is not None else None
         if health and not alloc.terminal:
             continue
-        judged = {None: "not judged yet", False: "unhealthy", True: "over"}[health]
+        judged = {None: "health not known yet", False: "unhealthy", True: "over"}[health]
         id_ = short(alloc.id, verbose)
         lines.append(
             f"canary {id_} of group {clean(alloc.task_group)!r} is {alloc.client_status}, {judged}; "

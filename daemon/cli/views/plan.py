@@ -54,7 +54,7 @@ def plan(
     else:
         lines.append(paint("- All tasks successfully allocated.", "green", color))
     if answer.next_periodic_launch_ns:
-        lines.append(f"- If submitted now, it is launched first at {iso(answer.next_periodic_launch_ns)}.")
+        lines.append(f"- If submitted now, its first launch is at {iso(answer.next_periodic_launch_ns)}.")
     lines += ["", f"Job Modify Index: {answer.job_modify_index}"]
     lines += [
         "To submit the job only if nobody changes it in between, run:",

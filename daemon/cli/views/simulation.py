@@ -33,12 +33,16 @@ def report(
 
 def _verdict(answer: Report, color: bool) -> str:
     if answer.fits:
-        words = ["Everything has a node, after the loss, too." if answer.loss else "Everything has a node."]
+        words = [
+            "All allocations are placed, also after the loss."
+            if answer.loss
+            else "All allocations are placed."
+        ]
         if later := sum(group.later for group in answer.groups):
-            words.append(f"Not looked at: {many(later, 'allocation')} that would come later.")
+            words.append(f"Not simulated: {many(later, 'allocation')} that would be placed later.")
         moves = answer.loss.moves if answer.loss is not None else ()
         if gone := sum(move.note == NOT_REPLACED for move in moves):
-            words.append(f"Not replaced, as their jobs want it: {many(gone, 'allocation')}.")
+            words.append(f"Not replaced, as their jobs specify: {many(gone, 'allocation')}.")
         return paint(" ".join(words), "yellow" if later or gone else "green", color)
     count = sum(group.missing for group in answer.groups)
     if answer.loss is not None:
@@ -76,7 +80,7 @@ def _group(group: GroupResult, verbose: bool) -> list[str]:
         lines += ["", f"{name}: {group.missing} of {many(group.wanted, 'allocation')} found no node"]
         lines += [part for line in group.reasons for part in _wrapped(clean(line))]
     if group.later:
-        lines += ["", f"{name}: {group.later} of {many(group.wanted, 'allocation')} would come later,"]
+        lines += ["", f"{name}: {group.later} of {many(group.wanted, 'allocation')} would be placed later,"]
         lines += ["  when canaries are promoted, others have ended (max_running), or a delay is over"]
     if verbose:
         words = group_words(group.annotation)

@@ -51,4 +51,8 @@ def root_keys(keys: Sequence[RootKey], used: Mapping[str, int], *, color: bool) 
         for key in keys
     ]
     header = ["Key", "State", "Create Time", "Variables"]
-    return table(header, cells, color=color) if keys else ["No keys: the first variable makes one"]
+    return (
+        table(header, cells, color=color)
+        if keys
+        else ["No keys: the first key is created with the first variable"]
+    )

@@ -11,13 +11,13 @@ def why(answer: JobWhyResponse, *, color: bool = False) -> list[str]:
     """The headline, then the groups with their missing allocations and the reasons."""
     style = "green" if answer.ok and answer.health in ("", "healthy", "complete") else "yellow"
     headline = answer.headline or (
-        "everything that was asked for runs" if answer.ok else f"status {answer.status}"
+        "all requested allocations are running" if answer.ok else f"status {answer.status}"
     )
     lines = [f'Job "{clean(answer.id)}": {paint(clean(headline), style, color)}']
     for group in answer.groups:
         lines += _group(group, color)
     if answer.blocked_eval:
-        lines += ["", f"Evaluation {answer.blocked_eval[:8]} waits for a change that makes room."]
+        lines += ["", f"Evaluation {answer.blocked_eval[:8]} is blocked until capacity becomes available."]
     return lines
 
 

@@ -57,10 +57,10 @@ class Changing:
     def _check_idle(self) -> None:
         context = self._context
         if self.successor:
-            raise Unavailable(f"leadership is being handed to {self.successor}; ask it in a moment")
+            raise Unavailable(f"leadership is being transferred to {self.successor}; try again in a moment")
         if self._is_change_open():
             raise Unavailable(
-                f"the members' change at entry {context.config.index} is not committed yet; one at a time",
+                f"the membership change at entry {context.config.index} is not committed yet; one at a time",
                 retry_after_s=1,
             )
         if not self._has_own_commit():
@@ -99,14 +99,14 @@ class Changing:
         context = self._context
         successor = to or self._best_voter()
         if successor == context.server_id:
-            raise InvalidInput(f"server {successor} leads already")
+            raise InvalidInput(f"server {successor} is already the leader")
         if not successor or successor not in context.config.voters:
             raise InvalidInput(
-                f"leadership can only be handed to another voter; got {successor!r}, voters are "
+                f"leadership can only be transferred to another voter; got {successor!r}, voters are "
                 f"{', '.join(context.config.voters)}"
             )
         if self.successor not in ("", successor):
-            raise Unavailable(f"leadership is being handed to {self.successor} already", retry_after_s=1)
+            raise Unavailable(f"leadership is already being transferred to {self.successor}", retry_after_s=1)
         self.successor = successor
         self._elapsed = 0
         self._is_told = False

@@ -112,7 +112,7 @@ class RaftCore(CoreView):
         self._check_leads()
         if self._changing.successor:
             raise Unavailable(
-                f"leadership is being handed to {self._changing.successor}; try again in a moment",
+                f"leadership is being transferred to {self._changing.successor}; try again in a moment",
                 retry_after_s=1,
             )
         if self._leading.uncommitted_bytes > self._context.options.uncommitted_bytes_max:
@@ -150,9 +150,9 @@ class RaftCore(CoreView):
         context = self._context
         if context.role is not Role.LEADER:
             known = (
-                f"; ask {context.leader}" if context.leader else "; nobody known does, try again in a moment"
+                f"; ask {context.leader}" if context.leader else "; no leader is known, try again in a moment"
             )
-            raise NotLeader(f"server {context.server_id} does not lead{known}", leader=context.leader)
+            raise NotLeader(f"server {context.server_id} is not the leader{known}", leader=context.leader)
 
     # messages --------------------------------------------------------------------------------------------
 

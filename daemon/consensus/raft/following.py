@@ -110,9 +110,10 @@ class Following:
         context = self._context
         if message.commit > context.log.last_index:
             context.retire(
-                f"the leader {message.sender} has this server's word for entry {message.commit}, but its log ends at "
-                f"{context.log.last_index}: its disk has lost what was on it. Remove server {context.server_id} "
-                "from the cluster, and let it join with an empty data directory as a new one."
+                f"the leader {message.sender} has this server's acknowledgement of entry {message.commit}, but "
+                f"this server's log ends at {context.log.last_index}: its disk has lost data. Remove server "
+                f"{context.server_id} from the cluster, and let it join with an empty data directory as a new "
+                "one."
             )
             return
         context.commit_to(message.commit)

@@ -77,8 +77,8 @@ def operator_credentials(key_file: str) -> Credentials:
     keys = read_keys(Path(key_file))
     if not keys.operator or not keys.server:
         raise InvalidInput(
-            f"{key_file} is no operator's key file: it lacks the operator key or the server key; use the operator.key "
-            "that `encamp operator keygen` has made"
+            f"{key_file} is not an operator's key file: it lacks the operator key or the server key; use the "
+            "operator.key that `encamp operator keygen` created"
         )
     return Credentials(
         secret=keys.operator[0],
@@ -141,7 +141,7 @@ def zap_reply(
     try:
         admitted = admit(key)
     except Exception:
-        log.exception("the key %s could not be judged", key[:8])
+        log.exception("the key %s could not be checked", key[:8])
         return [*head, b"500", b"the key could not be judged", b"", b""]
     if not admitted:
         log.warning("refused the key %s from %s", key[:8], address.decode("ascii", "replace"))

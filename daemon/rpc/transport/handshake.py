@@ -41,8 +41,8 @@ def failure(event: int, address: Address, *, has_keys: bool) -> EncampError | No
         return None
     if event == zmq.EVENT_HANDSHAKE_FAILED_AUTH:
         return PermissionDenied(
-            f"{address} refuses our key: it was revoked, or was made from a cluster key that is no longer accepted; "
-            "`encamp operator keys list` on a server shows the keys"
+            f"{address} refuses our key: it was revoked, or was derived from a cluster key that is no longer "
+            "accepted; `encamp operator keys list` on a server shows the keys"
         )
     if event in (zmq.EVENT_CLOSED, zmq.EVENT_CONNECT_RETRIED):
         return Unavailable(f"nobody answers at {address}", **_soon())
@@ -50,12 +50,12 @@ def failure(event: int, address: Address, *, has_keys: bool) -> EncampError | No
         return Unavailable(f"the connection to {address} was lost", **_soon())
     if has_keys:
         return PermissionDenied(
-            f"somebody answers at {address}, but does not have the server key that we were given: the key file is of "
-            "another cluster or out of date, or that agent runs without keys",
+            f"the agent at {address} does not have the expected server key: the key file belongs to another "
+            "cluster or is out of date, or that agent runs without keys",
             unconfirmed=True,
         )
     return PermissionDenied(
-        f"the agent at {address} speaks with those only who have a key: name a key file with `key_file` in an agent's "
+        f"the agent at {address} requires a key: specify a key file with `key_file` in an agent's "
         "configuration, with -key-file or ENCAMP_KEY_FILE for commands",
         unconfirmed=True,
     )

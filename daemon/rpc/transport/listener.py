@@ -195,7 +195,9 @@ class Listener:
             if connection is None:
                 return
         if connection.caller.role is Role.STRANGER and sum(map(len, rest)) > UNENROLLED_BYTES_MAX:
-            self._drop(identity, PermissionDenied("nobody knows this key, and it sends more than its name"))
+            self._drop(
+                identity, PermissionDenied("unknown key: the peer sent too much data before it enrolled")
+            )
             return
         for header, body in frames:
             connection.peer.handle(header, body)

@@ -100,7 +100,7 @@ class PreauthLimit:
             if acknowledged > _PREAUTH_SENT_BYTES:
                 del self._waiting[fd]
             elif received > HANDSHAKE_BYTES_MAX:
-                log.warning("cut off somebody who has sent %d bytes and proved no key", received)
+                log.warning("closed a connection that sent %d bytes without authenticating", received)
                 del self._waiting[fd]
                 disconnect(fd, self._endpoint)
         self._schedule()

@@ -69,7 +69,7 @@ class Keyring:
         """Public keys of the servers. Raises Unavailable where there are none."""
         if self._secrets is None:
             raise Unavailable(
-                "this server runs without keys: `encamp operator keygen` makes them, key_file names them"
+                "this server runs without keys: `encamp operator keygen` creates them; then set key_file"
             )
         return self._secrets.credentials.servers
 

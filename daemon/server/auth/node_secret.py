@@ -22,7 +22,7 @@ def authenticate(state: State, node_id: str, secret_id: str) -> Node:
         raise NotFound(f"node not found: {node_id!r}; it has to register first")
     if not hmac.compare_digest(node.secret_id.encode(), secret_id.encode()):
         raise PermissionDenied(
-            f"the secret is not that of node {node_id}; was its data_dir copied or restored?"
+            f"the secret does not match node {node_id}; was its data_dir copied or restored?"
         )
     return node
 

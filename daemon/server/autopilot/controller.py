@@ -35,7 +35,7 @@ class AutopilotController(Controller):
     """Promotes and removes servers, and raises the feature level."""
 
     log = log
-    failure = "a step of the autopilot did not work out, and is tried again"
+    failure = "an autopilot step failed and will be retried"
     failure_level = logging.INFO
     retry_s = INTERVAL_S
 

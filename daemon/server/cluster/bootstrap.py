@@ -191,7 +191,7 @@ class Bootstrap:
             connection = await self._peers.at(address)
             answer = await connection.call(api.SERVER_REGISTER, request, timeout_s=_REGISTER_S)
         except PermissionDenied as error:
-            log.error("the cluster does not take this server: %s", error)
+            log.error("the cluster refuses this server: %s", error)
             return False
         except EncampError as error:
             log.debug("%s does not register this server: %s", address, error)

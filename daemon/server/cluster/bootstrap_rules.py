@@ -51,13 +51,13 @@ def next_step(
     for answer in others.values():
         if answer.region and me.region and answer.region != me.region:
             return Wait(
-                f"server {answer.server.name} is of region {answer.region!r}, and this one of {me.region!r}: "
-                "retry_join names servers of the same region, and retry_join_wan those of others"
+                f"server {answer.server.name} is in region {answer.region!r}, but this server is in "
+                f"{me.region!r}: retry_join names servers of the same region, and retry_join_wan those of others"
             )
     clusters = {answer.cluster_id: answer for answer in others.values() if answer.cluster_id}
     if len(clusters) > 1:
         return Wait(
-            f"the servers to join are of {len(clusters)} clusters: "
+            f"the servers to join belong to {len(clusters)} clusters: "
             + ", ".join(f"{answer.server.name} of {id_}" for id_, answer in sorted(clusters.items()))
         )
     if clusters:
@@ -77,7 +77,7 @@ def _without_a_cluster(
     others: dict[str, ServerStatusResponse],
 ) -> Wait | Found:
     if not me.bootstrap_expect:
-        return Wait("none of the servers to join is of a cluster, and bootstrap_expect is not set here")
+        return Wait("none of the servers to join belongs to a cluster, and bootstrap_expect is not set here")
     silent = sorted(address for address, answer in answers.items() if answer is None)
     if silent:
         return Wait(f"no answer from {', '.join(silent)}; a cluster is founded when all servers answer")
@@ -85,7 +85,7 @@ def _without_a_cluster(
     others = {address: others[address] for address in sorted(distinct.values())}
     if len(others) + 1 < me.bootstrap_expect:
         return Wait(
-            f"{len(others) + 1} of {me.bootstrap_expect} servers are here; retry_join must lead to the others"
+            f"{len(others) + 1} of {me.bootstrap_expect} servers were found; check that retry_join lists the others"
         )
     for answer in others.values():
         if answer.bootstrap_expect != me.bootstrap_expect:

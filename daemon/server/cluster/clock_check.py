@@ -36,6 +36,7 @@ class ClockCheck:
         self._told_s = ahead_s
         way = "ahead of" if ahead_s > 0 else "behind"
         return (
-            f"this server's clock is about {abs(ahead_s) / 60:.0f} minutes {way} the leader's. Running work is not "
-            "affected, but cron and the times that commands show follow the leader's clock: correct the wrong one"
+            f"this server's clock is about {abs(ahead_s) / 60:.0f} minutes {way} the leader's. Running work is "
+            "not affected, but cron and the times that commands show follow the leader's clock: correct the "
+            "clock that is wrong"
         )

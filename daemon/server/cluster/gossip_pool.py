@@ -47,8 +47,8 @@ _LOGGED_MAX = 256
 MakeGossip = Callable[[str, Mapping[str, str], Check], Awaitable[Gossip]]
 
 _WORDS = {
-    EventKind.JOIN: "is there",
-    EventKind.FAILED: "does not answer any more",
+    EventKind.JOIN: "has joined",
+    EventKind.FAILED: "has stopped responding",
     EventKind.LEFT: "has left",
 }
 
@@ -231,10 +231,10 @@ class GossipPool:
                 return ""
             address = status.gossip_wan_address if self._is_wide else status.gossip_address
             if not address:
-                return "it does not gossip (yet): it may be of an older version"
+                return "it does not gossip (yet): it may run an older version"
             if not self._is_wide and status.region not in ("", self._region):
                 return (
-                    f"it is of region {status.region!r}, and this server of {self._region!r}: `-wan` and "
+                    f"it is in region {status.region!r}, but this server is in {self._region!r}: `-wan` and "
                     "`retry_join_wan` join regions"
                 )
             await self._gossip.join([address])

@@ -138,8 +138,8 @@ def objection(cluster_id: str, other: Member) -> str | None:
         return None
     name = other.tags.get("name", "")
     return (
-        f"server {other.name} ({name}) is of cluster {theirs}, and this one of {cluster_id}: remove it from "
-        "retry_join, or, to move it here, stop it, move its data_dir away, and start it again"
+        f"server {other.name} ({name}) belongs to cluster {theirs}, but this server to {cluster_id}: remove it "
+        "from retry_join, or, to move it here, stop it, move its data_dir away, and start it again"
     )
 
 
@@ -149,6 +149,7 @@ def objection_across(cluster_id: str, region: str, other: Member) -> str | None:
     if region != other.tags.get("region", "") or objection(cluster_id, other) is None:
         return None
     return (
-        f"server {other.name} ({other.tags.get('name', '')}) is of another cluster ({theirs}), whose region is named "
-        f"{region!r}, too: change `region` in the configuration of one cluster's agents, and restart them one by one"
+        f"server {other.name} ({other.tags.get('name', '')}) belongs to another cluster ({theirs}), whose "
+        f"region is named {region!r}, too: change `region` in the configuration of one cluster's agents, and "
+        "restart them one by one"
     )

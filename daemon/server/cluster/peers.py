@@ -78,7 +78,7 @@ class Peers:
             return found
         if self._connect is None or not address:
             raise Unavailable(
-                f"this server has no connection to the one at {address or 'an unknown address'}",
+                f"this server has no connection to the server at {address or 'an unknown address'}",
                 unsent=True,
             )
         if len(self._open) >= KEPT_MAX:

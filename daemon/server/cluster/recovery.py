@@ -46,7 +46,9 @@ class Recovery:
         was = self._log.cluster_id
         if request.confirmed:
             log.warning(
-                "an operator lets this server go on alone; the servers of cluster %s are given up", was
+                "an operator is recovering the cluster with this server alone; the other servers of cluster %s "
+                "are abandoned",
+                was,
             )
             await self._log.membership.recover_alone(self._record)
         state = self._log.state
@@ -62,8 +64,8 @@ class Recovery:
         core = self._log.core
         if self._log.is_leader or (core.leader and core.silent_ticks < 2 * core.election_ticks):
             raise Conflict(
-                f"server {core.leader} leads: the majority is there, and nothing has to be recovered; "
-                "`encamp operator raft remove-peer` removes a server that is lost"
+                f"server {core.leader} is the leader: the cluster has a quorum and needs no recovery; `encamp "
+                "operator raft remove-peer` removes a server that is lost"
             )
 
     async def _survey(self) -> tuple[ServerHealth, ...]:
@@ -101,12 +103,12 @@ class Recovery:
         alive = [server for server in voters if server.status == ALIVE]
         if len(alive) > len(voters) // 2:
             raise Conflict(
-                f"{len(alive)} of the {len(voters)} servers answer, which is a majority: they choose a leader as soon "
-                "as their raft ports reach each other; nothing has to be given up"
+                f"{len(alive)} of the {len(voters)} servers answer, which is a majority: they elect a leader as "
+                "soon as their raft ports reach each other; no recovery is needed"
             )
         best = max(servers, key=lambda server: (server.status == ALIVE, server.last_index))
         if best.last_index > self._log.state.index:
             raise Conflict(
-                f"server {best.name or best.id} is alive and knows more (index {best.last_index}, here "
+                f"server {best.name or best.id} is alive and has a newer log (index {best.last_index}, here "
                 f"{self._log.state.index}): run this command there, or stop that server first"
             )

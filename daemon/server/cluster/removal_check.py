@@ -73,7 +73,7 @@ class RemovalCheck:
                 continue
             if answer.server.id == member.id and answer.cluster_id not in ("", self._log.cluster_id):
                 return (
-                    f"server {server.name or member.id} has gone on as cluster {answer.cluster_id}, without this one "
-                    f"and its cluster {self._log.cluster_id}: {_ADVICE}"
+                    f"server {server.name or member.id} was recovered as cluster {answer.cluster_id}, without "
+                    f"this server and its cluster {self._log.cluster_id}: {_ADVICE}"
                 )
         return ""

@@ -78,5 +78,5 @@ async def _within(timeout_s: float, work: object, receiver: str) -> None:
             await work  # type: ignore[misc]
     except TimeoutError:
         raise DeadlineExceeded(
-            f"server {receiver} has not taken the snapshot within {timeout_s:g} s"
+            f"server {receiver} did not accept the snapshot within {timeout_s:g} s"
         ) from None

@@ -269,7 +269,9 @@ class DeploymentController(Controller):
         try:
             await self._context.propose(command)
         except EncampError as error:
-            log.warning("%s for %s was refused and is judged anew: %s", type(command).__name__, what, error)
+            log.warning(
+                "%s for %s was refused and will be re-evaluated: %s", type(command).__name__, what, error
+            )
             self._soon.update(deployments)
             return False
         return True

@@ -31,7 +31,7 @@ class DrainController(Controller):
     """Marks the allocations that must move, and completes drains."""
 
     log = log
-    failure = "drains did not go on this time"
+    failure = "processing node drains failed and will be retried"
     pause_s = 0.1
 
     def __init__(self, context: ServerContext) -> None:

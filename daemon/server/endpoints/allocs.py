@@ -81,7 +81,8 @@ class AllocEndpoints(Endpoints):
         job = self._context.state.job(alloc.namespace, alloc.job_id)
         if job is None:
             raise NotFound(
-                f"job not found: {alloc.job_id!r} of allocation {alloc.id} is purged; it stops already"
+                f"job not found: {alloc.job_id!r} of allocation {alloc.id} was purged; the allocation is "
+                "already stopping"
             )
         evaluation = self._context.evaluation(job, Trigger.ALLOC_STOP)
         changes = await self._context.propose(

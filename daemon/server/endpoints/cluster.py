@@ -47,13 +47,13 @@ class ClusterEndpoints:
         require(server.id, "a server id")
         if request.cluster_id != self._log.cluster_id:
             raise PermissionDenied(
-                f"server {server.id} ({server.name}) is of cluster {request.cluster_id}, this is "
+                f"server {server.id} ({server.name}) belongs to cluster {request.cluster_id}, this is "
                 f"{self._log.cluster_id}: to move it here, stop it, move its data_dir away, and start it again"
             )
         if server.feature_level < state.feature_level:
             raise PermissionDenied(
-                f"server {server.id} ({server.name}) is of version {server.version}, which cannot read the log any "
-                "more: all servers were upgraded; install the version that they run"
+                f"server {server.id} ({server.name}) runs version {server.version}, which cannot read the log "
+                "any more: all servers were upgraded; install the version that they run"
             )
         is_member = server.id in self._log.core.config.ids
         if not is_member and not request.is_new:

@@ -112,7 +112,7 @@ class DeploymentEndpoints(Endpoints):
     ) -> api.DeploymentUpdateResponse:
         """Promote groups whose canaries are healthy, so that their deployment continues."""
         if request.all == bool(request.groups):
-            raise InvalidInput("say which groups to promote: all of them, or a list of names")
+            raise InvalidInput("specify which groups to promote: all of them, or a list of names")
         row: Deployment = call.target
         groups = None if request.all else request.groups
         return await self._propose(

@@ -38,7 +38,7 @@ class DiskEndpoints:
         previous = state.alloc(alloc.previous_allocation)
         node = state.node(previous.node_id) if previous is not None else None
         if previous is None or node is None:
-            raise NotFound("the servers have forgotten it, or its node")
+            raise NotFound("the allocation or its node was garbage collected")
         if node.status in (NodeStatus.DOWN, NodeStatus.DISCONNECTED):
             raise NotFound(f"its node {node.name} is {node.status}")
         # the node that has the data answers this server, and not the node that asks

@@ -27,8 +27,8 @@ class GossipEndpoints:
         pool = self._wan if wan else self._pool
         if pool is None:
             raise Unavailable(
-                "this server stands alone, because it has no cluster key: set key_file; `encamp operator keygen` makes "
-                "the keys",
+                "this server cannot join others, because it has no cluster key: set key_file; `encamp operator "
+                "keygen` creates the keys",
                 retry_after_s=None,
             )
         return pool
@@ -66,8 +66,8 @@ class GossipEndpoints:
             found = await keyring.list()
         except GossipError as error:
             raise Conflict(
-                f"{error}. Every server must be there, and the steps have an order: install a key, use it, and then "
-                "remove the old one"
+                f"{error}. Every server must be reachable, and the order matters: install a key, use it, and "
+                "then remove the old one"
             ) from error
         return api.GossipKeyringResponse(
             servers=len(found),
@@ -84,6 +84,7 @@ def _key(text: str) -> bytes:
         key = b""
     if len(key) not in _KEY_BYTES:
         raise InvalidInput(
-            "a gossip key is the base64 form of 16, 24 or 32 bytes; `encamp operator gossip keyring generate` makes one"
+            "a gossip key is the base64 form of 16, 24 or 32 bytes; `encamp operator gossip keyring generate` "
+            "creates one"
         )
     return key

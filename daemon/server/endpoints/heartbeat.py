@@ -50,7 +50,7 @@ class HeartbeatEndpoints:
         require(node.secret_id, "the node's secret")
         if node.node_pool == ALL:
             raise InvalidInput(
-                f"no node is in the pool {ALL!r} alone: it means every node; name another pool"
+                f"a node cannot join the pool {ALL!r}, which contains every node; choose another pool"
             )
         before = self._context.state.node(node.id)
         if before is not None:
@@ -74,11 +74,11 @@ class HeartbeatEndpoints:
         leader.nodes.heartbeats.beat(node_id, now_s)
         if not leader.nodes.is_current(node_id, request.write_id, now_s):
             log.error(
-                "two agents speak for node %s: the data_dir of one is a copy; the later one is refused",
+                "two agents claim to be node %s: one has a copy of the other's data_dir; the second agent is refused",
                 node_id,
             )
             raise Conflict(
-                f"another agent speaks for node {node_id}",
+                f"another agent is registered as node {node_id}",
                 node_id=node_id,
                 takeover_after_s=takeover_after_s(leader.nodes.heartbeats.interval_s),
             )

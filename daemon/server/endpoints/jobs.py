@@ -113,7 +113,7 @@ class JobEndpoints:
         problems = [_words(problem) for problem in found if not problem.is_warning]
         if job.region not in ("global", self._context.region):
             problems.append(
-                f"region: this cluster is {self._context.region!r}, the job asks for {job.region!r}"
+                f"region: this cluster is {self._context.region!r}, the job specifies {job.region!r}"
             )
         if sum(group.count for group in job.task_groups) > JOB_COUNT_MAX:
             problems.append(f"group: the counts of all groups exceed {JOB_COUNT_MAX}")

@@ -33,9 +33,9 @@ class KeyEndpoints:
             return api.Empty(index=self._context.state.index)
         if not self._keyring.may_join(request.key, node_id, request.proofs):
             raise PermissionDenied(
-                f"node {node_id} does not have the join key of this cluster: its key_file is of another cluster, or "
-                "was made from a cluster key that is no longer accepted; give it the node.key of `encamp operator "
-                "keygen`"
+                f"node {node_id} does not have the join key of this cluster: its key_file belongs to another "
+                "cluster, or was derived from a cluster key that is no longer accepted; give it the node.key of "
+                "`encamp operator keygen`"
             )
         key = EnrolledKey(id=_key(request.key), role=KeyRole.NODE, node_id=node_id, name=_name(request.name))
         return await self._enrol(key)
@@ -97,7 +97,7 @@ def _operators(request: api.KeyAddRequest, name: str) -> EnrolledKey:
 
 def _key(text: str) -> str:
     if not _KEY.fullmatch(text):
-        raise InvalidInput("a key is named by 64 hex digits")
+        raise InvalidInput("a key must be given as 64 hex digits")
     return text
 
 

@@ -108,7 +108,9 @@ class NodeEndpoints:
         evaluations: tuple[Evaluation, ...] = ()
         if spec is not None:
             if request.mark_eligible:
-                raise InvalidInput("a node that begins to drain cannot be made eligible; give one of the two")
+                raise InvalidInput(
+                    "a node that begins to drain cannot be made eligible; specify only one of the two"
+                )
             drain = DrainStrategy(deadline_ns=spec.deadline_ns, ignore_system_jobs=spec.ignore_system_jobs)
         elif request.mark_eligible:
             evaluations = evals.for_system_jobs(self._context, node)
@@ -157,9 +159,9 @@ class NodeEndpoints:
         state = self._context.state
         if cluster_id not in ("", state.cluster_id) and not state.restored_index:
             raise Unavailable(
-                f"these servers are of the new cluster {state.cluster_id}, which knows nothing of this node's work for "
-                f"{cluster_id}: that work goes on until a backup is restored (`encamp operator snapshot restore`), or "
-                "until the node's agent is restarted, which ends it",
+                f"these servers belong to the new cluster {state.cluster_id}, which has no record of this "
+                f"node's allocations from {cluster_id}: they keep running until a backup is restored (`encamp "
+                "operator snapshot restore`), or until the node's agent is restarted, which stops them",
                 retry_after_s=1,
             )
 

@@ -48,7 +48,7 @@ class RegionEndpoints:
         """What the caller in the other region may do here. Raises: PermissionDenied, NotFound."""
         own = self._regions.own
         if request.region != own:
-            raise NotFound(f"this server is of region {own!r}, and not of {request.region!r} any more")
+            raise NotFound(f"this server is in region {own!r}, and no longer in {request.region!r}")
         if not request.key:
             return replace(caller, role=Role.LOCAL, key="", is_relayed=True)
         principal = self._keyring.identify(request.key)

@@ -124,7 +124,7 @@ class ServerEndpoints:
     async def transfer(self, request: api.PeerRequest, call: Call) -> api.PeerResponse:
         """Transfer the leadership. Returns when that is done."""
         if len(self._log.core.config.voters) == 1:
-            raise InvalidInput("no other server votes, so that none can lead instead of this one")
+            raise InvalidInput("there is no other voter to transfer the leadership to")
         wanted = self._find(request.id) if request.id else None
         if wanted is not None and wanted.id == self._log.server_id:
             # it leads already: nothing is left to do
@@ -135,8 +135,8 @@ class ServerEndpoints:
         server = self._find(chosen)
         if self._log.is_leader:
             raise Unavailable(
-                f"server {server.name or server.id} has not taken over in time, and this one goes on leading; "
-                "`encamp operator autopilot health` shows how it stands",
+                f"server {server.name or server.id} did not take over in time, and this server remains the "
+                "leader; `encamp operator autopilot health` shows the health of the servers",
                 retry_after_s=None,
             )
         return api.PeerResponse(index=self._context.state.index, server=server)

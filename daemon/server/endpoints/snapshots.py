@@ -51,8 +51,8 @@ class SnapshotEndpoints:
         """Send the state as it is now."""
         if not self._context.state.cluster_id:
             raise Unavailable(
-                "this server knows nothing yet: after a start it reads its log when others are there to confirm it; "
-                "ask another one, or let this one go on alone first (`encamp operator recover`)"
+                "this server has no state yet: after a start it applies its log only when it has a quorum; "
+                "query another server, or recover with this server alone first (`encamp operator recover`)"
             )
         pieces = self._context.state.snapshot().pieces()
         while (piece := await asyncio.to_thread(next, pieces, None)) is not None:
@@ -62,7 +62,7 @@ class SnapshotEndpoints:
     async def restore(self, request: api.SnapshotRestoreRequest, call: Call) -> None:
         """Replace the state with the backup in the stream. A bad backup changes nothing."""
         restore_id = self._context.ids.new()
-        log.warning("a backup is coming in, to take the place of the state")
+        log.warning("receiving a snapshot that will replace the state")
         try:
             size = 0
             async for part in _parts(call.stream):
@@ -80,7 +80,7 @@ class SnapshotEndpoints:
             self._give_up(restore_id)
             raise
         index = self._context.state.index
-        log.warning("a backup has taken the place of the state at index %d", index)
+        log.warning("a restored snapshot has replaced the state at index %d", index)
         await call.stream.send(encode(api.SnapshotRestored(index=index)))
 
     async def _end(self, restore_id: str) -> None:

@@ -65,7 +65,7 @@ class VolumeEndpoints:
             return await self._forget(volume)
         if why := out_of_reach(state, volume):
             raise Conflict(
-                f'volume "{volume.name}" cannot be deleted: {why}; -force forgets it and leaves its data'
+                f'volume "{volume.name}" cannot be deleted: {why}; -force deregisters it and leaves its data'
             )
         return await self._write(
             replace(volume, state=DELETING, state_description="", revision=volume.revision + 1)
@@ -155,5 +155,5 @@ class VolumeEndpoints:
             raise NotFound(f"no volume has the name or id {text!r}; `encamp volume list` lists all")
         if len(found) > 1:
             ids = ", ".join(each.id[:_ID_MIN] for each in found[:5])
-            raise InvalidInput(f"{text!r} stands for {len(found)} volumes; give one of their ids: {ids}")
+            raise InvalidInput(f"{text!r} matches {len(found)} volumes; specify one of their ids: {ids}")
         return found[0]

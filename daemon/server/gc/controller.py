@@ -12,7 +12,7 @@ from daemon.server.gc.rules import Ages, collectable
 class GcController(Controller):
     """Collects at regular intervals, and on request."""
 
-    failure = "garbage was not collected this time"
+    failure = "garbage collection failed and will be retried"
 
     def __init__(self, context: ServerContext, interval_s: float, ages: Ages) -> None:
         super().__init__(context)

@@ -117,7 +117,7 @@ class LaunchController(Controller):
             try:
                 await self._context.propose(command)
             except EncampError as error:
-                log.warning("%d periodic jobs are planned anew a little later: %s", len(moved), error)
+                log.warning("%d periodic jobs will be scheduled again shortly: %s", len(moved), error)
                 self._to_replan.extend(keys)
                 return
             log.info("the clock was set back: %d periodic jobs are planned anew", len(moved))
@@ -140,7 +140,7 @@ class LaunchController(Controller):
         except (Conflict, NotFound) as error:
             log.info("job %s/%s is not launched: %s", *key, error)
         except EncampError as error:
-            log.warning("job %s/%s could not be launched and is tried again: %s", *key, error)
+            log.warning("job %s/%s could not be launched and will be retried: %s", *key, error)
             self._push(self._context.clock.wall_ns() + RETRY_NS, key)
             return
         latest = state.job(*key)

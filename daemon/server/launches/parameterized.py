@@ -41,14 +41,16 @@ def check_dispatch(parent: Job, request: api.JobDispatchRequest) -> None:
         listed = ", ".join(sorted(known)) or "none"
         problems.append(f"meta that the job does not take: {', '.join(unknown)} (it takes: {listed})")
     if request.priority and not 1 <= request.priority <= PRIORITY_MAX:
-        problems.append(f"priority lies from 1 to {PRIORITY_MAX}, not {request.priority}")
+        problems.append(f"priority must be from 1 to {PRIORITY_MAX}, not {request.priority}")
     if request.id_prefix_template and not _PREFIX.fullmatch(request.id_prefix_template):
-        problems.append("the id prefix holds letters, digits, dots, - and _ only, 64 at most")
+        problems.append(
+            "the id prefix may contain only letters, digits, dots, - and _, and at most 64 characters"
+        )
     if len(request.idempotency_token) > TOKEN_CHARS_MAX:
         problems.append(f"the idempotency token is longer than {TOKEN_CHARS_MAX} characters")
     if problems:
         raise InvalidInput(
-            f"job {parent.id!r} cannot be dispatched so: {'; '.join(problems)}", problems=problems
+            f"job {parent.id!r} cannot be dispatched: {'; '.join(problems)}", problems=problems
         )
 
 

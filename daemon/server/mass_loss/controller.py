@@ -31,7 +31,7 @@ RELEASED_AT_ONCE = 64
 class MassLossController(Controller):
     """Holds lost nodes, and releases them at a steady rate."""
 
-    failure = "the work of lost nodes was not replaced this time"
+    failure = "replacing the allocations of lost nodes failed and will be retried"
 
     def __init__(self, context: ServerContext) -> None:
         super().__init__(context)
@@ -120,8 +120,8 @@ class MassLossController(Controller):
         self._is_active = bool(self._held)
         if not self._is_active:
             log.warning(
-                "the mass loss of nodes is over: of those whose work waited, %d came back, and the work of %d was "
-                "replaced",
+                "the mass loss of nodes is over: of the nodes with delayed replacements, %d reconnected, and "
+                "the allocations of %d were replaced",
                 self._returned,
                 self._released,
             )
@@ -129,9 +129,9 @@ class MassLossController(Controller):
         self._returned = self._released = 0
         found = losses(self._context.state.nodes(), self._context.clock.now_ns())
         log.warning(
-            "mass loss of nodes: %d of %d have vanished; from now on the work of at most %d nodes a minute is replaced "
-            "(mass_loss_share_percent is %d); `encamp operator scheduler set-config -mass-loss-share 0` replaces all "
-            "of it at once",
+            "mass loss of nodes: %d of %d have vanished; from now on the allocations of at most %d nodes a "
+            "minute are replaced (mass_loss_share_percent is %d); `encamp operator scheduler set-config "
+            "-mass-loss-share 0` replaces all of them at once",
             found.gone,
             found.nodes,
             per_minute(found.nodes, self._share),

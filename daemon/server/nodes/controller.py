@@ -133,6 +133,6 @@ class HeartbeatController(Controller):
             )
         except EncampError as error:
             named = ", ".join(node.id for node in nodes)
-            log.error("nodes %s could not be marked as %s and are watched on: %s", named, status, error)
+            log.error("nodes %s could not be marked as %s and are still monitored: %s", named, status, error)
             for node in nodes:
                 self.heartbeats.beat(node.id, self._context.clock.mono_s())

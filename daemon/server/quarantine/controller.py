@@ -37,7 +37,7 @@ class QuarantineController(Controller):
     """Counts failures, and quarantines and releases nodes."""
 
     log = log
-    failure = "nodes were not marked this time"
+    failure = "updating the quarantine of nodes failed and will be retried"
     pause_s = 0.2
     retry_s = INTERVAL_S
 

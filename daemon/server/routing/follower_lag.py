@@ -74,6 +74,6 @@ class FollowerLag:
         except TimeoutError:
             if not limit.expired():
                 raise
-            raise Unavailable(f"{self._words()}; ask again", retry_after_s=0) from None
+            raise Unavailable(f"{self._words()}; try again", retry_after_s=0) from None
         finally:
             self._reads.pop(limit, None)

@@ -132,7 +132,7 @@ class LeaderRouter:
             return await self._as_leader(call.operation, request)
         leader = None if call.caller.is_from_server else await self._leader()
         if leader is None:
-            raise NotLeader("this server does not lead, and knows nobody who does; ask again in a moment")
+            raise NotLeader("this server is not the leader and knows no leader; try again in a moment")
         await call.forward(leader, request)
         return b""
 
@@ -170,7 +170,7 @@ class LeaderRouter:
             try:
                 if self._log.is_leader:
                     if not await self._served_term.wait_past(self._log.term - 1, SILENT_S):
-                        raise NotLeader("this server has just begun to lead")
+                        raise NotLeader("this server has just become the leader")
                     return await self._as_leader(operation, request)
                 check_level(self._log.state, request)
                 body = encode(call.on_behalf(request))
@@ -222,7 +222,7 @@ class LeaderRouter:
         self, operation: Operation[Any, Any], body: bytes, caller: Caller, timeout_s: float
     ) -> bytes:
         if not self._log.leader or self._log.leader == self._log.server_id or caller.is_from_server:
-            raise NotLeader("this server does not lead, and knows nobody who does", leader=self._log.leader)
+            raise NotLeader("this server is not the leader and knows no leader", leader=self._log.leader)
         try:
             return await self._answer(operation, body, timeout_s)
         except (Unavailable, DeadlineExceeded) as error:
@@ -234,8 +234,8 @@ class LeaderRouter:
                 raise NotLeader(f"the leader cannot be reached: {error}") from error
             if error.details.get("lost"):
                 raise Unavailable(
-                    "the leader was lost while it worked on this; whether it took effect is not "
-                    "known: look at the state, then try again",
+                    "the leader was lost during this request; whether it took effect is not known: check the "
+                    "state, then try again",
                     outcome="unknown",
                     retry_after_s=1,
                 ) from error
@@ -248,12 +248,12 @@ class LeaderRouter:
                 self._asked[limit] = self._log.leader
                 connection = await self._leader()
                 if connection is None:
-                    raise NotLeader("this server has just begun to lead")
+                    raise NotLeader("this server has just become the leader")
                 if operation is api.NODE_HEARTBEAT:
                     return await self._heartbeats.send(connection, body, timeout_s)
                 return await connection.call_raw(operation.name, body, timeout_s=timeout_s)
         except TimeoutError:
-            raise Unavailable("the leader was given up before it answered", lost=True) from None
+            raise Unavailable("contact with the leader was lost before it answered", lost=True) from None
         finally:
             self._asked.pop(limit, None)
 
@@ -266,14 +266,14 @@ class LeaderRouter:
     def _no_leader(self) -> EncampError:
         log = self._log
         if not log.cluster_id:
-            return Unavailable("no leader: this server is of no cluster yet", retry_after_s=1)
+            return Unavailable("no leader: this server has not joined a cluster yet", retry_after_s=1)
         if self._verdict():
             return Unavailable(f"no leader: {self._verdict()}", no_leader=True)
         voters = log.core.config.voters
         return Unavailable(
-            f"no leader: this server has not heard of one for {log.last_contact_s:.0f} s; {len(voters) // 2 + 1} "
-            f"of the {len(voters)} servers must be up and reach each other. "
-            "Ask another server, or this one with -stale",
+            f"no leader: this server has had no contact with a leader for {log.last_contact_s:.0f} s; "
+            f"{len(voters) // 2 + 1} of the {len(voters)} servers must be up and reach each other. Query "
+            "another server, or this one with -stale",
             retry_after_s=1,
             no_leader=True,
         )

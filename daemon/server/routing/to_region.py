@@ -150,8 +150,8 @@ class RegionRouter:
         if len(clusters) > 1:
             found = " and ".join(f"{server.name} ({server.rpc_address})" for server in clusters.values())
             raise Conflict(
-                f"two clusters are named region {region!r}, those of {found}: change `region` in the configuration of "
-                "one of them, and restart its servers one by one"
+                f"two clusters are named region {region!r}, with the servers {found}: change `region` in the "
+                "configuration of one of them, and restart its servers one by one"
             )
         last_used = self._last_used.get(region, "")
         return sorted(

@@ -68,7 +68,7 @@ class Encrypter:
         signing = sealing.unwrap(self._secret_of(key.id), f"signing {key.id}", key.signing)
         if signing is None:
             raise Unavailable(
-                "the key that signs tokens is damaged; `encamp operator root keyring rotate` makes a new one"
+                "the key that signs tokens is damaged; `encamp operator root keyring rotate` creates a new one"
             )
         return tokens.sign(signing, key.id, claims)
 
@@ -122,7 +122,8 @@ class Encrypter:
             items = sealing.unseal(self._secret_of(sealed.key_id), place, sealed.data)
         if items is None:
             raise Unavailable(
-                f"the variable {sealed.path!r} is damaged on this server; ask another one, and write it again"
+                f"the variable {sealed.path!r} is damaged on this server; read it from another server, and "
+                "write it again"
             )
         return with_items(sealed.stub, items)
 

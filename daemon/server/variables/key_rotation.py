@@ -40,7 +40,7 @@ class KeyRotation(Controller):
     """Creates, rotates and removes root keys."""
 
     log = log
-    failure = "the keys of variables could not be looked after"
+    failure = "maintaining the root keys failed and will be retried"
     retry_s = 5.0
 
     def __init__(self, context: ServerContext, encrypter: Encrypter) -> None:
@@ -90,7 +90,7 @@ class KeyRotation(Controller):
             raise NotFound(f"there is no key {key_id!r}; `encamp operator root keyring list` lists them")
         if key_id == keys[0].id:
             raise Conflict(
-                "this key is in use; `encamp operator root keyring rotate` makes another one first"
+                "this key is in use; `encamp operator root keyring rotate` replaces it; run that first"
             )
         # the key that is removed may be the one that still signs
         newest = replace(keys[0], signs_from_ns=0) if key_id == keys[1].id else keys[0]

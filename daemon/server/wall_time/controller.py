@@ -30,7 +30,7 @@ class WallTimeController(Controller):
     """Records steps of the wall clock."""
 
     log = log
-    failure = "the time could not be noted and is tried again"
+    failure = "recording the time failed and will be retried"
     failure_level = logging.INFO
 
     def __init__(self, context: ServerContext) -> None:
@@ -49,7 +49,7 @@ class WallTimeController(Controller):
         ahead, now = self._offset()
         if abs(ahead - self._ahead_ns) > SLACK_NS:
             log.warning(
-                "this server's clock was set %+.0f s; delays and deadlines are not touched, cron follows it",
+                "this server's clock was set %+.0f s; delays and deadlines are not affected, cron follows the new time",
                 (ahead - self._ahead_ns) / NS_PER_S,
             )
             self._ahead_ns, self._since_ns = ahead, now

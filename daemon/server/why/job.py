@@ -90,7 +90,7 @@ def _unevaluated(state: State, job: Job, evals: list[Evaluation]) -> str:
         return f"stopped (version {job.version}); run it again to start it."
     waiting = [e for e in evals if e.status == EvalStatus.PENDING and not e.wait_until_ns]
     if waiting and state.scheduler_config.pause_eval_broker:
-        return "evaluations are paused by an operator (pause_eval_broker); this job's waits with them."
+        return "evaluations are paused by an operator (pause_eval_broker); this job's evaluation is waiting."
     return f"its evaluation {waiting[0].id[:8]} is not finished yet." if waiting else ""
 
 
@@ -100,23 +100,21 @@ def _headline(job: Job, groups: list[GroupWhy], health: JobHealth, *, behind: bo
         running = sum(group.running for group in groups)
         if job.type in (JobType.BATCH, JobType.SYSBATCH) and job.status == JobStatus.DEAD:
             undone = sum(group.missing for group in groups)
-            cut = (
-                f"it is over, but {undone} ended before they were done, and are not run again by themselves."
-            )
-            return cut if undone else "it has run to its end."
+            cut = f"it has ended, but {undone} stopped before completing and will not be rescheduled automatically."
+            return cut if undone else "it has completed."
         if health == JobHealth.DEPLOYING:
             return f"{running} running; the deployment of version {job.version} has not finished yet."
         if health == JobHealth.RESTARTING:
             return f"{running} running, but a task was restarted a moment ago."
-        return f"as it should be: {running} running."
+        return f"healthy: {running} running."
     where = f'group "{bad[0].group}"' if len(bad) == 1 else f"{len(bad)} groups"
     if missing := sum(group.missing for group in bad):
         return f"{missing} missing in {where}."
     if any(group.metric for group in bad):
         failure = f"could not be updated to version {job.version}" if behind else "cannot be moved yet"
-        return f"all that should run does, but {where} {failure}."
+        return f"all allocations are running, but {where} {failure}."
     if behind:
-        return f"all that should run does, but version {job.version} has not reached all of it."
+        return f"all allocations are running, but not all of them are at version {job.version}."
     return f"nothing is missing, but there is a problem in {where}."
 
 
@@ -176,7 +174,7 @@ def _failed_evaluation_lines(evals: list[Evaluation], metric: AllocMetric | None
     if not evals or metric is not None or evals[0].status != EvalStatus.FAILED:
         return []
     reason = evals[0].status_description or "without a description"
-    return [f"The last evaluation ({evals[0].id[:8]}) failed: {reason}. It is tried again by itself."]
+    return [f"The last evaluation ({evals[0].id[:8]}) failed: {reason}. It will be retried automatically."]
 
 
 def _allocation_lines(job: Job, group: TaskGroup, mine: list[Allocation], due: dict[str, str]) -> list[str]:
@@ -198,8 +196,8 @@ def _allocation_lines(job: Job, group: TaskGroup, mine: list[Allocation], due: d
         where = f"{alloc.name} ({alloc.id[:8]} on {alloc.node_name or alloc.node_id[:8]})"
         if alloc.client_status == ClientStatus.PENDING and alloc.id in due:
             lines.append(
-                f"{where} was lost with its node before it began, like the one before it: the work may end its nodes. "
-                f"Another node is tried {due[alloc.id]}"
+                f"{where} was lost with its node before it started, like its predecessor: the job may be "
+                f"crashing its nodes. Another node is tried {due[alloc.id]}"
             )
         elif alloc.client_status == ClientStatus.PENDING:
             first, *source = _main_event_lines(alloc) or ["its node has not reported"]
@@ -211,10 +209,10 @@ def _allocation_lines(job: Job, group: TaskGroup, mine: list[Allocation], due: d
             lines += [line for _, state in sorted(alloc.task_states.items()) for line in _quoted(state)]
         else:
             lines.append(
-                f"{where} is {alloc.client_status.value}: {alloc.client_description or 'its node is away'}"
+                f"{where} is {alloc.client_status.value}: {alloc.client_description or 'its node is unreachable'}"
             )
     if any(line.startswith(_QUOTE) for line in lines):
-        lines.append(f"`encamp job logs -stderr -all {job.id}` shows all that it wrote.")
+        lines.append(f"`encamp job logs -stderr -all {job.id}` shows the full error output.")
     return lines
 
 

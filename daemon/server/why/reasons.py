@@ -127,8 +127,8 @@ def with_checks(state: State, found: GroupWhy, allocs: Iterable[Allocation]) -> 
         if bad:
             names = ", ".join(sorted({each.service_name for each in bad}))
             lines.append(
-                f"{alloc.name} ({alloc.id[:8]} on {alloc.node_name or alloc.node_id[:8]}) runs, but the checks of "
-                f"{names} fail; `encamp alloc checks {alloc.id[:8]}` shows what they got"
+                f"{alloc.name} ({alloc.id[:8]} on {alloc.node_name or alloc.node_id[:8]}) runs, but the checks "
+                f"of {names} fail; `encamp alloc checks {alloc.id[:8]}` shows their results"
             )
     return replace(found, lines=(*found.lines, *lines)) if lines else found
 
@@ -149,8 +149,8 @@ def with_held(state: State, job: Job, found: GroupWhy, allocs: Iterable[Allocati
     line = (
         f"{found.running - running} of {found.desired} run. The replacements of {len(mine)} wait until "
         f"{datetime.fromtimestamp(until_ns // NS_PER_S, UTC):%Y-%m-%dT%H:%M:%SZ} at the latest, because "
-        f"{lost.gone} of {lost.nodes} nodes vanished at once; what runs on a node that is back by then goes on. "
-        f"`encamp job eval {job.id}` replaces them now."
+        f"{lost.gone} of {lost.nodes} nodes vanished at once; allocations on nodes that reconnect by then keep "
+        f"running. `encamp job eval {job.id}` replaces them now."
     )
     return replace(
         found,
@@ -199,8 +199,8 @@ def driver_lines(state: State, job: Job, group: str, metric: AllocMetric | None)
 def _out(state: State, node: Node) -> str:
     assert node.quarantine is not None
     return (
-        f"node {_name(node)} is quarantined since {_since(state, node)}: {node.quarantine.reason}; "
-        f"`encamp node eligibility -enable {node.id[:8]}` ends that"
+        f"node {_name(node)} is quarantined since {_since(state, node)}: {node.quarantine.reason}; `encamp node "
+        f"eligibility -enable {node.id[:8]}` ends the quarantine"
     )
 
 
@@ -234,8 +234,8 @@ def queued_reason(state: State, job: Job) -> str:
     mine = (-job.priority, job.create_index)
     ahead = sum(1 for each in waiting if (-each.priority, each.create_index) < mine)
     return (
-        f"waits for its turn: {running} launches of {parent.id} run, "
-        f"max_running is {parent.max_running}, and {ahead} are ahead of it."
+        f"queued: {running} launches of {parent.id} are running, max_running is {parent.max_running}, and "
+        f"{ahead} are ahead of it."
     )
 
 
@@ -243,9 +243,11 @@ def of_launches(state: State, parent: Job) -> str:
     """The text for a job that does not run itself: what its launches do."""
     running, waiting = _launches(state, parent)
     by = "cron" if parent.periodic is not None else "dispatch"
-    queued = f", {len(waiting)} wait for their turn" if waiting else ""
+    queued = f", {len(waiting)} queued" if waiting else ""
     limit = f" (max_running is {parent.max_running})" if waiting and parent.max_running else ""
-    return f"launched by {by}, not run itself: {running} launches run{queued}{limit}{_due(state, parent)}."
+    return (
+        f"launched by {by}, not run itself: {running} launches running{queued}{limit}{_due(state, parent)}."
+    )
 
 
 def _due(state: State, parent: Job) -> str:
@@ -278,4 +280,4 @@ def limit_lines(job: Job, group: TaskGroup, allocs: Sequence[Allocation]) -> lis
     left = group.count - len(done) - len(busy)
     if left <= 0 or len(busy) < group.max_running:
         return []
-    return [f"{left} wait for their turn: max_running lets {group.max_running} run at once."]
+    return [f"{left} queued: max_running lets {group.max_running} run at once."]

@@ -20,11 +20,11 @@ def test_canaries_that_wait_for_promotion_are_named() -> None:
     cluster = Cluster()
     cluster.submit(service(3))
     cluster.run(60)
-    assert said(cluster) == "as it should be: 3 running."
+    assert said(cluster) == "healthy: 3 running."
     cluster.submit(service(3, cpu=600, canary=1))
     cluster.run(60)
     text = said(cluster)
-    assert "version 1 has not reached all of it" in text and "encamp deployment promote" in text
+    assert "not all of them are at version 1" in text and "encamp deployment promote" in text
     shown = lines(why(cluster.state, cluster.job(), cluster.state.time_ns))
     assert 'Group "web": 3 of 3 running, plus 1 canary' in shown
 

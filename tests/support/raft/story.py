@@ -232,7 +232,7 @@ class Story:
             if host.is_paused:
                 host.pause(False)
             if host.is_up and host.core.fault:
-                if "lost what was on it" in host.core.fault:
+                if "its disk has lost data" in host.core.fault:
                     world.checker.fail("no disk lost anything", host, host.core.fault)
                 host.crash()
             if not host.is_up:

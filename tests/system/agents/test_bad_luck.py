@@ -87,7 +87,9 @@ def test_a_switch_that_restarts_causes_no_stampede(site: Hosts) -> None:
     wait_for(
         "the rack to be down", lambda: all(site.status_of(name) == "down" for name in rack), 40, site.told
     )
-    leader.says(f"of {NODES} have vanished; from now on the work of at most {FEW} nodes a minute is replaced")
+    leader.says(
+        f"of {NODES} have vanished; from now on the allocations of at most {FEW} nodes a minute are replaced"
+    )
 
     def given_up() -> set[str]:
         """The job's first allocations that the servers replace."""
@@ -101,7 +103,7 @@ def test_a_switch_that_restarts_causes_no_stampede(site: Hosts) -> None:
     replaced = given_up()
     assert len(replaced) == FEW and {place.alloc for place in new_since(site, before)} <= replaced
     site.net.heal()
-    leader.says(f"{len(rack) - FEW} came back, and the work of 0 was replaced")
+    leader.says(f"{len(rack) - FEW} reconnected, and the allocations of 0 were replaced")
     wait_for(
         "nothing to run twice", lambda: site.is_whole() and len(site.running("web")) == NODES, 60, site.told
     )
@@ -132,13 +134,13 @@ def test_a_server_that_is_paused_for_20_s_buries_nobody(site: Hosts, role: str) 
     own, others = Log(paused), Log(site.cluster.servers[other])
     paused.signal(signal.SIGSTOP)
     until = time.monotonic() + PAUSE_S
-    others.says(f"({name}) does not answer any more")
+    others.says(f"({name}) has stopped responding")
     wait_for("writes during all of the pause", lambda: site.takes(other) and time.monotonic() > until, 60)
     paused.signal(signal.SIGCONT)
-    others.says(f"({name}) is there")
+    others.says(f"({name}) has joined")
     wait_for("all to be together again", site.is_whole, 60, site.told)
     own.says("this process was away for")
-    assert "does not answer any more" not in own.text()
+    assert "has stopped responding" not in own.text()
     assert site.running("web") == before
 
 

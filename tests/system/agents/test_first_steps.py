@@ -29,7 +29,7 @@ def test_two_agents_do_not_share_a_data_dir(dev_agent: Agent, make_agent: AgentF
     other.start(wait=False)
     assert other.process is not None
     assert other.process.wait(30) == 1
-    assert "belongs to a running agent already" in other.tail()
+    assert "is in use by a running agent" in other.tail()
 
 
 def test_a_taken_port_is_named_with_the_key_to_change(make_agent: AgentFactory) -> None:

@@ -94,11 +94,11 @@ def test_servers_that_do_not_belong_are_refused_by_name(place: Place) -> None:
     wrong_key = place.start(place.stranger(2), joining(good))
     # another cluster of the same name, which is to be joined as a region
     twin = place.start(place.stranger(3, beside=good))
-    says(wrong_region, "is of region 'global', and this one of 'west'")
-    says(wrong_key, "somebody answers at tcp://10.77.4.1:4647, but does not have the server key")
+    says(wrong_region, "is in region 'global', but this server is in 'west'")
+    says(wrong_key, "the agent at tcp://10.77.4.1:4647 does not have the expected server key")
     says(twin, "whose region is named 'global', too: change `region`")
     done = good.run("server", "join", "10.77.7.1")
-    assert done.returncode == 1 and "is of cluster" in done.stderr, done.stderr
+    assert done.returncode == 1 and "belongs to cluster" in done.stderr, done.stderr
     assert place.voters() == 3 and len(good.read("server", "members", "-json")) == 3
 
 
@@ -110,11 +110,11 @@ def test_a_server_without_half_of_its_gossip_stays(place: Place, blocked: str) -
     # the time in which a server that is really gone is declared dead
     three = place.cluster.servers["server3"]
     three.signal(signal.SIGSTOP)
-    says(one, "(server3) does not answer any more")
-    assert "(server2) does not answer any more" not in log_of(one)
+    says(one, "(server3) has stopped responding")
+    assert "(server2) has stopped responding" not in log_of(one)
     three.signal(signal.SIGCONT)
     wait_for("all to vote again", lambda: place.voters() == 3, 60, lambda: logs(place.cluster))
-    wait_for("its return", lambda: log_of(one).count("(server3) is there") == 2, 60, lambda: log_of(one))
+    wait_for("its return", lambda: log_of(one).count("(server3) has joined") == 2, 60, lambda: log_of(one))
 
 
 @pytest.mark.long
@@ -129,7 +129,7 @@ def test_two_servers_of_one_name_are_reported_and_told_apart(place: Place) -> No
     done = good.run("operator", "raft", "remove-peer", "server1")
     assert done.returncode == 1 and own in done.stderr and other in done.stderr, done.stderr
     twin.kill()
-    says(good.servers["server2"], f"{other} (server1) does not answer any more")
+    says(good.servers["server2"], f"{other} (server1) has stopped responding")
     done = good.run("server", "force-leave", "server1", server="server2")
     assert done.returncode == 0, done.stderr
 

@@ -60,7 +60,7 @@ def test_dispatched_jobs_take_turns(dev_agent: Agent, tmp_path: Path) -> None:
         )
         made.append(str(answer["DispatchedJobID"]))
     why = dev_agent.run("job", "why", made[-1], check=False).stdout
-    assert "turn" in why
+    assert "queued: " in why
     most = wait_for("the first one to run", lambda: children(dev_agent, "encode")["running"])
     gate.touch()
 

@@ -57,7 +57,7 @@ def test_a_node_moves_its_work_and_comes_back(cluster: LocalCluster, tmp_path: P
     assert done.returncode == 0, done.stderr
     assert places().keys() == {"node2"} and nodes(cluster) == {"node1": "ineligible", "node2": "eligible"}
     refused = at_node(cluster, "node", "drain", "-enable", "-yes", "node2")
-    assert refused.returncode == 1 and "a node's key speaks for its node only" in refused.stderr
+    assert refused.returncode == 1 and "a node's key is valid only for its node" in refused.stderr
     assert at_node(cluster, "node", "leave", "-undo").returncode == 0
     wait_for("it to run there again", lambda: places() == {"node1": "running", "node2": "running"})
     assert nodes(cluster) == {"node1": "eligible", "node2": "eligible"}

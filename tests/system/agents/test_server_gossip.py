@@ -67,7 +67,9 @@ def test_servers_find_each_other_through_one_of_them(cluster: Cluster) -> None:
     moved.kill()
     wait_for(
         "its death to be known",
-        lambda: "(server2) does not answer" in (cluster.servers["server1"].place / "agent.log").read_text(),
+        lambda: (
+            "(server2) has stopped responding" in (cluster.servers["server1"].place / "agent.log").read_text()
+        ),
         LONG_S,
         cluster.logs,
     )

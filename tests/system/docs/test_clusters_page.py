@@ -182,7 +182,10 @@ def test_the_page_is_true(reader: Reader) -> None:
         member.start()
     reader.wait_voters("server1", "server2", "server3")
     wait_for(
-        "the node to wait", lambda: "knows nothing of this node's work" in reader.logs(), 60, reader.logs
+        "the node to wait",
+        lambda: "has no record of this node's allocations" in reader.logs(),
+        60,
+        reader.logs,
     )
     (words,) = (words for words in commands("Back up and restore") if "restore" in words)
     done = reader.type(words)

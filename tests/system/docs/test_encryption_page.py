@@ -119,7 +119,7 @@ def test_the_page_from_top_to_bottom(places: tuple[Agent, Agent, Desk]) -> None:
         )
         assert len(re.findall(r" node .* valid", desk.type(listing))) == 1
     desk.lines.append("export ENCAMP_KEY_FILE=keys/operator.key")
-    assert "does not have the server key" in desk.type(listing, code=1)
+    assert "does not have the expected server key" in desk.type(listing, code=1)
     secrets = re.findall(r"encamp-\w+-(\S+)", (desk.directory / "both/cluster.key").read_text())
     secrets += re.findall(r"encamp-(?:join|operator)-(\S+)", (desk.directory / "both/node.key").read_text())
     assert len(secrets) == 4

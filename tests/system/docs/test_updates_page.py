@@ -63,7 +63,7 @@ def test_a_rolling_update_goes_back_by_its_tag(agent: Agent) -> None:
     agent.run(*[{"3": "0"}.get(word, word) for word in typed("job", "tag", "apply")])
     assert "good" in agent.run(*typed("job", "history")).stdout
     back = agent.run(*typed("job", "revert", "-tag"), limit_s=90)
-    assert "version 0 comes back as version 2" in back.stdout
+    assert "version 0 is restored as version 2" in back.stdout
     wait_for("version 2 alone", lambda: versions(agent, "web") == [2, 2, 2], 60, agent.tail)
     assert "Latest Deployment" in agent.run(*typed("job", "status")).stdout
 

@@ -259,7 +259,7 @@ def test_an_agent_that_crashes_or_hangs_is_restarted(guest, signal):
     guest.run(f"kill -{signal} {agent}")
     guest.wait(f"[ ! -e /proc/{agent} ] && systemctl is-active -q encamp", 400)
     assert_recovered(guest, "four", before)
-    assert "is not ours" not in guest.run("journalctl -b -u encamp")
+    assert "is not its socket" not in guest.run("journalctl -b -u encamp")
 
 
 def test_a_reload_needs_no_procps(guest):

@@ -60,7 +60,7 @@ def test_groups_show_their_commands(encamp: Encamp) -> None:
         (("job", "status", "-verbos", "x"), "Did you mean '-verbose'"),
         (("job", "run"), "Missing argument 'FILE'"),
         (("alloc", "logs", "-n", "many", "x"), "'many' is not a valid integer"),
-        (("job", "run", "-timeout", "soon", "x"), "no length of time"),
+        (("job", "run", "-timeout", "soon", "x"), "not a valid duration"),
     ],
 )
 def test_wrong_command_lines(args: tuple[str, ...], words: str, encamp: Encamp) -> None:
@@ -171,7 +171,7 @@ def test_init_writes_and_never_overwrites(
     monkeypatch.chdir(tmp_path)  # type: ignore[arg-type]
     assert encamp("init").code == 0
     again = encamp("job", "init")
-    assert again.code == 1 and "exists already" in again.err
+    assert again.code == 1 and "already exists" in again.err
     assert encamp("job", "init", "-short", "other.hcl").code == 0
     assert encamp("job", "init", "-full", "full.hcl").code == 0
     assert (

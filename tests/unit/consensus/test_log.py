@@ -239,7 +239,7 @@ async def test_a_full_disk_refuses_writes_and_comes_back(opened, caplog):
     log.membership.member.kick()
     for _ in range(5):
         await asyncio.sleep(0)  # a step without anything to write says nothing of the disk
-    assert log.status()["is_full"] and "takes writes again" not in caplog.text
+    assert log.status()["is_full"] and "accepts writes again" not in caplog.text
     assert log.state.job("default", "job-0") is not None
     assert log.state.job("default", "job-1") is None
 
@@ -255,7 +255,7 @@ async def test_a_full_disk_refuses_writes_and_comes_back(opened, caplog):
             pass
     assert changes.index == BORN + 2
     assert not log.status()["is_full"]
-    assert "takes writes again" in caplog.text
+    assert "accepts writes again" in caplog.text
 
 
 async def test_a_failed_disk_closes_the_log_for_good(opened):
@@ -274,7 +274,7 @@ async def test_a_failed_disk_closes_the_log_for_good(opened):
         assert caught.value.details["outcome"] == "unknown"
     assert isinstance(await asyncio.wait_for(log.wait_fault(), 5), StoreBroken)
     assert not log.is_leader
-    with pytest.raises(Unavailable, match="takes no writes"):
+    with pytest.raises(Unavailable, match="accepts no writes"):
         await log.propose(register(3))
     assert log.state.job("default", "job-0") is not None
 

@@ -71,7 +71,7 @@ async def test_who_is_refused_for_long_ends_its_tasks_says_nothing_and_stays_awa
     await server.status(alloc_id, "running")
 
     async def refuse(_: Any) -> Any:
-        raise Conflict("another agent speaks for node n")
+        raise Conflict("another agent is registered as node n")
 
     monkeypatch.setattr(server, "on_Node_UpdateStatus", refuse)
     with pytest.raises(Unavailable, match="Move it away"):

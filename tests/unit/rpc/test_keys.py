@@ -31,8 +31,8 @@ def test_the_first_is_in_use_and_comments_are_for_people() -> None:
     [
         ("", "holds no key"),
         ("# nothing", "holds no key"),
-        ("ssh-rsa AAAA", "line 1: this is no key of encamp"),
-        ("\nencamp-master-AAAA", "line 2: this is no key of encamp"),
+        ("ssh-rsa AAAA", "line 1: this is not an encamp key"),
+        ("\nencamp-master-AAAA", "line 2: this is not an encamp key"),
         (key_text(Kind.CLUSTER, KEY)[:-1], "the cluster key is damaged"),
         (key_text(Kind.CLUSTER, KEY) + "AAAA", "the cluster key is damaged"),
         ("encamp-join-", "the join key is damaged"),

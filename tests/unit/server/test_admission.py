@@ -45,7 +45,7 @@ async def test_dispatched_jobs_run_max_running_at_once_and_say_so(kit: Kit) -> N
     first, second, third = (answer.dispatched_job_id for answer in answers)
     await kit.until("the first to be placed", lambda: kit.live(first))
     assert kit.allocs(second) == [] == kit.allocs(third)
-    assert "waits for its turn" in (await kit.why(third)).headline
+    assert "queued: " in (await kit.why(third)).headline
     await kit.report(node, kit.live(first)[0], ClientStatus.COMPLETE)
     await kit.until("the second to be placed", lambda: kit.live(second))
     assert kit.allocs(third) == []

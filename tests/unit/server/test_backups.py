@@ -275,7 +275,7 @@ async def test_a_server_that_has_not_read_its_log_writes_no_backup(network: Netw
         host.is_cut = True
     config = BackupConfig(directory=tmp_path / "backups", interval_s=0.1, retain=2)
     await alone.restart(backups=config)
-    with pytest.raises(Unavailable, match="knows nothing yet"):
+    with pytest.raises(Unavailable, match="has no state yet"):
         await save(alone, allow_stale=True)
     assert not config.directory.exists()
     for host in others:

@@ -40,15 +40,14 @@ async def test_only_so_many_launches_run_and_the_others_say_why(kit: Kit) -> Non
     why = await kit.why(children[3])
     assert not why.ok
     assert (
-        why.headline
-        == "waits for its turn: 2 launches of encode run, max_running is 2, and 1 are ahead of it."
+        why.headline == "queued: 2 launches of encode are running, max_running is 2, and 1 are ahead of it."
     )
     assert (await kit.why(children[2])).headline.endswith("0 are ahead of it.")
     of_parent = await kit.why("encode")
     assert of_parent.ok and not of_parent.groups
     assert (
         of_parent.headline
-        == "launched by dispatch, not run itself: 2 launches run, 3 wait for their turn (max_running is 2)."
+        == "launched by dispatch, not run itself: 2 launches running, 3 queued (max_running is 2)."
     )
     (alloc,) = kit.live(children[0])
     await kit.report(node, alloc, ClientStatus.COMPLETE)
@@ -97,7 +96,7 @@ async def test_a_group_runs_no_more_than_its_max_running(kit: Kit) -> None:
             "two to run", lambda: (found := kit.live("many")) and len(found) == 2 and found
         )
         why = await kit.why("many")
-        line = f"{3 - step} wait for their turn: max_running lets 2 run at once."
+        line = f"{3 - step} queued: max_running lets 2 run at once."
         assert line in why.groups[0].lines
         await kit.report(node, live[0], status, exit_code=int(status == ClientStatus.FAILED))
         ended.append(live[0].name)
@@ -120,7 +119,7 @@ async def test_a_busy_leader_says_when_to_come_back() -> None:
         await kit.run(parent(1))
         # without a node the first waits for room, and the others for the first
         await dispatched(kit, 3)
-        with pytest.raises(Unavailable, match=r"busy: 2 launched jobs wait") as caught:
+        with pytest.raises(Unavailable, match=r"busy: 2 launched jobs are queued") as caught:
             await dispatched(kit, 1)
         assert caught.value.details["retry_after_s"] > 0
         children = kit.server.context.state.children("default", "encode")

@@ -130,7 +130,7 @@ def test_selection_finds_nodes(text: str, names: list[str]) -> None:
     [
         ("meta.rack=r9", "it is one of r1, r2, r3"),
         ("meta.rak=r1", "no node has meta.rak"),
-        ("rack=r1", 'there is no "rack"'),
+        ("rack=r1", 'cannot be selected by "rack"'),
         ("smal-02", 'did you mean "small-02"?'),
     ],
 )

@@ -100,7 +100,7 @@ def test_what_no_longer_fits_after_a_loss_is_said_with_what_would_help() -> None
     kinds = kinds_in(FLEET)
     report = simulate(make_world(), [make_job(count=6, cpu=900)], lose=["meta.rack=r2"], kinds=kinds)
     assert not report.fits and report.needed is None and report.loss is not None
-    assert [move.note for move in report.loss.moves] == ["no node has room for it"] * 2
+    assert [move.note for move in report.loss.moves] == ["no node has capacity for it"] * 2
     assert report.loss.groups[0].missing == 2 and report.loss.groups[0].reasons
     assert report.loss.needed is not None
     assert [(each.kind, each.count) for each in report.loss.needed.options] == [("small", 2)]
@@ -195,9 +195,9 @@ def test_what_comes_later_or_never_again_is_said() -> None:
     state, _ = settled(make_world(), make_job(count=2))
     report = simulate(World(state), [make_job(count=5, cpu=150, group="update {\n canary = 1\n }")])
     text = "\n".join(shown(report, "node"))
-    assert report.fits and "web/g: 3 of 5 allocations would come later" in text
-    assert "Not looked at: 3 allocations that would come later." in text
+    assert report.fits and "web/g: 3 of 5 allocations would be placed later" in text
+    assert "Not simulated: 3 allocations that would be placed later." in text
     stays = 'disconnect {\n lost_after = "1h"\n replace = false\n }'
     report = simulate(make_world(), [make_job(count=2, group=stays)], lose=["small-01", "small-02"])
     text = "\n".join(shown(report, "node"))
-    assert report.fits and "Not replaced, as their jobs want it: 1 allocation." in text
+    assert report.fits and "Not replaced, as their jobs specify: 1 allocation." in text

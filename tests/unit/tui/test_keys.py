@@ -426,7 +426,7 @@ async def test_the_editor_asks_before_it_undoes_what_the_text_does_not_say(answe
     async with stage() as hands:
         hands.app.runner.diff = "Edited"
         await hands.press("2", "e")
-        assert "is not what its text says" in seen(hands.app)
+        assert "differs from its source" in seen(hands.app)
         await hands.answer("f4", answer)
         assert hands.app.runner.ran[-1][1] == command
 

@@ -122,10 +122,10 @@ def test_a_job_without_a_deployment(rollouts: ScriptedAgent, encamp: Encamp) -> 
 
 def test_pause_resume_fail(rollouts: ScriptedAgent, encamp: Encamp) -> None:
     assert "is paused" in encamp("deployment", "pause", ALLOC_2[:6]).out
-    assert "goes on" in encamp("deployment", "resume", ALLOC_2[:6]).out
+    assert "was resumed" in encamp("deployment", "resume", ALLOC_2[:6]).out
     assert [request.pause for request in rollouts.called(api.DEPLOYMENT_PAUSE)] == [True, False]
     rollouts.on(api.DEPLOYMENT_FAIL, api.DeploymentUpdateResponse(reverted_job_version=5))
-    assert "as version 5" in encamp("deployment", "fail", ALLOC_2[:6]).out
+    assert "its new version is 5" in encamp("deployment", "fail", ALLOC_2[:6]).out
 
 
 def test_reverting_by_number_and_by_tag(rollouts: ScriptedAgent, encamp: Encamp) -> None:
@@ -165,12 +165,12 @@ def test_reverting_follows_until_healthy(rollouts: ScriptedAgent, encamp: Encamp
     up = running(healthy=True, job_version=4)
     rollouts.on(api.ALLOC_LIST, api.AllocListResponse(allocations=(up,)))
     result = encamp("job", "revert", "web", "1")
-    assert result.code == 0 and "version 1 comes back as version 4" in result.out
+    assert result.code == 0 and "version 1 is restored as version 4" in result.out
 
 
 def test_tags(rollouts: ScriptedAgent, encamp: Encamp) -> None:
     rollouts.on(api.JOB_TAG, api.JobTagResponse(version=2))
-    assert 'is called "good"' in encamp("job", "tag", "apply", "-name", "good", "-version", "2", "web").out
+    assert 'is tagged "good"' in encamp("job", "tag", "apply", "-name", "good", "-version", "2", "web").out
     assert encamp("job", "tag", "unset", "-name", "good", "web").code == 0
     first, second = rollouts.called(api.JOB_TAG)
     assert (first.name, first.version, first.unset) == ("good", 2, False) and second.unset
@@ -243,4 +243,4 @@ def test_what_acts_answers_in_json(rollouts: ScriptedAgent, encamp: Encamp, word
 
 def test_following_and_json_exclude_each_other(rollouts: ScriptedAgent, encamp: Encamp) -> None:
     result = encamp("deployment", "status", "-monitor", "-json", ALLOC_2[:6])
-    assert result.code == 1 and "leave out -json" in result.err and not result.out
+    assert result.code == 1 and "omit either -json" in result.err and not result.out

@@ -33,7 +33,7 @@ def test_keygen_makes_three_files_that_fit(encamp: Encamp, tmp_path: Path) -> No
 def test_keygen_never_writes_over(encamp: Encamp, tmp_path: Path) -> None:
     (tmp_path / "node.key").write_text("mine")
     result = encamp("operator", "keygen", str(tmp_path))
-    assert result.code == 1 and "node.key exists already" in result.err
+    assert result.code == 1 and "node.key already exists" in result.err
     assert [path.name for path in tmp_path.iterdir()] == ["node.key"]
 
 
@@ -74,7 +74,7 @@ def test_the_list_of_keys(encamp: Encamp, agent: ScriptedAgent) -> None:
     assert [line.split()[-1] for line in lines] == ["Status", "valid", "revoked"] and "\x1b" not in lines[1]
     assert json.loads(encamp("operator", "keys", "list", "-json").out)[1]["Name"] == "alice"
     agent.on(api.KEY_LIST, api.KeyListResponse())
-    assert "own machine only" in encamp("operator", "keys", "list").out
+    assert "local connections only" in encamp("operator", "keys", "list").out
 
 
 def test_revoking_and_creating(encamp: Encamp, agent: ScriptedAgent, tmp_path: Path) -> None:

@@ -46,7 +46,7 @@ def test_work_moves_if_there_is_another_node(
 ) -> None:
     def nodes(request: Any) -> api.NodeListResponse:
         if others is None:
-            raise PermissionDenied("a node's key speaks for its node only")
+            raise PermissionDenied("a node's key is valid only for its node")
         return api.NodeListResponse(nodes=(stub(node.id), *others))
 
     agent.on(api.NODE_LIST, nodes)
@@ -83,7 +83,7 @@ def test_a_node_returns_if_it_took_work_before_it_left(
 
 def test_a_server_that_is_no_node_has_nothing_to_move(encamp: Encamp, agent: ScriptedAgent) -> None:
     agent.on(api.AGENT_SELF, api.AgentSelfResponse(node_id=""))
-    assert "nothing to move" in encamp("node", "leave").out
+    assert "nothing to drain" in encamp("node", "leave").out
     assert not agent.called(api.NODE_DRAIN)
 
 

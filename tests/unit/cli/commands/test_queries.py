@@ -124,7 +124,7 @@ def test_job_logs_merge_with_a_prefix(with_alloc: ScriptedAgent, encamp: Encamp)
         "8a1f0000/server ERROR c",
     ]
     assert encamp("job", "logs", "-grep", "^ERR", "-stdout", "web").out == "8a1f0000/server ERROR b\n"
-    assert "no regular expression" in encamp("job", "logs", "-grep", "(", "web").err
+    assert "not a valid regular expression" in encamp("job", "logs", "-grep", "(", "web").err
 
 
 def test_job_logs_follow_ends_with_the_job(with_alloc: ScriptedAgent, encamp: Encamp) -> None:
@@ -174,7 +174,7 @@ def test_exec_passes_output_and_exit_code(with_alloc: ScriptedAgent, encamp: Enc
     with_alloc.on_stream(api.ALLOC_EXEC, serve)
     result = encamp("exec", "-no-i", "8a1f", "ls", "-l", "-job")
     assert (result.code, result.out, result.err) == (42, "ls -l -job", "warned")
-    assert "give the command" in encamp("exec", "8a1f").err
+    assert "specify the command" in encamp("exec", "8a1f").err
 
 
 def test_exec_says_why_it_could_not_run(with_alloc: ScriptedAgent, encamp: Encamp) -> None:
@@ -241,8 +241,8 @@ def test_gc(agent: ScriptedAgent, encamp: Encamp) -> None:
 def test_a_launched_job_is_found_by_its_id(agent: ScriptedAgent, encamp: Encamp) -> None:
     child = make_stub(id="encode/dispatch-1-abc", parent_id="encode")
     agent.on(api.JOB_LIST, lambda request: api.JobListResponse(jobs=(child,) if request.children else ()))
-    agent.on(api.JOB_WHY, api.JobWhyResponse(id=child.id, status="pending", headline="waits for its turn"))
-    assert "waits for its turn" in encamp("job", "why", "encode/dispatch-1").out
+    agent.on(api.JOB_WHY, api.JobWhyResponse(id=child.id, status="pending", headline="queued"))
+    assert "queued" in encamp("job", "why", "encode/dispatch-1").out
     assert agent.called(api.JOB_WHY)[0].id == child.id
 
 

@@ -67,8 +67,8 @@ def test_removing_and_handing_over(servers: ScriptedAgent, encamp: Encamp) -> No
     assert "Removed server server-2.example" in encamp("operator", "raft", "remove-peer", "server-2").out
     assert encamp("operator", "raft", "remove-peer", "-peer-id", IDS[1]).code == 0
     assert [request.id for request in servers.called(api.RAFT_REMOVE_PEER)] == ["server-2", IDS[1]]
-    assert "name the server" in encamp("operator", "raft", "remove-peer").err
-    assert "leads now" in encamp("operator", "raft", "transfer-leadership").out
+    assert "specify the server" in encamp("operator", "raft", "remove-peer").err
+    assert "is now the leader" in encamp("operator", "raft", "transfer-leadership").out
     servers.on(api.RAFT_REMOVE_PEER, lambda _: (_ for _ in ()).throw(NotFound("no such server")))
     assert encamp("operator", "raft", "remove-peer", "x").code == 1
 
@@ -119,7 +119,7 @@ def test_a_state_is_saved_inspected_and_restored(
     assert facts["Index"] == 7 and {"Name": "jobs", "Rows": 1}.items() <= facts["Tables"][0].items()
     assert "jobs" in encamp("operator", "snapshot", "inspect", str(file)).out
     assert "-yes" in encamp("operator", "snapshot", "restore", str(file)).err
-    assert "since index 99" in encamp("operator", "snapshot", "restore", "-yes", str(file)).out
+    assert "at index 99" in encamp("operator", "snapshot", "restore", "-yes", str(file)).out
     assert came_in == pieces
 
 
@@ -156,9 +156,9 @@ def test_going_on_alone_says_what_is_lost_and_wants_to_be_told(agent: ScriptedAg
 
     agent.on(api.OPERATOR_RECOVER, answer)
     result = encamp("operator", "recover")
-    assert result.code == 1 and "say -yes" in result.err
-    assert "server-2.example" in result.out and "acknowledged since is lost" in result.out
+    assert result.code == 1 and "use -yes" in result.err
+    assert "server-2.example" in result.out and "only the lost servers stored will be lost" in result.out
     assert [request.confirmed for request in agent.called(api.OPERATOR_RECOVER)] == [False]
     result = encamp("operator", "recover", "-yes")
-    assert result.code == 0 and "leads the cluster new alone" in result.out
+    assert result.code == 0 and "leader and only member of cluster new" in result.out
     assert json.loads(encamp("operator", "recover", "-yes", "-json").out)["ClusterID"] == "new"

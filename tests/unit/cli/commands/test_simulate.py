@@ -90,8 +90,8 @@ def test_errors_in_both_files_have_their_place_and_exit_255(
     [
         ((), "nothing to simulate"),
         (("-lose", "meta.rack=r9", "JOB"), "r1, r2, r3"),
-        (("-by", "rack", "JOB"), 'there is no "rack"'),
-        (("JOB", "JOB"), "give one of them"),
+        (("-by", "rack", "JOB"), 'cannot be selected by "rack"'),
+        (("JOB", "JOB"), "specify only one of them"),
         (("missing.hcl",), "missing.hcl"),
     ],
 )

@@ -106,8 +106,8 @@ def test_an_example_and_what_is_printed_are_files_that_can_be_submitted(
         ('path = "a"\nitem = {}', "has no 'item'"),
         ('items = ["a"]', "items {"),
         ("items { a = [1] }", "is text"),
-        ("items {", "is no variable"),
-        (b"\xff\x00\x01", "is no variable"),
+        ("items {", "is not a valid variable specification"),
+        (b"\xff\x00\x01", "is not a valid variable specification"),
         ('items = { a = "b" }', "names no path"),
     ],
     ids=["an unknown key", "items as a list", "a list as a value", "half a file", "bytes", "no path"],
@@ -212,7 +212,7 @@ def test_a_lock_whose_answer_was_lost_is_recognized_as_our_own(cluster, encamp, 
 def test_a_release_that_fails_hides_nothing(cluster, encamp, monkeypatch):
     cluster.on(api.VARIABLE_RELEASE, fails(DeadlineExceeded("no answer to the release")))
     done = encamp("var", "lock", "a", "true")
-    assert done.code == 0 and "expires by itself" in done.err
+    assert done.code == 0 and "will expire after its ttl" in done.err
     monkeypatch.setattr("daemon.cli.commands.var_lock._PARTS", 100)
     cluster.on(api.VARIABLE_RENEW, fails(DeadlineExceeded("no answer")))
     done = encamp("var", "lock", "-max-retry", "0", "a", "exec sleep 60")

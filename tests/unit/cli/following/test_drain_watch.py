@@ -35,8 +35,8 @@ def texts(watch: DrainWatch, node: Node, *allocs: Allocation, after_s: int = 0) 
 def test_the_story_of_a_drain() -> None:
     watch = DrainWatch()
     assert texts(watch, NODE, ALLOC) == [
-        'Node "3c9e0000" drains; what is left is moved in 1m',
-        '1 allocation left; not moved yet: 1 of "web"; what is left is moved in 1m',
+        'Node "3c9e0000" is draining; the deadline is in 1m',
+        '1 allocation left; not moved yet: 1 of "web"; the deadline is in 1m',
     ]
     assert texts(watch, NODE, ALLOC, after_s=1) == []
     assert texts(watch, NODE, MARKED, after_s=2) == ['Alloc "aaaa0000" (web.g[0]) marked for migration']
@@ -63,7 +63,9 @@ def test_what_has_nowhere_to_go_is_said_soon() -> None:
     assert texts(watch, NODE, MARKED, after_s=4) == []
     _, line = texts(watch, NODE, MARKED, after_s=5)
     assert (
-        'No other node takes 1 of "web"' in line and "encamp job why web" in line and "stopped at the" in line
+        'No other node can run 1 of "web"' in line
+        and "encamp job why web" in line
+        and "stopped at the" in line
     )
     assert texts(watch, NODE, MARKED, after_s=6) == []
 
@@ -72,7 +74,7 @@ def test_a_change_of_the_drain_is_said_and_a_canceled_one_waits_for_nothing_it_l
     watch = DrainWatch()
     texts(watch, NODE, ALLOC)
     forced = msgspec.structs.replace(NODE, drain_strategy=DrainStrategy(deadline_ns=-1))
-    assert texts(watch, forced, ALLOC) == ['Node "3c9e0000" drain updated: everything is moved now']
+    assert texts(watch, forced, ALLOC) == ['Node "3c9e0000" drain updated: all allocations are migrated now']
     assert texts(watch, ended("canceled"), ALLOC) == ['The drain of node "3c9e0000" was canceled']
     assert watch.empty and watch.outcome == "canceled"
 
@@ -86,10 +88,10 @@ def test_many_changes_are_counted_not_listed() -> None:
 @pytest.mark.parametrize(
     ("drain", "words"),
     [
-        (DRAIN, "what is left is moved in 1m"),
+        (DRAIN, "the deadline is in 1m"),
         (DrainStrategy(), "without deadline"),
-        (DrainStrategy(deadline_ns=-1), "everything is moved now"),
-        (DrainStrategy(deadline_ns=1, force_deadline_ns=NOW), "the deadline is over"),
+        (DrainStrategy(deadline_ns=-1), "all allocations are migrated now"),
+        (DrainStrategy(deadline_ns=1, force_deadline_ns=NOW), "the deadline has passed"),
     ],
 )
 def test_deadlines_in_words(drain: DrainStrategy, words: str) -> None:
@@ -102,5 +104,5 @@ def test_a_drain_that_outlasts_its_allocations_says_what_it_waits_for():
     texts(watch, NODE, STOPPING)
     assert len(texts(watch, NODE, replaced, after_s=40)) == 1, "most drains end in the next moment"
     [line] = texts(watch, NODE, replaced, after_s=46)
-    assert "Leave the machine on" in line
+    assert "Keep the machine running" in line
     assert texts(watch, NODE, replaced, after_s=47) == []

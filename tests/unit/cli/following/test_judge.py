@@ -86,7 +86,7 @@ def test_a_task_that_waits_for_its_restart_is_not_healthy_however_long_it_waits(
     assert verdict.lines == (
         'Task "server": Terminated: Exit Code: 3',
         "  | no such table",
-        "`encamp job logs -stderr -all web` shows all that was written.",
+        "`encamp job logs -stderr -all web` shows the full error output.",
     )
 
 

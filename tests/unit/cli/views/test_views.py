@@ -281,7 +281,7 @@ def test_why() -> None:
         "  memory: 2 of 2 nodes have less than 900 MB free",
         "  It would be placed if: memory <= 100 MB",
         "",
-        "Evaluation 5f3a0000 waits for a change that makes room.",
+        "Evaluation 5f3a0000 is blocked until capacity becomes available.",
     ]
 
 

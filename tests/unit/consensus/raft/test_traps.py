@@ -471,7 +471,7 @@ def test_lost_entries_are_noticed_by_the_server_itself():
         table.b.core.step, "a",
         Heartbeat(cluster_id="c1", sender="a", receiver="b", term=2, config_index=1, commit=2, round=0),
     )  # fmt: skip
-    assert "has lost what was on it" in table.b.core.fault
+    assert "its disk has lost data" in table.b.core.fault
     assert b.core is not table.b.core
     table.b.tick(100)
     assert table.drop() == []

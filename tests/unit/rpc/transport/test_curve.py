@@ -119,14 +119,14 @@ async def test_the_judge_decides_what_a_key_is(cluster: ClusterSecrets) -> None:
 async def test_another_clusters_server_is_not_spoken_to(cluster: ClusterSecrets) -> None:
     foreign = derive((new_cluster_key(),))
     async with serving(foreign) as server, calling(server, credentials=cluster.credentials) as client:
-        with pytest.raises(Unavailable, match="does not have the server key"):
+        with pytest.raises(Unavailable, match="does not have the expected server key"):
             await ask(client, 0.5)
     assert not server.callers
 
 
 async def test_without_keys_nobody_gets_in(cluster: ClusterSecrets) -> None:
     async with serving(cluster) as server, calling(server, credentials=None) as client:
-        with pytest.raises(Unavailable, match="only who have a key"):
+        with pytest.raises(Unavailable, match="requires a key"):
             await ask(client, 0.5)
     assert not server.callers
 
@@ -158,14 +158,14 @@ async def test_what_a_key_is_may_change_while_it_speaks(cluster: ClusterSecrets)
     node = pair(cluster)
     known = {node.public: Principal(Role.STRANGER)}
     async with serving(cluster, known.get) as server, calling(server, credentials=node) as client:
-        with pytest.raises(PermissionDenied, match="nobody knows this key"):
+        with pytest.raises(PermissionDenied, match="this key is unknown"):
             await ask(client)
         known[node.public] = Principal(Role.OPERATOR)
         server.listener.review()
         await ask(client)
         known[node.public] = Principal(Role.NODE, "n1")
         server.listener.review((node.public,))
-        with pytest.raises(PermissionDenied, match="speaks for its node only"):
+        with pytest.raises(PermissionDenied, match="valid only for its node"):
             await ask(client)
     assert [caller.role for caller in server.callers] == [Role.OPERATOR]
 
@@ -181,7 +181,7 @@ async def test_each_step_of_a_rotation_speaks_with_the_next_and_the_last() -> No
             ):
                 assert await ask(client) == server.listener.address
     async with serving(steps[0]) as server, calling(server, credentials=steps[3].credentials) as client:
-        with pytest.raises(Unavailable, match="does not have the server key"):
+        with pytest.raises(Unavailable, match="does not have the expected server key"):
             await ask(client, 0.5)
 
 
@@ -287,7 +287,7 @@ async def test_a_chosen_routing_id_gives_nothing_of_anothers(cluster: ClusterSec
             await asyncio.sleep(0.05)
         context.term()
     assert [caller.key for caller in server.callers] == [node.public]
-    assert server.listener.address.encode() in answers[0] and b"nobody knows this key" in answers[1]
+    assert server.listener.address.encode() in answers[0] and b"this key is unknown" in answers[1]
 
 
 async def test_without_its_gate_a_socket_lets_nobody_in(cluster: ClusterSecrets) -> None:
@@ -404,7 +404,7 @@ async def test_commands_tell_a_wrong_key_from_nobody(cluster: ClusterSecrets, ke
         with pytest.raises(PermissionDenied, match="ENCAMP_KEY_FILE"):
             await asyncio.to_thread(call, address)
     async with serving(derive((new_cluster_key(),))) as server:
-        with pytest.raises(PermissionDenied, match="does not have the server key"):
+        with pytest.raises(PermissionDenied, match="does not have the expected server key"):
             await asyncio.to_thread(call, server.listener.address, key_file=str(key_file))
     with pytest.raises(Unavailable, match="no agent answers"):
         await asyncio.to_thread(call, "127.0.0.1:1", key_file=str(key_file))
@@ -487,14 +487,14 @@ async def test_a_node_that_falls_silent_is_gone_and_comes_back(
             calling(server, credentials=operator) as other,
         ):
             await ask(other)
-            with pytest.raises(PermissionDenied, match="for its node only"):
+            with pytest.raises(PermissionDenied, match="only for its node"):
                 await ask(client)
             async with asyncio.timeout(10):
                 while not gone:
                     await asyncio.sleep(0.01)
             # it connects again, once its own end has noticed; and whoever is no node may be silent
             async with asyncio.timeout(10):
-                with pytest.raises(PermissionDenied, match="for its node only"):
+                with pytest.raises(PermissionDenied, match="only for its node"):
                     while True:
                         with suppress(Unavailable):
                             await ask(client)

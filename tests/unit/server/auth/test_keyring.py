@@ -82,10 +82,10 @@ async def test_a_node_enrols_and_speaks_for_itself_alone(kit: Guarded, cluster: 
         await client.call(api.NODE_REGISTER, api.NodeRegisterRequest(node=mine))
         beat = api.NodeHeartbeatRequest(node_id=mine.id, secret_id=mine.secret_id)
         assert not (await client.call(api.NODE_HEARTBEAT, beat)).register_again
-        with pytest.raises(PermissionDenied, match="cannot speak for"):
+        with pytest.raises(PermissionDenied, match="is not valid for"):
             await client.call(api.NODE_REGISTER, api.NodeRegisterRequest(node=other))
         for secret in (mine.secret_id, other.secret_id):
-            with pytest.raises(PermissionDenied, match="cannot speak for"):
+            with pytest.raises(PermissionDenied, match="is not valid for"):
                 await client.call(api.NODE_HEARTBEAT, replace(beat, node_id=other.id, secret_id=secret))
         with pytest.raises(PermissionDenied, match="commands need an operator's"):
             await client.call(api.NODE_LIST, api.Query())
@@ -108,7 +108,7 @@ async def test_a_stranger_can_only_enrol_and_needs_the_join_key(
             (api.KEY_LIST, api.Query()),
             (api.KEY_ADD, api.KeyAddRequest(key=wrong.credentials.public, name="me")),
         ):
-            with pytest.raises(PermissionDenied, match="nobody knows this key"):
+            with pytest.raises(PermissionDenied, match="this key is unknown"):
                 await client.call(method, request)
     assert not kit.server.context.state.keys.all()
 

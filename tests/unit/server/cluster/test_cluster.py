@@ -143,7 +143,7 @@ async def test_a_removed_server_stays_outside(network: Network) -> None:
     leader = await network.leader()
     other = next(host for host in hosts if host is not leader)
     request = api.ServerRegisterRequest(server=other.server.bootstrap._record, cluster_id="another")
-    with pytest.raises(EncampError, match="is of cluster another"):
+    with pytest.raises(EncampError, match="belongs to cluster another"):
         await leader.call(api.SERVER_REGISTER, request)
 
 

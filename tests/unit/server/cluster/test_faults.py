@@ -157,7 +157,7 @@ async def test_one_of_three_goes_on_alone_and_the_others_are_told(network: Netwo
     hosts = await network.three(tmp_path)
     leader = await network.leader()
     await run_job(leader, "one")
-    with pytest.raises(Conflict, match="nothing has to be recovered"):
+    with pytest.raises(Conflict, match="needs no recovery"):
         await leader.call(api.OPERATOR_RECOVER, api.RecoverRequest(confirmed=True))
     left, *lost = (host for host in hosts if host is not leader)
     await until("the job", lambda: jobs(left) == {"one"})
@@ -175,7 +175,7 @@ async def test_one_of_three_goes_on_alone_and_the_others_are_told(network: Netwo
     # one of the others comes back: it is told, and changes nothing
     lost[0].is_cut = False
     verdict = await until("it to be told", lambda: lost[0].server.removal_check.verdict)
-    assert f"has gone on as cluster {done.cluster_id}" in verdict
+    assert f"was recovered as cluster {done.cluster_id}" in verdict
     await left.call(api.AUTOPILOT_SET_CONFIG, api.AutopilotConfigRequest(config=QUICK))
     await start_anew(lost[0])
     await until("it to have all", lambda: jobs(lost[0]) == {"one", "two"})
@@ -201,7 +201,7 @@ async def test_recovery_is_refused_where_another_server_knows_more(network: Netw
         host.is_cut = host is not ahead
     await until("no leader", lambda: behind.log.last_contact_s > 3 and ahead.log.last_contact_s > 3)
     behind.is_cut = False
-    with pytest.raises(Conflict, match=f"server {ahead.name} is alive and knows more"):
+    with pytest.raises(Conflict, match=f"server {ahead.name} is alive and has a newer log"):
         await behind.call(api.OPERATOR_RECOVER, api.RecoverRequest(confirmed=True))
 
 

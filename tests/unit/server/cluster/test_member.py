@@ -69,7 +69,7 @@ def test_servers_of_two_clusters_refuse_each_other(mine, theirs, refused):
     said = objection(mine, member(cluster=theirs))
     assert bool(said) == bool(refused)
     if refused:
-        assert "of cluster b" in said and "server-1" in said
+        assert "to cluster b" in said and "server-1" in said
 
 
 @pytest.mark.parametrize(

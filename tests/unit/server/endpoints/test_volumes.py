@@ -162,7 +162,7 @@ async def test_a_name_is_refused_on_the_node_that_has_it_and_a_second_node_takes
         await site.put()
     second = await site.node("two")
     assert (await site.put()).node_id == second.node_id != first.node_id
-    with pytest.raises(InvalidInput, match="stands for 2 volumes"):
+    with pytest.raises(InvalidInput, match="matches 2 volumes"):
         await site.kit.call(api.VOLUME_DELETE, api.VolumeDeleteRequest(id="data"))
     with pytest.raises(NotFound):
         await site.kit.call(api.VOLUME_DELETE, api.VolumeDeleteRequest(id=first.id[:2]))

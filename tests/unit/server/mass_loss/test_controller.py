@@ -152,7 +152,7 @@ async def test_an_operator_is_told_and_can_replace_all_at_once(
     await rack.kit.until("the words", lambda: told("mass loss of nodes: 7 of 10 have vanished"))
     await rack.share(0)
     await rack.kit.until("all replacements", lambda: rack.replaced() == 7)
-    await rack.kit.until("the end", lambda: told("0 came back, and the work of 4 was replaced"))
+    await rack.kit.until("the end", lambda: told("0 reconnected, and the allocations of 4 were replaced"))
     assert len(told("mass loss")) == 2
     # without a limit nothing waits
     assert not rack.held()

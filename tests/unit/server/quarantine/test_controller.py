@@ -94,7 +94,7 @@ async def test_a_job_that_waits_for_the_node_is_told_why_and_is_tried_again_at_i
     said = "\n".join(line for group in (await kit.why("web")).groups for line in group.lines)
     assert "1 quarantined" in said and "3 jobs failed there" in said
     assert "it is quarantined" in said and "making it eligible" in said
-    assert f"`encamp node eligibility -enable {bad.id[:8]}` ends that" in said
+    assert f"`encamp node eligibility -enable {bad.id[:8]}` ends the quarantine" in said
     await kit.call(api.NODE_ELIGIBILITY, api.NodeEligibilityRequest(node_id=bad.id, eligibility="eligible"))
     await kit.until("the job to be placed", lambda: kit.live("web"))
 

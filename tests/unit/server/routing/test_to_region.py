@@ -155,7 +155,7 @@ async def test_two_clusters_of_one_name_are_not_mixed_up(network: Network) -> No
     twin = await add(network, "w2", "west")
     await until("the twin", lambda: twin.leads)
     with pytest.raises(
-        Conflict, match=r"two clusters are named region 'west', those of w1 \(w1\) and w2 \(w2\)"
+        Conflict, match=r"two clusters are named region 'west', with the servers w1 \(w1\) and w2 \(w2\)"
     ):
         await network.hosts["g1"].call(api.JOB_LIST, api.JobListRequest(region="west"))
 
@@ -226,7 +226,10 @@ def test_a_new_server_does_not_join_another_region() -> None:
         return api.ServerStatusResponse(server=server, region=region, cluster_id=cluster)  # type: ignore[arg-type]
 
     step = next_step(status("1", "west"), {"10.0.0.2:4647": status("2", "global", "c")})
-    assert isinstance(step, Wait) and "server-2 is of region 'global', and this one of 'west'" in step.reason
+    assert (
+        isinstance(step, Wait)
+        and "server-2 is in region 'global', but this server is in 'west'" in step.reason
+    )
     # one of the first release does not say its region
     assert not isinstance(next_step(status("1", "west"), {"10.0.0.2:4647": status("2", "", "c")}), Wait)
 

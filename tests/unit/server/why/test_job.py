@@ -217,7 +217,7 @@ async def test_a_copy_that_waits_for_its_restart_does_not_run(kit: Kit) -> None:
     assert answer.groups[0].lines[1:4] == (
         "  | no such table",
         "  | bye",
-        "`encamp job logs -stderr -all web` shows all that it wrote.",
+        "`encamp job logs -stderr -all web` shows the full error output.",
     )
 
 
@@ -236,7 +236,7 @@ async def test_work_that_seems_to_end_its_nodes_waits(kit: Kit) -> None:
             lambda: all(e.terminal or e.wait_until_ns for e in kit.server.context.state.evals()),
         )
     assert [each.id for each in kit.live("web")] == [alloc.id], "no third node is tried"
-    assert "the work may end its nodes" in await words(kit)
+    assert "the job may be crashing its nodes" in await words(kit)
 
 
 async def test_the_task_that_failed_is_blamed_and_not_one_that_was_stopped_for_it(kit: Kit) -> None:
