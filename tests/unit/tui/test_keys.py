@@ -112,7 +112,7 @@ async def test_read_only_hides_what_changes():
         assert not hands.app.runner.ran and "Stop job" not in "\n".join(hands.lines)
         assert "edit" not in hands.lines[-1] and "read only" in hands.lines[0]
         await hands.press("m")
-        assert "why it does not run" in "\n".join(hands.lines) and "stop" not in "\n".join(hands.lines)
+        assert "why it is not running" in "\n".join(hands.lines) and "stop" not in "\n".join(hands.lines)
         assert not [
             action for action in possible({"job": "a", "node": "b"}, read_only=True) if action.changes
         ]

@@ -65,7 +65,7 @@ def test_alloc_status(with_alloc: ScriptedAgent, encamp: Encamp) -> None:
 
 @pytest.mark.parametrize(
     ("typed", "words"),
-    [("8", "at least 2 characters"), ("zz", "no allocation has the id or prefix"), ("", "give")],
+    [("8", "at least 2 characters"), ("zz", "no allocation has the id or prefix"), ("", "specify")],
 )
 def test_ids_by_prefix(with_alloc: ScriptedAgent, encamp: Encamp, typed: str, words: str) -> None:
     result = encamp("alloc", "logs", typed)
@@ -86,7 +86,7 @@ def test_logs_are_raw(with_alloc: ScriptedAgent, encamp: Encamp, capfdbinary: An
     assert encamp("logs", "8a1f").out == "één\nzwei\n"
     assert encamp("logs", "-stderr", "8a1f", "server").out == "oops\n"
     assert encamp("logs", "-job", "web").out == "één\nzwei\n"
-    assert "exclude" in encamp("logs", "-stdout", "-stderr", "8a1f").err
+    assert "mutually exclusive" in encamp("logs", "-stdout", "-stderr", "8a1f").err
     assert 'has no task "x"' in encamp("logs", "-task", "x", "8a1f").err
 
 
