@@ -39,12 +39,12 @@ METRICS: dict[str, Metric] = {
     "encamp_gc_pause_seconds_total": Metric(
         "counter", "Time in which Python's garbage collector stopped the agent"
     ),
-    "encamp_gc_pauses_total": Metric("counter", "Number of these pauses"),
-    "encamp_gc_pause_max_seconds": Metric("gauge", "Longest of these pauses in the last one to two minutes"),
+    "encamp_gc_pauses_total": Metric("counter", "Number of garbage collector pauses"),
+    "encamp_gc_pause_max_seconds": Metric("gauge", "Longest GC pause in the last one to two minutes"),
     # servers
     "encamp_raft_is_leader": Metric("gauge", "1 if this server is the leader"),
     "encamp_raft_has_leader": Metric("gauge", "1 if this server knows a leader"),
-    "encamp_raft_term": Metric("gauge", "Term of the consensus; it rises with each election"),
+    "encamp_raft_term": Metric("gauge", "Raft term; it increases with each election"),
     "encamp_raft_last_index": Metric("gauge", "Index of the last log entry"),
     "encamp_raft_commit_index": Metric("gauge", "Index of the last committed entry"),
     "encamp_raft_applied_index": Metric("gauge", "Index of the last applied entry"),
@@ -55,17 +55,17 @@ METRICS: dict[str, Metric] = {
     # the leader
     "encamp_nodes": Metric("gauge", "Nodes", ("status", "eligibility")),
     "encamp_nodes_held": Metric(
-        "gauge", "Lost nodes whose work is not replaced yet, because many nodes vanished at once"
+        "gauge", "Lost nodes whose replacement is delayed, because many nodes were lost at once"
     ),
     "encamp_jobs": Metric("gauge", "Jobs, without launches of periodic and parameterized ones", ("status",)),
     "encamp_allocations": Metric(
         "gauge", "Allocations of all jobs; `queued` ones have found no node", ("status",)
     ),
     "encamp_evaluations": Metric("gauge", "Evaluations that are not done, by where they wait", ("state",)),
-    "encamp_launches_waiting": Metric("gauge", "Launched jobs that wait for their turn"),
+    "encamp_launches_waiting": Metric("gauge", "Launched jobs that are queued by max_running"),
     "encamp_plans_total": Metric("counter", "Plans of the scheduler"),
-    "encamp_plan_conflicts_total": Metric("counter", "Plans of which another plan had taken a part"),
-    "encamp_plan_conflict_ratio": Metric("gauge", "Share of such plans among the latest ones"),
+    "encamp_plan_conflicts_total": Metric("counter", "Plans that conflicted with another plan"),
+    "encamp_plan_conflict_ratio": Metric("gauge", "Share of recent plans that conflicted"),
     "encamp_workers": Metric("gauge", "Worker processes that run the scheduler"),
     "encamp_workers_replaced_total": Metric(
         "counter", "Worker processes that were replaced because they died or hung"
