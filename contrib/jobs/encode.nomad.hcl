@@ -1,4 +1,4 @@
-# Launched by dispatch, one at a time: the others wait for their turn, and `encamp job why` says so.
+# Launched by dispatch, one at a time: the others are queued, and `encamp job why` says so.
 #
 #   encamp job run encode.nomad.hcl
 #   encamp job dispatch -detach -meta size=small encode
