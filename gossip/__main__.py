@@ -34,16 +34,18 @@ def _parser() -> argparse.ArgumentParser:
     run.add_argument(
         "--bind", default="0.0.0.0:7946", help="IP address and port, UDP and TCP (port 0: a free one)"
     )
-    run.add_argument("--advertise", default="", help="IP address that others are told")
+    run.add_argument("--advertise", default="", help="IP address to advertise to other members")
     run.add_argument(
         "--join", action="append", default=[], metavar="HOST:PORT", help="a member to join through"
     )
     run.add_argument(
-        "--tag", action="append", default=[], metavar="KEY=VALUE", help="a fact told to everybody"
+        "--tag", action="append", default=[], metavar="KEY=VALUE", help="a tag to publish to all members"
     )
     run.add_argument("--label", default="", help="the cluster's id")
     run.add_argument(
-        "--member-id", default="", help="lasting identity: may come back under another address at once"
+        "--member-id",
+        default="",
+        help="persistent identity, which lets the member rejoin at once under another address",
     )
     run.add_argument("--key", default="", help="base64 key from `keygen`; better: --key-file")
     run.add_argument("--key-file", default="", help="file that keeps the keys")
@@ -95,7 +97,7 @@ def _show_event(as_json: bool, event: Event) -> None:
     elif event.user is not None:
         _show(as_json, "user", event.user.name, event.user.payload.decode(errors="replace"))
     else:
-        _show(as_json, event.kind.value, "", "too slow a reader; some events were dropped")
+        _show(as_json, event.kind.value, "", "the reader is too slow; some events were dropped")
 
 
 async def _run(options: argparse.Namespace) -> None:

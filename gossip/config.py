@@ -221,7 +221,7 @@ def _identity_problems(config: Config) -> list[str]:
         problems.append("tags and required_tags must map text to text")
     missing = {key: value for key, value in config.required_tags.items() if config.tags.get(key) != value}
     if missing:
-        problems.append(f"tags must have what required_tags asks for: {dict(missing)!r}")
+        problems.append(f"tags must include required_tags: {dict(missing)!r}")
     return problems
 
 

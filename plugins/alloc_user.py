@@ -84,8 +84,8 @@ def _free(allocs: Folder, name: str, uids: list[range]) -> int:
         if uid not in taken and not _has_name(uid):
             return uid
     raise DriverError(
-        f"all {len(every)} user ids that allocations may have are taken on this node; the operator can name more with "
-        'dynamic_uids in the agent\'s plugin "exec" block',
+        f"all {len(every)} user ids for allocations are in use on this node; the operator can add more "
+        'with dynamic_uids in the agent\'s plugin "exec" block',
         recoverable=True,
     )
 

@@ -166,7 +166,7 @@ class _Reader:
     def _struct(self, kind: inspect.StructType, value: Any, path: str, depth: int) -> Any:
         if isinstance(value, (list, tuple)):
             if len(value) > 1:
-                return self.wrong(path, f"given {len(value)} times; it may stand here once")
+                return self.wrong(path, f"given {len(value)} times; it is allowed only once")
             value = value[0] if value else {}
         if not isinstance(value, dict):
             return self.wrong(path, f"expected a block, found {_shape(value)}")

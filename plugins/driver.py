@@ -298,7 +298,7 @@ class Driver(ABC):
 
         This default is for drivers whose tasks end with the agent.
         """
-        raise TaskNotFound(f"driver {self.name!r} cannot take tasks back after a restart of the agent")
+        raise TaskNotFound(f"driver {self.name!r} cannot reattach to tasks after a restart of the agent")
 
     async def held(self) -> Sequence[str]:
         """Ids of all tasks that exist in this driver, including those that only an earlier agent knew.
@@ -327,7 +327,7 @@ class Driver(ABC):
 
     async def stats(self, task_id: str) -> TaskStats:
         """Current resource usage. Raises TaskNotFound."""
-        raise DriverError(f"driver {self.name!r} does not measure its tasks")
+        raise DriverError(f"driver {self.name!r} does not report the resource usage of its tasks")
 
     async def exec(
         self, task_id: str, argv: list[str], *, tty: bool, io: ExecIO, env: dict[str, str] | None = None

@@ -98,7 +98,7 @@ class Folder:
         except OSError as error:
             if error.errno != errno.EBADF:
                 raise
-            raise PermissionError(errno.EACCES, "its owner lets nobody else read this directory") from None
+            raise PermissionError(errno.EACCES, "only its owner may read this directory") from None
 
     # -- files
 

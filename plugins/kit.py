@@ -91,7 +91,7 @@ class DriverContract(Scenarios):
         assert self.driver_class.name
         for kind in (self.driver_class.task_config, self.driver_class.plugin_config):
             assert kind is None or kind.__struct_config__.forbid_unknown_fields, (
-                f"{kind} takes unknown keys silently"
+                f"{kind} silently accepts unknown keys"
             )
 
     def test_fingerprint_is_quick_and_healthy(self, tmp_path: Path) -> None:
@@ -152,7 +152,7 @@ class DriverContract(Scenarios):
         async def story(bench: Bench) -> None:
             with contextlib.suppress(DriverError, ConfigError):
                 await bench.driver.start(bench.task({**self.sleeping(), "no_such_key": 1}))
-                raise AssertionError("an unknown key was taken")
+                raise AssertionError("an unknown key was accepted")
 
         self.play(tmp_path, story)
 

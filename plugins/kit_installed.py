@@ -25,8 +25,9 @@ def contract_of(name: str) -> type[DriverContract]:
     own: Any = getattr(kind, "contract", None)
     if own is None and not {"command", "args"} <= set(kind.task_config.__struct_encode_fields__):
         raise LookupError(
-            f"driver {name!r} has no `command` and `args`, so the kit does not know what to run: derive a class from "
-            f"`encamp.DriverContract` that says it, and name it in the driver as `contract`"
+            f"driver {name!r} has no `command` and `args`, so the kit does not know what to run: "
+            "define the scenarios in a subclass of `encamp.DriverContract`, and set the driver's "
+            "`contract` to it"
         )
     base: type[DriverContract] = own or ShellContract
     return type("TestDriver", (base,), {"driver_class": kind, "__module__": __name__})

@@ -128,7 +128,7 @@ class PluginManager:
             raise PluginError(f"plugin {name!r} is registered already") from error
         except Exception as error:  # pluggy refuses a hook with wrong arguments in several ways
             self._forget(plugin)
-            raise PluginError(f"plugin {name!r} has a hook that does not fit: {error}") from error
+            raise PluginError(f"plugin {name!r} has a hook with an invalid signature: {error}") from error
         try:
             self._pluggy.check_pending()
             self._take(plugin, name)
@@ -151,7 +151,7 @@ class PluginManager:
             devices = _flat(self._pluggy.subset_hook_caller("encamp_devices", others)())
             probes = _flat(self._pluggy.subset_hook_caller("encamp_fingerprinters", others)())
         except Exception as error:
-            raise PluginError(f"plugin {name!r} failed to say what it brings: {error}") from error
+            raise PluginError(f"plugin {name!r} failed to list what it provides: {error}") from error
         for kind in drivers:
             self._check(kind, Driver, name, self._drivers)
             config = getattr(kind, "task_config", None)
@@ -172,13 +172,14 @@ class PluginManager:
     @staticmethod
     def _check(kind: Any, base: type, plugin: str, taken: dict[str, tuple[Any, str]]) -> None:
         if not (isinstance(kind, type) and issubclass(kind, base)):
-            raise PluginError(f"plugin {plugin!r} brings {kind!r}, which is no {base.__name__}")
+            raise PluginError(f"plugin {plugin!r} provides {kind!r}, which is not a {base.__name__}")
         name = getattr(kind, "name", "")
         if not isinstance(name, str) or not name:
-            raise PluginError(f"plugin {plugin!r} brings {kind.__name__} without a `name`")
+            raise PluginError(f"plugin {plugin!r} provides {kind.__name__} without a `name`")
         if name in taken:
             raise PluginError(
-                f"plugin {plugin!r} brings {base.__name__.lower()} {name!r}, which plugin {taken[name][1]!r} has too"
+                f"plugin {plugin!r} provides {base.__name__.lower()} {name!r}, which plugin "
+                f"{taken[name][1]!r} provides too"
             )
         if wrong := check_methods(kind, base):
             raise PluginError(f"{base.__name__.lower()} {name!r} of plugin {plugin!r} {wrong}")
@@ -193,7 +194,7 @@ class PluginManager:
                 self.load(name)
             except PluginError as error:
                 self.failures[name] = str(error)
-                self.logger.error("%s; the agent goes on without it", error)
+                self.logger.error("%s; the agent continues without it", error)
             else:
                 self.failures.pop(name, None)
         if self._hosts is not None:
@@ -245,9 +246,9 @@ class PluginManager:
         if name not in taken or (name in self._may_replace and taken[name][1] in BUILT_IN):
             return True
         self.failures[plugin] = self.refused[plugin] = (
-            f"plugin {plugin!r} brings {what} {name!r}, which plugin {taken[name][1]!r} has too"
+            f"plugin {plugin!r} provides {what} {name!r}, which plugin {taken[name][1]!r} provides too"
         )
-        self.logger.error("%s; that one is used", self.failures[plugin])
+        self.logger.error("%s; the latter is used", self.failures[plugin])
         return False
 
     def drivers(self) -> dict[str, type[Driver]]:

@@ -25,8 +25,8 @@ def private_directory(path: Path, *, passable: bool = False) -> None:
     except PermissionError as error:
         raise PermissionError(
             error.errno,
-            f"other users may read this directory (mode {mode:o}), and it belongs to uid {path.stat().st_uid}; give it "
-            "to the agent's user, or name another one",
+            f"other users may read this directory (mode {mode:o}), and it belongs to uid "
+            f"{path.stat().st_uid}; make the agent's user its owner, or choose another directory",
             str(path),
         ) from error
 

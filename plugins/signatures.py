@@ -16,7 +16,7 @@ def check_methods(kind: type, base: type) -> str:
         if name.startswith("_") or not inspect.isfunction(wanted) or found is wanted:
             continue
         if not callable(found):
-            return f"has a `{name}` that is no method"
+            return f"has a `{name}` that is not a method"
         parameters = list(inspect.signature(wanted).parameters.values())
         named = {each.name: None for each in parameters if each.kind is each.KEYWORD_ONLY}
         given = [None] * (len(parameters) - len(named))

@@ -1,4 +1,4 @@
-# Work that ends: four runs, each with its number; a failed one is tried again, not more than an hour in all.
+# A batch job: four allocations, each with its own index. Failures are retried, and a run is limited to one hour.
 job "sum" {
   type = "batch"
 

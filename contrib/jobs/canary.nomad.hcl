@@ -1,4 +1,4 @@
-# A canary: one allocation of a new release runs beside the three of the old one until somebody promotes it.
+# A canary: one allocation of a new release runs beside the three old allocations until you promote it.
 #
 #   encamp job run contrib/jobs/canary.nomad.hcl
 #   encamp job run -var release=2 contrib/jobs/canary.nomad.hcl

@@ -1,4 +1,4 @@
-# The classic dialect: quoted keys and commas, as files from before Nomad 1.0 have them.
+# The classic dialect: quoted keys and commas, as in job files from before Nomad 1.0.
 job "classic" {
   "datacenters" = ["dc1"]
 

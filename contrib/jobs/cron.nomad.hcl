@@ -1,9 +1,9 @@
-# Launched every ten seconds by cron (seven fields: the first is the second, the last the year). Launches that nobody
-# could make, because the servers were away, are made up for once.
+# Launched every ten seconds by cron (seven fields: the first is the second, the last the year). If launches are
+# missed because the servers were down, the job is launched once to catch up.
 #
 #   encamp job run cron.nomad.hcl
-#   encamp job status cron          # when the next launch is due, and what became of the last ones
-#   encamp job periodic force cron  # one now
+#   encamp job status cron          # when the next launch is due, and the status of recent launches
+#   encamp job periodic force cron  # launch it now
 job "cron" {
   type = "batch"
 

@@ -1,9 +1,9 @@
-# A service that is moved two at a time when a node of it is drained:
+# A service whose allocations migrate two at a time when their node is drained:
 #
 #   encamp job run drain.nomad.hcl
 #   encamp node drain -enable -deadline 10m NODE
 #
-# At least count - migrate.max_parallel of it stay up.
+# At least count - migrate.max_parallel allocations stay up.
 job "drain" {
   group "app" {
     count = 6

@@ -1,4 +1,4 @@
-# Launched by dispatch, one at a time: the others are queued, and `encamp job why` says so.
+# A parameterized job that runs one dispatch at a time. The others are queued, as `encamp job why` shows.
 #
 #   encamp job run encode.nomad.hcl
 #   encamp job dispatch -detach -meta size=small encode

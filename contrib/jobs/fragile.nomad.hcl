@@ -1,4 +1,4 @@
-# Batch work that fails at once and is not tried again. Under three names it brings a node into quarantine:
+# A batch job that fails at once and is not retried. Run it under three names to quarantine a node:
 #
 #   encamp operator scheduler set-config -quarantine on -quarantine-share 100
 #   for n in 1 2 3; do sed "s/fragile/fragile-$n/" fragile.nomad.hcl | encamp job run -detach -; done

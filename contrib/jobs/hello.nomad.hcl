@@ -1,4 +1,4 @@
-# The smallest service: a shell loop, no engine needed. raw_exec is on in `agent -dev`.
+# The smallest service: a shell loop, no container engine needed. raw_exec is enabled in `agent -dev`.
 job "hello" {
   group "hello" {
     task "hello" {

@@ -1,4 +1,4 @@
-# Tasks of one allocation: one before, one beside, the main one, one after. They share the alloc directory.
+# Lifecycle hooks: a prestart task, a sidecar, the main task and a poststop task. They share the alloc directory.
 job "pipeline" {
   type = "batch"
 

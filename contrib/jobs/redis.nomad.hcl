@@ -1,4 +1,4 @@
-# The same redis in today's form: the port belongs to the group, the image comes from a variable.
+# The same redis in the current dialect (HCL2): the port belongs to the group, the image comes from a variable.
 #
 #   encamp job run -var image=redis:7 contrib/jobs/redis.nomad.hcl
 

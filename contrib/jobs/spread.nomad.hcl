@@ -1,4 +1,4 @@
-# Six workers, two thirds of them in the first datacenter, rather on nodes with a fast disk.
+# Six workers, two thirds of them in the first datacenter, preferably on nodes with a fast disk.
 job "spread" {
   affinity {
     attribute = "${meta.disk}"

@@ -1,4 +1,4 @@
-# One on every node, also on those that join later.
+# One allocation on every node, including nodes that join later.
 job "load" {
   type = "system"
 

@@ -1,4 +1,4 @@
-# A task whose files follow a variable and a service. It waits until the variable exists:
+# A task whose templates use a variable and a service. The task waits until the variable exists:
 #
 #     encamp var put nomad/jobs/template password=1234
 #
@@ -32,7 +32,7 @@ EOF
 EOF
       }
 
-      # Other servers only make it read its file again.
+      # When the list of servers changes, the task only reloads this file.
       template {
         destination   = "local/servers.conf"
         change_mode   = "signal"

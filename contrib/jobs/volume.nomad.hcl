@@ -1,4 +1,4 @@
-# A directory of the node, named in the agent's configuration:
+# Mounts a host volume, which is declared in the agent's configuration:
 #
 #   client {
 #     host_volume "data" {

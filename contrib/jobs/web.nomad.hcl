@@ -1,4 +1,4 @@
-# Three web servers on ports that encamp chooses, one a node where there are enough nodes.
+# Three web servers on ports that encamp chooses, each on its own node if there are enough nodes.
 job "web" {
   type     = "service"
   priority = 60
@@ -21,7 +21,7 @@ job "web" {
       port "http" {}
     }
 
-    # `encamp service info web` shows where they are. They still answer for a moment after they are gone from there.
+    # `encamp service info web` lists their addresses. They keep serving briefly after they are deregistered.
     service {
       name = "web"
       port = "http"

@@ -43,5 +43,5 @@ async def retry(
             if attempts is not None and attempt >= attempts:
                 raise
             wait_s = backoff_s(attempt, first_s=first_s, max_s=max_s, random_=random_)
-            log.warning("%s failed (try %d): %s; again in %.1f s", what, attempt, error, wait_s)
+            log.warning("%s failed (try %d): %s; retrying in %.1f s", what, attempt, error, wait_s)
             await asyncio.sleep(wait_s)

@@ -47,7 +47,7 @@ def render_addresses(layers: Layers) -> list[Diagnostic]:
                 continue
             problem, advice = "matches nothing on this machine", f"it has: {known}"
             if len(results) > 1:
-                problem = f"gives several values: {' '.join(results)}"
+                problem = f"returns several values: {' '.join(results)}"
                 advice = 'choose one, for example with `| attr "address"`'
         found.append(
             error(f"the template of {'.'.join(path)} {problem}", layers.place(*path), suggestion=advice)

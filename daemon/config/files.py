@@ -30,7 +30,7 @@ def collect(paths: list[Path]) -> tuple[list[tuple[str, bytes]], list[Diagnostic
                     e for e in entries if e.suffix in _SUFFIXES and not _is_leftover(e.name) and e.is_file()
                 ]
                 if not members:
-                    found.append(error(f"the folder {path} holds no *.hcl or *.json file", None))
+                    found.append(error(f"the directory {path} contains no *.hcl or *.json file", None))
             files += [(str(member), member.read_bytes()) for member in members]
         except OSError as failure:
             where = failure.filename or path

@@ -20,15 +20,16 @@ def check_keys(config: AgentConfig, layers: Layers) -> list[Diagnostic]:
         # without a place: otherwise the message would show the line, which may contain a secret key
         return [
             error(
-                "key_file is not an absolute path; keys themselves do not belong into the configuration", None
+                "key_file must be the absolute path of a file; do not put the keys themselves in the configuration",
+                None,
             )
         ]
     file = "cluster.key" if config.server.enabled else "node.key"
-    advice = f'make keys with `encamp operator keygen`, then key_file = "/etc/encamp/{file}"'
+    advice = f'generate keys with `encamp operator keygen`, then set key_file = "/etc/encamp/{file}"'
     found = []
     for key in ("retry_join", "retry_join_wan"):
         if getattr(config.server, key):
-            message = "servers speak with each other only with keys, and key_file is missing"
+            message = "servers need keys to connect to each other, and key_file is missing"
             found.append(error(message, layers.place("server", key), suggestion=advice))
     for key, address in bound(config).items():
         if not _is_loopback(address):

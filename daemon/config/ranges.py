@@ -22,9 +22,9 @@ def parse_ranges(text: str, low: int, high: int) -> tuple[int, ...]:
         if not (first.isascii() and first.isdigit() and last.isascii() and last.isdigit()):
             raise ValueError(f"{piece!r} is neither a number nor a range such as 80-90")
         if len(first) > 9 or len(last) > 9 or int(first) < low or int(last) > high:
-            raise ValueError(f"{piece!r} does not lie from {low} to {high}")
+            raise ValueError(f"{piece!r} is not between {low} and {high}")
         if int(first) > int(last):
-            raise ValueError(f"the range {piece!r} goes backwards")
+            raise ValueError(f"the range {piece!r} ends before it begins")
         found.update(range(int(first), int(last) + 1))
         if len(found) > _COUNT_MAX:
             raise ValueError("too many numbers")

@@ -55,10 +55,10 @@ def check_config(config: AgentConfig, layers: Layers, check_plugin: PluginCheck 
     )
     for key in ("region", "datacenter"):
         value = getattr(config, key)
-        message = f'{key} "{value}" may hold letters, digits, - and _ only'
+        message = f'{key} "{value}" may contain only letters, digits, - and _'
         need(bool(_WORD.fullmatch(value)), key, message)
     blank = any(char.isspace() or not char.isprintable() for char in config.name)
-    need(bool(config.name) and not blank, "name", f"name {config.name!r} may hold no white space")
+    need(bool(config.name) and not blank, "name", f"name {config.name!r} cannot contain white space")
     _check_paths(config, need)
     _check_bind(config, need)
     judge.found += check_keys(config, layers)
@@ -67,7 +67,7 @@ def check_config(config: AgentConfig, layers: Layers, check_plugin: PluginCheck 
     _check_server(config.server, layers, need)
     _check_client(config.client, need)
     if config.client.enabled and not config.server.enabled:
-        message = "a node without a server in the same agent needs to know its servers"
+        message = "a node needs the addresses of its servers, unless the agent is also a server"
         need(
             bool(config.client.servers), "client.enabled", message, 'client { servers = ["127.0.0.1:4647"] }'
         )
@@ -90,7 +90,7 @@ Need = Callable[..., None]
 
 def _check_paths(config: AgentConfig, need: Need) -> None:
     if not config.dev:
-        message = "data_dir is missing: an agent that is not -dev keeps its state there"
+        message = "data_dir is missing: without -dev, the agent stores its state there"
         need(bool(config.data_dir), "data_dir", message, 'data_dir = "/var/lib/encamp"')
     paths = (
         ("data_dir", config.data_dir),
@@ -118,7 +118,7 @@ def _check_bind(config: AgentConfig, need: Need) -> None:
     _check_http(config.http, need)
     for key in ("http", "rpc", "serf", "serf_wan", "raft"):
         value = getattr(config.advertise, key)
-        message = f'"{value}" is not an address at which others reach this agent'
+        message = f'"{value}" is not an address at which other agents can reach this agent'
         need(not value or reachable(value), f"advertise.{key}", message, f'{key} = "10.0.0.5"')
 
 
@@ -133,9 +133,12 @@ def _check_http(http: HttpSettings, need: Need) -> None:
             'address = "10.0.0.5"',
         )
         return
-    message = f"anybody who reaches {http.address} could read where services are"
+    message = f"anybody who can reach {http.address} could read the addresses of all services"
     need(
-        not is_open or bool(http.networks), "http.address", message, 'say who may: networks = ["10.0.0.0/8"]'
+        not is_open or bool(http.networks),
+        "http.address",
+        message,
+        'list the allowed networks: networks = ["10.0.0.0/8"]',
     )
     for network in http.networks:
         try:
@@ -148,7 +151,7 @@ def _check_ports(config: AgentConfig, need: Need) -> None:
     seen: dict[int, str] = {}
     for name in ("http", "rpc", "serf", "raft", "serf_wan", "dns"):
         value = getattr(config.ports, name)
-        need(0 <= value <= 65535, f"ports.{name}", f"a port lies from 1 to 65535, not {value}")
+        need(0 <= value <= 65535, f"ports.{name}", f"a port must be between 1 and 65535, not {value}")
         # an agent whose default port for other regions or for DNS is in use works without them
         if value and (name not in ("serf_wan", "dns") or value != getattr(Ports(), name)):
             other = seen.get(value, "")
@@ -160,9 +163,13 @@ def _check_log(config: AgentConfig, need: Need) -> None:
     log = config.log
     advice = nearest(log.level, _LEVELS) or f"levels: {' '.join(_LEVELS)}"
     need(log.level in _LEVELS, "log_level", f'there is no log level "{log.level}"', advice)
-    need(log.format in ("text", "json"), "log_format", f'log_format is "text" or "json", not "{log.format}"')
+    need(
+        log.format in ("text", "json"),
+        "log_format",
+        f'log_format must be "text" or "json", not "{log.format}"',
+    )
     need(log.rotate_bytes >= 0, "log_rotate_bytes", "log_rotate_bytes cannot be negative")
-    need(log.rotate_duration_s > 0, "log_rotate_duration", "log_rotate_duration is more than 0")
+    need(log.rotate_duration_s > 0, "log_rotate_duration", "log_rotate_duration must be greater than 0")
     need(log.rotate_max_files >= 0, "log_rotate_max_files", "log_rotate_max_files cannot be negative")
 
 
@@ -170,25 +177,31 @@ def _check_server(server: ServerSettings, layers: Layers, need: Need) -> None:
     said = layers.get("server", "bootstrap_expect")
     if said is not None and said != 0:
         need(
-            server.enabled, "server.bootstrap_expect", "bootstrap_expect is set, but this agent is no server"
+            server.enabled,
+            "server.bootstrap_expect",
+            "bootstrap_expect is set, but this agent is not a server",
         )
     for address in server.retry_join_wan:
         message = f'"{address}" is not an address such as 10.0.0.6:4647'
         need(reachable(address), "server.retry_join_wan", message)
     expect, joins = server.bootstrap_expect, server.retry_join
-    need(0 <= expect <= 9, "server.bootstrap_expect", f"bootstrap_expect lies from 0 to 9, not {expect}")
-    message = f"{expect} servers are expected, and none of the others is named"
+    need(
+        0 <= expect <= 9, "server.bootstrap_expect", f"bootstrap_expect must be between 0 and 9, not {expect}"
+    )
+    message = f"{expect} servers are expected, but retry_join lists no other server"
     advice = 'server_join { retry_join = ["10.0.0.6:4647"] }'
     need(expect <= 1 or bool(joins), "server.bootstrap_expect", message, advice)
     for address in joins:
         need(reachable(address), "server.retry_join", f'"{address}" is not an address such as 10.0.0.6:4647')
     snapshot = server.snapshot
     if layers.get("server", "snapshot", "interval") or layers.get("server", "snapshot", "retain"):
-        message = "backups need a folder"
+        message = "backups need a directory"
         need(bool(snapshot.directory), "server.snapshot", message, 'directory = "/var/backups/encamp"')
-    need(snapshot.interval_s >= 1, "server.snapshot.interval", "interval is at least 1s")
-    need(snapshot.retain >= 1, "server.snapshot.retain", "retain is at least 1")
-    need(1 <= server.num_schedulers <= 512, "server.num_schedulers", "num_schedulers lies from 1 to 512")
+    need(snapshot.interval_s >= 1, "server.snapshot.interval", "interval must be at least 1s")
+    need(snapshot.retain >= 1, "server.snapshot.retain", "retain must be at least 1")
+    need(
+        1 <= server.num_schedulers <= 512, "server.num_schedulers", "num_schedulers must be between 1 and 512"
+    )
     for key in (
         "job_gc_interval",
         "job_gc_threshold",
@@ -197,7 +210,7 @@ def _check_server(server: ServerSettings, layers: Layers, need: Need) -> None:
         "deployment_gc_threshold",
         "node_gc_threshold",
     ):
-        need(getattr(server, f"{key}_s") > 0, f"server.{key}", f"{key} is more than 0")
+        need(getattr(server, f"{key}_s") > 0, f"server.{key}", f"{key} must be greater than 0")
 
 
 def _is_range(text: str) -> bool:
@@ -217,12 +230,12 @@ def _is_as_large(ipv6: str, ipv4: str) -> bool:
 def _check_client(client: ClientSettings, need: Need) -> None:
     need(client.node_pool != "all", "client.node_pool", 'node_pool cannot be "all": that means every pool')
     name, subnet = client.bridge_network_name, client.bridge_network_subnet
-    message = f'"{name}" cannot name a bridge: up to 11 small letters, digits and -, the first one a letter'
+    message = f'"{name}" is not a valid bridge name: use a letter, then up to 10 letters, digits and -, in lowercase'
     need(bool(_BRIDGE.fullmatch(name)), "client.bridge_network_name", message)
     message = f'"{subnet}" is not a range of at least 8 IPv4 addresses'
     need(_is_range(subnet), "client.bridge_network_subnet", message, 'e.g. "172.26.64.0/20"')
     if (wide := client.bridge_network_subnet_ipv6) and _is_range(subnet):
-        message = f'"{wide}" is not a range of IPv6 with as many addresses as {subnet}'
+        message = f'"{wide}" is not an IPv6 range with at least as many addresses as {subnet}'
         need(
             _is_as_large(wide, subnet),
             "client.bridge_network_subnet_ipv6",
@@ -232,20 +245,22 @@ def _check_client(client: ClientSettings, need: Need) -> None:
     folders = [(key, getattr(client, key) or "/") for key in ("host_volumes_dir", "host_volume_plugin_dir")]
     for key, path in (*folders, *(("host_volume_roots", each) for each in client.host_volume_roots)):
         need(path.startswith("/"), f"client.{key}", f'"{path}" in {key} is not an absolute path')
-    message = f'node_pool "{client.node_pool}" may hold letters, digits, - and _ only'
+    message = f'node_pool "{client.node_pool}" may contain only letters, digits, - and _'
     need(bool(_POOL.fullmatch(client.node_pool)), "client.node_pool", message)
     low, high = client.min_dynamic_port, client.max_dynamic_port
-    need(1 <= low <= 65535, "client.min_dynamic_port", f"a port lies from 1 to 65535, not {low}")
-    need(1 <= high <= 65535, "client.max_dynamic_port", f"a port lies from 1 to 65535, not {high}")
-    message = f"min_dynamic_port ({low}) is not more than max_dynamic_port ({high})"
+    need(1 <= low <= 65535, "client.min_dynamic_port", f"a port must be between 1 and 65535, not {low}")
+    need(1 <= high <= 65535, "client.max_dynamic_port", f"a port must be between 1 and 65535, not {high}")
+    message = f"min_dynamic_port ({low}) must not be greater than max_dynamic_port ({high})"
     need(low <= high, "client.min_dynamic_port", message)
     for key in ("gc_disk_usage_threshold", "gc_inode_usage_threshold"):
         value = getattr(client, key)
-        need(0 < value <= 100, f"client.{key}", f"{key} is a percentage, not {value}")
-    need(client.gc_interval_s > 0, "client.gc_interval", "gc_interval is more than 0")
-    need(client.gc_max_allocs >= 1, "client.gc_max_allocs", "gc_max_allocs is at least 1")
+        need(0 < value <= 100, f"client.{key}", f"{key} must be a percentage, not {value}")
+    need(client.gc_interval_s > 0, "client.gc_interval", "gc_interval must be greater than 0")
+    need(client.gc_max_allocs >= 1, "client.gc_max_allocs", "gc_max_allocs must be at least 1")
     need(
-        client.gc_parallel_destroys >= 1, "client.gc_parallel_destroys", "gc_parallel_destroys is at least 1"
+        client.gc_parallel_destroys >= 1,
+        "client.gc_parallel_destroys",
+        "gc_parallel_destroys must be at least 1",
     )
     need(client.max_kill_timeout_s >= 0, "client.max_kill_timeout", "max_kill_timeout cannot be negative")
     for key in ("cpu_total_compute", "memory_total_mb", "disk_total_mb"):
@@ -278,7 +293,7 @@ def _check_artifact(artifact: ArtifactSettings, need: Need) -> None:
         if key == "cache_size":
             need(value >= 0, f"client.artifact.{name}", f"{name} cannot be negative")
         elif key not in ("refused_networks", "allow_loopback"):
-            need(value > 0, f"client.artifact.{name}", f"{name} is more than 0")
+            need(value > 0, f"client.artifact.{name}", f"{name} must be greater than 0")
     for network in artifact.refused_networks:
         try:
             networks_of(network)

@@ -184,11 +184,12 @@ AGENT = block("configuration", "The keys at the top level of an agent's configur
 )
 # fmt: on
 
-_SECURITY = (
-    "this version cannot honour it, and an agent that only seems secured is worse than none; remove it"
-)
+_SECURITY = "access control is not supported, so this block would protect nothing; remove it"
 
-_KEYS = "all traffic between machines is encrypted with the keys of `encamp operator keygen`: name them with key_file"
+_KEYS = (
+    "all traffic between machines is encrypted with the keys from `encamp operator keygen`: set "
+    "key_file to their path"
+)
 
 _TOP = """autopilot audit consul eventlog http_api_response_headers keyring keyrings
 limits log_include_location plugin_dir reporting retry_interval retry_join retry_max rpc sentinel start_join
@@ -245,12 +246,12 @@ SUPPORT = Support(
     },
     values={},
     ignored={
-        ("telemetry", "collection_interval"): "values are read at the moment when somebody asks for them",
+        ("telemetry", "collection_interval"): "metrics are collected on each request",
         **{
-            ("artifact", f"{name}_timeout"): "http_read_timeout is for these as well"
+            ("artifact", f"{name}_timeout"): "http_read_timeout applies to these downloads too"
             for name in ("s3", "gcs")
         },
-        ("artifact", "hg_timeout"): "there are no artifacts of Mercurial",
+        ("artifact", "hg_timeout"): "Mercurial sources are not supported",
     },
     refused={
         ("configuration", "tls"): _KEYS,

@@ -31,10 +31,10 @@ def _say(said: Said) -> None:
 
 def _explain(error: OSError, order: Order) -> str:
     if error.errno in (errno.ENOSPC, errno.EDQUOT):
-        return f"{order.name} does not fit on the disk of the allocations on this node"
+        return f"not enough disk space for {order.name} in the node's allocation directory"
     if error.errno == errno.EFBIG:
         most = size(max(order.limits.download_bytes, order.limits.unpacked_bytes))
-        return f"{order.name} has a file of more than {most}, which the agent's artifact block allows"
+        return f"{order.name} has a file of more than {most}, the limit in the agent's artifact block"
     return printable(f"{order.name} cannot be written: {error}")
 
 

@@ -22,15 +22,15 @@ NAMED = {
     "private": ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "fc00::/7"),
 }
 _NEVER = {
-    "a link-local address, where clouds keep credentials": ("169.254.0.0/16", "fe80::/10"),
-    "an address where clouds keep credentials": (
+    "a link-local address, where cloud metadata services expose credentials": ("169.254.0.0/16", "fe80::/10"),
+    "an address where cloud metadata services expose credentials": (
         "100.100.100.200/32",
         "168.63.129.16/32",
         "192.0.0.0/24",
         "fd00:ec2::/32",
         "fd20:ce::254/128",
     ),
-    "not the address of one machine": ("0.0.0.0/8", "::/128", "224.0.0.0/4", "240.0.0.0/4", "ff00::/8"),
+    "not a unicast address": ("0.0.0.0/8", "::/128", "224.0.0.0/4", "240.0.0.0/4", "ff00::/8"),
 }
 #: addresses of IPv6 that stand for one of IPv4 in their last bits.
 _TRANSLATED = tuple(map(ipaddress.IPv6Network, ("64:ff9b::/96", "::/96")))
@@ -63,7 +63,7 @@ class Gate:
         ]
         if not allow_loopback:
             # programs that listen only there trust whoever asks them
-            why = "the node itself, which its agent allows with artifact { allow_loopback = true }"
+            why = "a loopback address, which is refused unless the agent sets artifact { allow_loopback = true }"
             self._rules += [(network, why) for network in networks_of("loopback")]
 
     def trouble(self, text: str) -> str:
@@ -79,7 +79,9 @@ class Gate:
         try:
             found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
         except (OSError, UnicodeError) as error:
-            raise FetchError(f"{host} has no address: {getattr(error, 'strerror', '') or error}") from None
+            raise FetchError(
+                f"{host} cannot be resolved: {getattr(error, 'strerror', '') or error}"
+            ) from None
         addresses = list(dict.fromkeys(str(each[4][0]) for each in found))
         allowed = [each for each in addresses if not self.trouble(each)]
         if not allowed:

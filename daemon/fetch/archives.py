@@ -97,7 +97,7 @@ class Unpacker:
         if self._files > self._limits.files:
             limit = "artifact.decompression_file_count_limit of the agent"
             raise FetchError(
-                f"{self._name} contains more than {self._limits.files} files, which {limit} allows"
+                f"{self._name} contains more than {self._limits.files} files, the limit set by {limit}"
             )
 
     def _paths(self, top: str, name: str) -> list[str]:
@@ -106,7 +106,7 @@ class Unpacker:
         if ".." in parts or "\0" in name:
             raise FetchError(f"{self._name} contains {name!r}, which leads out of the archive")
         if len(parts) > DEPTH_MAX:
-            raise FetchError(f"{self._name} has folders in more than {DEPTH_MAX} levels")
+            raise FetchError(f"{self._name} has more than {DEPTH_MAX} levels of directories")
         return ["/".join((top, *parts[:depth])) for depth in range(len(parts) + 1)]
 
     def _make_folder(self, path: str) -> None:
@@ -118,7 +118,9 @@ class Unpacker:
             self._folders.add(path)
 
     def _clash(self, path: str) -> FetchError:
-        return FetchError(f"{self._name} contains {os.path.basename(path)!r} both as a file and as a folder")
+        return FetchError(
+            f"{self._name} contains {os.path.basename(path)!r} both as a file and as a directory"
+        )
 
     def _remove(self, path: str) -> None:
         """Of two members with one name, the later one counts."""
@@ -139,7 +141,7 @@ class Unpacker:
         if source in self._links:
             self._symlink(path, self._links[source])
         elif not os.path.isfile(source):
-            raise FetchError(f"{self._name} contains a second name for a file that is not in it")
+            raise FetchError(f"{self._name} contains a hard link to a file that is not in the archive")
         elif path != source:
             self._remove(path)
             os.link(source, path)
@@ -151,6 +153,8 @@ class Unpacker:
                 if self._bytes > self._limits.unpacked_bytes:
                     most = size(self._limits.unpacked_bytes)
                     limit = "artifact.decompression_size_limit of the agent"
-                    raise FetchError(f"{self._name} has more than {most} when unpacked, which {limit} allows")
+                    raise FetchError(
+                        f"{self._name} has more than {most} when unpacked, the limit set by {limit}"
+                    )
                 file.write(piece)
             os.fchmod(file.fileno(), (mode & 0o777) | 0o600)

@@ -37,8 +37,8 @@ def verify(order: Order, file: BinaryIO, accepted: Sequence[str]) -> None:
         kind, _, value = found.partition(":")
         wanted = " or ".join(each.partition(":")[2] for each in accepted[:3])
         raise WrongFile(
-            f"{shown(order.url)} has the {kind} checksum {value}, and the job expects {wanted}: the file "
-            "has changed, or the checksum is of another one"
+            f"{shown(order.url)} has the {kind} checksum {value}, and the job expects {wanted}: the "
+            "file has changed, or the checksum belongs to another file"
         )
 
 

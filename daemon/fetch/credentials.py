@@ -54,7 +54,7 @@ def key_file(text: str) -> int:
         try:
             key = b64decode("".join(text.split()), validate=True)
         except ValueError:
-            raise FetchError("sshkey is neither a private key nor one in base64") from None
+            raise FetchError("sshkey is not a private key, either as plain text or in base64") from None
     fd = syscalls.memfd_create("sshkey")
     os.fchmod(fd, 0o600)
     os.write(fd, key)

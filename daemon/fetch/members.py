@@ -67,7 +67,7 @@ def tar_members(file: BinaryIO, *, needs_end_marker: bool) -> Iterator[Member]:
                 if not isinstance(error, tarfile.EmptyHeaderError):  # type: ignore[attr-defined]
                     raise Damaged(f"the header at byte {archive.offset} is corrupt ({error})") from None
                 if needs_end_marker:
-                    advice = "if it was made that way, give its checksum in options"
+                    advice = "if the archive is intact, set its checksum in options"
                     raise Damaged(f"it is truncated: its end marker is missing; {advice}") from None
                 raise
 

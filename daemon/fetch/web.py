@@ -51,15 +51,15 @@ def _explained(url: str, silence_s: float) -> Iterator[None]:
     except TimeoutError:
         why = f"is not complete: the server sent nothing for {silence_s:g} s"
     except ssl.SSLCertVerificationError as error:
-        why = f"was not asked: its certificate is not accepted: {error.verify_message}"
+        why = f"was not requested: its certificate is not accepted: {error.verify_message}"
     except ssl.SSLError as error:
         why = f"does not speak https: {error.reason or error}"
     except http.client.HTTPException as error:
-        why = f"gave no answer of HTTP: {str(error) or type(error).__name__}"
+        why = f"sent an invalid HTTP response: {str(error) or type(error).__name__}"
     except OSError as error:
         if not isinstance(error, ConnectionError) and error.errno not in _UNREACHABLE:
             raise  # the file cannot be written
-        why = f"was lost on the way: {error.strerror or error}"
+        why = f"failed with a connection error: {error.strerror or error}"
     else:
         return
     raise FetchError(f"{shown(url)} {why}")
@@ -177,7 +177,7 @@ class Web:
         while piece := answer.read1(_PIECE):
             done += len(piece)
             if done > most:
-                raise FetchError(f"{shown(asked)} has more than {size(most)}, which {limit} allows")
+                raise FetchError(f"{shown(asked)} has more than {size(most)}, the limit set by {limit}")
             into.write(piece)
             self._progress(done, total)
         if done < total:

@@ -60,7 +60,7 @@ def _unpack(order: Order, file: BinaryIO, kind: str) -> None:
     target = OUT
     if not order.wants_file:
         if not is_file_name(order.name):
-            raise FetchError(f"{order.name!r} cannot name a file")
+            raise FetchError(f"{order.name!r} is not a valid file name")
         os.mkdir(OUT)
         target = f"{OUT}/{order.name}"
     if kind:
@@ -91,9 +91,11 @@ def _inside(order: Order) -> str:
         found = [part] if part in names else fnmatch.filter(names, part)
         if len(found) > 1:
             some = ", ".join(found[:3])
-            raise FetchError(f"{order.inner!r} must name one folder or file of {order.name}, and fits {some}")
+            raise FetchError(
+                f"{order.inner!r} must match one directory or file of {order.name}, but matches {some}"
+            )
         if not found or os.path.islink(f"{path}/{found[0]}"):
-            raise FetchError(f"{order.name} has no folder or file {order.inner!r}")
+            raise FetchError(f"{order.name} has no directory or file {order.inner!r}")
         path = f"{path}/{found[0]}"
     return path
 
@@ -101,6 +103,6 @@ def _inside(order: Order) -> str:
 def _only_file(order: Order, top: str) -> str:
     found = [f"{folder}/{name}" for folder, _, names in os.walk(top) for name in names]
     if len(found) != 1:
-        advice = 'mode = "dir" takes all of them, URL//path/of/the/file one'
-        raise FetchError(f"{order.name} has {len(found)} files, and mode = file is for one: {advice}")
+        advice = 'use mode = "dir" for all of them, or URL//path/of/the/file for one'
+        raise FetchError(f"{order.name} has {len(found)} files, but mode = file needs exactly one: {advice}")
     return found[0]

@@ -30,7 +30,7 @@ def body_of_api_job(value: Value) -> Body:
     place = value.range.source.range(value.range.start, value.range.start + 1)
     held = value.data.get("Job", value)
     if not isinstance(held.data, dict):
-        raise DiagnosticError(error(f'"Job" is an object, not {held.kind}', held.range))
+        raise DiagnosticError(error(f'"Job" must be an object, not {held.kind}', held.range))
     translator = _Translator()
     body = translator.body("job", held)
     name = next((each for each in body.attributes if each.name == "id"), None)
@@ -101,7 +101,7 @@ class _Translator:
         items = value.data if isinstance(value.data, list) else [value]
         for item in items:
             if not isinstance(item.data, dict):
-                self.found.append(error(f'"{key}" holds objects, not {item.kind}', item.range))
+                self.found.append(error(f'"{key}" must contain objects, not {item.kind}', item.range))
                 continue
             if kind == "constraint" and is_implied(item.plain()):
                 continue
@@ -118,7 +118,9 @@ class _Translator:
     def named(self, name: str, kind: str, place: Range, value: Value, body: Body) -> None:
         """Create blocks from an object whose keys are the labels."""
         if not isinstance(value.data, dict):
-            self.found.append(error(f'"{name}" is an object by name, not {value.kind}', value.range))
+            self.found.append(
+                error(f'"{name}" must be an object keyed by name, not {value.kind}', value.range)
+            )
             return
         for label, item in value.data.items():
             if isinstance(item.data, dict):

@@ -102,13 +102,15 @@ def read_source(source: str, options: Mapping[str, str]) -> Source:
     url, warnings = _with_parameters(url, settings, is_s3=is_s3)
     found = _file(url, name, inner, settings, bare_checksum="checksum" not in options)
     if settings.get("archive", "").lower() in _YES:
-        warnings += ('archive = "true" names no kind of archive, so the file is not unpacked; leave it out',)
+        warnings += (
+            'archive = "true" is not an archive format, so the file is not unpacked; remove the option',
+        )
     return found._replace(warnings=warnings, external_links=external_links)
 
 
 def _flag(key: str, value: str) -> bool:
     if value.lower() not in (*_NO, *_YES):
-        raise SourceError(f'{key} is true or false, not "{value}"', "", "options")
+        raise SourceError(f'{key} must be true or false, not "{value}"', "", "options")
     return value.lower() in _YES
 
 
@@ -126,18 +128,20 @@ def _with_parameters(url: str, settings: Mapping[str, str], *, is_s3: bool) -> t
         if key in _HTTP_OPTIONS:
             continue
         if key.startswith("aws_"):
-            advice = "write a signed URL, which needs no key: `aws s3 presign`"
+            advice = "use a presigned URL, which needs no key: `aws s3 presign`"
             raise SourceError(f"{key} is not used: encamp does not sign requests", advice, "options")
         # a checksum with a typo in its name must not pass unchecked
         if advice := nearest(key, _HTTP_OPTIONS):
-            raise SourceError(f'there is no option "{key}" for such a source', advice, "options")
+            raise SourceError(f'there is no option "{key}" for this type of source', advice, "options")
         if is_s3 and key == "region":
-            warnings.append("region has no effect: the URL alone says where the object is")
+            warnings.append("region has no effect: the URL alone determines the object's location")
         elif is_s3 and key == "version":
             sent["versionId"] = value
         else:
             sent[key] = value
-            warnings.append(f'"{key}" is not an option of such a source, and is sent in the query of the URL')
+            warnings.append(
+                f'"{key}" is not an option for this type of source, and is sent in the query of the URL'
+            )
     if sent:
         url += ("&" if "?" in url else "?") + urlencode(sent)
     return url, tuple(warnings)
@@ -161,7 +165,7 @@ def _getter(text: str) -> tuple[bool, str]:
     if text.startswith("s3://"):
         bucket, _, key = text.removeprefix("s3://").partition("?")[0].partition("/")
         advice = f"https://{bucket}.s3.REGION.amazonaws.com/{key}, or a signed URL from `aws s3 presign`"
-        raise SourceError("s3://BUCKET/KEY does not say which server has the bucket", advice)
+        raise SourceError("s3://BUCKET/KEY does not specify the server that hosts the bucket", advice)
     if _SCP.fullmatch(text):
         user, host, path = _SCP.fullmatch(text).groups()  # type: ignore[union-attr]
         return True, f"ssh://{user}@{host}/{path}"
@@ -193,7 +197,7 @@ def _inner(text: str) -> tuple[str, str]:
     outer, _, inner = rest.partition("//")
     inner = "/".join(part for part in unquote(inner).split("/") if part not in ("", "."))
     if ".." in inner.split("/") or "\0" in inner:
-        raise SourceError(f'"//{inner}" names no folder in the source', "URL//folder")
+        raise SourceError(f'"//{inner}" is not a valid subdirectory of the source', "URL//directory")
     return f"{scheme}://{outer}{mark}{query}", inner
 
 
@@ -220,31 +224,33 @@ def _split(url: str, *, is_git: bool) -> SplitResult:
     if parts.scheme in known and parts.hostname and is_good and url.isprintable() and " " not in url:
         return parts
     if parts.scheme == "file" or url.startswith(("/", ".")):
-        advice = 'a task gets files of its machine by a volume, or from a web server: "http://..."'
+        advice = (
+            'mount files of the node with a host volume, or download them from a web server: "http://..."'
+        )
         raise SourceError("files of the node cannot be artifacts", advice)
     if not parts.scheme or "://" not in url:
-        raise SourceError(f'"{url}" does not say how it is fetched', f"https://{url}")
+        raise SourceError(f'"{url}" does not specify a protocol', f"https://{url}")
     advice = "git::https://... or git::ssh://..." if parts.scheme in ("git", "ssh") else ""
     raise SourceError(f'"{url}" is not a URL of {", ".join(known[:-1])} or {known[-1]}', advice)
 
 
 def _git(url: str, name: str, inner: str, settings: dict[str, str]) -> Source:
     if "checksum" in settings:
-        message = "a repository has no checksum"
-        raise SourceError(message, "the id of a commit as ref says the same", "options")
+        message = "a git source cannot have a checksum"
+        raise SourceError(message, "set ref to a commit id to pin the content", "options")
     for key, value in settings.items():
         if key not in _GIT_OPTIONS and not (key == "archive" and value.lower() in _NO):
             advice = nearest(key, _GIT_OPTIONS) or f"known here: {', '.join(_GIT_OPTIONS)}"
-            raise SourceError(f'there is no option "{key}" for such a source', advice, "options")
+            raise SourceError(f'there is no option "{key}" for this type of source', advice, "options")
     depth = settings.get("depth", "0") or "0"
     if not depth.isdecimal():
-        raise SourceError(f'depth is a number of commits, not "{depth}"', 'depth = "1"', "options")
+        raise SourceError(f'depth must be a number of commits, not "{depth}"', 'depth = "1"', "options")
     ref, key = settings.get("ref", ""), settings.get("sshkey", "")
     if ref.startswith("-") or any(char.isspace() for char in ref):
         raise SourceError(f'"{ref}" is not a branch, a tag or a commit', "", "options")
     is_unused = key and not url.startswith("ssh://")
     warnings = (
-        ("sshkey is used only for submodules over ssh, because the source is no ssh URL",)
+        ("sshkey is used only for submodules over ssh, because the source is not an ssh URL",)
         if is_unused
         else ()
     )
@@ -254,14 +260,16 @@ def _git(url: str, name: str, inner: str, settings: dict[str, str]) -> Source:
 def _file(url: str, name: str, inner: str, settings: dict[str, str], *, bare_checksum: bool) -> Source:
     wanted = settings.get("filename", "")
     if wanted and not is_file_name(wanted):
-        raise SourceError(f'filename is a name without folders, not "{wanted}"', "", "options")
+        raise SourceError(f'filename must be a name without directories, not "{wanted}"', "", "options")
     if name and not wanted and not is_file_name(name):
         raise SourceError(
-            f"the URL ends with {name!r}, which cannot name a file", 'filename = "NAME" in options'
+            f"the URL ends with {name!r}, which is not a valid file name", 'filename = "NAME" in options'
         )
     archive = archive_of(name, settings.get("archive", ""))
     if inner and archive in ("", *PACKED_FILES):
-        raise SourceError(f'"//{inner}" is in an archive or a repository, and {name or url} is neither')
+        raise SourceError(
+            f'"//{inner}" selects a path in an archive or a repository, and {name or url} is neither'
+        )
     value, is_url = settings.get("checksum", ""), settings.get("checksum", "").startswith("file:")
     checksum = "" if is_url or not value else read_checksum(value, bare=bare_checksum)
     checksum_url = value.removeprefix("file:") if is_url else ""
@@ -281,8 +289,8 @@ def archive_of(name: str, wanted: str) -> str:
         if ending in ARCHIVES:
             return ARCHIVES[ending]
     if wanted:
-        advice = nearest(wanted, ARCHIVES) or f"kinds: {', '.join(ARCHIVES)}, or false"
-        raise SourceError(f'there is no kind of archive "{wanted}"', advice, "options")
+        advice = nearest(wanted, ARCHIVES) or f"formats: {', '.join(ARCHIVES)}, or false"
+        raise SourceError(f'there is no archive format "{wanted}"', advice, "options")
     return ""
 
 
@@ -293,11 +301,11 @@ def read_checksum(text: str, *, bare: bool) -> str:
     if not colon:
         guess = by_length.get(len(value), "sha256")
         if not bare:
-            raise SourceError("a checksum begins with its type", f'checksum = "{guess}:..."', "options")
+            raise SourceError("a checksum must begin with its type", f'checksum = "{guess}:..."', "options")
         kind = guess
     if kind not in CHECKSUMS:
         advice = nearest(kind, CHECKSUMS) or f"types: {', '.join(CHECKSUMS)}"
-        raise SourceError(f'there is no type of checksum "{kind}"', advice, "options")
+        raise SourceError(f'there is no checksum type "{kind}"', advice, "options")
     if len(value) != CHECKSUMS[kind] or not set(value) <= set("0123456789abcdef"):
         message = (
             f"a checksum of {kind} has {CHECKSUMS[kind]} hexadecimal digits, not {len(value)} characters"

@@ -63,7 +63,10 @@ def spec_doubt(spec: str) -> str:
     """A warning if a valid spec probably does not mean what its author wants; "" otherwise."""
     fields = SHORT.get(spec.strip().lower(), spec).split()
     if len(fields) == 6 and not _are_years(fields[5]):
-        return f'{fields[5]!r} in the cron spec {spec!r} is no year, so it begins with the seconds: write "{spec} *"'
+        return (
+            f"{fields[5]!r} in the cron spec {spec!r} is not a year, so the first field is read as "
+            f'seconds; write "{spec} *"'
+        )
     if len(fields) == 6:
         return (
             f"the sixth field of the cron spec {spec!r} is the year, and its first the minute; with seconds there are "

@@ -55,7 +55,7 @@ def _read_json(source: Source, inputs: Inputs, document: Document) -> None:
     document.format = "json"
     value = read_json(source)
     if not isinstance(value.data, dict):
-        raise DiagnosticError(error(f"a job in JSON is an object, not {value.kind}", value.range))
+        raise DiagnosticError(error(f"a job in JSON must be an object, not {value.kind}", value.range))
     if is_api_job(value):
         document.is_api = True
         document.body = body_of_api_job(value)
@@ -90,7 +90,9 @@ def _check_classic_top(document: Document, inputs: Inputs) -> None:
             document.found.append(error(f'the classic dialect has no "{name}"', place, suggestion=advice))
         elif name != "job":
             advice = nearest(name, ("job",))
-            document.found.append(error(f'a job file has no "{name}" at its top', place, suggestion=advice))
+            document.found.append(
+                error(f'"{name}" is not allowed at the top level of a job file', place, suggestion=advice)
+            )
     if inputs.strict:
         for name in inputs.variables:
             source = Source(f"-var {name}", name)
@@ -110,12 +112,16 @@ def find_job(document: Document) -> Block | None:
             )
         return None
     for extra in jobs[1:]:
-        document.found.append(error("only one job may stand in a file", extra.range))
+        document.found.append(error("a file may contain only one job", extra.range))
     job = jobs[0]
     if len(job.labels) != 1:
         place = job.labels[1][1] if len(job.labels) > 1 else job.range
         document.found.append(
-            error("the block job has one label, its id", place, suggestion='write job "name" { ... }')
+            error(
+                "the job block needs exactly one label, the job's id",
+                place,
+                suggestion='write job "name" { ... }',
+            )
         )
         return None
     return job

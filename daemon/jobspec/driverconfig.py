@@ -73,7 +73,7 @@ def like_known_driver(driver: str) -> str:
     from plugins.manager import PluginManager
 
     names = PluginManager().names()
-    return f"`encamp plugin doctor {driver}` says why" if driver in names else nearest(driver, names)
+    return f"run `encamp plugin doctor {driver}` for the cause" if driver in names else nearest(driver, names)
 
 
 def check_plugin_config(plugin: str, config: dict[str, Any]) -> list[tuple[str, str]]:

@@ -32,7 +32,7 @@ def read_json(source: Source) -> Value:
     value, at = reader.value(0, 0)
     at = reader.skip(at)
     if at < len(source.text):
-        raise reader.wrong(at, "something follows the JSON value")
+        raise reader.wrong(at, "unexpected text after the JSON value")
     return value
 
 
@@ -102,11 +102,11 @@ class _Reader:
         """A string and the offset after it."""
         found = _STRING.match(self.text, at)
         if found is None:
-            raise self.wrong(at, "this JSON string is not closed, or holds an unknown escape")
+            raise self.wrong(at, "this JSON string is not closed, or contains an unknown escape")
         text = json.loads(found.group())
         assert isinstance(text, str)
         if not text.isprintable() and any(0xD800 <= ord(char) < 0xE000 for char in text):
-            raise self.wrong(at, "this JSON string holds half of a surrogate pair")
+            raise self.wrong(at, "this JSON string contains half of a surrogate pair")
         return text, found.end()
 
     def object(self, start: int, depth: int) -> tuple[Value, int]:

@@ -57,8 +57,8 @@ def decode_text(data: str | bytes, name: str) -> tuple[Source, list[Diagnostic]]
     if wrong is None:
         return source, []
     if wrong.group() >= "\ud800":
-        return _refused(name, "this is not text: it holds half of a surrogate pair")
-    what = f"this is not text: it holds the control character 0x{ord(wrong.group()):02x}"
+        return _refused(name, "this is not text: it contains half of a surrogate pair")
+    what = f"this is not text: it contains the control character 0x{ord(wrong.group()):02x}"
     return source, [error(what, source.range(wrong.start(), wrong.end()))]
 
 
@@ -126,7 +126,7 @@ def read_hcl(source: Source, document: Document) -> RawBody | None:
             if any(each.suggestion == SHELL_ADVICE for each in modern.diagnostics):
                 raise modern from None  # the cause is known, and the other dialect would only distract
             reason = refused.diagnostics[0]
-            note = f"as the classic dialect it cannot be read either: {reason.summary}"
+            note = f"the file is not valid in the classic dialect either: {reason.summary}"
             also = error(note, reason.range, suggestion=reason.suggestion)
             raise DiagnosticError(*modern.diagnostics, also) from None
         except ClassicSyntaxError:

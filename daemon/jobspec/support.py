@@ -71,24 +71,24 @@ IGNORED: dict[tuple[str, str], str] = {
     ("task network", "mode"): "the mode belongs to the group's network block",
     ("resources", "disk"): "disk space belongs to the group: ephemeral_disk { size = ... }",
     ("resources", "iops"): "disk operations are not scheduled",
-    ("update", "stagger"): "max_parallel and min_healthy_time pace an update",
+    ("update", "stagger"): "max_parallel and min_healthy_time control the pace of a deployment",
     ("service", "enable_tag_override"): "only the job file sets tags",
-    ("service", "tagged_addresses"): "only Consul has such addresses",
-    ("service", "weights"): "only Consul weighs services",
-    ("service", "task"): "the node makes the checks, and no task",
-    ("check", "task"): "the node makes the checks, and no task",
+    ("service", "tagged_addresses"): "tagged addresses are a Consul feature",
+    ("service", "weights"): "service weights are a Consul feature",
+    ("service", "task"): "the node runs all checks itself, outside of tasks",
+    ("check", "task"): "the node runs all checks itself, outside of tasks",
     ("check", "initial_status"): "a check is pending until it has run",
     ("check", "failures_before_warning"): "a check passes or fails, and never warns",
-    ("check", "notes"): "write a comment",
+    ("check", "notes"): "check notes are not stored; use a comment instead",
     ("template", "vault_grace"): "secrets are read from variables",
-    ("mount_options", "fs_type"): "a host volume has its file system already",
+    ("mount_options", "fs_type"): "a host volume is already formatted",
     # only when it is empty: see REFUSED
-    ("group", "consul"): "encamp keeps services and variables itself",
-    ("task", "consul"): "encamp keeps services and variables itself",
+    ("group", "consul"): "encamp has its own service catalog and variables",
+    ("task", "consul"): "encamp has its own service catalog and variables",
 }
 
-_VAULT = "copy its secrets into variables: see `encamp help templates`"
-_CONSUL = "services and variables do its work: see `encamp help templates`"
+_VAULT = "store the secrets in encamp's variables instead: see `encamp help templates`"
+_CONSUL = "use encamp's service discovery and variables instead: see `encamp help templates`"
 #: (block, key or inner block) -> what to write instead. A block that is also in IGNORED is accepted when it is empty.
 REFUSED: dict[tuple[str, str], str] = {
     ("constraint", "set_contains_any"): 'write operator = "set_contains_any" and value = "a,b"',

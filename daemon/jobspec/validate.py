@@ -100,8 +100,8 @@ def _check_all(job: Job, report: Report, check_config: ConfigCheck | None) -> No
         inner = report.below(step("group", group.name, seen[group.name]))
         inner.need(bool(group.name), "", "a group needs a name")
         if seen[group.name] > 1:
-            inner.error("", f'the job has two groups "{group.name}"', "every group has its own name")
-        inner.need(group.name.isprintable(), "", "a group's name cannot hold control characters")
+            inner.error("", f'the job has two groups "{group.name}"', "give each group a unique name")
+        inner.need(group.name.isprintable(), "", "a group's name cannot contain control characters")
         content = _content(group)
         if content not in sound:
             before = len(report.problems)
@@ -130,30 +130,28 @@ def _check_names(job: Job, report: Report) -> None:
     report.need(bool(job.name), "name", "name cannot be empty")
     report.need(bool(job.id), "id", "a job needs an id", 'job "id" { ... }')
     if " " in job.id or not job.id.isprintable():
-        message = f"the job id {job.id!r} holds white space or control characters"
+        message = f"the job id {job.id!r} contains white space or control characters"
         report.error("id", message, "use - or _ instead")
-    report.need("\0" not in job.name, "name", "a job's name cannot hold a NUL")
+    report.need("\0" not in job.name, "name", "a job's name cannot contain a NUL character")
 
 
 def _check_job(job: Job, report: Report) -> None:
     report.need(bool(job.region), "region", "region cannot be empty")
     report.need(bool(job.namespace), "namespace", "namespace cannot be empty")
-    most = f"priority lies from 1 to {PRIORITY_MAX}, not {job.priority}"
+    most = f"priority must be between 1 and {PRIORITY_MAX}, not {job.priority}"
     report.need(1 <= job.priority <= PRIORITY_MAX, "priority", most)
     report.need(bool(job.datacenters), "datacenters", "a job needs at least one datacenter", 'e.g. ["*"]')
     report.need(all(job.datacenters), "datacenters", "a datacenter's name cannot be empty")
     report.need(bool(job.task_groups), "group", "a job needs at least one group", 'group "name" { task ... }')
     total = sum(max(0, group.count) for group in job.task_groups)
-    report.need(total <= COUNT_MAX, "", f"the job asks for {total} allocations, more than {COUNT_MAX}")
+    report.need(total <= COUNT_MAX, "", f"the job requests {total} allocations, more than {COUNT_MAX}")
     if JOB_COUNT_MAX < total <= COUNT_MAX:
-        message = (
-            f"the job asks for {total} allocations, and servers accept at most {JOB_COUNT_MAX} of one job"
-        )
+        message = f"the job requests {total} allocations, but servers accept at most {JOB_COUNT_MAX} per job"
         report.warn("", message, "split it into several jobs")
 
 
 def _check_ui(ui: JobUI, report: Report) -> None:
-    message = f"a description has at most {_DESCRIPTION_MAX} characters, not {len(ui.description)}"
+    message = f"a description can have at most {_DESCRIPTION_MAX} characters, not {len(ui.description)}"
     report.need(len(ui.description) <= _DESCRIPTION_MAX, "description", message, "link to the rest")
     for at, link in enumerate(ui.links):
         report.below(f"link[{at}]").need(bool(link.url), "url", "a link needs a url")

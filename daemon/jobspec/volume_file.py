@@ -60,7 +60,7 @@ def read_volume(
 def _volume(fields: Fields, reader: Reader, new_id: str, register: bool) -> DynamicVolume:
     given = {key: str(fields.values.get(key, "")) for key in _TEXTS}
     if given["type"] not in ("", "host", "csi"):
-        reader.report('the type of a volume is "host"', reader.places["type",])
+        reader.report('the type of a volume must be "host"', reader.places["type",])
     if register and given["plugin_id"]:
         reader.report(
             "a registered volume has no plugin", reader.places["plugin_id",], "use `encamp volume create`"

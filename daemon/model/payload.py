@@ -34,5 +34,5 @@ def unpack_payload(stored: bytes) -> bytes:
     except zlib.error as error:
         raise InvalidInput(f"the stored payload cannot be unpacked: {error}") from error
     if not reader.eof or len(data) > PAYLOAD_BYTES_MAX:
-        raise InvalidInput(f"the stored payload is cut off, or has more than {PAYLOAD_BYTES_MAX} bytes")
+        raise InvalidInput(f"the stored payload is truncated, or has more than {PAYLOAD_BYTES_MAX} bytes")
     return data

@@ -131,7 +131,7 @@ def check_path(path: str) -> str:
     """The path without slashes at its ends. Raises: InvalidInput."""
     path = path.strip("/")
     if not _PATH.fullmatch(path):
-        message = f"{path!r} is no path of a variable: use 1 to {PATH_MAX} letters, digits, and - _ ~ /"
+        message = f"{path!r} is not a valid variable path: use 1 to {PATH_MAX} letters, digits, and - _ ~ /"
         if path.startswith(f"{JOBS}/"):
             job_id = path.split("/")[2]
             message += (
@@ -163,7 +163,7 @@ def check_items(items: Mapping[str, str]) -> None:
 def check_lock(lock: VariableLock) -> None:
     """Raises InvalidInput, unless this lock can be acquired."""
     if not TTL_MIN_NS <= lock.ttl_ns <= TTL_MAX_NS:
-        raise InvalidInput(f"the ttl of a lock is 10s to 24h, not {lock.ttl_ns / NS_PER_S:g}s")
+        raise InvalidInput(f"the ttl of a lock must be 10s to 24h, not {lock.ttl_ns / NS_PER_S:g}s")
     if lock.lock_delay_ns < 0:
         raise InvalidInput("the delay of a lock cannot be negative")
 

@@ -257,7 +257,7 @@ class NodeAgent:
                 f"{error}: {self.config.data_dir} is a copy of its data_dir. Move it away and start this agent again; "
                 "it becomes a node of its own"
             )
-            log.critical("%s. All tasks are ended here", why)
+            log.critical("%s. All tasks on this node are stopped", why)
             await asyncio.to_thread(self._machine.refuse, why)
             self._reporter.mute()
             await self._allocations.end_tasks()

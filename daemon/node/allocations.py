@@ -54,7 +54,7 @@ class Allocations:
             try:
                 self._add(Placed.of(stored.alloc, stored.job), stored.record)
             except EncampError as error:
-                log.error("stored allocation %s cannot go on: %s", stored.alloc.id, error)
+                log.error("stored allocation %s cannot be restored: %s", stored.alloc.id, error)
 
     def resume(self) -> None:
         """Let the restored allocations go on."""
@@ -116,7 +116,7 @@ class Allocations:
             return
         if alloc.server_terminal:
             self._reporter.refuse(
-                alloc, "It was stopped before this node had it", status=ClientStatus.COMPLETE
+                alloc, "The allocation was stopped before this node received it", status=ClientStatus.COMPLETE
             )
             return
         try:
@@ -151,7 +151,7 @@ class Allocations:
     # end
 
     def _runner_failed(self, name: str, error: BaseException) -> None:
-        log.critical("the runner of %s has failed; its tasks are left as they are", name, exc_info=error)
+        log.critical("the runner of %s has failed; its tasks are left running", name, exc_info=error)
 
     async def end_tasks(self) -> None:
         """End all tasks, take no new ones, and tell the servers. Takes a limited time."""
@@ -171,7 +171,7 @@ class Allocations:
         try:
             await asyncio.wait_for(self._reporter.flush(), _FLUSH_S)
         except TimeoutError:
-            log.warning("the servers were not told how the last tasks ended")
+            log.warning("the final task states were not reported to the servers")
 
     async def close(self) -> None:
         """End the runners, and leave their tasks as they are."""

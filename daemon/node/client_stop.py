@@ -27,7 +27,7 @@ log = logging.getLogger("encamp.node")
 _TICK_S = 0.5
 #: the stored time is renewed when it is so much too old.
 _RENEW_NS = 2 * NS_PER_S
-REASON = "No server has heard of this node for longer than stop_on_client_after allows"
+REASON = "This node was disconnected from the servers for longer than stop_on_client_after allows"
 
 
 def must_stop(group: TaskGroup | None, silent_s: float) -> bool:

@@ -66,7 +66,7 @@ class NodeClock:
             now = self._wall_ns() - self._mono_ns()
             if abs(now - before) > _SLACK_NS:
                 log.warning(
-                    "this machine's clock was set %+.0f s; what tasks wait for is not touched",
+                    "this machine's clock jumped by %+.0f s; the timers of tasks are not affected",
                     (now - before) / 1e9,
                 )
             before = now

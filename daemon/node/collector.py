@@ -156,5 +156,9 @@ class Collector:
             await self._store.forget(gone)
             self._unforgotten = {id_: None for id_ in self._unforgotten if id_ not in gone}
         except (sqlite3.Error, EncampError) as error:
-            log.error("allocations %s are removed but not forgotten yet: %s", ", ".join(gone), error)
+            log.error(
+                "allocations %s are removed from disk, but not yet from the node's local state: %s",
+                ", ".join(gone),
+                error,
+            )
         return len(removed)

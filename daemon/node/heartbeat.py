@@ -90,13 +90,13 @@ class Heartbeat:
                     self._registered = None
                 tries += 1
                 if tries in (1, 5) or tries % 50 == 0:
-                    log.warning("no server takes this node's heartbeat (try %d): %s", tries, error)
+                    log.warning("no server accepts this node's heartbeat (try %d): %s", tries, error)
                 wait_s = self._backoff_factor * backoff_s(
                     tries, first_s=0.1, max_s=_RETRY_MAX_S, random_=self._random
                 )
             else:
                 if tries:
-                    log.info("a server takes this node's heartbeat again after %d tries", tries)
+                    log.info("a server accepts this node's heartbeat again after %d tries", tries)
                 tries = 0
                 self._refused_at = 0.0
                 wait_s = 0.0 if answer.register_again else answer.heartbeat_ttl_ns / 1e9

@@ -39,7 +39,7 @@ def load_identity(directory: Path) -> Identity:
         pass
     except (OSError, ValueError, msgspec.DecodeError) as error:
         raise Unavailable(
-            f"the node's identity {path} cannot be read: {error}; move it away to become a new node",
+            f"the node's identity {path} cannot be read: {error}; move the file away to register as a new node",
             path=str(path),
         ) from error
     fresh = Identity(node_id=str(uuid.uuid4()), secret_id=str(uuid.UUID(bytes=secrets.token_bytes(16))))

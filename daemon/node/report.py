@@ -130,7 +130,9 @@ class Reporter:
             await self._server.call(NODE_UPDATE_ALLOC, signed, timeout_s=NODE_REPORT_CALL_S)
             accepted = True
         except EncampError as error:
-            log.warning("the servers have not taken %d allocation states yet: %s", len(self._sending), error)
+            log.warning(
+                "the servers have not accepted %d allocation updates yet: %s", len(self._sending), error
+            )
         finally:
             if not accepted:
                 # put it back into the queue, but keep newer states

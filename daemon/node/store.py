@@ -105,8 +105,9 @@ class NodeStore:
                     path=str(self._path),
                 ) from error
             raise Unavailable(
-                f"the node's local state {self._path} cannot be used: {error}; move the file away to start without "
-                "it (tasks that still run are then ended, and started anew if they are still wanted)",
+                f"the node's local state {self._path} cannot be used: {error}; move the file away to "
+                "start without it (running tasks are then stopped, and restarted if their jobs still "
+                "need them)",
                 path=str(self._path),
             ) from error
         self._thread = threading.Thread(target=self._write_all, args=(connection,), name="encamp-node-store")
@@ -206,7 +207,7 @@ class NodeStore:
                 key: decode(row, type_) for key, row in self._rows(connection, table) if only in ("", key)
             }
         except (sqlite3.DatabaseError, InvalidInput) as error:
-            log.warning("what is known of the %s cannot be read from %s: %s", table, self._path, error)
+            log.warning("the stored %s cannot be read from %s: %s", table, self._path, error)
             return {}
         finally:
             connection.close()

@@ -75,7 +75,9 @@ class Watch:
                 cause = "".join(each for each in error.message if not each.isdigit())
                 if tries in (1, 5) or tries % 50 == 0 or cause != told:
                     told = cause
-                    log.warning("no server says what this node is to run (try %d): %s", tries, error)
+                    log.warning(
+                        "cannot fetch this node's allocations from any server (try %d): %s", tries, error
+                    )
                 await asyncio.sleep(backoff_s(tries, first_s=0.1, max_s=_RETRY_MAX_S, random_=self._random))
 
     async def _round(self) -> None:

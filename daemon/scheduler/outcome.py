@@ -144,7 +144,7 @@ class Outcome(msgspec.Struct):
                 msgspec.structs.replace(
                     done,
                     status=EvalStatus.BLOCKED,
-                    status_description="still waiting for a node that can take the rest",
+                    status_description="still waiting for a node that can run the remaining allocations",
                     **again,
                 ),
                 following,
@@ -153,7 +153,7 @@ class Outcome(msgspec.Struct):
             self._new(
                 Trigger.QUEUED_ALLOCS,
                 EvalStatus.BLOCKED,
-                status_description="waiting for a node that can take the rest",
+                status_description="waiting for a node that can run the remaining allocations",
                 failed_tg_allocs=self.failed,
                 queued_allocations=self.queued,
                 snapshot_index=self.input.index,

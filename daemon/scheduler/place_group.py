@@ -130,7 +130,7 @@ class GroupPlacer(GroupContext):
         """Add the victims' stops to the plan, and name the victims in the allocation that takes their room."""
         self.placed.evicted += len(eviction.victims)
         job = self.plan.job
-        reason = f'makes room for job "{job.id}" of priority {job.priority}'
+        reason = f'preempted by job "{job.id}" of priority {job.priority}'
         self.placed.stops.extend(
             AllocStop(
                 alloc_id=victim.alloc_id,

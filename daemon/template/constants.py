@@ -43,7 +43,7 @@ def string(token: Token) -> str:
         number = int(value, 16) if sort in ("short", "long") else -1
         if not 0 <= number <= 0x10FFFF or 0xD800 <= number < 0xE000:
             raise TemplateFault(
-                "syntax", f"a string cannot hold {found.group()}", token.at + 1 + found.start()
+                "syntax", f"a string cannot contain {found.group()}", token.at + 1 + found.start()
             )
         return chr(number)
 
@@ -67,7 +67,7 @@ def character(token: Token) -> int:
     if found is not None and found.lastgroup not in ("wrong", "plain"):
         return int(inside.lstrip("\\xuU"), 8 if found.lastgroup == "octal" else 16)
     raise TemplateFault(
-        "syntax", f"{token.text} is not one character: texts stand in double quotes", token.at
+        "syntax", f"{token.text} is not one character: put strings in double quotes", token.at
     )
 
 

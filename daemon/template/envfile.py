@@ -37,7 +37,9 @@ def _line(line: str, at: int) -> tuple[str, str]:
     if not equals:
         raise _fail("a line must be NAME=value: a value with line breaks needs toJSON", at)
     if not _NAME.fullmatch(name):
-        raise _fail("the name before = may only have letters, digits, _ . and /, and no digit first", at)
+        raise _fail(
+            "the name before = may only have letters, digits, _ . and /, and cannot start with a digit", at
+        )
     pieces: list[re.Match[str]] = []
     for piece in _PIECE.finditer(value.strip()):
         if piece["comment"] is not None:
@@ -45,13 +47,16 @@ def _line(line: str, at: int) -> tuple[str, str]:
         if piece["open"] is not None:
             raise _fail(f"a quote in the value of {name} is not closed: use toJSON", at)
         if re.search(r"[\x00-\x1f\x7f]", piece[0]):
-            raise _fail(f"the value of {name} holds a tab or another control character: use toJSON", at)
+            raise _fail(f"the value of {name} contains a tab or another control character: use toJSON", at)
         pieces.append(piece)
     texts = [_unquoted(piece, name, at) for piece in pieces]
     if pieces and pieces[-1]["plain"] is not None:
         texts[-1] = texts[-1].rstrip()
     if "\0" in (text := "".join(texts)):
-        raise _fail(f"the value of {name} contains a NUL character, which no environment variable can", at)
+        raise _fail(
+            f"the value of {name} contains a NUL character, which is not allowed in an environment variable",
+            at,
+        )
     return name, text
 
 

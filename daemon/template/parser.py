@@ -25,7 +25,7 @@ def parse(text: str, functions: Container[str], left: str = "{{", right: str = "
     try:
         body, _ = parser.body(top=True)
     except RecursionError:
-        raise TemplateFault("depth", "too many blocks in one another", 0) from None
+        raise TemplateFault("depth", "blocks are nested too deep", 0) from None
     return n.Tree(text, body, parser.defined)
 
 
@@ -63,7 +63,7 @@ class _Parser:
     def _expect(self, sort: Sort, where: str) -> Token:
         token = self._take()
         if token.sort != sort:
-            self._fail(f"{_said(token)} does not belong into {where}", token)
+            self._fail(f"unexpected {_said(token)} in {where}", token)
         return token
 
     # parts
@@ -84,7 +84,7 @@ class _Parser:
             word = self._peek()
             if word.sort == "word" and word.text in ("end", "else"):
                 if top:
-                    self._fail(f"there is nothing here to which this `{word.text}` belongs", word)
+                    self._fail(f"this `{word.text}` has no opening action", word)
                 self._next += 1
                 return tuple(parts), word
             parts += self._action(word, top=top)
@@ -99,13 +99,13 @@ class _Parser:
                     return [self._range()]
                 case "define":
                     if not top:
-                        self._fail("`define` stands outside of all other actions only", word)
+                        self._fail("`define` is allowed only at the top level", word)
                     self._define(self._name("define"))
                     self._expect("close", "end")
                     return []
                 case "break" | "continue":
                     if not self._ranges:
-                        self._fail(f"`{word.text}` belongs into a `range`", word)
+                        self._fail(f"`{word.text}` is allowed only in a `range`", word)
                     self._expect("close", word.text)
                     return [n.Jump(word.text == "break")]
             return [self._call(word)]
@@ -192,7 +192,7 @@ class _Parser:
         self._depth += 1
         start = self._peek()
         if self._depth > _DEPTH_MAX:
-            self._fail("too many parentheses in one another", start, "depth")
+            self._fail("parentheses are nested too deep", start, "depth")
         sets, declares = self._sets(where)
         commands: list[tuple[n.Node, ...]] = []
         while self._peek().sort != end:
@@ -235,7 +235,7 @@ class _Parser:
             found.append(self._operand(where))
             after = self._peek(spaces=True)
             if after.sort not in ("space", "close", ")", "|"):
-                self._fail(f"{_said(after)} does not belong into {where}: words stand apart", after)
+                self._fail(f"unexpected {_said(after)} in {where}: separate words with spaces", after)
         if not found:
             self._fail(f"{_said(token)} does not belong here: a value is missing", token)
         if not is_first and isinstance(found[0], n.Bool | n.Dot | n.Nil | n.Constant | n.Text):
@@ -278,7 +278,7 @@ class _Parser:
                 return n.Text(at, constants.string(token))
             case "(":
                 return self._pipe("parentheses", ")")
-        raise TemplateFault("syntax", f"{_said(token)} does not belong into {where}", at)
+        raise TemplateFault("syntax", f"unexpected {_said(token)} in {where}", at)
 
     def _word(self, token: Token) -> n.Node:
         if token.text in ("true", "false"):

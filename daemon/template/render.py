@@ -143,4 +143,4 @@ def _matching(patterns: tuple[str, ...]) -> list[str]:
 
 
 def _denied(*_: str) -> str:
-    raise TemplateFault("denied", "this function is switched off")
+    raise TemplateFault("denied", "this function is disabled")

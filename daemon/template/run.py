@@ -63,7 +63,7 @@ class Run:
         try:
             self._walk(self._tree.body, NOTHING)
         except RecursionError:
-            raise TemplateFault("depth", "too many blocks in one another", 0) from None
+            raise TemplateFault("depth", "blocks are nested too deep", 0) from None
         return "".join(self._pieces)
 
     def call_template(self, name: str, value: Any = NOTHING, at: int = -1) -> str:
@@ -205,11 +205,13 @@ class Run:
         if isinstance(first, n.Function):
             return self._function(first, arguments, dot, final)
         if isinstance(first, n.Nil):
-            raise TemplateFault("nil-command", "nil alone is no value to print", first.at)
+            raise TemplateFault("nil-command", "nil alone cannot be printed", first.at)
         if isinstance(first, n.Field | n.Variable | n.Chain) and first.names:
             return self._fields(self._start(first, dot), first, arguments, dot, final)
         if arguments or final is not _ABSENT:
-            raise TemplateFault("not-a-function", "this is no function, and takes no value", first.at)
+            raise TemplateFault(
+                "not-a-function", "this is not a function, so it takes no arguments", first.at
+            )
         return self._value(first, dot)
 
     def _start(self, node: n.Node, dot: Any) -> Any:
@@ -256,10 +258,10 @@ class Run:
     ) -> Any:
         if value is NOTHING:
             if self._strict:
-                self._fail("missing-key", f"there is no {name}: there is no data here", at)
+                self._fail("missing-key", f"there is no field {name}: there is no data here", at)
             return NOTHING
         if value is None:
-            self._fail("nil-pointer", f"there is no {name} of a value that is missing", at)
+            self._fail("nil-pointer", f"cannot read the field {name} of a missing value", at)
         method = value.method(name) if isinstance(value, Thing | Items) else None
         if method is not None:
             return self._apply(name, method, arguments, at, dot, final)

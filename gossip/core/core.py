@@ -325,7 +325,9 @@ class Core:
         if now - self._late_at_s > limits.LATE_S:  # otherwise this is more input after the same pause
             context.metrics.late += 1
             context.awareness.change(1)
-            text = f"this process was away for {now - due:.1f} s; nobody is judged by it"
+            text = (
+                f"this process was paused for {now - due:.1f} s; no member is suspected because of the pause"
+            )
             context.notice("paused" if now - due >= limits.PAUSED_S else "late", self.config.name, text)
             self.prober.abandon()
             self.membership.spare_suspects(now - due)

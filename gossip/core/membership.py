@@ -151,7 +151,7 @@ class Membership:
         if record.state is State.LEFT:
             return ""
         if record.state is not State.DEAD:
-            return f"{held}, which is {record.status().value}; use another name or wait until it is buried"
+            return f"{held}, which is {record.status().value}; use another name or wait until it is declared dead"
         reclaim_s = self.context.timing.lifecycle.reclaim_s
         left_s = record.changed_s + reclaim_s - self.context.now
         if reclaim_s and left_s <= 0:

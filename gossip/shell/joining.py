@@ -193,7 +193,7 @@ class Joiner:
         if kind not in seed.told and (kind == "mismatch" or now - seed.failing_s >= _PATIENCE_S):
             seed.told.add(kind)
             alone = "it is alone" if self._living <= 1 else f"{self._living} members are alive"
-            log.warning("%s cannot join %s: %s. Will go on trying; %s", self._name, address, error, alone)
+            log.warning("%s cannot join %s: %s. Will keep retrying; %s", self._name, address, error, alone)
 
     # ---- the state
 

@@ -57,7 +57,7 @@ class KeyringControl:
     async def install(self, key: bytes) -> int:
         """Install a key on every member; returns how many have it. Raises: RotationIncomplete, KeyringError."""
         if len(key) not in (16, 24, 32):
-            raise KeyringError(f"a key has 16, 24 or 32 bytes, not {len(key)}")
+            raise KeyringError(f"a key must have 16, 24 or 32 bytes, not {len(key)}")
         return len(await self._step("install", INSTALL, key))
 
     async def use(self, key: bytes) -> int:

@@ -70,7 +70,7 @@ class SnapshotWriter:
         except OSError as error:
             self._rewrite = True
             if not self._failing:
-                log.error("snapshot %s cannot be written (%s); will go on trying", self.path, error)
+                log.error("snapshot %s cannot be written (%s); will keep retrying", self.path, error)
             self._failing = True
         else:
             self._failing = False

@@ -63,7 +63,7 @@ class Keyring:
     def install(self, key: bytes) -> None:
         """Add a key at the end; a known key has no effect. Raises: KeyringError."""
         if len(key) not in (16, 24, 32):
-            raise KeyringError(f"a key has 16, 24 or 32 bytes, not {len(key)}")
+            raise KeyringError(f"a key must have 16, 24 or 32 bytes, not {len(key)}")
         if key in self._keys:
             return
         if len(self._keys) >= KEYS_MAX:
@@ -128,7 +128,7 @@ class Keyring:
                 continue
             self.opened_by[index] += 1
             return plain
-        raise DecodeError("no_key", "no key of the ring fits")
+        raise DecodeError("no_key", "no key in the keyring can decrypt it")
 
 
 def keys_to_json(keys: tuple[bytes, ...], lasting: tuple[bytes, ...] = ()) -> bytes:

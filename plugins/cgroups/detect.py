@@ -107,5 +107,5 @@ def why_unusable(machine: Machine | None) -> str:
     for root in needed:
         if not os.access(root, os.W_OK) and not own_subtree(machine.v2_root):
             advice = ", and systemd has delegated none to the agent" if machine.version == 2 else ""
-            return f"no permission to make groups in {root} (uid {os.geteuid()}){advice}"
+            return f"no permission to create cgroups in {root} (uid {os.geteuid()}){advice}"
     return ""

@@ -117,7 +117,7 @@ def _from_helper(helper: str, registry: str) -> dict[str, str]:
         answer = json.loads(done.stdout)
         name, secret = str(answer["Username"]), str(answer["Secret"])
     except (ValueError, KeyError, TypeError) as error:
-        raise AuthError(f"the credential helper {program} answered no credentials for {question}") from error
+        raise AuthError(f"the credential helper {program} returned no credentials for {question}") from error
     if name == "<token>":
         return {"identitytoken": secret, "serveraddress": registry}
     return {"username": name, "password": secret, "serveraddress": registry}

@@ -61,9 +61,10 @@ class SharedParent:
         if not self._has_warned:
             self._has_warned = True
             self._logger.warning(
-                "%s containers cannot share a cgroup with the tasks of other drivers, so their CPU shares and memory "
-                "reservations count only among themselves. Sharing needs the current units of `encamp operator "
-                "install-service` and the engine's systemd cgroup driver (it has: %s)",
+                "%s containers cannot share a cgroup with the tasks of other drivers, so their CPU "
+                "shares and memory reservations apply only relative to each other. Sharing needs the "
+                "current units of `encamp operator install-service` and the engine's systemd cgroup "
+                "driver (it has: %s)",
                 self._driver,
                 manager,
             )

@@ -85,7 +85,7 @@ class MountBlock(_Block, frozen=True, kw_only=True):
             found.append(("source", "has no meaning for a tmpfs mount"))
         for kind in ("bind", "volume", "tmpfs"):
             if kind != self.type and getattr(self, f"{kind}_options") is not None:
-                found.append((f"{kind}_options", f"does not go with type = {self.type!r}"))
+                found.append((f"{kind}_options", f"cannot be used with type = {self.type!r}"))
         if not self.target.startswith("/") and not is_interpolated(self.target):
             found.append(("target", f"expected an absolute path in the container, found {self.target!r}"))
         return found

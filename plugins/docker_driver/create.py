@@ -131,7 +131,7 @@ def create_body(
     is_shared = mode in ("host", "none") or mode.startswith("container:")
     if endpoint and (is_shared or mode in ("bridge", "default")):
         raise DriverError(
-            f"network_aliases, ipv4_address and ipv6_address need a network of your own, not network_mode {mode!r}"
+            f"network_aliases, ipv4_address and ipv6_address need a user-defined network, not network_mode {mode!r}"
         )
     if config.mac_address and not is_shared:
         # engines before API 1.44 use the container's own MacAddress; since 1.52 it is ignored
@@ -350,7 +350,7 @@ def _resources(
     if config.cpu_hard_limit:
         if limits.cpu_total_mhz <= 0:
             raise DriverError(
-                "cpu_hard_limit: the node's total of MHz is unknown, so no quota can be computed"
+                "cpu_hard_limit: the node's total CPU in MHz is unknown, so no quota can be computed"
             )
         share = limits.cpu_mhz / limits.cpu_total_mhz
         resources["CpuPeriod"] = config.cpu_cfs_period

@@ -166,7 +166,7 @@ class DockerDriver(Driver):
         try:
             config = await self.read_config(task)
         except ConfigError as error:
-            raise DriverError(f"the task's config block is wrong: {error}") from error
+            raise DriverError(f"the task's config block is invalid: {error}") from error
         known = self._tasks.get(task.id)
         if known is not None:
             return self._handle(task.id, known.state)
@@ -271,7 +271,9 @@ class DockerDriver(Driver):
         try:
             found = await self.engine.inspect(state.container_id)
         except EngineDown as error:
-            self.logger.warning("task %s is taken back unseen: %s", handle.task_id, error)
+            self.logger.warning(
+                "task %s is recovered without inspecting its container: %s", handle.task_id, error
+            )
         except EngineError as error:
             if error.status == 404:
                 raise TaskNotFound(f"container {state.name} of task {handle.task_id} is gone") from error

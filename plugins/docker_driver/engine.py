@@ -212,7 +212,7 @@ class Engine:
         async with self.stream("POST", path, answer_timeout_s=None) as stream:
             async for _ in stream.json_lines():
                 return
-        raise EngineDown("the Docker engine went away while a container was waited for")
+        raise EngineDown("the Docker engine disconnected while the driver waited for a container")
 
     async def close(self) -> None:
         """Close connections and end the threads, without waiting for an engine that hangs."""

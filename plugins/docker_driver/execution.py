@@ -32,7 +32,9 @@ async def run_exec(
         return await _run(engine, container, argv, tty, io, env or {})
     except EngineError as error:
         if error.status in (404, 409):  # an exec disappears when its container ends
-            raise DriverError(f"the container does not run, so nothing can be run in it: {error}") from error
+            raise DriverError(
+                f"cannot run a command, because the container is not running: {error}"
+            ) from error
         raise
 
 
@@ -122,7 +124,7 @@ async def _result(engine: Engine, exec_id: str) -> ExitResult:
     except TimeoutError:
         pass
     return ExitResult(
-        error=f"the command closed its output and went on for over {END_TIMEOUT_S:g} s; it was killed"
+        error=f"the command closed its output and kept running for over {END_TIMEOUT_S:g} s; it was killed"
     )
 
 

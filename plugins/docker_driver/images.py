@@ -98,7 +98,7 @@ class Images:
             before, found = found, await self.local_id(name)
             if not found:
                 raise EngineError(
-                    f"image {full_name(name)} is not there after its pull", status=404, recoverable=True
+                    f"image {full_name(name)} is missing after it was pulled", status=404, recoverable=True
                 )
             if found != before:
                 self._remember(found, full_name(name))
@@ -253,5 +253,5 @@ class Images:
 
 def _use_local(name: str, force: bool) -> str:
     """What to do when a local image exists but is not used."""
-    way = "without force_pull" if force else f"under another tag than {DEFAULT_TAG}"
+    way = "without force_pull" if force else f"with a tag other than {DEFAULT_TAG}"
     return f"The image is on this node: {way} it would be used as it is"

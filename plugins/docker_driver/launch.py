@@ -172,8 +172,8 @@ class Launcher:
         if 0 < config.memory_hard_limit < task.limits.memory_mb:
             self.report(
                 task.id,
-                f"memory_hard_limit = {config.memory_hard_limit} is below the task's memory, so that its limit is "
-                f"{task.limits.memory_mb} MB",
+                f"memory_hard_limit = {config.memory_hard_limit} is below the task's memory, so the "
+                f"limit is {task.limits.memory_mb} MB",
             )
         self._making.add(name)
         try:
@@ -265,7 +265,7 @@ class Launcher:
         try:
             await asyncio.to_thread(self.pins.release, name)
         except OSError as error:
-            self.logger.warning("a mount for container %s cannot be taken away yet: %s", name, error)
+            self.logger.warning("a mount for container %s cannot be unmounted yet: %s", name, error)
 
     async def tidy(self) -> None:
         """Release what is held for containers that no longer exist. Raises: DriverError."""

@@ -237,12 +237,12 @@ class LogPump:
             last, first = resume.gap
             self._tell(
                 "gap",
-                f"Output is missing between {last} and {first}: the engine has thrown it away before it was read;"
-                " a larger max-size in the logging block keeps more",
+                f"Output is missing between {last} and {first}: the engine discarded it before it was "
+                "read; a larger max-size in the logging block keeps more",
             )
             resume.gap = None
         for complaint in complaints:
-            self._tell(complaint, f"The engine cannot give all output of the task: {complaint}")
+            self._tell(complaint, f"The engine cannot return all output of the task: {complaint}")
         complaints.clear()
 
     def _tell(self, kind: str, message: str) -> None:

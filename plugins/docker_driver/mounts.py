@@ -126,7 +126,8 @@ def _host_path(
     inside = real.relative_to(alloc_root).parts
     if not read_only and len(inside) < 2 and inside not in (("alloc",), (task.task,)):
         raise DriverError(
-            f"{what}: host path {source!r} holds the directories of other tasks; mount what is inside, or all read-only"
+            f"{what}: host path {source!r} contains the directories of other tasks; mount a path "
+            "inside it, or mount it read-only"
         )
     return hold(str(alloc_root), "/".join(inside), make)
 

@@ -89,7 +89,7 @@ class PauseContainers:
                 output = await self.engine.call(lambda client: client.logs(name))
                 why = (
                     output.decode(errors="replace").strip()
-                    or "the engine's processes cannot be seen from here"
+                    or "the engine's processes are not visible to the agent"
                 )
                 raise DriverError(
                     f"the container cannot join the allocation's network: {why}", recoverable=True

@@ -41,7 +41,7 @@ def capabilities(config: DockerConfig, settings: DockerSettings) -> tuple[list[s
     missing = set() if everything else add - allowed
     if missing:
         names = ", ".join(sorted(missing))
-        raise refuse(f"cap_add asks for capabilities that are not allowed: {names}", "allow_caps")
+        raise refuse(f"cap_add requests capabilities that are not allowed: {names}", "allow_caps")
     if "all" in add:
         return ["ALL"], sorted(name.upper() for name in drop)
     base = set(DEFAULT_CAPS) if everything else set(DEFAULT_CAPS) & allowed
@@ -81,7 +81,7 @@ def _with_profile(option: str) -> str:
         return option
     what = f"security_opt: the seccomp profile {value!r}"
     if os.path.normpath(value) != value:
-        raise DriverError(f"{what} must be named without `..` and the like")
+        raise DriverError(f"{what} must be a normalized path, without `..`")
     try:
         profile = json.loads(Path(value).read_bytes())
     except (OSError, ValueError) as error:

@@ -46,7 +46,7 @@ def check_places(task_dir: Path) -> None:
                 folder.reach(parts).close()
             except OSError as error:
                 raise DriverError(
-                    f"{'/'.join(parts)} of the allocation is no directory any more: {error.strerror}"
+                    f"{'/'.join(parts)} of the allocation is not a directory any more: {error.strerror}"
                 ) from error
 
 

@@ -103,7 +103,7 @@ def pull_error(image: str, text: str, *, has_auth: bool) -> DriverError:
     low = text.lower()
     name = full_name(image)
     if any(word in low for word in _DENIED):
-        advice = "check the auth block" if has_auth else "the registry may want an auth block"
+        advice = "check the auth block" if has_auth else "the registry may require an auth block"
         return DriverError(f"pull of image {name} was refused ({advice}): {text}")
     if any(word in low for word in _MISSING):
         return DriverError(f"image {name} is not in its registry: {text}")

@@ -109,8 +109,8 @@ class DockerSettings(_Block, frozen=True, kw_only=True):
     """The whole plugin block."""
 
     unsupported_keys: ClassVar[dict[str, str]] = {
-        "infra_image": "network namespaces of allocations need no pause container here",
-        "infra_image_pull_timeout": "network namespaces of allocations need no pause container here",
+        "infra_image": "encamp creates the network namespaces of allocations without a pause container",
+        "infra_image_pull_timeout": "encamp creates the network namespaces of allocations without a pause container",
         "windows_allow_insecure_container_admin": "it exists on Windows only",
     }
 

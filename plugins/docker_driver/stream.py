@@ -130,7 +130,7 @@ def _object(line: bytes) -> dict[str, Any]:
     try:
         found = json.loads(line)
     except ValueError as error:
-        raise EngineDown(f"the Docker engine sent something that is no JSON: {line[:100]!r}") from error
+        raise EngineDown(f"the Docker engine sent invalid JSON: {line[:100]!r}") from error
     return found if isinstance(found, dict) else {}
 
 
@@ -218,7 +218,7 @@ async def _reason(stream: EngineStream, head: bytes) -> bytes:
 def _status(head: bytes) -> int:
     parts = head.split(b" ", 2)
     if len(parts) < 2 or not parts[0].startswith(b"HTTP/") or not parts[1].isdigit():
-        raise EngineDown(f"what listens at the Docker endpoint does not speak HTTP: {head[:60]!r}")
+        raise EngineDown(f"the server at the Docker endpoint does not speak HTTP: {head[:60]!r}")
     return int(parts[1])
 
 

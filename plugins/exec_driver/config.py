@@ -29,11 +29,11 @@ def _misplaced(host: str, inside: str) -> str:
         return f'expected absolute paths, as in "/usr/lib" = "/usr/lib", found {host!r} = {inside!r}'
     host, inside = os.path.normpath(host), os.path.normpath(inside)
     if host == "/" or host.split("/")[1] in ("proc", "sys", "dev"):
-        return f"{host} of the host cannot be shown; name directories below it"
+        return f"{host} of the host cannot be mounted; list directories below it"
     if inside == "/" or inside.split("/")[1] in _OWN:
-        return f"{inside} of a task is its own; choose another path"
+        return f"{inside} is reserved inside a task; choose another path"
     if host == "/etc" and inside != host:
-        return "/etc can be shown at /etc only"
+        return "/etc can be mounted only at /etc"
     return ""
 
 
@@ -127,7 +127,7 @@ class ExecPluginConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown
             except ValueError as error:
                 found.append((key, str(error)))
         if not found and any(0 in part for part in parse_ranges(self.dynamic_uids)):
-            found.append(("dynamic_uids", "must not have 0, which is root"))
+            found.append(("dynamic_uids", "must not include 0, which is root"))
         for key in ("default_pid_mode", "default_ipc_mode"):
             if getattr(self, key) not in _MODES:
                 found.append((key, f"must be private or host, not {getattr(self, key)!r}"))

@@ -26,7 +26,7 @@ def device_files(nodes: Sequence[DeviceNode], uid: int) -> tuple[list[dict[str, 
             why = error.strerror or str(error)
             raise DriverError(f"device {node.host_path} cannot be used: {why}", recoverable=True) from error
         if not (stat.S_ISCHR(found.st_mode) or stat.S_ISBLK(found.st_mode)):
-            raise DriverError(f"device {node.host_path}: it is no device file")
+            raise DriverError(f"device {node.host_path}: it is not a device file")
         place = {
             "type": "c" if stat.S_ISCHR(found.st_mode) else "b",
             "major": os.major(found.st_rdev),

@@ -127,7 +127,7 @@ class ExecDriver(SupervisedDriver):
         # the runtime may have been installed since the last check
         self._runtime = self._runtime._replace(program=program)
         if os.geteuid() != 0:
-            return f"needs root to make namespaces and cgroups; the agent runs as uid {os.geteuid()}"
+            return f"needs root to create namespaces and cgroups; the agent runs as uid {os.geteuid()}"
         return why
 
     async def start(self, task: TaskConfig) -> TaskHandle:
@@ -214,7 +214,7 @@ class ExecDriver(SupervisedDriver):
     ) -> Wanted:
         if task.network_mode not in self.capabilities.network_modes:
             raise DriverError(
-                f"driver {self.name!r} knows network modes host, none and bridge, not {task.network_mode!r}"
+                f"driver {self.name!r} supports the network modes host, none and bridge, not {task.network_mode!r}"
             )
         capabilities, refused = choose(config.cap_add, config.cap_drop, self._config.allow_caps)
         if refused:

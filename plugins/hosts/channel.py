@@ -111,11 +111,13 @@ class Channel:
         finally:
             del self._asked[number]
         if len(body) > (limit := self._limits.get(name, MESSAGE_MAX_BYTES)):
-            raise WrongAnswer(f"the answer to `{name}` has {len(body):,} bytes, and may have {limit:,}")
+            raise WrongAnswer(
+                f"the response to `{name}` has {len(body):,} bytes, more than the limit of {limit:,}"
+            )
         try:
             return msgspec.msgpack.decode(body, type=answer)
         except (msgspec.DecodeError, ValueError, TypeError, RecursionError) as error:
-            raise WrongAnswer(f"the answer to `{name}` has a wrong form: {error}") from error
+            raise WrongAnswer(f"the response to `{name}` is malformed: {error}") from error
 
     async def run(self) -> None:
         """Serve until the other side ends. Raises ChannelLost when it breaks the rules."""
@@ -179,7 +181,7 @@ class Channel:
             raise ChannelLost
         data = _encoder.encode(message)
         if len(data) > MESSAGE_MAX_BYTES:
-            raise Unexpected(f"{len(data):,} bytes are more than one message may have")
+            raise Unexpected(f"{len(data):,} bytes exceed the size limit of a message")
         self._writer.write(_LENGTH.pack(len(data)) + data)
 
     async def _end(self) -> None:

@@ -72,7 +72,7 @@ def _ask(question: str, name: str, value: str, limit_s: float) -> bytes:
         )
     except subprocess.TimeoutExpired:
         raise PluginProcessError(
-            f"it did not answer for {limit_s:g} s, because something in it does not return"
+            f"it did not answer for {limit_s:g} s, because a call in the plugin blocks"
         ) from None
     except OSError as error:
         raise PluginProcessError(str(error)) from error

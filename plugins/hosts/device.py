@@ -41,10 +41,10 @@ class HostedDevicePlugin(DevicePlugin):
             return found
         except ChannelLost:
             raise DriverError(
-                f"plugin {process.name!r} ended while it was asked (`{call}`)", recoverable=True
+                f"plugin {process.name!r} exited during a call (`{call}`)", recoverable=True
             ) from None
         except (WrongAnswer, Unexpected) as error:
-            raise DriverError(f"plugin {process.name!r} has a fault: {error} (in `{call}`)") from None
+            raise DriverError(f"plugin {process.name!r} has a bug: {error} (in `{call}`)") from None
 
     async def fingerprint(self) -> Sequence[DeviceGroup]:
         """The devices that the plugin finds."""

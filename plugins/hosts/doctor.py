@@ -35,13 +35,15 @@ async def examine(plugins: PluginManager) -> list[Finding]:
                 found.append(await _devices(name, devices))
         finally:
             await supervisor.shutdown(force=True)
-    return found or [Finding(about="plugin", problem="it brings nothing: is a hook missing?")]
+    return found or [Finding(about="plugin", problem="it provides nothing: is a hook missing?")]
 
 
 async def _driver(kind: type[Driver], place: Path, supervisor: SupervisorClient) -> Finding:
     about = f"driver {kind.name}"
     if not kind.task_config.__struct_config__.forbid_unknown_fields:
-        why = "its `task_config` takes misspelt keys silently: declare it with `forbid_unknown_fields=True`"
+        why = (
+            "its `task_config` silently accepts misspelled keys: declare it with `forbid_unknown_fields=True`"
+        )
         return Finding(about=about, problem=why)
     if keys := [
         key for block in (kind.task_config, kind.plugin_config) if block for key in unreadable(block)
@@ -66,7 +68,7 @@ async def _driver(kind: type[Driver], place: Path, supervisor: SupervisorClient)
         return Finding(about=about, problem=f"`fingerprint` fails: {type(error).__name__}: {error}")
     if found.health != "healthy":
         return Finding(about=about, problem=f"{found.health} on this machine: {found.description}")
-    notes = [f"healthy, asked in {1000 * (time.monotonic() - began_s):.0f} ms"]
+    notes = [f"healthy, responded in {1000 * (time.monotonic() - began_s):.0f} ms"]
     if not found.attributes.get(f"driver.{kind.name}"):
         return Finding(about=about, problem=f"`fingerprint` does not set the attribute driver.{kind.name}")
     if kind.recover is Driver.recover:

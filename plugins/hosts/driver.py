@@ -87,7 +87,8 @@ class HostedDriver(Driver):
         context, process = self.context, self.plugin.process
         if all(each.name != self.name for each in process.description.drivers):
             raise PluginAway(
-                f"plugin {process.name!r} works, but has no driver {self.name!r}: restart the agent to use what it has"
+                f"plugin {process.name!r} is running, but has no driver {self.name!r}: restart the "
+                "agent to use its current drivers"
             )
         setting = Setting(
             node_id=context.node_id,
@@ -115,13 +116,18 @@ class HostedDriver(Driver):
             return
         try:
             await self._send(channel, "recover", type(None), self._handles[task_id])
-            self.context.emit(DriverEvent(task_id=task_id, message="Taken back by its plugin"))
+            self.context.emit(DriverEvent(task_id=task_id, message="The plugin has reattached to the task"))
         except TaskNotFound as error:
             self._lost[task_id] = error.message
         self._untaken.discard(task_id)
 
     def _tell_out_of_reach(self, task_id: str, why: DriverError) -> None:
-        self.context.emit(DriverEvent(task_id=task_id, message=f"Out of reach, and goes on: {why.message}"))
+        self.context.emit(
+            DriverEvent(
+                task_id=task_id,
+                message=f"The task keeps running, but its plugin is unreachable: {why.message}",
+            )
+        )
 
     async def _send(self, channel: Channel, call: str, answer: type[T], *arguments: Any) -> T:
         """Raises: what the driver raises, as its interface says; PluginAway."""
@@ -135,7 +141,7 @@ class HostedDriver(Driver):
             problem = self.plugin.process.problem or "was started again"
             raise PluginAway(f"plugin {name!r} {problem} (during `{call}`)") from None
         except (WrongAnswer, Unexpected) as error:
-            raise PluginFailed(f"plugin {name!r} has a fault: {error} (in `{call}`)") from None
+            raise PluginFailed(f"plugin {name!r} has a bug: {error} (in `{call}`)") from None
 
     async def _ask(self, call: str, answer: type[T], *arguments: Any) -> T:
         return await self._send(await self._channel(), call, answer, *arguments)
@@ -152,7 +158,7 @@ class HostedDriver(Driver):
         handle = await self._ask("start", TaskHandle, task)
         if (handle.driver, handle.task_id) != (self.name, task.id):
             raise DriverError(
-                f"plugin {self.plugin.process.name!r} has a fault: it returned a handle of another task"
+                f"plugin {self.plugin.process.name!r} has a bug: it returned a handle of another task"
             )
         self._forget(task.id)
         self._handles[task.id] = handle

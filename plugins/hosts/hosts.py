@@ -137,7 +137,7 @@ class Hosts:
             fresh.write_bytes(msgspec.json.encode(record))
             fresh.replace(self._directory / f"{name}.json")
         except OSError as error:
-            self._logger.warning("what plugin %s brings could not be recorded: %s", name, error)
+            self._logger.warning("the description of plugin %s could not be stored: %s", name, error)
 
     def open(self, installed: dict[str, str]) -> dict[str, HostedPlugin]:
         """Start the processes of these plugins (name -> value of the entry point), and keep them running. Those that

@@ -25,9 +25,9 @@ class HostedFingerprinter(Fingerprinter):
         try:
             return self.plugin.hosts.wait_for(self.plugin.in_time(self._ask(ground)), _PROBE_S)
         except (WrongAnswer, Unexpected) as error:
-            raise RuntimeError(f"{who} has a fault: {error}") from error
+            raise RuntimeError(f"{who} has a bug: {error}") from error
         except ChannelLost:
-            raise RuntimeError(f"{who} ended while it was asked (`probe`)") from None
+            raise RuntimeError(f"{who} exited during a call (`probe`)") from None
         except TimeoutError:
             raise RuntimeError(f"{who} did not answer within {_PROBE_S:g} s (`probe`)") from None
 

@@ -55,7 +55,7 @@ class PluginProcess:
             self._note(None, problem)
             if time.monotonic() - began_s > _CALM_S:
                 pause_s = _PAUSE_S
-            self._logger.error("plugin %s %s; it is started again in %g s", self.name, problem, pause_s)
+            self._logger.error("plugin %s %s; restarting it in %g s", self.name, problem, pause_s)
             await asyncio.sleep(pause_s)
             pause_s = min(2 * pause_s, _PAUSE_MAX_S)
 
@@ -136,9 +136,9 @@ class PluginProcess:
                 async with asyncio.timeout(_ANSWER_S):
                     await channel.call("ping", type(None))
         except TimeoutError:
-            return f"did not answer for {limit_s:g} s, because something in it does not return; it was ended"
+            return f"did not answer for {limit_s:g} s, because a call in the plugin blocks; it was killed"
         except (WrongAnswer, Unexpected) as error:
-            return f"breaks the rules: {error}"
+            return f"violates the plugin protocol: {error}"
         except ChannelLost:
             pass
         return ""
@@ -166,7 +166,7 @@ class PluginProcess:
             with suppress(ProcessLookupError):
                 process.kill()
             await process.wait()
-        return f"breaks the rules: {error}" if error is not None else ""
+        return f"violates the plugin protocol: {error}" if error is not None else ""
 
 
 def _ending(status: int, last: str) -> str:
@@ -176,5 +176,5 @@ def _ending(status: int, last: str) -> str:
     if status < 0:
         # real-time signals have no names
         names = {each.value: each.name for each in signal.Signals}
-        return f"was ended by {names.get(-status, f'signal {-status}')}{words}"
-    return f"has ended its process with exit code {status}{words}"
+        return f"was killed by {names.get(-status, f'signal {-status}')}{words}"
+    return f"exited with exit code {status}{words}"

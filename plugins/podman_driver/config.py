@@ -78,7 +78,7 @@ class PodmanConfig(_Block, frozen=True, kw_only=True):
 
     unsupported_keys: ClassVar[dict[str, str]] = {
         "init_path": "set init_path in /etc/containers/containers.conf of the node",
-        "socket": "a node has one podman, whose socket_path the agent's configuration has; leave it out",
+        "socket": "a node uses one podman, set by socket_path in the agent's configuration; remove this key",
     }
 
     image: str
@@ -145,7 +145,7 @@ class PodmanConfig(_Block, frozen=True, kw_only=True):
         transport, colon, _ = self.image.removeprefix("docker://").partition(":")
         if colon and transport in _TRANSPORTS:
             why = f"expected a name such as docker.io/library/redis:7, found {self.image!r}"
-            way = "`podman load` gives the image of an archive its name on the node"
+            way = "load the archive on the node with `podman load`, and use the image's name"
             found.append(("image", f"{why}; {way}"))
         for key in ("shm_size", "memory_reservation", "memory_swap"):
             text = getattr(self, key)

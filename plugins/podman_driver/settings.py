@@ -29,9 +29,9 @@ class PodmanSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
     """The whole plugin block."""
 
     unsupported_keys: ClassVar[dict[str, str]] = {
-        "client_http_timeout": "requests have limits of their own; image_pull_timeout is the one for pulls",
-        "recover_stopped": "a task that has ended starts again as its restart block says; leave it out",
-        "socket": "a node has one podman; give its socket_path",
+        "client_http_timeout": "each request has its own timeout; set image_pull_timeout for pulls",
+        "recover_stopped": "the task's restart block decides whether it restarts; remove this key",
+        "socket": "a node uses one podman; set its socket_path",
     }
 
     #: The socket of podman's API, as a path or `unix:///PATH`. The default is the usual one of the agent's user.

@@ -63,7 +63,7 @@ class RawExecDriver(ProcessDriver):
             )
         _, why = self.context.supervisor.cgroups()
         note = (
-            f"without cgroups ({why}): a program that hides from its task's session may outlive it"
+            f"without cgroups ({why}): a process that leaves its task's session may outlive the task"
             if why
             else ""
         )

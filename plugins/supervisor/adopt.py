@@ -30,7 +30,7 @@ def adopt(task: Task) -> None:
         task.records.make_fifos(task.key)
         task.open_pumps()
     except OSError as error:
-        log(f"{task.id}: cannot take up its output again: {error}")
+        log(f"{task.id}: cannot resume collecting its output: {error}")
     # a new reader gets no event for a pipe whose writers have all ended, so read it now
     for pump in list(task.pumps):
         pump.turn()

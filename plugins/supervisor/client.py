@@ -155,7 +155,7 @@ class SupervisorClient:
         """Wait for the end of a task. Raises: TaskNotFound."""
         info = await self._keeper.here(self._wait(task_id))
         if info.exit is None:
-            raise TaskNotFound(f"task {task_id!r} was destroyed while its end was waited for")
+            raise TaskNotFound(f"task {task_id!r} was destroyed while the agent waited for it to exit")
         return info.exit
 
     async def _wait(self, task_id: str) -> TaskInfo:
@@ -239,7 +239,9 @@ class SupervisorClient:
         except TimeoutError:
             raise SupervisorUnavailable(f"no command can run in task {task_id!r}: {self.problem}") from None
         except LinkLost:
-            raise SupervisorUnavailable(f"the supervisor has just ended; task {task_id!r} goes on") from None
+            raise SupervisorUnavailable(
+                f"the supervisor has just exited; task {task_id!r} keeps running"
+            ) from None
         finally:
             for fd in fds:
                 os.close(fd)

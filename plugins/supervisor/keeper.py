@@ -174,7 +174,7 @@ class Keeper:
             try:
                 await self.ask(link, "shutdown", CONNECT_S)
             except Failure as busy:
-                self.logger.warning("the supervisor (pid %d) stays an older one for now: %s", self.pid, busy)
+                self.logger.warning("the supervisor (pid %d) cannot be upgraded yet: %s", self.pid, busy)
                 return
         async with asyncio.timeout(CONNECT_S):
             await link.closed.wait()
@@ -189,7 +189,7 @@ class Keeper:
                 await self._serve(link)
             except Exception:
                 # without this task, all callers would wait for ever; so a defect only ends the connection
-                self.logger.exception("defect while watching the supervisor of %s", self.directory)
+                self.logger.exception("internal error while watching the supervisor of %s", self.directory)
             link.close()
             self.ready.clear()
             self.logger.warning(
@@ -251,7 +251,7 @@ class Keeper:
         hint = f"; see {self.directory / protocol.LOG_NAME}"
         state = ""
         if pid and _state_of(pid) == "T":
-            state, hint = " and is stopped", f"; `kill -CONT {pid}` lets it go on"
+            state, hint = " and is stopped", f"; resume it with `kill -CONT {pid}`"
         detail = f" ({why})" if why else ""
         return SupervisorUnavailable(
             f"the supervisor of {self.directory} (pid {pid}){state} {what} within {seconds:g} s{detail}{hint}"

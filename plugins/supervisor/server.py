@@ -330,7 +330,7 @@ class Supervisor:
             raise Refused("busy", "a task is being started; try again")
         connection.send({"n": message["n"], "ok": {}})
         self._on_upgrade()
-        raise Refused("internal", "the new program could not be started; the old one goes on")
+        raise Refused("internal", "the new program could not be started; the old one keeps running")
 
     def _shutdown(self, connection: Connection, message: Message, fds: list[int]) -> Message:
         running = [task for task in self.tasks.values() if not task.is_over]

@@ -123,7 +123,7 @@ class _Builder:
             node = self.string(item) if item.data == "string" else None
             if node is not None and not isinstance(node, n.Literal):
                 place = self.place(item)
-                raise DiagnosticError(error("a label cannot hold an interpolation", place))
+                raise DiagnosticError(error("a label cannot contain an interpolation", place))
             labels.append((node.value if node is not None else self.word(item), self.place(item)))
         return n.RawBlock(self.word(head[0]), self.place(head[0]), labels, self.body(body, self.place(tree)))
 

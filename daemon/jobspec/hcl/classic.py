@@ -175,7 +175,7 @@ class _Walker:
         elif token.type in ("STRING", "NUMBER", "FLOAT", "BOOL"):
             value = Value(token.value, token.range)
         else:
-            advice = "text is written in quotes" if token.type == "IDENTIFIER" else ""
+            advice = "put strings in quotes" if token.type == "IDENTIFIER" else ""
             self.refuse(_EXPRESSION, token.range, advice)
         follower = self.peek()
         plain = follower.type in ("COMMA", "RIGHTBRACE", "RIGHTBRACKET", "END")

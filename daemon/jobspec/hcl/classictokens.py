@@ -109,7 +109,7 @@ def _heredoc(source: Source, start: int, end: int, refuse: Refuse) -> tuple[str,
     found = _HEREDOC.match(text, start)
     place = source.range(start, text.index("\n", start))
     if found is None or not re.fullmatch(r"[A-Za-z_][\w.-]*", found.group(2)):
-        refuse("the marker of a heredoc is a plain word", place, "")
+        refuse("the marker of a heredoc must be a plain word", place, "")
     assert found is not None
     if found.group(1):
         refuse("<<- is not read correctly in the classic dialect", place, "use << with unindented text")

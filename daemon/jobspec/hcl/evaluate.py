@@ -118,7 +118,7 @@ def _text(parts: list[str | n.Node], scope: Scope, place: Range) -> str:
                 raise fail(f"in a template {failure}", part.range) from None
         size += len(piece)
         if size > SIZE_MAX:
-            raise fail("this template makes too much text", place)
+            raise fail("this template produces too much text", place)
         pieces.append(piece)
     return "".join(pieces)
 
@@ -166,7 +166,7 @@ def _runtime_text(node: n.Node, scope: Scope) -> str | None:
 
 def _need_runtime(root: n.Name, scope: Scope) -> None:
     if not scope.runtime:
-        advice = f'text is written in quotes: "{root.name}"'
+        advice = f'put strings in quotes: "{root.name}"'
         raise fail(f'there is no value named "{root.name}" here', root.range, advice)
 
 

@@ -56,7 +56,10 @@ class Expander:
         Raises: DiagnosticError.
         """
         if len(block.labels) != 1:
-            raise fail("a dynamic block has one label: the type of the blocks it makes", block.range)
+            raise fail(
+                "a dynamic block needs exactly one label: the type of the blocks that it generates",
+                block.range,
+            )
         given = {each.name: each for each in block.body.attributes}
         wrong = [each for name, each in given.items() if name not in ("for_each", "iterator", "labels")]
         if wrong:
@@ -70,7 +73,7 @@ class Expander:
         for key, value in self.iterations(given["for_each"], scope):
             self.blocks += 1
             if self.blocks > _BLOCKS_MAX:
-                raise fail(f"dynamic blocks make more than {_BLOCKS_MAX} blocks", block.range)
+                raise fail(f"dynamic blocks generate more than {_BLOCKS_MAX} blocks", block.range)
             inner = scope.child({iterator: {"key": key, "value": value}})
             labels = self.labels(given.get("labels"), inner)
             made.append(Block(type_, block.range, labels, self.body(contents[0].body, inner)))
@@ -87,7 +90,7 @@ class Expander:
             return root.name
         if isinstance(node, n.Literal) and isinstance(node.value, str):
             return node.value
-        raise fail("iterator is a plain name", node.range)
+        raise fail("iterator must be a plain name", node.range)
 
     @staticmethod
     def iterations(attribute: n.RawAttribute, scope: Scope) -> list[tuple[Any, Any]]:
@@ -97,7 +100,9 @@ class Expander:
             return sorted(collection.items())
         if isinstance(collection, list | tuple):
             return list(enumerate(collection))
-        raise fail(f"for_each is a list or an object, not {kind_of(collection)}", attribute.expression.range)
+        raise fail(
+            f"for_each must be a list or an object, not {kind_of(collection)}", attribute.expression.range
+        )
 
     @staticmethod
     def labels(attribute: n.RawAttribute | None, scope: Scope) -> list[Any]:
@@ -107,7 +112,7 @@ class Expander:
         place = attribute.expression.range
         held = evaluate(attribute.expression, scope)
         if not isinstance(held, list):
-            raise fail(f"labels is a list of texts, not {kind_of(held)}", place)
+            raise fail(f"labels must be a list of strings, not {kind_of(held)}", place)
         try:
             return [(to_text(each), place) for each in held]
         except ConversionError as failure:

@@ -114,7 +114,7 @@ _ADVICE = {
     "open": "add the missing closing bracket",
     "string": 'close it with ", or use a heredoc (<<EOT) for text of several lines',
     "comment": "close it with */",
-    "heredoc": "the closing marker stands on a line of its own, with nothing after it",
+    "heredoc": "the closing marker must be on a line of its own, with nothing after it",
 }
 
 
@@ -128,7 +128,7 @@ def _explain(source: Source, text: str, at: int, shift: int) -> Diagnostic:
         return error(_OPEN[problem].format(what=found.what), place, suggestion=_ADVICE[problem])
     if at >= len(text.rstrip()):
         end = len(text.rstrip()) + shift
-        return error("the file ends in the middle of something", source.range(max(0, end - 1), end))
+        return error("unexpected end of file", source.range(max(0, end - 1), end))
     unfinished = _unfinished_line(text, at)
     if unfinished is not None:
         start, end = unfinished
@@ -158,7 +158,7 @@ _SHELL = re.compile(r"(?<!\$)\$\{[A-Za-z_][A-Za-z0-9_]*\Z")
 _SHELL_SIGNS = (":", "#", "%", "/", "^", ",", "-", "=", "?", "+", "@")
 #: shell syntax that HCL takes for a comment or an operator, so that the error comes elsewhere: `${1##*/}`.
 _SHELL_ONLY = re.compile(r"(?<!\$)\$\{(?:[#@*?]|\w+(?:#|//|/\*|:[-=?+\d]|%%|%[.*/]|\^|,,?\}|\[@\]))")
-SHELL_ADVICE = "for the shell's own ${...}, which the task is to see, write $${...}"
+SHELL_ADVICE = "to pass ${...} to the task's shell, write $${...}"
 
 
 def _shell_syntax(source: Source, at: int) -> Diagnostic | None:
@@ -177,12 +177,12 @@ def _from_elsewhere(source: Source, at: int) -> Diagnostic | None:
     if source.text.startswith("```", at):
         advice = "remove the lines that begin with ```"
         return error(
-            "``` marks code in Markdown, and is no part of the file",
+            "``` marks code in Markdown, and does not belong in a job file",
             source.range(at, at + 3),
             suggestion=advice,
         )
     if source.text.startswith("{", at) and _COMMENTS.fullmatch(source.text, 0, at):
-        return error("JSON has no comments", source.range(0, 1), suggestion="remove what stands before the {")
+        return error("JSON has no comments", source.range(0, 1), suggestion="remove everything before the {")
     return _shell_syntax(source, at)
 
 
@@ -216,7 +216,7 @@ def _unfinished_line(text: str, at: int) -> tuple[int, int] | None:
 
 def _hint(before: str, seen: str) -> str:
     if seen.startswith("."):
-        return "a number begins with a digit"
+        return "a number must begin with a digit"
     if seen in ("'", "`"):
         return 'strings are written with "'
     if before.endswith("=") and seen == "=":
@@ -225,5 +225,5 @@ def _hint(before: str, seen: str) -> str:
     if re.fullmatch(r"\s*[\w-]+", line) and re.match(r'["\w\[]', seen):
         return "an attribute is written name = value, a block name { ... }"
     if seen == "," and not line.strip().startswith(("[", "{")):
-        return "attributes of a block stand on lines of their own, without a comma"
+        return "put each attribute of a block on its own line, without a comma"
     return ""

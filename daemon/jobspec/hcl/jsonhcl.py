@@ -40,7 +40,7 @@ def _blocks(
     if isinstance(value.data, list):
         return [made for each in value.data for made in _blocks(type_, place, each, labels, taken)]
     if not isinstance(value.data, dict):
-        raise DiagnosticError(error(f'"{type_}" is an object here, not {value.kind}', value.range))
+        raise DiagnosticError(error(f'"{type_}" must be an object here, not {value.kind}', value.range))
     if labels == 0:
         inner = raw_body(value, {"validation": 0} if type_ == "variable" else {})
         inner.loose = True

@@ -124,7 +124,7 @@ def _assemble(
             parts.append(TemplateFor(piece.range.to(pieces[at].range), list(piece.names), piece.node, body))
             at += 1
         else:
-            raise DiagnosticError(error(f"%{{ {piece.kind} }} without its beginning", piece.range))
+            raise DiagnosticError(error(f"%{{ {piece.kind} }} has no opening directive", piece.range))
     if ends:
         raise DiagnosticError(error(f"this directive has no %{{ {ends[-1]} }}", opened))
     return parts, at

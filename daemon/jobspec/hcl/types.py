@@ -157,10 +157,10 @@ def _attribute(key: n.Node, node: n.Node, constant: Callable[[n.Node], Any]) -> 
     if not (isinstance(node, n.Call) and node.name == "optional"):
         return str(key.value), Attribute(read_type(node, constant))
     if len(node.arguments) not in (1, 2):
-        raise fail("optional(...) takes a type, and perhaps a default", node.range)
+        raise fail("optional(...) takes a type, and optionally a default", node.range)
     kind = read_type(node.arguments[0], constant)
     default = constant(node.arguments[1]) if len(node.arguments) == 2 else None
     try:
         return str(key.value), Attribute(kind, True, kind.convert(default))
     except ConversionError as failure:
-        raise fail(f"the default does not fit: {failure}", node.arguments[1].range) from None
+        raise fail(f"the default does not match the type: {failure}", node.arguments[1].range) from None

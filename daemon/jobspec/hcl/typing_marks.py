@@ -22,7 +22,7 @@ def with_plain_spaces(source: Source) -> list[Diagnostic]:
     if first < 0:
         return []
     code = f"U+{ord(source.text[first]):04X}"
-    what = f"a special space ({code}), as web pages and chats have them, is read as a plain one"
+    what = f"a special space character ({code}), often copied from a web page or a chat, is read as a plain space"
     source.text = text
     return [warning(what, source.range(first, first + 1))]
 
@@ -67,6 +67,7 @@ def named(character: str) -> str:
     """An explanation for a character that was probably copied from elsewhere; "" for any other."""
     if character and character in _QUOTES:
         return (
-            f'{character} is a quotation mark of a word processor or a web page; strings are written with "'
+            f"{character} is a typographic quotation mark, often from a word processor or a web page; "
+            'strings are written with "'
         )
     return ""

@@ -113,7 +113,7 @@ def _declarations(body: n.RawBody, found: list[Diagnostic]) -> list[_Variable]:
 
 def _declaration(block: n.RawBlock, found: list[Diagnostic]) -> _Variable:
     if len(block.labels) != 1:
-        raise fail("a variable block has one label: its name", block.range)
+        raise fail("a variable block needs exactly one label: its name", block.range)
     variable = _Variable(block.labels[0][0], block.labels[0][1])
     typed = False
     for attribute in block.body.attributes:
@@ -148,7 +148,9 @@ def _converted(variable: _Variable, value: Any, place: Range, found: list[Diagno
     try:
         return variable.type.convert(value)
     except ConversionError as failure:
-        found.append(error(f'the value of the variable "{variable.name}" does not fit: {failure}', place))
+        found.append(
+            error(f'the value of the variable "{variable.name}" does not match its type: {failure}', place)
+        )
         return POISON
 
 
@@ -215,7 +217,7 @@ def _validate(
         given = {each.name: each for each in block.body.attributes}
         try:
             if set(given) != {"condition", "error_message"}:
-                raise fail("a validation block has the keys condition and error_message", block.range)
+                raise fail("a validation block needs the keys condition and error_message", block.range)
             condition = evaluate(given["condition"].expression, scope)
             try:
                 holds = to_bool(condition)
@@ -242,7 +244,7 @@ def resolve_locals(body: n.RawBody, scope: Scope) -> tuple[dict[str, Any], list[
                 found.append(error(f'the local "{attribute.name}" is set twice', attribute.name_range))
             waiting.setdefault(attribute.name, attribute)
         for inner in block.body.blocks:
-            found.append(error("locals holds attributes only", inner.range))
+            found.append(error("a locals block may contain only attributes", inner.range))
     values: dict[str, Any] = {}
     while waiting:
         failures: list[Diagnostic] = []
@@ -266,6 +268,6 @@ def _circle(waiting: dict[str, n.RawAttribute], failures: list[Diagnostic]) -> l
     for each in failures:
         circular = any(f'named "{name}" is declared' in each.summary for name in waiting)
         if circular and "local value" in each.summary:
-            each = error("these locals refer to each other in a circle", each.range)
+            each = error("these locals refer to each other in a cycle", each.range)
         result.append(each)
     return result

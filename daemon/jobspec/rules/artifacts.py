@@ -28,7 +28,7 @@ def _check(task: Task, artifact: Artifact, report: Report) -> None:
     _check_destination(task, artifact, report)
     warn_if_hidden(task, artifact.destination or "local", "destination", report)
     for name, value in artifact.headers.items():
-        report.need(_HEADER.fullmatch(name) is not None, "headers", f'"{name}" cannot name a header')
+        report.need(_HEADER.fullmatch(name) is not None, "headers", f'"{name}" is not a valid header name')
         report.need(not set(value) & set("\r\n\0"), "headers", f'the header "{name}" has more than one line')
     if artifact.chown and not task.user:
         report.warn("chown", "chown has no effect, because the task has no user", 'user = "NAME" in the task')
@@ -56,10 +56,10 @@ def _check(task: Task, artifact: Artifact, report: Report) -> None:
         report.warn("options", doubt)
     if source.is_git:
         if artifact.headers:
-            report.warn("headers", "headers have no effect: they are for files, and git sends its own")
+            report.warn("headers", "headers have no effect: they apply to HTTP downloads, not to git sources")
     elif source.url.partition("?")[0].endswith(".git"):
         advice = f'source = "git::{artifact.source}"'
-        report.warn("source", "this looks like a repository, and is downloaded as a file", advice)
+        report.warn("source", "this looks like a git repository, but is downloaded as a single file", advice)
 
 
 def _check_mode(artifact: Artifact, source: Source, report: Report) -> None:
@@ -71,12 +71,12 @@ def _check_mode(artifact: Artifact, source: Source, report: Report) -> None:
 def mode_problem(mode: str, source: Source) -> tuple[str, str] | None:
     """Why a source cannot be fetched in this mode, and what to write instead; None when it can."""
     if mode == "file" and source.is_git and not source.inner:
-        return "a repository is not a file", "URL//path/of/the/file names one in it"
+        return "a repository is not a file", "select one file in the repository with URL//path/of/the/file"
     if mode != "file" and source.archive in PACKED_FILES:
-        keep = 'or archive = "false" in options to keep it packed'
-        return f"{source.name} is one packed file", f'mode = "file" unpacks it, {keep}'
+        keep = 'or archive = "false" in options to keep it compressed'
+        return f"{source.name} is a single compressed file", f'mode = "file" unpacks it, {keep}'
     if mode == "dir" and not source.is_git and not source.archive:
-        return f"{source.name or source.url} is one file and not a folder", 'mode = "any", or an archive'
+        return f"{source.name or source.url} is a single file, not a directory", 'mode = "any", or an archive'
     return None
 
 
@@ -89,7 +89,7 @@ def links_problem(source: Source, parts: Sequence[str]) -> tuple[str, str] | Non
     if not source.external_links or parts[0] == "alloc" or tuple(parts[1:2]) in (("local",), ("secrets",)):
         return None
     return (
-        "external_links needs a destination in local, secrets or the shared folder",
+        "external_links needs a destination in local, secrets or the shared alloc directory",
         'destination = "local/"',
     )
 
@@ -97,7 +97,7 @@ def links_problem(source: Source, parts: Sequence[str]) -> tuple[str, str] | Non
 def _check_destination(task: Task, artifact: Artifact, report: Report) -> None:
     path = artifact.destination
     if "\0" in path or "${" in path or not path:
-        report.need("\0" not in path, "destination", "destination holds a NUL character")
+        report.need("\0" not in path, "destination", "destination contains a NUL character")
         return
     shown = place_in_allocation(task, path)
     if shown == "." or shown.startswith(".."):

@@ -67,7 +67,9 @@ def check_comparison(
         key = "value" if right == "" else operand
         report.need(bool(right), key, f"{operand} needs a value")
     elif not right and operand in ("!=", "not"):
-        report.warn("value", "a comparison with nothing holds for every value", 'write operator = "is_set"')
+        report.warn(
+            "value", "a comparison with an empty value matches every value", 'write operator = "is_set"'
+        )
     else:
         report.need(bool(right) or not left, "value", f'"{operand}" needs a value', 'or operator = "is_set"')
     if right and "${" not in right:
@@ -82,7 +84,9 @@ def _check_value(operand: str, right: str, report: Report) -> None:
         form = _VERSION if operand == "version" else _SEMVER
         bad = [part for part in right.split(",") if not form.fullmatch(part)]
         advice = 'write for example ">= 1.2, < 2.0"'
-        report.need(not bad, "value", f'"{bad[0].strip() if bad else ""}" is not a version rule', advice)
+        report.need(
+            not bad, "value", f'"{bad[0].strip() if bad else ""}" is not a version constraint', advice
+        )
 
 
 def _pattern_fault(pattern: str) -> str:
@@ -101,9 +105,9 @@ def _pattern_fault(pattern: str) -> str:
 def _check_distinct(each: Constraint, report: Report, in_task: bool) -> None:
     operand, left, right = each.operand, each.l_target, each.r_target
     if in_task:
-        report.error("", f"{operand} cannot stand in a task", "move the constraint to the group or the job")
+        report.error("", f"{operand} is not allowed in a task", "move the constraint to the group or the job")
     if operand == "distinct_hosts":
-        report.need(right in ("", "true", "false"), "value", "distinct_hosts is true or false")
+        report.need(right in ("", "true", "false"), "value", "distinct_hosts must be true or false")
         return
     report.need(bool(left), "attribute", "distinct_property needs an attribute")
     if right:

@@ -42,14 +42,17 @@ def warn_if_hidden(task: Task, path: str, key: str, report: Report) -> None:
     volumes = [posixpath.normpath(each.destination.strip("/")) for each in task.volume_mounts]
     advice = f'{key} = "local/{posixpath.basename(inside)}"'
     if volume := _cover(inside, volumes):
-        report.warn(key, f"the task sees the volume at /{volume} in this place, and not this file", advice)
+        report.warn(key, f"the volume mounted at /{volume} hides this file from the task", advice)
     elif task.driver in CHROOT_DRIVERS:
         if directory := _cover(inside, _OF_THE_NODE):
             report.warn(
-                key, f"the task sees the node's /{directory} in this place, and not this file", advice
+                key, f"the node's /{directory}, which is mounted into the task, hides this file", advice
             )
     elif owner != "alloc" and top not in ("", "local", "secrets") and top not in str(task.config):
-        message = "a container sees only local, secrets and the shared folder, and no mount in config names this file"
+        message = (
+            "a container sees only local, secrets and the shared alloc directory, and no mount in "
+            "config includes this file"
+        )
         report.warn(key, message, advice)
 
 

@@ -30,7 +30,7 @@ def check_group(job: Job, group: TaskGroup, report: Report) -> None:
     """Check one group of a job, except its name."""
     report.need(group.count >= 0, "count", "count cannot be negative")
     if job.type in (JobType.SYSTEM, JobType.SYSBATCH) and group.count > 1:
-        message = f"a {job.type} job runs once on every node: count is 1"
+        message = f"a {job.type} job runs once on every node: count must be 1"
         report.error("count", message, "remove count")
     _check_tasks(group, report)
     check_constraints(group.constraints, report, in_task=False)
@@ -45,7 +45,7 @@ def check_group(job: Job, group: TaskGroup, report: Report) -> None:
         report.need(batch, "max_run_duration", "only batch jobs have a max_run_duration")
     disk = group.ephemeral_disk.size_mb
     report.below("ephemeral_disk").need(
-        disk >= 10, "size", f"an ephemeral disk has at least 10 MB, not {disk}"
+        disk >= 10, "size", f"an ephemeral disk must have at least 10 MB, not {disk}"
     )
     _check_networks(group, report)
     check_group_services(group, report)
@@ -55,22 +55,27 @@ def check_group(job: Job, group: TaskGroup, report: Report) -> None:
 def _check_volumes(job: Job, group: TaskGroup, report: Report) -> None:
     for name, volume in group.volumes.items():
         inner = report.below(step("volume", name))
-        inner.need(volume.type in ("host", "csi"), "type", 'the type of a volume is "host"')
+        inner.need(volume.type in ("host", "csi"), "type", 'the type of a volume must be "host"')
         inner.need(bool(volume.source), "source", "a volume needs a source: the name of a host volume")
         for key, mode, known in (
             ("access_mode", volume.access_mode, ACCESS_MODES),
             ("attachment_mode", volume.attachment_mode, ATTACHMENT_MODES),
         ):
-            inner.need(not mode or mode in known, key, f'{key} "{mode}" is none of {", ".join(known)}')
+            inner.need(not mode or mode in known, key, f'{key} "{mode}" is not one of {", ".join(known)}')
         for flag in volume.mount_flags:
-            message = f'"{flag}" is no flag for a host volume'
+            message = f'"{flag}" is not a mount flag for host volumes'
             advice = f"flags: {', '.join(MOUNT_FLAGS)}"
             inner.below("mount_options").need(flag in MOUNT_FLAGS, "mount_flags", message, advice)
         everywhere = job.type in (JobType.SYSTEM, JobType.SYSBATCH)
-        message = f"allocations of a {job.type} job have no numbers of their own: per_alloc tells none apart"
+        message = (
+            f"per_alloc is not allowed in a {job.type} job, because all its allocations have the same index"
+        )
         inner.need(not (volume.per_alloc and everywhere), "per_alloc", message)
         has_canaries = group.update is not None and group.update.canary > 0
-        message = "a canary has the number of an allocation that still runs: both would use one volume"
+        message = (
+            "per_alloc cannot be used with canaries: a canary would share the index, and so the "
+            "volume, of a running allocation"
+        )
         inner.need(not (volume.per_alloc and has_canaries), "per_alloc", message, "update without canaries")
 
 
@@ -81,7 +86,7 @@ def _check_tasks(group: TaskGroup, report: Report) -> None:
         report.error("", "a group needs at least one task without a lifecycle block")
     leaders = [task for task in group.tasks if task.leader]
     for extra in leaders[1:]:
-        message = f'only one task leads; "{leaders[0].name}" does already'
+        message = f'only one task can be the leader, and "{leaders[0].name}" is the leader already'
         report.below(step("task", extra.name)).error("leader", message)
     seen: Counter[str] = Counter()
     for task in group.tasks:
@@ -89,7 +94,7 @@ def _check_tasks(group: TaskGroup, report: Report) -> None:
         inner = report.below(step("task", task.name, seen[task.name]))
         if seen[task.name] > 1:
             inner.error(
-                "", f'the group has two tasks "{task.name}"', "every task of a group has its own name"
+                "", f'the group has two tasks "{task.name}"', "give each task of a group a unique name"
             )
         check_task(task, group, inner)
 
@@ -98,7 +103,7 @@ def _check_policies(job: Job, group: TaskGroup, report: Report) -> None:
     if group.reschedule_policy is not None:
         inner = report.below("reschedule")
         if job.type in (JobType.SYSTEM, JobType.SYSBATCH):
-            message = f"a {job.type} job stays on its node: it has no reschedule block"
+            message = f"a {job.type} job cannot have a reschedule block: its allocations stay on their nodes"
             inner.error("", message, "remove it")
         else:
             check_reschedule(group.reschedule_policy, inner)
@@ -113,7 +118,7 @@ def _check_policies(job: Job, group: TaskGroup, report: Report) -> None:
         check_update(group.update, job.type, inner)
         if job.type is JobType.SERVICE and group.update.max_parallel > max(group.count, 1):
             message = f"max_parallel ({group.update.max_parallel}) is more than the count of {group.count}"
-            inner.warn("max_parallel", message, "all of the group is updated at once")
+            inner.warn("max_parallel", message, "all allocations of the group are updated at once")
 
 
 def _check_scaling(group: TaskGroup, report: Report) -> None:
@@ -121,15 +126,17 @@ def _check_scaling(group: TaskGroup, report: Report) -> None:
     assert limits is not None
     report.need(limits.max > 0, "max", "a scaling block needs a max of at least 1")
     report.need(
-        limits.max <= 0 or 0 <= limits.min <= limits.max, "min", f"min lies from 0 to the max of {limits.max}"
+        limits.max <= 0 or 0 <= limits.min <= limits.max,
+        "min",
+        f"min must be between 0 and the max of {limits.max}",
     )
     within = limits.min <= group.count <= limits.max
-    message = f"the count of {group.count} lies outside of scaling, {limits.min} to {limits.max}"
+    message = f"the count of {group.count} is outside the scaling limits, {limits.min} to {limits.max}"
     report.need(within or not 0 <= limits.min <= limits.max, "", message)
 
 
 def _check_networks(group: TaskGroup, report: Report) -> None:
-    report.need(len(group.networks) <= 1, "network[1]", "a group has one network block")
+    report.need(len(group.networks) <= 1, "network[1]", "a group can have only one network block")
     labels: set[str] = set()
     numbers: dict[tuple[int, str], Port] = {}
     variables: dict[str, str] = {}
@@ -155,16 +162,16 @@ def _check_networks(group: TaskGroup, report: Report) -> None:
 def _check_names(network: Network, group: TaskGroup, report: Report) -> None:
     """The hostname and the name servers of the allocation."""
     own = network.is_own
-    message = 'needs a network of the allocation\'s own: mode = "bridge"'
+    message = 'requires a network namespace: set mode = "bridge"'
     report.need(own or not network.hostname, "hostname", f"hostname {message}")
     dns = (*network.dns.servers, *network.dns.searches, *network.dns.options) if network.dns else ()
     for value in dns:
         report.need(value.isprintable(), "dns", f"{value!r} has a line break or another control character")
     if network.dns is not None and all(task.driver == "raw_exec" for task in group.tasks):
-        report.warn("dns", "dns has no effect: tasks of raw_exec use the name servers of the node")
+        report.warn("dns", "dns has no effect: raw_exec tasks use the node's nameservers")
     for task in group.tasks:
         if network.hostname and task.driver == "raw_exec":
-            message = f'task "{task.name}" has the driver raw_exec, whose tasks have the hostname of the node'
+            message = f'task "{task.name}" uses the raw_exec driver, which cannot set a hostname'
             report.error("hostname", message, "remove hostname, or use the driver exec")
 
 
@@ -172,24 +179,29 @@ def _check_cni(network: Network, report: Report) -> None:
     if network.cni is None:
         return
     if not network.mode.startswith("cni/"):
-        report.warn("", f'cni has no effect: no plugin makes a network of mode "{network.mode}"')
+        report.warn("", f'cni has no effect: network mode "{network.mode}" does not use CNI plugins')
     for key, value in network.cni.args.items():
-        report.need(bool(key) and not set(key) & set(";=\0"), "args", f'"{key}" cannot name an argument')
-        message = f'the value of "{key}" has a semicolon or a NUL character, which would end it'
+        report.need(bool(key) and not set(key) & set(";=\0"), "args", f'"{key}" is not a valid argument name')
+        message = f'the value of "{key}" cannot contain a semicolon or a NUL character'
         report.need(not set(value) & set(";\0"), "args", message)
 
 
 def _check_port(port: Port, network: Network, numbers: dict[tuple[int, str], Port], report: Report) -> None:
     report.need(bool(port.label) and "\0" not in port.label, "", "a port needs a label")
-    report.need(0 <= port.value <= 65535, "static", f"a port lies from 1 to 65535, not {port.value}")
-    report.need(-1 <= port.to <= 65535, "to", f"a port lies from 1 to 65535, not {port.to}", "-1: as outside")
+    report.need(0 <= port.value <= 65535, "static", f"a port must be between 1 and 65535, not {port.value}")
+    report.need(
+        -1 <= port.to <= 65535,
+        "to",
+        f"a port must be between 1 and 65535, not {port.to}",
+        "-1 uses the same port as on the node",
+    )
     if network.mode == "none":
         report.error("", 'the network mode "none" has no ports')
     if port.value:
         # in another network of the node, the same number is a different port
         other = numbers.setdefault((port.value, port.host_network), port)
         if other is not port and not (port.ignore_collision and other.ignore_collision):
-            report.error("static", f'port {port.value} is taken by "{other.label}" of the same group')
+            report.error("static", f'port {port.value} is already used by "{other.label}" of the same group')
     alias = port.host_network
     good = "${" not in alias or (alias.startswith(("${attr.", "${meta.", "${node.")) and alias.endswith("}"))
     report.need(good, "host_network", f'"{alias}" is neither a name nor a target such as ${{meta.net}}')

@@ -27,13 +27,15 @@ def check_identities(task: Task, report: Report) -> None:
 
 def _check_identity(task: Task, identity: Identity, report: Report) -> None:
     good = _NAME.fullmatch(identity.name) is not None
-    report.need(good, "name", f'"{identity.name}" cannot name an identity', "use letters, digits, _ and -")
+    report.need(
+        good, "name", f'"{identity.name}" is not a valid identity name', "use letters, digits, _ and -"
+    )
     one_of(report, "change_mode", identity.change_mode, ("noop", "restart", "signal"))
     if identity.change_mode == "signal":
         check_signal(identity.change_signal, "change_signal", report)
     report.need(identity.ttl_ns >= 0, "ttl", "ttl cannot be negative")
     if identity.filepath:
-        report.need(identity.file, "filepath", "filepath needs a file", "file = true")
+        report.need(identity.file, "filepath", "filepath requires file = true", "file = true")
         check_path(task, identity.filepath, "filepath", report)
         warn_if_hidden(task, identity.filepath, "filepath", report)
     if not identity.env and not identity.file:

@@ -18,18 +18,25 @@ def check_launches(job: Job, report: Report) -> None:
     batch = job.type in _BATCH
     if job.periodic is not None:
         inner = report.below("periodic")
-        inner.need(batch, "", "only batch jobs are periodic", 'type = "batch"')
+        inner.need(batch, "", "only batch jobs can be periodic", 'type = "batch"')
         _check_periodic(job.periodic, inner)
     if job.parameterized_job is not None:
         inner = report.below("parameterized")
-        inner.need(batch, "", "only batch jobs are parameterized", 'type = "batch"')
+        inner.need(batch, "", "only batch jobs can be parameterized", 'type = "batch"')
         _check_parameterized(job.parameterized_job, inner)
     _check_payload_file(job, report)
     if job.max_running:
         launched = job.periodic is not None or job.parameterized_job is not None or bool(job.parent_id)
         report.need(job.max_running > 0, "max_running", "max_running cannot be negative")
-        message = "max_running of a job counts its launches: only periodic and parameterized jobs have it"
-        report.need(launched, "max_running", message, "a batch group has its own max_running")
+        message = (
+            "max_running of a job limits its launches, so only periodic and parameterized jobs can set it"
+        )
+        report.need(
+            launched,
+            "max_running",
+            message,
+            "to limit the allocations of a batch job, set max_running in the group",
+        )
     for group in job.task_groups:
         if group.max_running:
             inner = report.below(step("group", group.name))
@@ -50,15 +57,15 @@ def _check_periodic(periodic: PeriodicConfig, report: Report) -> None:
             report.warn("crons", doubt)
     zone = zone_problem(periodic.time_zone)
     report.need(not zone, "time_zone", zone)
-    known = f"missed is one of {', '.join(MISSED)}, not {periodic.missed!r}"
+    known = f"missed must be one of {', '.join(MISSED)}, not {periodic.missed!r}"
     report.need(periodic.missed in MISSED, "missed", known)
 
 
 def _check_parameterized(config: ParameterizedConfig, report: Report) -> None:
-    known = f"payload is one of {', '.join(PAYLOADS)}, not {config.payload!r}"
+    known = f"payload must be one of {', '.join(PAYLOADS)}, not {config.payload!r}"
     report.need(config.payload in PAYLOADS, "payload", known)
     both = sorted({*config.meta_required} & {*config.meta_optional})
-    message = f"required and optional at once: {', '.join(both)}"
+    message = f"meta keys cannot be both required and optional: {', '.join(both)}"
     report.need(not both, "meta_optional", message, "keep each key in one of the two lists")
     for key, names in (("meta_required", config.meta_required), ("meta_optional", config.meta_optional)):
         report.need(all(names), key, "a meta key cannot be empty")

@@ -31,9 +31,9 @@ def check_restart(policy: RestartPolicy, report: Report, *, of_task: bool = Fals
     one_of(report, "mode", policy.mode, ("fail", "delay"))
     report.need(policy.attempts >= 0, "attempts", "attempts cannot be negative")
     report.need(policy.delay_ns >= 0, "delay", "delay cannot be negative")
-    report.need(policy.interval_ns >= 5 * SECOND, "interval", "interval is at least 5s")
+    report.need(policy.interval_ns >= 5 * SECOND, "interval", "interval must be at least 5s")
     if policy.mode == "delay" and policy.attempts == 0:
-        message = 'mode "delay" with 0 attempts means nothing'
+        message = 'mode "delay" cannot be used with 0 attempts'
         report.error("attempts", message, 'use mode "fail", or at least 1 attempt')
     needed = policy.attempts * policy.delay_ns
     if policy.attempts > 0 and policy.interval_ns >= 5 * SECOND and needed > policy.interval_ns:
@@ -42,7 +42,7 @@ def check_restart(policy: RestartPolicy, report: Report, *, of_task: bool = Fals
             f" an interval of {format_duration(policy.interval_ns)}"
         )
         say = report.warn if of_task else report.error
-        say("attempts", message, f"an interval of at least {format_duration(needed)} would do")
+        say("attempts", message, f"use an interval of at least {format_duration(needed)}")
 
 
 def delays(policy: ReschedulePolicy) -> list[int]:
@@ -68,10 +68,10 @@ def check_reschedule(policy: ReschedulePolicy, report: Report) -> None:
     if policy.attempts > 0 and policy.unlimited:
         report.error("attempts", "attempts cannot be limited and unlimited at once", "add unlimited = false")
         return
-    report.need(policy.delay_ns >= 5 * SECOND, "delay", "delay is at least 5s")
+    report.need(policy.delay_ns >= 5 * SECOND, "delay", "delay must be at least 5s")
     if policy.delay_function != "constant":
-        report.need(policy.max_delay_ns >= 5 * SECOND, "max_delay", "max_delay is at least 5s")
-        message = f"max_delay is at least the delay of {format_duration(policy.delay_ns)}"
+        report.need(policy.max_delay_ns >= 5 * SECOND, "max_delay", "max_delay must be at least 5s")
+        message = f"max_delay must be at least the delay of {format_duration(policy.delay_ns)}"
         report.need(policy.max_delay_ns >= policy.delay_ns, "max_delay", message)
     if policy.unlimited:
         return
@@ -85,9 +85,7 @@ def check_reschedule(policy: ReschedulePolicy, report: Report) -> None:
             f"{policy.attempts} attempts take {format_duration(needed)}, longer than the interval of"
             f" {format_duration(policy.interval_ns)}"
         )
-        report.error(
-            "interval", message, f"an interval of at least {format_duration(_fitting(policy))} would do"
-        )
+        report.error("interval", message, f"use an interval of at least {format_duration(_fitting(policy))}")
 
 
 def _fitting(policy: ReschedulePolicy) -> int:
@@ -98,7 +96,7 @@ def _fitting(policy: ReschedulePolicy) -> int:
 def check_update(update: UpdateStrategy, job_type: JobType, report: Report) -> None:
     """Check an update block."""
     if job_type not in (JobType.SERVICE, JobType.SYSTEM):
-        report.error("", f'a job of type "{job_type}" has no update block', "remove it")
+        report.error("", f'a job of type "{job_type}" cannot have an update block', "remove it")
         return
     one_of(report, "health_check", update.health_check, ("checks", "task_states", "manual"))
     _check_health(update, report)
@@ -109,13 +107,16 @@ def check_migrate(migrate: MigrateStrategy, job_type: JobType, report: Report) -
     """Check a migrate block."""
     if job_type is not JobType.SERVICE:
         if migrate == MigrateStrategy():
-            report.warn("", f'drains do not pace jobs of type "{job_type}": the migrate block has no effect')
+            report.warn(
+                "",
+                f'the migrate block has no effect: drains do not migrate jobs of type "{job_type}" gradually',
+            )
         else:
-            report.error("", f'a job of type "{job_type}" has no migrate block', "remove it")
+            report.error("", f'a job of type "{job_type}" cannot have a migrate block', "remove it")
         return
     one_of(report, "health_check", migrate.health_check, ("checks", "task_states"))
     if migrate.max_parallel == 0:
-        message = "with max_parallel 0 a drain moves nothing before its deadline"
+        message = "with max_parallel 0, a drain migrates no allocation before its deadline"
         report.warn("max_parallel", message)
     _check_health(migrate, report, may_be_equal=True)
 
@@ -127,12 +128,16 @@ def check_disconnect(disconnect: DisconnectStrategy, job_type: JobType, report: 
     stop_ns = disconnect.stop_on_client_after_ns
     if stop_ns is None:
         return
-    report.need(stop_ns > 0, "stop_on_client_after", "stop_on_client_after is more than 0")
+    report.need(stop_ns > 0, "stop_on_client_after", "stop_on_client_after must be greater than 0")
     if disconnect.lost_after_ns:
-        message = "stop_on_client_after and lost_after exclude each other"
-        report.error("stop_on_client_after", message, "stop what is cut off, or wait for it")
+        message = "stop_on_client_after and lost_after are mutually exclusive"
+        report.error(
+            "stop_on_client_after",
+            message,
+            "use stop_on_client_after to stop the allocations of a disconnected node, or lost_after to wait for them",
+        )
     if job_type not in (JobType.SERVICE, JobType.BATCH):
-        message = f'a job of type "{job_type}" has no stop_on_client_after'
+        message = f'a job of type "{job_type}" cannot set stop_on_client_after'
         report.error("stop_on_client_after", message, "remove it")
 
 
@@ -141,7 +146,7 @@ def _check_health(
 ) -> None:
     report.need(rules.max_parallel >= 0, "max_parallel", "max_parallel cannot be negative")
     report.need(rules.min_healthy_time_ns >= 0, "min_healthy_time", "min_healthy_time cannot be negative")
-    report.need(rules.healthy_deadline_ns > 0, "healthy_deadline", "healthy_deadline is more than 0")
+    report.need(rules.healthy_deadline_ns > 0, "healthy_deadline", "healthy_deadline must be greater than 0")
     if rules.min_healthy_time_ns >= rules.healthy_deadline_ns + may_be_equal > 1:
         message = (
             f"min_healthy_time ({format_duration(rules.min_healthy_time_ns)}) must be less than"

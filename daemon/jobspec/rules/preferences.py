@@ -28,9 +28,9 @@ def check_preferences(job: Job, report: Report) -> None:
     }
     for name in (name for name, there in asked.items() if there):
         if job.type is JobType.SYSTEM:
-            report.error("", f"a system job has no {name}: it runs on every node that can hold it")
+            report.error("", f"{name} is not allowed in a system job, which runs on every feasible node")
         elif job.type is JobType.SYSBATCH:
-            report.warn("", f"{name} has no effect: a sysbatch job runs on every node that can hold it")
+            report.warn("", f"{name} has no effect: a sysbatch job runs on every feasible node")
 
 
 def check_affinities(affinities: Sequence[Affinity], report: Report) -> None:
@@ -39,7 +39,7 @@ def check_affinities(affinities: Sequence[Affinity], report: Report) -> None:
         inner = report.below(f"affinity[{at}]")
         check_comparison("affinity", each.l_target, each.operand, each.r_target, _OPERATORS, inner)
         fits = -100 <= each.weight <= 100 and each.weight != 0
-        inner.need(fits, "weight", f"weight is from -100 to 100 and not 0, not {each.weight}")
+        inner.need(fits, "weight", f"weight must be between -100 and 100 and not 0, got {each.weight}")
 
 
 def check_spreads(spreads: Sequence[Spread], report: Report) -> None:
@@ -48,12 +48,14 @@ def check_spreads(spreads: Sequence[Spread], report: Report) -> None:
         inner = report.below(f"spread[{at}]")
         target = each.attribute.startswith("${") and each.attribute.endswith("}")
         advice = 'e.g. attribute = "${node.datacenter}"'
-        inner.need(target, "attribute", "a spread needs an attribute that nodes differ in", advice)
-        inner.need(1 <= each.weight <= 100, "weight", f"weight is from 1 to 100, not {each.weight}")
+        inner.need(
+            target, "attribute", "a spread needs an attribute whose value differs between nodes", advice
+        )
+        inner.need(1 <= each.weight <= 100, "weight", f"weight must be between 1 and 100, not {each.weight}")
         percents = [target.percent for target in each.spread_target]
-        inner.need(all(0 <= percent <= 100 for percent in percents), "", "percent is from 0 to 100")
+        inner.need(all(0 <= percent <= 100 for percent in percents), "", "percent must be between 0 and 100")
         whole = sum(percents)
-        inner.need(whole <= 100, "", f"the percents of a spread add up to {whole}, more than 100")
+        inner.need(whole <= 100, "", f"the percentages of a spread add up to {whole}, more than 100")
         for value, times in Counter(target.value for target in each.spread_target).items():
             inner.need(times == 1, "", f'target "{value}" is given {times} times')
             inner.need(bool(value), "", "a target needs a value")

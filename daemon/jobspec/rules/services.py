@@ -51,24 +51,26 @@ def _check_services(
 
 def _check_service(service: Service, labels: Collection[str], modes: tuple[str, ...], report: Report) -> None:
     if service.provider != "nomad":
-        message = f'services are kept by encamp itself, not by "{service.provider}"'
+        message = f'the provider "{service.provider}" is not available: encamp registers services in its own catalog'
         report.error("provider", message, 'remove provider, or write provider = "nomad"')
     if "${" not in service.name and not _NAME.match(service.name):
-        message = f'"{service.name}" cannot name a service'
+        message = f'"{service.name}" is not a valid service name'
         report.error("name", message, "1 to 63 letters, digits and dashes, with no dash at either end")
     if service.address_mode in ALLOC_MODES and "alloc" not in modes:
-        message = "only allocations with a network of their own have an address"
+        message = "this address_mode needs an allocation with its own network namespace"
         report.error(
-            "address_mode", message, 'network { mode = "bridge" } in the group, and the service there'
+            "address_mode",
+            message,
+            'use network { mode = "bridge" } in the group, and declare the service in the group',
         )
     else:
         one_of(report, "address_mode", service.address_mode, modes)
     if service.address and service.address_mode != "auto":
-        message = 'an address of its own needs the address_mode "auto"'
-        report.error("address_mode", message, "leave one of them out")
+        message = 'address can be set only with the address_mode "auto"'
+        report.error("address_mode", message, "remove address or address_mode")
     if _is_unspecified(service.address):
-        message = f"nobody can connect to {service.address}"
-        report.error("address", message, "leave it out, for the address of the node")
+        message = f"clients cannot connect to {service.address}"
+        report.error("address", message, "remove address to register the node's address")
     _check_port(service.port_label, labels, report)
     for at, check in enumerate(service.checks):
         _check_check(check, service, labels, modes, report.below(f"check[{at}]"))
@@ -85,7 +87,7 @@ def _check_port(port: str, labels: Collection[str], report: Report) -> None:
     if not port or port in labels or "${" in port:
         return
     if port.isdecimal():
-        report.need(1 <= int(port) <= 65535, "port", f"a port lies from 1 to 65535, not {port}")
+        report.need(1 <= int(port) <= 65535, "port", f"a port must be between 1 and 65535, not {port}")
         return
     known = ", ".join(sorted(labels))
     advice = f"there are: {known}" if known else f'network {{ port "{port}" {{}} }} in the group'
@@ -107,7 +109,7 @@ def _check_check(
         tuple(each for each in modes if each != "auto"),
     )
     for key, value in (("interval", check.interval_ns), ("timeout", check.timeout_ns)):
-        report.need(value >= SECOND, key, f"a check needs {key}, of 1s at least", f'{key} = "10s"')
+        report.need(value >= SECOND, key, f"a check needs {key}, of at least 1s", f'{key} = "10s"')
     one_of(report, "on_update", check.on_update, _ON_UPDATE)
     for key, count in (
         ("success_before_passing", check.success_before_passing),
@@ -129,7 +131,7 @@ def _check_check(
         inner = report.below("check_restart")
         inner.need(restart.limit >= 0, "limit", "limit cannot be negative")
         inner.need(restart.grace_ns >= 0, "grace", "grace cannot be negative")
-        message = 'a check with on_update = "ignore" restarts nothing'
+        message = 'check_restart cannot be used on a check with on_update = "ignore"'
         inner.need(not (restart.limit and check.may_fail), "", message, "remove one of them")
 
 
@@ -137,6 +139,6 @@ def _check_header(check: Check, report: Report) -> None:
     """A header that cannot be sent would make every check fail."""
     for name, values in check.header.items():
         good = re.fullmatch(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+", name)
-        report.need(good is not None, "header", f'"{name}" cannot name a header')
+        report.need(good is not None, "header", f'"{name}" is not a valid header name')
         fits = all("\r" not in value and "\n" not in value and "\0" not in value for value in values)
-        report.need(fits, "header", f'the value of "{name}" holds a line break')
+        report.need(fits, "header", f'the value of "{name}" contains a line break')

@@ -31,7 +31,7 @@ def check_task(task: Task, group: TaskGroup, report: Report) -> None:
         report.error("driver", "a task needs a driver", 'e.g. driver = "docker"')
     elif "${" in task.driver:
         word = task.driver.removeprefix("${").removesuffix("}")
-        report.error("driver", "the driver is a plain name", f'write driver = "{word}"')
+        report.error("driver", "the driver must be a plain name", f'write driver = "{word}"')
     report.need(task.kill_timeout_ns >= 0, "kill_timeout", "kill_timeout cannot be negative")
     report.need(task.shutdown_delay_ns >= 0, "shutdown_delay", "shutdown_delay cannot be negative")
     check_signal(task.kill_signal, "kill_signal", report)
@@ -42,10 +42,12 @@ def check_task(task: Task, group: TaskGroup, report: Report) -> None:
     check_identities(task, report)
     for key, value in task.env.items():
         report.need(
-            bool(key) and "=" not in key and "\0" not in key, "env", f'"{key}" cannot name a variable'
+            bool(key) and "=" not in key and "\0" not in key,
+            "env",
+            f'"{key}" is not a valid name for an environment variable',
         )
-        report.need("\0" not in value, "env", f'the value of "{key}" holds a NUL character, which ends it')
-    report.need(not _has_nul(task.config), "config", "a text in config holds a NUL character, which ends it")
+        report.need("\0" not in value, "env", f'the value of "{key}" cannot contain a NUL character')
+    report.need(not _has_nul(task.config), "config", "a string in config cannot contain a NUL character")
     check_resources(task.resources, report.below("resources"))
     check_constraints(task.constraints, report, in_task=True)
     check_affinities(task.affinities, report)
@@ -66,9 +68,11 @@ def _check_scaling(task: Task, report: Report) -> None:
         name = policy.type.removeprefix("vertical_")
         seen[name] += 1
         inner = report.below(step("scaling", name, seen[name]))
-        inner.need(name in ("cpu", "mem"), "", f'a task has scaling for "cpu" and "mem", not for "{name}"')
+        inner.need(
+            name in ("cpu", "mem"), "", f'scaling in a task must be for "cpu" or "mem", not for "{name}"'
+        )
         inner.need(seen[name] == 1, "", f'scaling "{name}" is given twice')
-        inner.need(0 <= policy.min <= (policy.max or policy.min), "min", "min lies from 0 to max")
+        inner.need(0 <= policy.min <= (policy.max or policy.min), "min", "min must be between 0 and max")
 
 
 def _has_nul(value: Any) -> bool:
@@ -86,10 +90,13 @@ def _check_name(task: Task, report: Report) -> None:
         )
     elif "/" in task.name or not task.name.isprintable() or task.name in (".", ".."):
         report.error(
-            "", f'the task name "{task.name}" cannot be a directory\'s name', "use letters, digits and -"
+            "", f'the task name "{task.name}" is not a valid directory name', "use letters, digits and -"
         )
     elif len(task.name.encode()) > NAME_BYTES_MAX:
-        report.error("", f"a task's name names its log files: it has at most {NAME_BYTES_MAX} bytes")
+        report.error(
+            "",
+            f"a task's name can have at most {NAME_BYTES_MAX} bytes, because its log files are named after it",
+        )
 
 
 def check_inside(path: str, key: str, report: Report) -> None:
@@ -106,18 +113,20 @@ def check_resources(resources: Resources, report: Report) -> None:
     """Check the resources that a task requests."""
     report.need(resources.cores >= 0, "cores", "cores cannot be negative")
     if resources.cores > 0:
-        message = f"cpu ({resources.cpu} MHz) and cores ({resources.cores}) exclude each other"
+        message = f"cpu ({resources.cpu} MHz) and cores ({resources.cores}) are mutually exclusive"
         report.need(resources.cpu == 0, "cores", message, "leave one of them out")
     else:
-        report.need(resources.cpu >= 1, "cpu", "cpu is at least 1 MHz")
+        report.need(resources.cpu >= 1, "cpu", "cpu must be at least 1 MHz")
     seen: Counter[str] = Counter()
     for device in resources.devices:
         seen[device.name] += 1
         _check_device(device, report.below(step("device", device.name, seen[device.name])))
-    report.need(resources.memory_mb >= 10, "memory", f"memory is at least 10 MB, not {resources.memory_mb}")
+    report.need(
+        resources.memory_mb >= 10, "memory", f"memory must be at least 10 MB, not {resources.memory_mb}"
+    )
     most = resources.memory_max_mb
     if most not in (0, -1) and most < resources.memory_mb:
-        message = f"memory_max ({most} MB) is at least memory ({resources.memory_mb} MB)"
+        message = f"memory_max ({most} MB) must be at least memory ({resources.memory_mb} MB)"
         report.error("memory_max", message, "or -1 for no limit")
 
 
@@ -126,11 +135,11 @@ def _check_device(device: DeviceRequest, report: Report) -> None:
     if not (1 <= len(parts) <= 3 and all(parts)):
         message = f'"{device.name}" does not name a device'
         report.error("", message, "write type, vendor/type or vendor/type/name")
-    report.need(device.count >= 1, "count", f"count is at least 1, not {device.count}")
+    report.need(device.count >= 1, "count", f"count must be at least 1, not {device.count}")
     check_affinities(device.affinities, report)
     for at, constraint in enumerate(device.constraints):
         if constraint.operand.startswith("distinct_"):
-            message = f"{constraint.operand} is about nodes, not about devices"
+            message = f"{constraint.operand} applies to nodes, not to devices"
             report.below(f"constraint[{at}]").error("operator", message)
             return
     check_constraints(device.constraints, report, in_task=True)
@@ -146,8 +155,8 @@ def _check_lifecycle(task: Task, report: Report) -> None:
 
 def _check_logs(task: Task, group: TaskGroup, report: Report) -> None:
     logs = task.log_config
-    report.need(logs.max_files >= 1, "max_files", "max_files is at least 1")
-    report.need(logs.max_file_size_mb >= 1, "max_file_size", "max_file_size is at least 1 MB")
+    report.need(logs.max_files >= 1, "max_files", "max_files must be at least 1")
+    report.need(logs.max_file_size_mb >= 1, "max_file_size", "max_file_size must be at least 1 MB")
     report.need(logs.rate_limit_bytes >= 0, "rate_limit", "rate_limit cannot be negative")
     total, disk = logs.max_files * logs.max_file_size_mb, group.ephemeral_disk.size_mb
     if not logs.disabled and total >= disk:
@@ -163,6 +172,9 @@ def _check_mounts(task: Task, group: TaskGroup, report: Report) -> None:
             inner.error("volume", f'the group has no volume "{mount.volume}"', advice)
         inner.need(bool(mount.destination), "destination", "a volume_mount needs a destination")
         if mount.volume in group.volumes and group.volumes[mount.volume].mount_flags:
-            message = "a volume with mount_flags is private: later mounts in it would not have the flags"
+            message = (
+                'a volume with mount_flags needs propagation_mode "private": propagated mounts would '
+                "not have the flags"
+            )
             inner.need(mount.propagation_mode in ("", "private"), "propagation_mode", message)
         one_of(inner, "propagation_mode", mount.propagation_mode or "private", _PROPAGATION)

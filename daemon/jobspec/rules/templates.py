@@ -42,7 +42,7 @@ def check_secrets_and_actions(task: Task, report: Report) -> None:
             inner.need(
                 _NAME.fullmatch(each.name) is not None,
                 "",
-                f'"{each.name}" cannot name the block {kind}',
+                f'"{each.name}" is not a valid name for the block {kind}',
                 _LETTERS,
             )
             if isinstance(each, Action):
@@ -55,8 +55,8 @@ def check_secrets_and_actions(task: Task, report: Report) -> None:
 
 def _check_template(task: Task, template: Template, report: Report) -> None:
     both = template.data and template.source
-    advice = 'data = "..." has the text, source = "..." the path of a file'
-    report.need(not both, "source", "a template has either data or a source", advice)
+    advice = 'set data = "..." to the template\'s text, or source = "..." to the path of a file'
+    report.need(not both, "source", "a template cannot have both data and a source", advice)
     report.need(bool(template.data or template.source), "", "a template needs data or a source", advice)
     check_path(task, template.destination, "destination", report)
     if not template.env:
@@ -68,7 +68,7 @@ def _check_template(task: Task, template: Template, report: Report) -> None:
         report.need(
             not template.env,
             "change_mode",
-            "a task gets new variables only by a restart",
+            "changed environment variables take effect only when the task restarts",
             'change_mode = "restart"',
         )
         check_signal(template.change_signal, "change_signal", report)
@@ -80,7 +80,7 @@ def _check_template(task: Task, template: Template, report: Report) -> None:
     good = (
         template.perms.isdigit() and not set(template.perms) & set("89") and int(template.perms, 8) <= 0o777
     )
-    report.need(good, "perms", f'"{template.perms}" is no mode of a file', 'e.g. perms = "0600"')
+    report.need(good, "perms", f'"{template.perms}" is not a valid file mode', 'e.g. perms = "0600"')
     if template.wait is not None:
         lowest, highest = template.wait.min_ns, template.wait.max_ns
         fits = lowest >= 0 and (not highest or lowest <= highest)

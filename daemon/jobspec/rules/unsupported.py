@@ -14,7 +14,7 @@ from daemon.model.job import Job, Task, TaskGroup
 def check_unsupported(job: Job, report: Report) -> None:
     """Report everything in the job that is known but not supported."""
     if job.payload or job.dispatched:
-        report.error("", "a submitted job cannot carry a payload; only dispatch makes such jobs")
+        report.error("", "a submitted job cannot have a payload; only dispatched jobs have one")
     for group in job.task_groups:
         inner = report.below(step("group", group.name))
         _group(group, inner)

@@ -24,14 +24,14 @@ _MKDIR_PARAMETERS = {
 def check_volume(volume: DynamicVolume) -> list[Problem]:
     """All errors and warnings."""
     report = Report()
-    message = f'"{volume.id}" is not the whole id of a volume'
+    message = f'"{volume.id}" is not a full volume id'
     report.need(bool(_ID.fullmatch(volume.id)), "id", message, "leave it out for a new volume")
-    message = f'"{volume.name}" cannot name a volume' if volume.name else "a volume needs a name"
+    message = f'"{volume.name}" is not a valid volume name' if volume.name else "a volume needs a name"
     report.need(
         bool(_NAME.fullmatch(volume.name)),
         "name",
         message,
-        "letters, digits, - _ and ., and perhaps [NUMBER]",
+        "letters, digits, - _ and ., optionally followed by [NUMBER]",
     )
     for at, (access, attachment) in enumerate(volume.capabilities):
         one_of(report.below(f"capability[{at}]"), "access_mode", access, ACCESS_MODES)
@@ -42,14 +42,16 @@ def check_volume(volume: DynamicVolume) -> list[Problem]:
     report.need(most <= 0 or least <= most, "capacity_max", "capacity_max is less than capacity_min")
     check_constraints(volume.constraints, report, in_task=False)
     for at, each in enumerate(volume.constraints):
-        message = f"{each.operand} is for allocations; a node never gets two volumes of one name"
+        message = (
+            f"{each.operand} applies only to allocations; a node never gets two volumes of the same name"
+        )
         report.need(not each.operand.startswith("distinct_"), f"constraint[{at}]", message)
     if volume.plugin_id:
         _check_created(volume, report)
     else:
         path = volume.host_path
         is_plain = path.startswith("/") and path.isprintable() and posixpath.normpath(path) == path
-        report.need(is_plain, "host_path", "host_path is the absolute path of a directory on the node")
+        report.need(is_plain, "host_path", "host_path must be the absolute path of a directory on the node")
         report.need(
             bool(volume.node_id), "node_id", "node_id is missing", "`encamp node status` lists the nodes"
         )
@@ -57,17 +59,24 @@ def check_volume(volume: DynamicVolume) -> list[Problem]:
 
 
 def _check_created(volume: DynamicVolume, report: Report) -> None:
-    advice = "`encamp volume register` takes a directory that exists"
+    advice = "use `encamp volume register` for an existing directory"
     report.need(not volume.host_path, "host_path", "the plugin chooses the path of a new volume", advice)
-    report.need(not volume.capacity_bytes, "capacity", "the plugin tells the capacity", "write capacity_min")
+    report.need(
+        not volume.capacity_bytes,
+        "capacity",
+        "capacity cannot be set: the plugin reports it",
+        "write capacity_min",
+    )
     if volume.plugin_id != MKDIR:
         return
     if volume.requested_capacity_max_bytes:
-        report.warn("capacity_max", "capacity_max has no effect: a volume of mkdir may fill its disk")
+        report.warn(
+            "capacity_max", "capacity_max has no effect: the mkdir plugin does not limit a volume's size"
+        )
     for key, value in volume.parameters.items():
         if key in _MKDIR_PARAMETERS:
             pattern, words = _MKDIR_PARAMETERS[key]
-            report.need(bool(pattern.fullmatch(value)), "parameters", f'{key} is {words}, not "{value}"')
+            report.need(bool(pattern.fullmatch(value)), "parameters", f'{key} must be {words}, not "{value}"')
         else:
             report.error(
                 "parameters", f'mkdir has no parameter "{key}"', f"it has {', '.join(_MKDIR_PARAMETERS)}"

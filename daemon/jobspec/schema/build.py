@@ -176,7 +176,7 @@ def _say_nothing(fields: Fields, key: str, reader: Reader) -> None:
     if fields.values.get(key) == 0 and not reader.api:
         place = reader.places[(*fields.path, key)]
         reader.found.append(
-            warning(f'"{key}" of 0 means that there is none', place, suggestion="leave it out")
+            warning(f'"{key}" of 0 is the same as not setting it', place, suggestion="leave it out")
         )
 
 

@@ -110,7 +110,7 @@ def _comparison(fields: Fields, reader: Reader) -> dict[str, Any]:
     left, right = values.get("attribute", ""), values.get("value", "")
     short = [name for name in (*_SUGAR, "distinct_hosts", "distinct_property") if name in values]
     for extra in short[1:] if "operator" not in values else short:
-        summary = f'"{extra}" cannot stand beside another operator of the same block'
+        summary = f'"{extra}" cannot be combined with another operator in the same block'
         reader.report(summary, reader.places[(*fields.path, extra)], "write two blocks")
         reader.broken.add(fields.path)
     if short and "operator" not in values:
@@ -159,7 +159,7 @@ def disconnect(group: Fields, reader: Reader) -> DisconnectStrategy | None:
         if block is not None:
             place = reader.places[(*group.path, old)]
             reader.report(
-                f'"{old}" cannot stand beside a disconnect block', place, f"write {new} in the block"
+                f'"{old}" cannot be combined with a disconnect block', place, f"write {new} in the block"
             )
         given[field] = group.values[old]
     return DisconnectStrategy(**given) if given or block is not None else None
@@ -232,7 +232,7 @@ def periodic(fields: Fields | None, reader: Reader) -> PeriodicConfig | None:
     if "cron" in fields.values:
         place = reader.places[(*fields.path, "cron")]
         if "crons" in fields.values:
-            reader.report('"cron" and "crons" cannot stand together', place, "put all into crons")
+            reader.report('"cron" and "crons" cannot be combined', place, "put all expressions into crons")
         specs = (*specs, fields.values["cron"])
         reader.places.setdefault((*fields.path, "crons"), place)
     return PeriodicConfig(specs=specs, **given)

@@ -32,7 +32,7 @@ def group_networks(fields: Fields, reader: Reader) -> tuple[Network, ...]:
     """The group's network, if it has one. More than one is an error."""
     blocks = fields.blocks.get("network", [])
     for extra in blocks[1:]:
-        reader.report("a group has one network block", extra.range, "put all ports into one block")
+        reader.report("a group can have only one network block", extra.range, "put all ports into one block")
     if not blocks:
         return ()
     ports = _ports(blocks[0], reader)

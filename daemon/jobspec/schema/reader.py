@@ -127,7 +127,7 @@ class Reader:
         word = bare_word(attribute.value)
         if word:
             summary = f'there is no value named "{word}" here'
-            self.report(summary, attribute.value.range, f'text is written in quotes: {name} = "{word}"')
+            self.report(summary, attribute.value.range, f'put strings in quotes: {name} = "{word}"')
             self.broken.add((*result.path, name))
             return
         try:
@@ -205,7 +205,7 @@ class Reader:
         read = result.blocks[child.name] = []
         if not child.many and len(blocks) > 1:
             for extra in blocks[1:]:
-                self.report(f'only one block "{child.name}" may stand in a {definition.name}', extra.range)
+                self.report(f'only one block "{child.name}" is allowed in a {definition.name}', extra.range)
             blocks = blocks[:1]
         named: dict[str, int] = {}
         for block in blocks:
@@ -226,7 +226,7 @@ class Reader:
         for attribute in body.attributes:
             if attribute.name == child.name and not blocks and attribute.value.data not in (None, [], {}):
                 labels = " by name" if child.labels else ""
-                summary = f'"{child.name}" is an object{labels} here, not {attribute.value.kind}'
+                summary = f'"{child.name}" must be an object{labels} here, not {attribute.value.kind}'
                 self.report(summary, attribute.value.range)
                 self.broken.add((*result.path, child.name))
 
@@ -258,9 +258,9 @@ class Reader:
                         f'"{attribute.name}" is given twice in this {child.name}', attribute.name_range
                     )
         for extra in given[1:]:
-            self.report(f'"{child.name}" is given twice', extra.range, "put everything into one")
+            self.report(f'"{child.name}" is given twice', extra.range, "merge them into one block")
         if given and not isinstance(given[0].data, dict):
-            self.report(f'"{child.name}" is an object here, not {given[0].kind}', given[0].range)
+            self.report(f'"{child.name}" must be an object here, not {given[0].kind}', given[0].range)
             self.broken.add((*result.path, child.name))
         elif given:
             result.free[child.name] = self.frees[(*result.path, child.name)] = given[0]

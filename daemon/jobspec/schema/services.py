@@ -62,5 +62,5 @@ def _header(fields: Fields, reader: Reader) -> dict[str, tuple[str, ...]]:
         if all(isinstance(text, str) for text in texts):
             found[name] = tuple(texts)
         else:
-            reader.report(f'"{name}" in header: a value is a text, or a list of texts', each.range)
+            reader.report(f'"{name}" in header: a value must be a string or a list of strings', each.range)
     return found

@@ -65,7 +65,7 @@ def _duration(data: Any, api: bool) -> int:
 
 def _strings(value: Value) -> tuple[str, ...]:
     if not isinstance(value.data, list):
-        raise ConversionError(f"a list of texts is needed, not {value.kind}")
+        raise ConversionError(f"a list of strings is needed, not {value.kind}")
     return tuple(to_text(each.data) for each in value.data)
 
 

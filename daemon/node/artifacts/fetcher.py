@@ -177,7 +177,7 @@ async def _converse(order: Order, progress: Progress) -> Said:
                 os.killpg(process.pid, signal.SIGKILL)
         await process.wait()
     why = last or f"exit code {process.returncode}"
-    return Said(is_end=True, error=f"{order.name}: the process that downloads has ended unexpectedly: {why}")
+    return Said(is_end=True, error=f"{order.name}: the download process exited unexpectedly: {why}")
 
 
 def _environment() -> dict[str, str]:

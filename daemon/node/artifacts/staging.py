@@ -72,13 +72,15 @@ class Inspection:
         for path, target in self._links.items():
             if leaves(path[:-1], target, ways):
                 advice = "external_links = true in options allows such links"
-                raise InvalidInput(f"its link {'/'.join(path)} leads out of it, to {target}; {advice}")
+                raise InvalidInput(
+                    f"its link {'/'.join(path)} points outside the artifact, to {target}; {advice}"
+                )
 
     def _entry(self, folder: Folder, name: str, path: Path) -> None:
         facts, shown = folder.look(name), "/".join(path)
         if shown in self._reserved:
             raise InvalidInput(
-                f'it has "{shown}", a name that the agent uses there; choose another destination'
+                f'it contains "{shown}", a name that the agent reserves in that directory; choose another destination'
             )
         if facts.st_nlink > 1 and stat.S_ISREG(facts.st_mode):
             if (facts.st_dev, facts.st_ino) in self._seen:
@@ -88,10 +90,10 @@ class Inspection:
             # a second name for a file of somebody else
             raise InvalidInput(f"its file {shown} belongs to another user")
         if len(path) > DEPTH_MAX:
-            raise InvalidInput(f"it has folders in more than {DEPTH_MAX} levels")
+            raise InvalidInput(f"it has more than {DEPTH_MAX} levels of directories")
         if stat.S_ISLNK(facts.st_mode):
             if not path:
-                raise InvalidInput("it is a link, and neither a file nor a folder")
+                raise InvalidInput("it is a symbolic link, not a file or a directory")
             self._links[path] = os.readlink(name, dir_fd=folder.fd)
         elif stat.S_ISDIR(facts.st_mode):
             with folder.folder(name) as inner:
@@ -101,9 +103,9 @@ class Inspection:
         elif stat.S_ISREG(facts.st_mode):
             if facts.st_mode & 0o7000:
                 # git and our archives set none of these bits, so nobody else should
-                raise InvalidInput(f"its file {shown} would run with the rights of its owner")
+                raise InvalidInput(f"its file {shown} has the setuid, setgid or sticky bit")
         else:
-            raise InvalidInput(f"{shown} in it is a device or a pipe")
+            raise InvalidInput(f"its file {shown} is a device or a pipe")
         if self._owner != (facts.st_uid, facts.st_gid):
             os.chown(name, *self._owner, dir_fd=folder.fd, follow_symlinks=False)
 

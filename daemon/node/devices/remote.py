@@ -69,7 +69,9 @@ class RemotePlugin:
         keys = [f"{group.vendor}/{group.type}/{group.name}" for group in found]
         for names in (ids, keys):
             if double := next((name for name in names if names.count(name) > 1), ""):
-                raise DriverError(f"device plugin {self.name!r} names {double!r} twice; names must be unique")
+                raise DriverError(
+                    f"device plugin {self.name!r} reports {double!r} twice; names must be unique"
+                )
         for group in found:
             if any(not part or "/" in part for part in (group.vendor, group.type)) or not group.name:
                 raise DriverError(
@@ -91,7 +93,7 @@ class RemotePlugin:
         limit_s = limit_s or self.limit_s
         who = f"device plugin {self.name!r}"
         if self._closed:
-            raise DriverError(f"{who} is closed, because the agent ends", recoverable=True)
+            raise DriverError(f"{who} is closed, because the agent is shutting down", recoverable=True)
         if self._is_stuck:
             raise DriverError(f"{who} still hangs in an earlier call", recoverable=True)
         running = asyncio.run_coroutine_threadsafe(self._answer(call), self._host.loop)
@@ -103,7 +105,7 @@ class RemotePlugin:
             self._host.loop.call_soon_threadsafe(self._is_back)
             raise DriverError(f"{who} did not answer within {limit_s:g} s", recoverable=True) from error
         except msgspec.ValidationError as error:
-            raise DriverError(f"{who} gave an answer of the wrong form: {error}") from error
+            raise DriverError(f"{who} sent a malformed response: {error}") from error
         except DriverError as error:
             raise DriverError(f"{who}: {error.message}", recoverable=error.recoverable) from error
 
@@ -133,7 +135,7 @@ class RemotePlugin:
         try:
             await self._ask(lambda plugin: plugin.close(), type(None), _CLOSE_S)
         except DriverError as error:
-            log.warning("%s, so that it was not closed", error)
+            log.warning("%s, so the plugin was not closed", error)
             self._closed = True
             self._host.loop.call_soon_threadsafe(self._host.loop.stop)
         else:

@@ -51,7 +51,7 @@ def admit(folder: Folder, uids: Iterable[int]) -> None:
         if error.errno != errno.ENOTSUP:
             raise
         log.warning(
-            "the file system of allocations has no access lists, so every user of this machine may enter those whose "
-            "raw_exec tasks run as a user of their own"
+            "the file system of the allocation directories does not support ACLs, so every user of "
+            "this machine can enter the directories of allocations whose raw_exec tasks set `user`"
         )
         os.fchmod(folder.fd, 0o711)

@@ -172,5 +172,5 @@ def explain(error: Exception, layout: AllocLayout) -> str:
     if isinstance(error, OSError) and error.errno in (errno.EACCES, errno.EPERM, errno.EROFS):
         return f"The agent may not write below {layout.root.parent}: {error}"
     if isinstance(error, NetworkProblem):
-        return f"The allocation's network could not be made: {error}"
-    return f"The allocation's directory could not be made: {error}"
+        return f"The allocation's network could not be created: {error}"
+    return f"The allocation's directory could not be created: {error}"

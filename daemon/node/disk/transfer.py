@@ -115,7 +115,7 @@ def write_page(layout: AllocLayout, page: DiskPage, uids: list[range]) -> None:
         for piece in page.pieces:
             names = [os.fsdecode(each) for each in piece.at.path]
             if not names or any(each in ("", ".", "..") or "/" in each for each in names):
-                raise ValueError(f"{'/'.join(names)!r} is no path in an allocation")
+                raise ValueError(f"{'/'.join(names)!r} is not a valid path in an allocation")
             with root.reach(names[:-1], make=0o700) as parent:
                 _write(parent, names[-1], piece, owners)
         if page.next is None:

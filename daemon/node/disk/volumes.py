@@ -57,7 +57,7 @@ def volume_mounts(
             raise DriverError(f"this node has no host volume {source!r} (it has: {known})")
         if not os.path.isdir(volume.path):
             raise DriverError(
-                f"host volume {source!r} is at {volume.path}, which is no directory on this node"
+                f"host volume {source!r} is at {volume.path}, which is not a directory on this node"
             )
         found.append(_mount(mount, volume, request, interpolator))
     return tuple(found)
@@ -155,6 +155,7 @@ def _bind(mount: Mount, parent: Folder, name: str) -> None:
         mounts.bind_with(flags, mount.host_path, parent, name)
     except OSError as error:
         raise DriverError(
-            f"the volume for {mount.task_path!r} {'has mount_flags' if mount.flags else 'is read-only'}: "
-            f"that needs an agent that may mount ({error.strerror}); nothing was made visible"
+            f"the volume for {mount.task_path!r} "
+            f"{'has mount_flags' if mount.flags else 'is read-only'}: that needs an agent with "
+            f"permission to mount ({error.strerror}); the volume was not mounted"
         ) from error

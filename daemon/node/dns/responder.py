@@ -83,7 +83,7 @@ class Responder:
                 tcp.listen()
                 self._sockets.push(opened.pop_all())
         except OSError as error:
-            log.info("DNS is not answered at %s:%d: %s; set ports.dns", address, port, error.strerror)
+            log.info("cannot serve DNS at %s:%d: %s; set ports.dns", address, port, error.strerror)
             return 0
         self._scope.spawn(self._receive(udp, clients), address)
         self._scope.spawn(self._accept(tcp, clients), address)

@@ -95,7 +95,7 @@ class DriverHost:
         await asyncio.to_thread(self._thread.join, 2 * _STOP_S)
         if self._thread.is_alive():
             log.error(
-                "the drivers' thread has not ended within %g s; it is left to the process's end", 2 * _STOP_S
+                "the drivers' thread did not stop within %g s; it ends when the agent exits", 2 * _STOP_S
             )
 
 
@@ -110,7 +110,9 @@ async def _carry(
     except asyncio.CancelledError:
         error = Unavailable("the call to the driver was cancelled")
     except (SystemExit, KeyboardInterrupt) as caught:
-        error = RuntimeError(f"the driver tried to end the agent ({type(caught).__name__}: {caught})")
+        error = RuntimeError(
+            f"the driver tried to exit the agent's process ({type(caught).__name__}: {caught})"
+        )
     except Exception as caught:
         error = caught
 

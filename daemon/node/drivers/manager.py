@@ -96,7 +96,9 @@ class DriverManager:
                 made.append(name)
             except Exception as error:
                 log.exception("driver %s cannot be used on this node", name)
-                self._note(name, Fingerprint(health="undetected", description=f"cannot be made: {error}"))
+                self._note(
+                    name, Fingerprint(health="undetected", description=f"cannot be initialized: {error}")
+                )
         async with Scope("fingerprint") as scope:
             for name in made:
                 scope.spawn(self._look(name), name)
@@ -248,7 +250,7 @@ class DriverManager:
             return
         except Exception as error:
             if end:
-                log.warning("the supervisor did not end: %s", error or type(error).__name__)
+                log.warning("the supervisor did not exit: %s", error or type(error).__name__)
         try:
             await self._host.call(supervisor.close(), timeout_s=_CLOSE_S)
         except Exception as error:

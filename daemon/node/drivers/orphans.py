@@ -29,9 +29,7 @@ async def _scan(driver: RemoteDriver, is_known: Callable[[str], bool], scope: Sc
     try:
         held = await driver.held()
     except Exception as error:
-        log.warning(
-            "driver %s does not say which tasks it has: %s", driver.name, error or type(error).__name__
-        )
+        log.warning("driver %s cannot list its tasks: %s", driver.name, error or type(error).__name__)
         return
     for task_id in held:
         if not is_known(task_id):
@@ -40,9 +38,13 @@ async def _scan(driver: RemoteDriver, is_known: Callable[[str], bool], scope: Sc
 
 async def _destroy(driver: RemoteDriver, task_id: str) -> None:
     log.warning(
-        "ending task %s of driver %s: it runs, and this node's state does not know it", task_id, driver.name
+        "stopping orphaned task %s of driver %s: it is running, but is not in this node's state",
+        task_id,
+        driver.name,
     )
     try:
         await driver.destroy(task_id)
     except Exception as error:
-        log.error("task %s could not be ended; end it by hand: %s", task_id, error or type(error).__name__)
+        log.error(
+            "task %s could not be stopped; stop it manually: %s", task_id, error or type(error).__name__
+        )

@@ -89,10 +89,10 @@ class Starts:
         if ends >= ENDS_MAX:
             self._forget(task_id)
             raise EndedAgent(
-                f"the node's agent ended {ends} times while it started this task, so the start is not repeated; "
-                "mend the driver, or change the job"
+                f"the node's agent exited {ends} times while starting this task, so the start is not "
+                "retried; fix the driver, or change the job"
             )
-        log.warning("the agent ended while it started task %s; one more try", task_id)
+        log.warning("the agent exited while starting task %s; retrying", task_id)
         async with self._lock:
             # if the agent ends again, the servers must not count the node as lost before the next agent is running
             with contextlib.suppress(TimeoutError):

@@ -63,7 +63,7 @@ def read_chain(text: str) -> Chain:
     """A network of a configuration file, which lists plugins or is a single one. Pure. Raises: ValueError."""
     found = json.loads(text)
     if not isinstance(found, dict) or not isinstance(found.get("name"), str):
-        raise ValueError("it names no network")
+        raise ValueError("the network has no name")
     plugins = found.get("plugins", [found])
     if not plugins or not all(
         isinstance(each, dict) and isinstance(each.get("type"), str) for each in plugins
@@ -86,9 +86,7 @@ def arguments(job: Job, group: TaskGroup, texts: Interpolator) -> dict[str, str]
     found = {texts.text(key): texts.text(value) for key, value in cni.args.items()} if cni else {}
     for key, value in found.items():
         if ";" in key + value or "=" in key:
-            raise NetworkProblem(
-                f"{key}={value} is not one argument for the plugins; change it in cni {{ args }}"
-            )
+            raise NetworkProblem(f"{key}={value} is not a valid CNI argument; change it in cni {{ args }}")
     own = {"REGION": job.region, "NAMESPACE": job.namespace, "JOB_ID": job.id, "GROUP_NAME": group.name}
     return found | {f"NOMAD_{key}": re.sub("[;=]", "_", value) for key, value in own.items()}
 
@@ -217,9 +215,7 @@ class CniNetworks:
             try:
                 self._ask("DEL", lease, plugin, lease.result)
             except NetworkProblem as problem:
-                log.warning(
-                    "network of allocation %s: %s; the plugin is asked again", lease.alloc_id, problem
-                )
+                log.warning("network of allocation %s: %s; retrying the plugin", lease.alloc_id, problem)
                 failed.append(plugin)
         namespace = self._namespace(lease.alloc_id)
         if is_namespace(namespace):

@@ -70,7 +70,7 @@ class Networks:
         """`everywhere`: mapped ports answer at all addresses of the node, not only at their own."""
         self.bridge = bridge
         #: why allocations cannot have networks of their own here; "": they can.
-        self.problem = "the agent has not looked yet"
+        self.problem = "the agent has not checked yet"
         #: the port at the bridge's address at which the agent answers DNS; 0: none. Set before the first `attach`.
         self.dns_port = 0
         self._directory = directory
@@ -90,7 +90,7 @@ class Networks:
             try:
                 lease = msgspec.json.decode(path.read_bytes(), type=Lease)
             except msgspec.MsgspecError:
-                log.error("%s was damaged; its network is made again", path)
+                log.error("%s was damaged; its network is recreated", path)
                 continue
             self._leases[lease.alloc_id] = lease
             # other settings count as soon as the agent starts without such allocations
@@ -102,7 +102,7 @@ class Networks:
     def _taken(self) -> str:
         """Claim the bridge. Returns why that is not possible."""
         name = self.bridge.name
-        advice = "give this one another bridge_network_name and bridge_network_subnet"
+        advice = "give this agent another bridge_network_name and bridge_network_subnet"
         claim = socket.socket(socket.AF_UNIX)
         try:
             claim.bind(f"\0encamp/bridge/{name}")
@@ -298,7 +298,7 @@ class Networks:
             if not self._rules or programs.rules(self.bridge) != self._rules:
                 if self._rules:
                     log.warning(
-                        "another program has changed the rules of %s; they are put back", self.bridge.table
+                        "another program has changed the rules of %s; restoring them", self.bridge.table
                     )
                 self._replace()
                 self._rules = programs.rules(self.bridge)

@@ -135,7 +135,7 @@ def why_unable(bridge: Bridge) -> str:
     It tries the bridge and the rules in a namespace that exists only for this call.
     """
     if os.geteuid() != 0:
-        return f"the agent runs as uid {os.geteuid()}, and only root can make networks"
+        return f"the agent runs as uid {os.geteuid()}, and only root can create networks"
     for program, package in _NEEDED.items():
         if not shutil.which(program, path=_PATH):
             return f"the program {program} is not installed (Debian: {package})"

@@ -190,7 +190,9 @@ class AllocRunner:
         alloc = placed.alloc
         effects = self.core.update(self._spec(placed), self._deps.now_ns())
         if alloc.server_terminal:
-            reason = alloc.desired_description or f"The servers want it to {alloc.desired_status}"
+            reason = (
+                alloc.desired_description or f"The servers set the desired status to {alloc.desired_status}"
+            )
             stop = i.Stop(reason=reason, no_delay=alloc.desired_transition.no_shutdown_delay)
             effects += self.core.step(stop, self._deps.now_ns())
         return effects

@@ -69,7 +69,11 @@ def save(layout: AllocLayout, task: str, delivered: Delivered) -> None:
     try:
         memory.write(layout, task, msgspec.msgpack.encode(delivered))
     except OSError as error:
-        log.warning("task %s: a restarted agent will not know what it was given: %s", task, error)
+        log.warning(
+            "task %s: its environment, tokens and secrets were not saved for a restart of the agent: %s",
+            task,
+            error,
+        )
 
 
 def redact(text: str, values: Iterable[str]) -> str:

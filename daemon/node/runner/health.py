@@ -50,7 +50,7 @@ def why_not(tasks: Iterable[TaskCore], checks: str = "") -> str:
         for task in tasks
         if task.spec.role != Role.POSTSTOP and task.record.phase not in (Phase.RUNNING, Phase.DEAD)
     ]
-    return ", ".join(bad) or checks or "its tasks have not been running long enough without a break"
+    return ", ".join(bad) or checks or "its tasks have not run continuously for min_healthy_time"
 
 
 def _state_of(task: TaskCore) -> str:

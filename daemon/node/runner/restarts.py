@@ -20,7 +20,7 @@ _JITTER = 0.25
 WITHIN = "Restart within policy"
 SUCCESS = "Task ended successfully and needs no restart"
 NONE_ALLOWED = "The restart policy allows no restarts"
-UNRECOVERABLE = "The error cannot be recovered from by a restart"
+UNRECOVERABLE = "The error is not recoverable by a restart"
 
 
 class Verdict(msgspec.Struct, frozen=True, kw_only=True):
@@ -57,7 +57,10 @@ def decide(
         return Verdict(restart=True, reason=WITHIN, delay_ns=int(policy.delay_ns * stretched), window=counted)
     if policy.mode == "delay":
         left_ns = max(0, window.started_ns + policy.interval_ns - now_ns)
-        reason = f"More than {policy.attempts} restarts in {duration(policy.interval_ns)}; waits until that is over"
+        reason = (
+            f"More than {policy.attempts} restarts in {duration(policy.interval_ns)}; "
+            "waiting for the next interval"
+        )
         # the next end comes after this interval and so starts a new one
         delay_ns = left_ns + int(policy.delay_ns * stretched)
         return Verdict(restart=True, reason=reason, delay_ns=delay_ns, window=window)

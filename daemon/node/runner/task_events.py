@@ -157,7 +157,7 @@ def signaling(now_ns: int, signal: str, reason: str) -> TaskEvent:
 
 def killing(now_ns: int, signal: str, timeout_ns: int, why: str = "") -> TaskEvent:
     """The stop signal is being sent."""
-    text = f"{signal or 'Stop signal'} sent; killed after {duration(timeout_ns)} if it still runs then"
+    text = f"{signal or 'Stop signal'} sent; the task is killed if it still runs after {duration(timeout_ns)}"
     return TaskEvent(
         type=EventType.KILLING,
         time_ns=now_ns,
@@ -169,7 +169,7 @@ def killing(now_ns: int, signal: str, timeout_ns: int, why: str = "") -> TaskEve
 
 def killed(now_ns: int) -> TaskEvent:
     """The node has ended the task."""
-    return TaskEvent(type=EventType.KILLED, time_ns=now_ns, display_message="Task ended by the node")
+    return TaskEvent(type=EventType.KILLED, time_ns=now_ns, display_message="Task stopped by the node")
 
 
 def shutdown_delay(now_ns: int, delay_ns: int) -> TaskEvent:
@@ -177,7 +177,7 @@ def shutdown_delay(now_ns: int, delay_ns: int) -> TaskEvent:
     return TaskEvent(
         type=EventType.SHUTDOWN_DELAY,
         time_ns=now_ns,
-        display_message=f"Waits {duration(delay_ns)} before it is stopped (shutdown_delay)",
+        display_message=f"Waiting {duration(delay_ns)} before stopping the task (shutdown_delay)",
     )
 
 

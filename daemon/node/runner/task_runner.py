@@ -159,7 +159,7 @@ class TaskRunner:
             ended = isinstance(error, EndedAgent)
             return self._failed(attempt, error.message, recoverable=error.recoverable, ended_agent=ended)
         except ConfigError as error:
-            return self._failed(attempt, f"the task's config is wrong: {error}")
+            return self._failed(attempt, f"the task's config is invalid: {error}")
         except TimeoutError as error:
             return self._failed(attempt, f"the start took too long: {error}", recoverable=True)
         except EncampError as error:
@@ -240,8 +240,8 @@ class TaskRunner:
                     return
                 tries += 1
                 if tries == 1:
-                    self._note(f"The driver cannot take the task back yet: {error}")
-                await self._back_off(f"taking {self.id_of(attempt)} back", error, tries)
+                    self._note(f"The driver cannot reattach to the task yet: {error}")
+                await self._back_off(f"reattaching to {self.id_of(attempt)}", error, tries)
             except Exception as error:
                 log.exception("recovering task %s failed", self.id_of(attempt))
                 self._lost(attempt, f"unexpected {type(error).__name__}: {error}")
@@ -263,7 +263,7 @@ class TaskRunner:
         message = (
             task_events.REBOOTED
             if rebooted
-            else f"exit status unknown: the task was gone when the agent came back ({why})"
+            else f"exit status unknown: the task was gone when the agent restarted ({why})"
         )
         self._post(
             i.Lost(attempt=attempt, message=message, rebooted=rebooted, jitter=self._deps.random_.random())
@@ -279,7 +279,7 @@ class TaskRunner:
             except Exception as error:
                 tries += 1
                 if tries == 1:
-                    self._note(f"The driver could not stop the task and tries again: {error}")
+                    self._note(f"The driver could not stop the task and will retry: {error}")
                 await self._back_off(f"stopping {self.id_of(effect.attempt)}", error, tries)
 
     async def _destroy(self, attempt: int) -> None:
@@ -293,11 +293,11 @@ class TaskRunner:
                 return
             except Exception as error:
                 if self._deps.drivers.held(self.context.task.driver) is None:
-                    log.error("task %s: %s; what it left cannot be removed", self.id_of(attempt), error)
+                    log.error("task %s: %s; the driver cannot clean up after it", self.id_of(attempt), error)
                     return
                 tries += 1
                 if tries == 1:
-                    self._note(f"The driver could not remove what the task left and tries again: {error}")
+                    self._note(f"The driver could not clean up after the task and will retry: {error}")
                 await self._back_off(f"removing {self.id_of(attempt)}", error, tries)
 
     def _note(self, text: str) -> None:
@@ -308,5 +308,5 @@ class TaskRunner:
 
     async def _back_off(self, what: str, error: BaseException, tries: int) -> None:
         wait_s = backoff_s(tries, first_s=_RETRY_FIRST_S, max_s=_RETRY_MAX_S, random_=self._deps.random_)
-        log.warning("%s failed (try %d): %s; again in %.1f s", what, tries, error, wait_s)
+        log.warning("%s failed (try %d): %s; retrying in %.1f s", what, tries, error, wait_s)
         await asyncio.sleep(wait_s)

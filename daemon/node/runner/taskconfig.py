@@ -69,8 +69,8 @@ class Placed(msgspec.Struct, frozen=True, kw_only=True):
         group = job.group(alloc.task_group)
         if group is None:
             raise InvalidInput(
-                f"job {job.id!r} version {job.version} has no group {alloc.task_group!r}, which allocation "
-                f"{alloc.id} is of",
+                f"job {job.id!r} version {job.version} has no group {alloc.task_group!r}, which "
+                f"allocation {alloc.id} belongs to",
                 alloc_id=alloc.id,
             )
         return cls(alloc=alloc, job=job, group=group)

@@ -55,7 +55,7 @@ class NodeEndpoints:
             raise InvalidInput(f"allocation prefix {alloc_id!r} is not unique: {ids}")
         if not found:
             raise NotFound(
-                f"this node holds no allocation {alloc_id!r} (any more); its files may have been collected",
+                f"this node has no allocation {alloc_id!r} (any more); its files may have been garbage collected",
                 alloc_id=alloc_id,
             )
         return found[0]
@@ -64,7 +64,7 @@ class NodeEndpoints:
     async def restart(self, request: api.AllocRestartRequest, call: Call) -> api.Empty:
         """Allocations.Restart."""
         runner = self._runner(request.id)
-        runner.restart(request.task, all_tasks=request.all_tasks, reason="A user asked for a restart")
+        runner.restart(request.task, all_tasks=request.all_tasks, reason="A user requested a restart")
         return api.Empty()
 
     @handles(api.ALLOC_SIGNAL)
@@ -72,7 +72,7 @@ class NodeEndpoints:
         """Allocations.Signal."""
         name = request.signal.upper()
         name = name if name.startswith("SIG") else f"SIG{name}"
-        await self._runner(request.id).signal(request.task, name, "A user sent it")
+        await self._runner(request.id).signal(request.task, name, "A user requested the signal")
         return api.Empty()
 
     @handles(api.ALLOC_STATS)
@@ -150,7 +150,7 @@ class NodeEndpoints:
     async def exec(self, request: api.ExecRequest, call: Call) -> None:
         """Allocations.Exec: ExecInput frames in, ExecOutput frames out."""
         if self._exec_disabled:
-            raise PermissionDenied("commands in tasks are off on this node (client.disable_remote_exec)")
+            raise PermissionDenied("remote exec is disabled on this node (client.disable_remote_exec)")
         if not request.command and not request.action:
             raise InvalidInput("exec needs a command")
         runner = self._runner(request.id)

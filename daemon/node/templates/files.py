@@ -55,7 +55,7 @@ def read_file(layout: AllocLayout, task: str, path: str) -> str:
     try:
         return read_text(data)
     except NotText as error:
-        raise InvalidInput(f"{path} is no text: {error.message}") from None
+        raise InvalidInput(f"{path} is not text: {error.message}") from None
 
 
 def write_file(

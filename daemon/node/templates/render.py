@@ -312,4 +312,4 @@ def _missing_message(names: Collection[str]) -> str:
     """The message that names up to three missing dependencies."""
     shown = list(names)[:3]
     more = f", and {len(names) - len(shown)} more" if len(names) > len(shown) else ""
-    return f"Missing: {', '.join(shown)}{more}" if shown else "Missing: an answer of the servers"
+    return f"Missing: {', '.join(shown)}{more}" if shown else "Missing: a response from the servers"

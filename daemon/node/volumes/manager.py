@@ -152,7 +152,11 @@ class VolumeManager:
         try:
             await self._store.put_volume(volume_id, record)
         except (sqlite3.Error, Unavailable) as error:
-            log.warning("volume %s was not stored; the next agent has to ask a server: %s", volume_id, error)
+            log.warning(
+                "volume %s was not stored; after a restart, the agent must fetch it from a server: %s",
+                volume_id,
+                error,
+            )
 
     async def _report(self, volume_id: str, outcome: VolumeOutcome) -> None:
         request = VolumeReportRequest(

@@ -75,7 +75,7 @@ class VolumePlugins:
         said = await self._run(volume.plugin_id, "create", self._facts(volume), WORK_S)
         if not said.path.startswith("/") or not await asyncio.to_thread(os.path.exists, said.path):
             raise VolumeProblem(
-                f"plugin {volume.plugin_id} names the path {said.path!r}, which does not exist"
+                f"plugin {volume.plugin_id} returned the path {said.path!r}, which does not exist"
             )
         return said.path, said.bytes
 
@@ -161,7 +161,7 @@ class VolumePlugins:
                     async with asyncio.timeout(limit_s):
                         code = await process.wait()
                 except TimeoutError:
-                    raise VolumeProblem(f"`{name} {operation}` has not ended within {limit_s:g} s") from None
+                    raise VolumeProblem(f"`{name} {operation}` did not finish within {limit_s:g} s") from None
                 finally:
                     if process.returncode is None:
                         with suppress(ProcessLookupError):
@@ -181,8 +181,8 @@ def _answer(name: str, operation: str, code: int, out: str, errors: str) -> _Sai
         said = msgspec.json.decode(out, type=_Said)
     except (msgspec.DecodeError, RecursionError) as error:
         if not code and operation != "delete":
-            raise VolumeProblem(f"the answer of `{name} {operation}` cannot be read: {error}") from None
+            raise VolumeProblem(f"the output of `{name} {operation}` cannot be read: {error}") from None
     if code:
-        why = said.error[:_ERROR_MAX] or errors or "it did not say why"
+        why = said.error[:_ERROR_MAX] or errors or "no error message"
         raise VolumeProblem(f"`{name} {operation}` failed with exit code {code}: {why}")
     return said

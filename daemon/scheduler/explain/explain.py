@@ -23,7 +23,7 @@ _SHORTAGES = {
     "cpu": "too little free CPU",
     "memory": "too little free memory",
     "disk": "too little free disk",
-    "allocations": "the node's limit of allocations reached",
+    "allocations": "the node's allocation limit is reached",
     "ports": "too few free dynamic ports",
 }
 
@@ -66,7 +66,7 @@ def explain_group(job: Job, name: str, metric: AllocMetric, missing: int = 0) ->
     count = group.count if group else 0
     missing = missing or metric.coalesced_failures + 1
     if job.type in (JobType.SYSTEM, JobType.SYSBATCH):
-        lines = [f'group "{name}": {_plural(missing, "node")} should run it and cannot']
+        lines = [f'group "{name}": cannot be placed on {_plural(missing, "node")}']
     else:
         lines = [f'group "{name}": {missing} of {_plural(count, "allocation")} found no node']
     lines.extend(f"  {line}" for line in explain_metric(job, metric))
@@ -102,7 +102,7 @@ def _location(job: Job, metric: AllocMetric) -> list[str]:
         return []
     states = ", ".join(f"{count} {state}" for state, count in sorted(metric.nodes_not_ready.items()))
     total = _plural(metric.nodes_in_datacenters, "node")
-    return [f"of {total} there, these take no new work: {states}"]
+    return [f"of {total} in the job's datacenters, these accept no new allocations: {states}"]
 
 
 def _of_evaluation(job: Job, evaluation: Evaluation, now_ns: int) -> list[str]:
@@ -111,12 +111,12 @@ def _of_evaluation(job: Job, evaluation: Evaluation, now_ns: int) -> list[str]:
         if evaluation.wait_until_ns > now_ns:
             wait = _seconds(evaluation.wait_until_ns - now_ns)
             why = (
-                "failed work is replaced then"
+                "to reschedule failed allocations"
                 if evaluation.triggered_by == Trigger.ALLOC_RESCHEDULE
                 else "retry"
             )
             return [f"the next evaluation is due in {wait} ({why})"]
-        return ["its evaluation waits for a worker of the scheduler"]
+        return ["its evaluation is waiting for a scheduler worker"]
     if status == EvalStatus.FAILED:
         return [f"its evaluation failed: {evaluation.status_description or 'no reason was given'}"]
     if status == EvalStatus.CANCELED:
@@ -124,16 +124,16 @@ def _of_evaluation(job: Job, evaluation: Evaluation, now_ns: int) -> list[str]:
             f"its evaluation was canceled: {evaluation.status_description or 'a newer one took its place'}"
         ]
     if evaluation.triggered_by == Trigger.MAX_PLAN_ATTEMPTS and status == EvalStatus.BLOCKED:
-        return ["other jobs kept taking the room that its plans counted on; it is tried again every minute"]
+        return ["its plans kept conflicting with those of other jobs; the scheduler retries every minute"]
     return []
 
 
 def _what_wakes(blocked: Evaluation) -> str:
     if blocked.node_id:
-        return f"it is tried again when node {blocked.node_id[:8]} gains room or changes"
+        return f"the scheduler retries when node {blocked.node_id[:8]} has more free capacity or changes"
     if blocked.triggered_by == Trigger.MAX_PLAN_ATTEMPTS:
-        return "it is tried again every minute"
-    return "it is tried again as soon as a node that could serve gains room or joins"
+        return "the scheduler retries every minute"
+    return "the scheduler retries as soon as a feasible node has more free capacity or joins"
 
 
 def _of_allocations(job: Job, allocs: Iterable[Allocation], now_ns: int) -> list[str]:
@@ -150,7 +150,7 @@ def _of_allocations(job: Job, allocs: Iterable[Allocation], now_ns: int) -> list
                 f'{alloc.name} is placed on node "{alloc.node_name}", which has not started it{_event(alloc)}'
             )
         elif alloc.client_status == ClientStatus.UNKNOWN:
-            lines.append(f'{alloc.name} is on node "{alloc.node_name}", which is out of reach')
+            lines.append(f'{alloc.name} is on node "{alloc.node_name}", which is unreachable')
         elif alloc.job_version != job.version:
             waiting[group.name] = waiting.get(group.name, 0) + 1
     for name, count in sorted(waiting.items()):
@@ -169,8 +169,8 @@ def _failed(job: Job, group: TaskGroup, alloc: Allocation, now_ns: int) -> str:
     if due is None:
         return f"{where}; all its reschedule attempts ({policy.attempts}) are used up"
     if alloc.reschedule_tracker and alloc.reschedule_tracker.last_reschedule == reschedule.NO_PLACEMENT:
-        return f"{where}; no other node can take it now"
-    return f"{where}; it is replaced in {_seconds(max(0, due - now_ns))}"
+        return f"{where}; no other node can run its replacement now"
+    return f"{where}; it will be rescheduled in {_seconds(max(0, due - now_ns))}"
 
 
 def _event(alloc: Allocation) -> str:

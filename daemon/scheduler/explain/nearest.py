@@ -94,10 +94,10 @@ class Shortfall:
     def _lack(self, check: Check, row: int) -> str:
         fleet, kind = self.fleet, check.kind
         if kind == "pool":
-            return f'it is in node pool "{fleet.pool.get(row)}", the job asks for "{check.subject}"'
+            return f'it is in node pool "{fleet.pool.get(row)}", the job requires "{check.subject}"'
         if kind == "datacenter":
             asked = ", ".join(check.subject)
-            return f'it is in datacenter "{fleet.datacenter.get(row)}", the job asks for {asked}'
+            return f'it is in datacenter "{fleet.datacenter.get(row)}", the job requires {asked}'
         if kind == "state":
             return f"it is {STATE_WORDS[int(fleet.state[row])]}"
         if kind == "constraint":
@@ -107,11 +107,11 @@ class Shortfall:
         if kind == "driver_health":
             return f"its driver {check.subject} is unhealthy"
         if kind == "version":
-            return f"its agent is too old to know {check.subject}"
+            return f"its agent is too old to support {check.subject}"
         if kind == "volume":
             return f'it offers no host volume "{check.subject}"'
         if kind == "volume_access":
-            return f'its host volume "{check.subject}" is read-only, the group asks to write'
+            return f'its host volume "{check.subject}" is read-only, the group requires write access'
         if kind in _VOLUME_LACKS:
             return _VOLUME_LACKS[kind].format(subject=check.subject)
         if kind == "network":
@@ -121,7 +121,7 @@ class Shortfall:
         if kind == "host_network":
             return f'it has no host network "{check.subject}"'
         if kind == "distinct_hosts":
-            return "it holds an allocation of the job already (distinct_hosts)"
+            return "it already runs an allocation of the job (distinct_hosts)"
         if kind == "distinct_property":
             return (
                 f"its value of {check.subject.constraint.l_target} is used up or missing (distinct_property)"
@@ -156,11 +156,7 @@ class Shortfall:
         column = column_of(self.fleet, constraint.l_target)
         value = (column.get(row) if column is not None else None) or ""
         is_refused = constraint.operand == "version" and holds("semver", value, constraint.r_target)
-        return (
-            ', which "version" takes for a version before its release; "semver" does not'
-            if is_refused
-            else ""
-        )
+        return ', which "version" treats as a pre-release; "semver" does not' if is_refused else ""
 
     def _change(self, check: Check, opened: Mask, count: int) -> str:
         kind, group = check.kind, self.view.group
@@ -176,31 +172,31 @@ class Shortfall:
             ask = f"{check.subject} {_UNITS[kind]}"
             text = f"{_lower(kind, group)}{ask} to at most {most} {_UNITS[kind]} (free on {best})"
             if int(self.fleet.capacity[i, rows].max()) >= check.subject:
-                text += (
-                    f", or free {check.subject - most} {_UNITS[kind]} there: running work is not pushed out"
-                )
+                text += f", or free {check.subject - most} {_UNITS[kind]} there: running allocations are not preempted"
             return text
         if kind == "allocations":
             return f"raise the limit of allocations on {name}, or add a node"
         if kind == "pool":
             pool = self.fleet.pool.get(int(rows[0]))
-            return f'change node_pool from "{check.subject}" to "{pool}" ({nodes} there would serve)'
+            return f'change node_pool from "{check.subject}" to "{pool}" ({nodes} there would be feasible)'
         if kind == "datacenter":
             there = sorted({self.fleet.datacenter.get(row) or "" for row in rows.tolist()})
             named = ", ".join(f'"{word}"' for word in there[:5])
-            return f"change datacenters to include {named} ({nodes} there would serve)"
+            return f"change datacenters to include {named} ({nodes} there would be feasible)"
         if kind == "state":
             state = STATE_WORDS[int(self.fleet.state[int(rows[0])])]
             remedy = _REMEDIES.get(state, "bring {name} back (it is {state})").format(name=name, state=state)
-            return f"{remedy}; {nodes} would serve but take no new work"
+            return f"{remedy}; that would make {nodes} feasible"
         if kind == "constraint":
             if self._suffix(check.subject, int(rows[0])):
-                return f'write operator = "semver" in the constraint {check.reason} ({nodes} would serve)'
-            return f"drop or relax the constraint {check.reason} ({nodes} would serve)"
+                return (
+                    f'write operator = "semver" in the constraint {check.reason} ({nodes} would be feasible)'
+                )
+            return f"drop or relax the constraint {check.reason} ({nodes} would be feasible)"
         if kind == "port":
-            return f"free port {check.subject} on {name}, or ask for a dynamic port"
+            return f"free port {check.subject} on {name}, or use a dynamic port"
         if kind == "ports":
-            return f"widen the range of dynamic ports of {name}, or ask for fewer ports"
+            return f"widen the range of dynamic ports of {name}, or request fewer ports"
         return _SIMPLE[kind].format(subject=check.subject, name=name, nodes=nodes)
 
     def _name(self, row: int) -> str:
@@ -208,27 +204,27 @@ class Shortfall:
 
 
 _VOLUME_LACKS = {
-    "volume_sticky": 'its host volume "{subject}" is of its configuration: sticky is for dynamic ones',
+    "volume_sticky": 'its host volume "{subject}" is static: sticky needs a dynamic volume',
     "volume_state": 'its host volume "{subject}" is not ready',
-    "volume_mode": 'its host volume "{subject}" does not offer the access and attachment mode asked for',
+    "volume_mode": 'its host volume "{subject}" does not offer the requested access and attachment mode',
     "volume_writer": 'another group writes to its host volume "{subject}"',
     "single_writer": "another allocation of the group is the single writer of its host volume",
-    "volume_claim": 'the volume "{subject}" that the group has a claim on is on another node',
+    "volume_claim": 'the volume "{subject}" that the group has claimed is on another node',
 }
 
 _SIMPLE = {
-    "volume_sticky": 'drop sticky: host volume "{subject}" on {name} stays where it is anyway',
+    "volume_sticky": 'drop sticky: host volume "{subject}" on {name} is static',
     "volume_state": 'see why host volume "{subject}" on {name} is not ready',
-    "volume_mode": 'ask for host volume "{subject}" in a mode that it offers on {name}',
-    "volume_writer": 'end the other group that writes to "{subject}" on {name}, or ask for it read-only',
-    "single_writer": "create the volume on another node, lower the count, or ask for another access_mode",
-    "volume_claim": 'make room on the node that holds the claimed volume "{subject}"',
+    "volume_mode": 'request host volume "{subject}" in a mode that it offers on {name}',
+    "volume_writer": 'stop the other group that writes to "{subject}" on {name}, or request the volume read-only',
+    "single_writer": "create the volume on another node, lower the count, or request another access_mode",
+    "volume_claim": 'free capacity on the node that has the claimed volume "{subject}"',
     "driver": "add a node with driver {subject}, or install it on {name} (only that is missing on {nodes})",
     "driver_health": "repair driver {subject} on {name} (only that is missing on {nodes})",
-    "version": "upgrade encamp on {name}: its agent does not know {subject} (only that is missing on {nodes})",
+    "version": "upgrade encamp on {name}: its agent does not support {subject} (only that is missing on {nodes})",
     "volume": 'offer host volume "{subject}" on {name} (only that is missing on {nodes})',
-    "volume_access": 'ask for host volume "{subject}" read-only, or make it writable on {name}',
-    "cores": "ask for fewer cores, or add a node that has {subject} (only that is missing on {nodes})",
+    "volume_access": 'request host volume "{subject}" read-only, or make it writable on {name}',
+    "cores": "request fewer cores, or add a node that has {subject} (only that is missing on {nodes})",
     "free_cores": "free {subject} cores on {name}, or add a node",
     "device": "add a node with the devices, or repair those of {name} (only that is missing on {nodes})",
     "free_device": "free the devices that are in use on {name}, or add a node with more",

@@ -59,7 +59,7 @@ def device_words(working: Working, row: int, ask: UnitAsk) -> str:
         )
         if free < request.count:
             return f"{free} of its {works} healthy {asked(request)} are free, {request.count} are needed"
-    return "its devices serve each request, but not all of them at once"
+    return "its devices satisfy each request, but not all requests at once"
 
 
 def asked(request: DeviceRequest) -> str:

@@ -24,9 +24,9 @@ from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job, TaskGroup
 from daemon.model.policies import UpdateStrategy
 
-DONE = "every group has what it asked for, and it is healthy"
+DONE = "all allocations of every group are placed and healthy"
 JOB_STOPPED = "the job was stopped"
-NEWER_VERSION = "a newer version of the job has taken its place"
+NEWER_VERSION = "a newer version of the job has superseded it"
 
 
 class DeploymentLimits(msgspec.Struct):

@@ -16,10 +16,10 @@ from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus
 from daemon.model.job import Job, TaskGroup
 
-GIVEN_UP = "it came back after its replacement had taken its place"
-OUTDATED = "it came back after its job had changed, or after it was asked to move"
-NOT_NEEDED_NOW = "the allocation that it replaced is back"
-FAILED_AWAY = "it had failed when its node came back"
+GIVEN_UP = "it reconnected, and its replacement was kept"
+OUTDATED = "it reconnected after its job had changed, or after it was marked for migration"
+NOT_NEEDED_NOW = "the allocation that it replaced has reconnected"
+FAILED_AWAY = "it had failed when its node reconnected"
 
 
 @dataclass

@@ -139,7 +139,7 @@ def test_a_server_that_is_paused_for_20_s_buries_nobody(site: Hosts, role: str) 
     paused.signal(signal.SIGCONT)
     others.says(f"({name}) has joined")
     wait_for("all to be together again", site.is_whole, 60, site.told)
-    own.says("this process was away for")
+    own.says("this process was paused for")
     assert "has stopped responding" not in own.text()
     assert site.running("web") == before
 

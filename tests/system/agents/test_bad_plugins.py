@@ -44,11 +44,11 @@ job "{name}" {{
 """
 #: name of the plugin -> words of what its failed task says.
 FAULTS = {
-    "raising": "plugin 'raising' has a fault: ValueError: the sky is green",
+    "raising": "plugin 'raising' has a bug: ValueError: the sky is green",
     "holding": "plugin 'holding' did not answer",
-    "exiting": "plugin 'exiting' has ended its process with exit code 7",
-    "crashing": "plugin 'crashing' was ended by SIGSEGV",
-    "lying": "plugin 'lying' has a fault: the answer to `start` has a wrong form",
+    "exiting": "plugin 'exiting' exited with exit code 7",
+    "crashing": "plugin 'crashing' was killed by SIGSEGV",
+    "lying": "plugin 'lying' has a bug: the response to `start` is malformed",
 }
 
 
@@ -156,7 +156,9 @@ def test_tasks_of_a_plugin_that_is_gone_stay_known_and_are_taken_back(
 
     wait_for(
         "what is wrong",
-        lambda: "Out of reach, and goes on: plugin 'leaving' cannot be used" in note(),
+        lambda: (
+            "The task keeps running, but its plugin is unreachable: plugin 'leaving' cannot be used" in note()
+        ),
         60,
         lambda: logs(cluster),
     )

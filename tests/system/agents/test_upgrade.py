@@ -162,7 +162,7 @@ def test_one_by_one(upgrade: Upgrade) -> None:
         why = wait_for(
             "the reason", lambda name=name: (done := cluster.run("job", "why", name)).stdout and done.stdout
         )
-        assert "too old to know" in why or "upgrade encamp" in why or "does not know" in why, why
+        assert "too old to support" in why or "upgrade encamp" in why or "does not know" in why, why
     assert "too old for dynamic volumes" in cluster.run("volume", "create", str(volume)).stderr
     upgrade.upgrade(cluster.nodes["node2"])
     for name in NEWER:

@@ -206,7 +206,8 @@ async def test_plugins_get_the_arguments_of_the_job_which_cannot_pose_as_another
             )
 
         assert (
-            "not one argument" in (await server.status(place(IP="${meta.bad}"), "failed")).client_description
+            "not a valid CNI argument"
+            in (await server.status(place(IP="${meta.bad}"), "failed")).client_description
         )
         alloc = place(IP="10.0.0.1${NOMAD_ALLOC_INDEX}", NOMAD_JOB_ID="bank")
         await until((tmp_path / "ADD").exists)

@@ -107,7 +107,7 @@ def test_a_file_system_without_access_lists_serves_too(data_dir, caplog):
     (data_dir / "plain").chmod(0o711)
     layout = AllocLayout(data_dir / "plain", "id")
     assert who_reads(filled(layout, OWN)) == {NOBODY, DAEMON, GAMES}
-    assert "no access lists" in caplog.text
+    assert "does not support ACLs" in caplog.text
     remove(layout)
     assert who_reads(filled(layout, IMAGE)) == set()
     remove(layout)

@@ -374,7 +374,7 @@ async def test_tasks_are_taken_back_when_the_supervisor_comes_late(data_dir, mon
         assert not agent._drivers.infos["raw_exec"].detected
         task = agent.runners[alloc_id].core.tasks["web"]
         await until(lambda: tries == 4 and agent._drivers.infos["raw_exec"].healthy)
-        await until(lambda: any("cannot take" in e.display_message for e in task.record.state.events))
+        await until(lambda: any("cannot reattach" in e.display_message for e in task.record.state.events))
         assert (task.record.phase, task.record.attempt) == ("running", 1)
         server.stop(alloc_id)
         await server.status(alloc_id, ClientStatus.COMPLETE)

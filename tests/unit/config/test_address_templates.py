@@ -95,7 +95,7 @@ def test_the_other_settings_and_flags(load):
     ("value", "message"),
     [
         (quoted('GetInterfaceIP "wlan"', ":4647"), "matches nothing on this machine"),
-        (quoted("GetPrivateIPs"), "gives several values: 10.0.0.5 192.168.1.9 fd00::5"),
+        (quoted("GetPrivateIPs"), "returns several values: 10.0.0.5 192.168.1.9 fd00::5"),
         (quoted("GetPrivatIP"), "cannot be rendered"),
         (quoted('GetAllInterfaces | include "colour" "red"'), "there is no selector 'colour'"),
         (quoted('GetAllInterfaces | include "network" "x"'), "cannot be rendered"),

@@ -301,33 +301,36 @@ def test_flags_are_converted_and_checked(tmp_path: Path) -> None:
             'server {\n  enabled = false\n}\nclient {\n  servers = ["10.0.0.1:4647"]\n}',
             "another machine, and key_file is missing",
         ),
-        ('key_file = "cluster.key"', "not an absolute path"),
-        ('advertise {\n  rpc = "0.0.0.0"\n}', "not an address at which others reach"),
+        ('key_file = "cluster.key"', "must be the absolute path"),
+        ('advertise {\n  rpc = "0.0.0.0"\n}', "not an address at which other agents can reach"),
         ('data_dir = "relative"', 'data_dir "relative" is not an absolute path'),
-        ('region = "a b"', 'region "a b" may hold'),
-        ('datacenter = "dc/1"', 'datacenter "dc/1" may hold'),
-        ('name = "a b"', "name 'a b' may hold no white space"),
+        ('region = "a b"', 'region "a b" may contain'),
+        ('datacenter = "dc/1"', 'datacenter "dc/1" may contain'),
+        ('name = "a b"', "name 'a b' cannot contain white space"),
         ('log_level = "LOUD"', 'there is no log level "LOUD"'),
-        ('log_format = "xml"', 'log_format is "text" or "json"'),
-        ("ports { http = 70000 }", "a port lies from 1 to 65535"),
+        ('log_format = "xml"', 'log_format must be "text" or "json"'),
+        ("ports { http = 70000 }", "a port must be between 1 and 65535"),
         ("ports { http = 4647 }", "port 4647 is used for http and rpc"),
-        ("server { bootstrap_expect = 3 }", "3 servers are expected, and none of the others is named"),
-        ('server { retry_join = ["127.0.0.1:9"] }', "only with keys, and key_file is missing"),
+        ("server { bootstrap_expect = 3 }", "3 servers are expected, but retry_join lists no other server"),
+        ('server { retry_join = ["127.0.0.1:9"] }', "keys to connect to each other, and key_file is missing"),
         ('server { retry_join = ["a b"] }', "is not an address such as"),
-        ("server { bootstrap_expect = -1 }", "bootstrap_expect lies from 0 to 9"),
-        ("server { num_schedulers = 0 }", "num_schedulers lies from 1"),
-        ('server { job_gc_threshold = "0s" }', "job_gc_threshold is more than 0"),
+        ("server { bootstrap_expect = -1 }", "bootstrap_expect must be between 0 and 9"),
+        ("server { num_schedulers = 0 }", "num_schedulers must be between 1"),
+        ('server { job_gc_threshold = "0s" }', "job_gc_threshold must be greater than 0"),
         ('client { node_pool = "all" }', 'node_pool cannot be "all"'),
-        ('client { reserved { reserved_ports = "80-22" } }', "goes backwards"),
+        ('client { reserved { reserved_ports = "80-22" } }', "ends before it begins"),
         ('client { reserved { reserved_ports = "a" } }', "neither a number nor a range"),
-        ("client { min_dynamic_port = 5000 max_dynamic_port = 4000 }", "is not more than max_dynamic_port"),
+        (
+            "client { min_dynamic_port = 5000 max_dynamic_port = 4000 }",
+            "must not be greater than max_dynamic_port",
+        ),
         ('client { host_volume "v" {} }', 'host_volume "v" needs a path'),
         ('client { host_volume "v" { path = "x" } }', "is not an absolute path"),
         ('client { host_network "n" {} }', "needs a cidr or an interface"),
         ('client { host_network "n" { cidr = "10.0.0.0/99" } }', "is not a range of addresses"),
         ('client { host_network "default" { cidr = "10.0.0.0/8" } }', "the node's own address"),
-        ('client { host_network "n" { interface = "a" reserved_ports = "9-1" } }', "goes backwards"),
-        ("client { gc_disk_usage_threshold = 120 }", "is a percentage"),
+        ('client { host_network "n" { interface = "a" reserved_ports = "9-1" } }', "ends before it begins"),
+        ("client { gc_disk_usage_threshold = 120 }", "must be a percentage"),
         ('client { servers = ["nowhere:port"] }', "is not an address"),
         ("frob = 1", 'a configuration has no key "frob"'),
         ("data_dri = 1", 'did you mean "data_dir"?'),
@@ -359,7 +362,7 @@ def test_reasons_not_to_start(text: str, wanted: str, tmp_path: Path) -> None:
 
 def test_a_key_in_the_configuration_is_refused_and_not_shown(tmp_path: Path) -> None:
     text = errors_of('key_file = "encamp-cluster-c2VjcmV0"', tmp_path=tmp_path, dev=True)
-    assert "keys themselves do not belong" in text
+    assert "do not put the keys themselves" in text
     assert "c2VjcmV0" not in text
 
 
@@ -371,14 +374,14 @@ def test_outside_dev_a_mode_and_a_data_dir_are_needed(tmp_path: Path) -> None:
 
 def test_a_lone_node_needs_servers(tmp_path: Path) -> None:
     text = 'data_dir = "/x"\nclient { enabled = true }'
-    assert "needs to know its servers" in errors_of(text, tmp_path=tmp_path)
+    assert "needs the addresses of its servers" in errors_of(text, tmp_path=tmp_path)
     text = 'data_dir = "/x"\nclient {\n enabled = true\n servers = ["127.0.0.1:4647"]\n}'
     assert load(text, tmp_path=tmp_path).client.enabled
 
 
 def test_bootstrap_expect_needs_a_server(tmp_path: Path) -> None:
     text = 'data_dir = "/x"\nserver { bootstrap_expect = 1 }\nclient { enabled = true servers = ["127.0.0.1:1"] }'
-    assert "this agent is no server" in errors_of(text, tmp_path=tmp_path)
+    assert "this agent is not a server" in errors_of(text, tmp_path=tmp_path)
 
 
 def test_all_errors_come_at_once_in_order(tmp_path: Path) -> None:
@@ -409,7 +412,7 @@ def test_missing_and_empty_paths_are_said(tmp_path: Path) -> None:
     with pytest.raises(ConfigErrors) as caught:
         load_config([tmp_path / "nothing.hcl", tmp_path / "empty"], dev=True)
     assert "cannot read" in str(caught.value)
-    assert "holds no *.hcl or *.json file" in str(caught.value)
+    assert "contains no *.hcl or *.json file" in str(caught.value)
 
 
 def test_a_plugins_check_can_be_left_out(tmp_path: Path) -> None:

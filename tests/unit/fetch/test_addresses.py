@@ -88,7 +88,7 @@ def test_the_connection_goes_to_the_address_that_was_checked(names):
 
 def test_names_without_an_address_and_machines_that_are_gone_are_told(names):
     names["gone.example"] = ["192.0.2.1"]
-    with pytest.raises(FetchError, match=r"nosuch\.example has no address: Name or service not known"):
+    with pytest.raises(FetchError, match=r"nosuch\.example cannot be resolved: Name or service not known"):
         Gate().connect("nosuch.example", 80)
     with pytest.raises(FetchError, match=r"gone\.example:80 cannot be reached: Connection refused"):
         Gate().connect("gone.example", 80)

@@ -165,8 +165,8 @@ def test_the_later_of_two_members_counts_and_a_link_may_have_two_names(tmp_path)
     [
         ([(f"{at}/{'d/' * 30}f", b"") for at in range(4)], "more than 100 files"),
         ([("d/" * 1500 + "f", b"")], "more than 100 levels"),
-        ([("a", b""), ("a/b", b"")], "'a' both as a file and as a folder"),
-        ([("a/b", b""), ("a", b"")], "'a' both as a file and as a folder"),
+        ([("a", b""), ("a/b", b"")], "'a' both as a file and as a directory"),
+        ([("a/b", b""), ("a", b"")], "'a' both as a file and as a directory"),
     ],
 )
 def test_implied_folders_are_counted_and_checked(tmp_path, members, why):

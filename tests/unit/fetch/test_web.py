@@ -99,7 +99,7 @@ def test_a_header_with_a_line_break_is_named_without_its_value(web):
 def test_the_process_refuses_a_name_with_a_folder(web, tmp_path):
     web.pages["/a"] = TEXT
     order = Order(url=f"{web.url}/a", name="../escaped", limits=LIMITS, allow_loopback=True)
-    with pytest.raises(FetchError, match="cannot name a file"):
+    with pytest.raises(FetchError, match="is not a valid file name"):
         carry_out(order, lambda *_: None)
     assert not (tmp_path / "escaped").exists()
 

@@ -18,7 +18,11 @@ def problems(source="https://files.example/x", **facts):
 
 
 def test_a_checksum_without_a_known_type_or_of_another_length_is_refused_at_submission():
-    for text, why in ((MD5, "begins with its type"), (f"md4:{MD5}", "no type"), ("md5:12", "has 32")):
+    for text, why in (
+        (MD5, "must begin with its type"),
+        (f"md4:{MD5}", "no checksum type"),
+        ("md5:12", "has 32"),
+    ):
         assert why in problems(options={"checksum": text})
     for text in (f"md5:{MD5}", "file:https://files.example/SUMS", "${NOMAD_META_sum}"):
         assert "checksum" not in problems(options={"checksum": text})
@@ -26,7 +30,7 @@ def test_a_checksum_without_a_known_type_or_of_another_length_is_refused_at_subm
 
 
 def test_a_repository_has_no_checksum():
-    assert "a repository has no checksum" in problems(
+    assert "a git source cannot have a checksum" in problems(
         "git::https://files.example/x", options={"checksum": f"md5:{MD5}"}
     )
 
@@ -110,9 +114,9 @@ def test_sources_that_work_in_nomad_are_accepted_with_a_warning_if_they_look_odd
 @pytest.mark.parametrize(
     ("source", "facts", "why"),
     [
-        ("https://a/x%2F..", {}, "cannot name a file"),
-        ("https://a/%2e", {}, "cannot name a file"),
-        ("https://a/x%00", {}, "cannot name a file"),
+        ("https://a/x%2F..", {}, "is not a valid file name"),
+        ("https://a/%2e", {}, "is not a valid file name"),
+        ("https://a/x%00", {}, "is not a valid file name"),
         ("s3://shop/app.tgz", {}, "https://shop.s3.REGION.amazonaws.com/app.tgz"),
         ("https://a/x.tgz", {"options": {"external_links": "yes"}}, "true or false"),
         ("https://a/x.tgz?external_links=true", {"destination": "app"}, "needs a destination in local"),

@@ -97,8 +97,8 @@ def test_a_good_job_has_no_problems() -> None:
     [
         (DisconnectStrategy(reconcile="newest"), "reconcile"),
         (DisconnectStrategy(lost_after_ns=-1), "negative"),
-        (DisconnectStrategy(lost_after_ns=1, stop_on_client_after_ns=1), "exclude"),
-        (DisconnectStrategy(stop_on_client_after_ns=0), "more than 0"),
+        (DisconnectStrategy(lost_after_ns=1, stop_on_client_after_ns=1), "mutually exclusive"),
+        (DisconnectStrategy(stop_on_client_after_ns=0), "greater than 0"),
     ],
 )
 def test_disconnect_blocks_that_mean_nothing(disconnect: DisconnectStrategy, word: str) -> None:

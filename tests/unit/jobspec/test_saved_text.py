@@ -105,7 +105,7 @@ def test_a_pasted_variable_file_is_read_like_a_job_file():
         ('{"greeting": ["x", ]}', "no comma after the last item"),
         ('{\n// mine\n"greeting": "x"}', "JSON has no comments"),
         ('// mine\n{"greeting": "x"}', "JSON has no comments"),
-        ('{"greeting": “x”}', "quotation mark of a word processor"),
+        ('{"greeting": “x”}', "typographic quotation mark"),
         ('```hcl\ngreeting = "x"\n```\n', "marks code in Markdown"),
     ],
 )
@@ -146,4 +146,4 @@ def test_the_syntax_of_the_shell_is_named(where, shell):
 def test_a_duration_of_zero_is_pointed_out():
     text = JOB.replace('  group "main" {', '  type = "batch"\n  group "main" {\n    max_run_duration = "0s"')
     [found] = parse_job(text, variables={"greeting": "x"}).warnings
-    assert found.summary == '"max_run_duration" of 0 means that there is none'
+    assert found.summary == '"max_run_duration" of 0 is the same as not setting it'

@@ -81,13 +81,13 @@ def test_a_port_that_the_group_does_not_have_is_refused_at_once(where):
 @pytest.mark.parametrize(
     ("keys", "words"),
     [
-        ('provider = "consul"', "kept by encamp itself"),
-        ('address_mode = "alloc"', "a network of their own"),
+        ('provider = "consul"', "registers services in its own catalog"),
+        ('address_mode = "alloc"', "its own network namespace"),
         ('address_mode = "driver"', "address_mode"),
-        ('address = "0.0.0.0"', "nobody can connect"),
-        ('address = "10.0.0.1"\naddress_mode = "host"', "an address of its own"),
-        ('name = "-bad"', "cannot name a service"),
-        ('name = "under_score"', "cannot name a service"),
+        ('address = "0.0.0.0"', "clients cannot connect"),
+        ('address = "10.0.0.1"\naddress_mode = "host"', "address can be set only with"),
+        ('name = "-bad"', "is not a valid service name"),
+        ('name = "under_score"', "is not a valid service name"),
         ("connect { native = true }", "not supported"),
         ("weights { passing = 3 }", "no effect"),
     ],
@@ -113,7 +113,7 @@ def test_services_of_two_providers_in_one_group_are_refused(where):
     other = 'service {\n  name = "b"\n  port = "http"\n  provider = "consul"\n}'
     assert said(native) == ""
     words = said(native, other) if where == "task" else said(f"{native}\n{other}")
-    assert "kept by encamp itself" in words
+    assert "registers services in its own catalog" in words
 
 
 def test_without_a_shutdown_delay_one_is_warned():
@@ -133,13 +133,13 @@ def test_kinds_of_checks_that_only_consul_has_are_refused(kind):
     [
         ('type = "tcp"\ntimeout = "2s"', "a check needs interval"),
         ('type = "tcp"\ninterval = "5s"', "a check needs timeout"),
-        ('type = "tcp"\ninterval = "500ms"\ntimeout = "2s"', "of 1s at least"),
+        ('type = "tcp"\ninterval = "500ms"\ntimeout = "2s"', "of at least 1s"),
         ('type = "http"\ninterval = "5s"\ntimeout = "2s"', "needs a path"),
         ('type = "http"\npath = "http://x/y"\ninterval = "5s"\ntimeout = "2s"', "needs a path"),
         (f'{GOOD}\nmethod = "FETCH"', "method"),
-        (f'{GOOD}\nheader {{ "a b" = ["1"] }}', "cannot name a header"),
+        (f'{GOOD}\nheader {{ "a b" = ["1"] }}', "is not a valid header name"),
         (f'{GOOD}\ntls_server_name = "x"', "not supported"),
-        (f'{GOOD}\non_update = "ignore"\ncheck_restart {{ limit = 2 }}', "restarts nothing"),
+        (f'{GOOD}\non_update = "ignore"\ncheck_restart {{ limit = 2 }}', "check_restart cannot be used"),
     ],
     ids=[
         "no interval",

@@ -96,14 +96,16 @@ def test_a_task_has_the_secrets_of_its_group_and_job_unless_it_uses_their_names(
 
 def test_arguments_for_plugins_have_no_semicolon_and_mount_flags_lift_no_restriction():
     assert "semicolon" in refusal(group=CNI % "a;b")
-    assert "no flag for a host volume" in refusal(group=VOLUME % 'mount_options { mount_flags = ["suid"] }')
+    assert "not a mount flag for host volumes" in refusal(
+        group=VOLUME % 'mount_options { mount_flags = ["suid"] }'
+    )
 
 
 def test_a_hostname_with_raw_exec_or_in_host_mode_is_refused_at_submission():
-    assert "hostname of the node" in refusal(
+    assert "cannot set a hostname" in refusal(
         group='network {\nmode = "bridge"\nhostname = "h"\n}', driver="raw_exec"
     )
-    assert "needs a network" in refusal(group='network { hostname = "h" }')
+    assert "requires a network namespace" in refusal(group='network { hostname = "h" }')
 
 
 def test_an_unknown_mode_is_refused_and_a_network_that_no_node_has_is_waited_for():
@@ -127,11 +129,13 @@ def test_an_empty_consul_block_has_no_effect():
 
 
 def test_another_cluster_of_consul_is_refused():
-    assert "services and variables do its work" in refusal(group='consul { cluster = "other" }')
+    assert "use encamp's service discovery and variables instead" in refusal(
+        group='consul { cluster = "other" }'
+    )
 
 
 def test_a_vault_block_is_refused():
-    assert "copy its secrets into variables" in refusal(task="vault {}")
+    assert "store the secrets in encamp's variables" in refusal(task="vault {}")
 
 
 def test_the_default_identity_may_have_a_ttl():
@@ -140,7 +144,7 @@ def test_the_default_identity_may_have_a_ttl():
 
 def test_an_identity_with_a_script_or_with_a_filepath_and_no_file_is_refused():
     assert "change_mode" in refusal(task='identity {\nname = "a"\nchange_mode = "script"\n}')
-    assert "needs a file" in refusal(task='identity {\nname = "a"\nfilepath = "local/x"\n}')
+    assert "requires file = true" in refusal(task='identity {\nname = "a"\nfilepath = "local/x"\n}')
 
 
 def test_two_identities_of_one_name_are_refused():
@@ -163,7 +167,7 @@ def test_an_identity_without_audience_or_ttl_or_in_the_environment_without_a_res
 def test_an_action_with_a_space_in_its_name_or_twice_in_a_task_is_refused():
     action = 'action "{}" {{ command = "x" }}\n'.format
     assert task_of(task=action("a")).actions
-    assert "cannot name" in refusal(task=action("a b")) and "two" in refusal(task=2 * action("a"))
+    assert "is not a valid" in refusal(task=action("a b")) and "two" in refusal(task=2 * action("a"))
 
 
 def test_max_run_duration_is_refused_in_a_service_job():

@@ -68,7 +68,7 @@ def test_shapes_that_are_taken(block: Any, expected: dict[str, Any]) -> None:
     [
         ({}, [("image", "is required and missing")]),
         ("x", [("", "expected a block, found a string")]),
-        ([{"image": "a"}, {"image": "b"}], [("", "given 2 times; it may stand here once")]),
+        ([{"image": "a"}, {"image": "b"}], [("", "given 2 times; it is allowed only once")]),
         ({"image": ["a"]}, [("image", "expected a string, found a list")]),
         ({"image": "a", "count": 1.5}, [("count", "expected a whole number, found 1.5")]),
         ({"image": "a", "count": True}, [("count", "expected a whole number, found True")]),

@@ -111,15 +111,15 @@ class NoConfig(Toy):
 @pytest.mark.parametrize(
     ("content", "why"),
     [
-        ({"encamp_drivers": hook(RuntimeError("boom"))}, "failed to say what it brings: boom"),
+        ({"encamp_drivers": hook(RuntimeError("boom"))}, "failed to list what it provides: boom"),
         ({"encamp_drivers": hook("text")}, "returned str, expected a list"),
-        ({"encamp_drivers": hook([int])}, "which is no Driver"),
+        ({"encamp_drivers": hook([int])}, "which is not a Driver"),
         ({"encamp_drivers": hook([Nameless])}, "without a `name`"),
         ({"encamp_drivers": hook([NoConfig])}, "no struct `task_config`"),
-        ({"encamp_fingerprinters": hook([Toy], "encamp_fingerprinters")}, "which is no Fingerprinter"),
-        ({"encamp_devices": hook([Toy], "encamp_devices")}, "which is no DevicePlugin"),
+        ({"encamp_fingerprinters": hook([Toy], "encamp_fingerprinters")}, "which is not a Fingerprinter"),
+        ({"encamp_devices": hook([Toy], "encamp_devices")}, "which is not a DevicePlugin"),
         ({"encamp_driver": hook([Toy], "encamp_driver")}, "a hook that encamp does not know"),
-        ({"encamp_drivers": hookimpl(lambda surprise: [])}, "a hook that does not fit"),
+        ({"encamp_drivers": hookimpl(lambda surprise: [])}, "a hook with an invalid signature"),
     ],
 )
 def test_a_broken_plugin_is_refused_whole(modules: Any, content: dict[str, Any], why: str) -> None:
@@ -143,7 +143,7 @@ def test_a_plugin_that_cannot_be_imported(modules: Any) -> None:
 def test_two_plugins_with_one_driver_name(modules: Any) -> None:
     found = manager(modules("a", encamp_drivers=hook([Toy])), modules("b", encamp_drivers=hook([Toy])))
     failures = found.load_all()
-    assert failures == {"b": "plugin 'b' brings driver 'toy', which plugin 'a' has too"}
+    assert failures == {"b": "plugin 'b' provides driver 'toy', which plugin 'a' provides too"}
 
 
 class Sensors(DevicePlugin):

@@ -100,12 +100,12 @@ def index(items: list[Any], value: Any) -> Any:
     """For a number, the element at that index; for a string, the index of that element."""
     if isinstance(value, int | float) and not isinstance(value, bool):
         if value != int(value) or not 0 <= value < len(items):
-            raise ValueError(f"there is no element {value:g}: the list has {len(items)}, from 0 on")
+            raise ValueError(f"there is no element {value:g}: the list has {len(items)}, numbered from 0")
         return items[int(value)]
     for at, each in enumerate(items):
         if convert.equal(each, value):
             return at
-    raise ValueError("the list does not hold this value")
+    raise ValueError("the list does not contain this value")
 
 
 @function("keys", "map")
@@ -181,7 +181,7 @@ def setproduct(*lists: list[Any]) -> list[list[Any]]:
 def slice_(items: list[Any], start: int, end: int) -> list[Any]:
     """The elements from start up to end, without the one at end."""
     if not 0 <= start <= end <= len(items):
-        raise ValueError(f"{start} to {end} does not lie in a list of {len(items)}")
+        raise ValueError(f"{start} to {end} is out of range for a list of {len(items)}")
     return items[start:end]
 
 

@@ -169,7 +169,7 @@ def bcrypt(text: str, cost: int = 10) -> str:
     import bcrypt as library
 
     if not 4 <= cost <= 14:
-        raise ValueError("the cost must lie from 4 to 14")
+        raise ValueError("the cost must be between 4 and 14")
     return library.hashpw(text.encode()[:72], library.gensalt(cost)).decode()
 
 

@@ -81,7 +81,7 @@ def fileexists(text: str, *, folder: str) -> bool:
 def fileset(base: str, pattern: str, *, folder: str) -> list[str]:
     """The files below a folder that match a pattern."""
     if pattern.startswith("/") or ".." in pattern.split("/"):
-        raise ValueError("the pattern must stay inside the folder")
+        raise ValueError("the pattern must stay inside the directory")
     root = _path(base, folder)
     found = {path for each in _without_braces(pattern) for path in root.glob(each) if path.is_file()}
     return sorted(str(path.relative_to(root)) for path in found)

@@ -20,7 +20,7 @@ def _subnet(net: Net, new_bits: int, number: int) -> Net:
     if new_bits < 0 or length > net.max_prefixlen:
         raise ValueError(f"{net} cannot be extended by {new_bits} bits")
     if not 0 <= number < 1 << new_bits:
-        raise ValueError(f"{new_bits} bits do not hold the number {number}")
+        raise ValueError(f"{new_bits} bits are too few for the number {number}")
     start = int(net.network_address) + (number << (net.max_prefixlen - length))
     return ipaddress.ip_network(f"{type(net.network_address)(start)}/{length}")
 
@@ -63,7 +63,7 @@ def cidrsubnets(prefix: str, *new_bits: int) -> list[str]:
         size = 1 << (net.max_prefixlen - length)
         at = -(-at // size) * size
         if at + size > int(net.network_address) + net.num_addresses:
-            raise ValueError(f"{prefix} has no room for these networks")
+            raise ValueError(f"{prefix} is too small for these networks")
         result.append(str(ipaddress.ip_network(f"{type(net.network_address)(at)}/{length}")))
         at += size
     return result

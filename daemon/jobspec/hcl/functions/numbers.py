@@ -65,7 +65,7 @@ def min_(*values: Number) -> Number:
 def parseint(value: Any, base: int) -> int:
     """A whole number from its digits in a base from 2 to 36."""
     if not 2 <= base <= 36:
-        raise ValueError("the base must lie from 2 to 36")
+        raise ValueError("the base must be between 2 and 36")
     text = str(value)
     if len(text) > 300 or "_" in text or text != text.strip():
         raise ValueError(f"{text[:40]!r} is not a whole number of base {base}")

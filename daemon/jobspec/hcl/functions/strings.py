@@ -19,7 +19,7 @@ def chomp(text: str) -> str:
 def indent(count: int, text: str) -> str:
     """The string with spaces before every line except the first."""
     if not 0 <= count <= 1000:
-        raise ValueError("the indentation must lie from 0 to 1000")
+        raise ValueError("the indentation must be between 0 and 1000")
     return text.replace("\n", "\n" + " " * count)
 
 

@@ -120,7 +120,7 @@ class TaskContext:
         try:
             return await asyncio.to_thread(self.deps.disk.owner, self.layout, user, is_isolated=not on_host)
         except (OSError, LookupError, DriverError) as error:
-            raise HookError(f"the task's files have no owner: {error}") from None
+            raise HookError(f"the owner of the task's files cannot be determined: {error}") from None
 
     def redact(self, text: str) -> str:
         """The text without the task's tokens and the values of variables that it reads or has read."""

@@ -21,7 +21,7 @@ async def send_signal(context: TaskContext, running: Running, signal: str, why: 
     try:
         await running.driver.signal(running.task_id, name)
     except (DriverError, TimeoutError, EncampError) as error:
-        context.note(f"The task was not told of new files: {name} was not sent: {error}")
+        context.note(f"The task was not notified of its changed files: {name} was not sent: {error}")
     else:
         context.emit(task_events.signaling(context.deps.now_ns(), name, why))
 

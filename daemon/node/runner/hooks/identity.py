@@ -99,7 +99,7 @@ class IdentityHook(TaskHook):
             try:
                 return await deps.watcher.tokens(self.context.placed().alloc.id, name)
             except EncampError as error:
-                log.warning("task %s: its identities are signed later: %s", name, error)
+                log.warning("task %s: signing its identities failed and will be retried: %s", name, error)
                 await asyncio.sleep(
                     backoff_s(next(tries), first_s=0.2, max_s=_BACKOFF_MAX_S, random_=deps.random_)
                 )

@@ -98,7 +98,7 @@ class ServiceHook:
             return replace(instance, address=address)
         if instance.id not in self._reported_unreachable:
             self._reported_unreachable.add(instance.id)
-            text = f'Service "{instance.service_name}" is not announced: the task has no address of its own'
+            text = f'Service "{instance.service_name}" is not registered: the task has no address of its own'
             note = i.Note(event=task_events.driver_note(self._deps.now_ns(), text))
             self._post(i.ForTask(task=instance.task, input=note))
         return None

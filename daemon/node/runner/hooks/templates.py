@@ -68,7 +68,7 @@ class TemplateHook(TaskHook):
                 problem = await self._apply_changes(running)
             except HookError as error:
                 # nothing wakes us when a full disk has space again
-                problem, retry_s = f"The last files stay in place: {error}", _RETRY_S
+                problem, retry_s = f"The previously rendered files are kept: {error}", _RETRY_S
             if problem and problem != reported:
                 context.note(problem)
             reported = problem
@@ -135,14 +135,16 @@ class TemplateHook(TaskHook):
             if each.change_mode != "noop"
             and digests.get(each.destination) != delivered.notified.get(each.destination)
         ]
-        return due, digests, why and f"The last files stay in place: {why}"
+        return due, digests, why and f"The previously rendered files are kept: {why}"
 
     async def _restart_blocker(self, capabilities: Capabilities) -> str:
         """Why a restart would fail on what only a start reads, `once` templates and secrets; "" if it would not."""
         templates, inputs = self._renderer.resolve(capabilities, self.context.delivered)
         once = [each for each in templates if each.once]
         _, why = await self._renderer.try_texts(once, inputs, self.context.task.secrets)
-        return why and f"It is not restarted for its new files, because it could not start: {why}"
+        return (
+            why and f"The task is not restarted for its changed templates, because it could not start: {why}"
+        )
 
     async def _read_digests(self) -> dict[str, str]:
         return await asyncio.to_thread(files.read_digests, self.context.layout, self.context.name)

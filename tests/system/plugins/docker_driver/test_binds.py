@@ -93,5 +93,5 @@ async def test_directories_that_were_replaced_are_not_mounted(
     secrets = Path(task.task_dir) / "secrets"
     secrets.rmdir()
     secrets.symlink_to("/etc")
-    with pytest.raises(DriverError, match="web/secrets of the allocation is no directory any more"):
+    with pytest.raises(DriverError, match="web/secrets of the allocation is not a directory any more"):
         await driver.start(task)

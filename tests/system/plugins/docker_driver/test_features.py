@@ -395,7 +395,7 @@ async def test_exec_in_what_does_not_run(driver: DockerDriver, make_task: MakeTa
     task = make_task("true")
     await driver.start(task)
     await asyncio.wait_for(driver.wait(task.id), END_S)
-    with pytest.raises(DriverError, match="does not run"):
+    with pytest.raises(DriverError, match="is not running"):
         await driver.exec(task.id, ["true"], tty=False, io=Script([]))
 
 
@@ -416,7 +416,7 @@ async def test_exec_in_what_has_stopped_meanwhile(
         return made
 
     monkeypatch.setattr(driver.engine, "call", then_stop)
-    with pytest.raises(DriverError, match="does not run"):
+    with pytest.raises(DriverError, match="is not running"):
         async with asyncio.timeout(END_S):
             await driver.exec(task.id, ["true"], tty=False, io=Script([]))
 

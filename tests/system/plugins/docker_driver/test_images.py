@@ -167,7 +167,7 @@ async def test_credentials_are_asked_for_when_pulling_only(
 
 @pytest.mark.parametrize(
     ("tag", "config", "words"),
-    [("latest", {}, "under another tag than latest"), ("1", {"force_pull": True}, "without force_pull")],
+    [("latest", {}, "with a tag other than latest"), ("1", {"force_pull": True}, "without force_pull")],
 )
 async def test_a_local_image_that_cannot_be_pulled_is_mentioned(
     driver: DockerDriver, make_task: MakeTask, client: Any, tag: str, config: dict[str, Any], words: str

@@ -239,7 +239,7 @@ def test_credentials_reach_the_registry(play: Play, registry: Registry) -> None:
 
     async def story(bench: Bench) -> None:
         for auth, why in (
-            ({}, "may want an auth block"),
+            ({}, "may require an auth block"),
             ({**AUTH, "password": "x"}, "check the auth block"),
         ):
             with pytest.raises(DriverError, match=why):

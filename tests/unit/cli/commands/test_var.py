@@ -110,7 +110,14 @@ def test_an_example_and_what_is_printed_are_files_that_can_be_submitted(
         (b"\xff\x00\x01", "is not a valid variable specification"),
         ('items = { a = "b" }', "names no path"),
     ],
-    ids=["an unknown key", "items as a list", "a list as a value", "half a file", "bytes", "no path"],
+    ids=[
+        "an unknown key",
+        "items as a list",
+        "a list as a value",
+        "half a file",
+        "bytes",
+        "not a valid variable path",
+    ],
 )
 def test_files_that_are_no_variable(
     cluster: ScriptedAgent, encamp: Encamp, tmp_path: Path, text: str | bytes, words: str

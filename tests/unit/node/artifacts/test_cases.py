@@ -163,7 +163,7 @@ async def test_git_gives_one_folder_or_one_file_of_a_repository(place, tmp_path)
         )
         told = await trouble(place, Artifact(source=f"{url}//missing"))
     assert place.names() == ["one", "sub", "sub/inner"]
-    assert "repo has no folder or file 'missing'" in told
+    assert "repo has no directory or file 'missing'" in told
 
 
 async def test_a_commit_is_fetched_by_its_id_also_with_a_depth(place, tmp_path):
@@ -234,7 +234,7 @@ async def test_a_retry_fetches_only_what_is_missing(place, web):
 
 
 async def test_mode_dir_refuses_a_single_file(place, web):
-    assert "is one file and not a folder" in await trouble(
+    assert "is a single file, not a directory" in await trouble(
         place, Artifact(source=f"{web.url}/app.txt", mode="dir")
     )
     await place.fetch(Artifact(source=f"{web.url}/app.tgz", mode="dir"))
@@ -305,4 +305,4 @@ async def test_a_pattern_names_the_one_folder_of_an_archive_that_fits_it(place, 
     web.pages["/release.tgz"] = tarball(("app-1.4/bin/run", b"run"), ("app-1.4/doc/a", b""))
     await place.fetch(Artifact(source=f"{web.url}/release.tgz//*/b*"))
     assert place.names() == ["run"]
-    assert "fits bin, doc" in await trouble(place, Artifact(source=f"{web.url}/release.tgz//app-*/*"))
+    assert "matches bin, doc" in await trouble(place, Artifact(source=f"{web.url}/release.tgz//app-*/*"))

@@ -59,7 +59,8 @@ async def test_archives_that_unfold_to_more_than_allowed_are_given_up(place, web
     for name, mode in (("tgz", "any"), ("zip", "any"), ("gz", "file")):
         told = await trouble(place, f"{web.url}/bomb.{name}", mode=mode)
         assert told == (
-            f"bomb.{name} has more than 1 MB when unpacked, which artifact.decompression_size_limit of the agent allows"
+            f"bomb.{name} has more than 1 MB when unpacked, the limit set by "
+            "artifact.decompression_size_limit of the agent"
         )
     assert "contains more than 20 files" in await trouble(place, f"{web.url}/many.tgz")
 
@@ -84,12 +85,12 @@ async def test_downloads_that_are_larger_than_allowed_are_given_up(place, web):
         ([("../out", b"x")], "leads out of the archive"),
         ([("/../out", b"x")], "leads out of the archive"),
         ([("a/../../out", b"x")], "leads out of the archive"),
-        ([("link", "-> /etc"), ("ok", b"x")], "link leads out of it, to /etc"),
-        ([("link", "-> ../../secrets")], "link leads out of it"),
-        ([("d/s", "-> .."), ("d/t", "-> s/..")], "link d/t leads out of it"),
-        ([("a", "-> b"), ("b", "-> a")], "leads out of it"),
+        ([("link", "-> /etc"), ("ok", b"x")], "link points outside the artifact, to /etc"),
+        ([("link", "-> ../../secrets")], "link points outside the artifact"),
+        ([("d/s", "-> .."), ("d/t", "-> s/..")], "link d/t points outside the artifact"),
+        ([("a", "-> b"), ("b", "-> a")], "points outside the artifact"),
         ([("second", "= ../../../private/x")], "leads out of the archive"),
-        ([("second", "= /etc/passwd")], "a file that is not in it"),
+        ([("second", "= /etc/passwd")], "a file that is not in the archive"),
         ([("null", tarfile.CHRTYPE)], "which is a device or a pipe"),
         ([("pipe", tarfile.FIFOTYPE)], "which is a device or a pipe"),
     ],
@@ -208,7 +209,7 @@ async def test_a_server_that_is_gone_or_hangs_up_is_named(place, web):
     web.pages["/half"] = Answer(b"half", headers={"Content-Length": "100"})
     assert "/half is not complete: 4 of 100 bytes" in await trouble(place, f"{web.url}/half")
     web.pages["/rude"] = lambda handler: handler.connection.sendall(b"what?\r\n\r\n")
-    assert "/rude gave no answer of HTTP" in await trouble(place, f"{web.url}/rude")
+    assert "/rude sent an invalid HTTP response" in await trouble(place, f"{web.url}/rude")
     tls = web.url.replace("http", "https")
     assert "does not speak https" in await trouble(place, f"{tls}/x")
     with serving(Web({}, "127.0.0.3")) as gone:
@@ -268,7 +269,10 @@ async def test_passwords_in_urls_are_used_and_not_told(place, web):
 def test_a_file_that_would_run_with_the_rights_of_its_owner_is_no_result(tmp_path):
     (tmp_path / "out").write_text("")
     (tmp_path / "out").chmod(0o4755)
-    with Folder.at(tmp_path) as folder, pytest.raises(InvalidInput, match="with the rights of its owner"):
+    with (
+        Folder.at(tmp_path) as folder,
+        pytest.raises(InvalidInput, match="has the setuid, setgid or sticky bit"),
+    ):
         Inspection(os.geteuid(), (0, 0)).settle(folder)
 
 

@@ -153,8 +153,8 @@ async def test_a_broken_plugin_has_no_devices_and_harms_no_other(data_dir, monke
         "'blocks' did not answer within 0.5 s",
         "'exits': it failed with SystemExit: 3",
         "'cancels': it failed with CancelledError",
-        "'mistyped' gave an answer of the wrong form: Expected `str`, got `int`",
-        "'doubled' names 'g0' twice",
+        "'mistyped' sent a malformed response: Expected `str`, got `int`",
+        "'doubled' reports 'g0' twice",
         "'slashed': expected a vendor and a type without `/`",
     ):
         assert words in caplog.text

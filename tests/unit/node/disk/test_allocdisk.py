@@ -111,7 +111,7 @@ def test_volumes_that_are_not_there_say_so(tmp_path):
     with pytest.raises(DriverError, match=r"no host volume 'src\[2\]' \(it has: other\)"):
         volume_mounts(task, group, {"other": HostVolume(name="other", path="/")}, PLAIN, 2)
     gone = {"src[2]": HostVolume(name="src[2]", path=str(tmp_path / "gone"))}
-    with pytest.raises(DriverError, match="is no directory"):
+    with pytest.raises(DriverError, match="is not a directory"):
         volume_mounts(task, group, gone, PLAIN, 2)
 
 

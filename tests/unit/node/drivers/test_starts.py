@@ -64,7 +64,7 @@ def test_a_start_that_ends_the_agent_is_given_up_and_the_rest_runs(tmp_path):
         if done.returncode != 9:
             break
     assert ends == [9, 9, 0], done.stderr
-    assert done.stdout.startswith("True [\"the node's agent ended 2 times while it started this task")
+    assert done.stdout.startswith("True [\"the node's agent exited 2 times while starting this task")
 
 
 async def test_suspects_start_one_after_the_other(tmp_path):
@@ -97,7 +97,7 @@ async def test_a_power_cut_is_no_drivers_fault_and_a_second_end_is(tmp_path):
 
     marks = StartMarks(tmp_path / "starts")
     marks.put("a/web/1", 2)
-    with pytest.raises(EndedAgent, match="ended 2 times"):
+    with pytest.raises(EndedAgent, match="exited 2 times"):
         await Starts(marks, rebooted=False, heard=HEARD).run("a/web/1", start)
     marks.put("a/web/1", 2)
     assert await Starts(marks, rebooted=True, heard=HEARD).run("a/web/1", start) == "runs"

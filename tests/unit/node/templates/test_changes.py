@@ -32,7 +32,10 @@ async def test_a_value_that_breaks_a_file_of_variables_does_not_end_the_task(tmp
     async with started(tmp_path, server, env) as (_, alloc, folder):
         server.write("nomad/jobs/job", word="it's")
         (message,) = await until(lambda: events(server, alloc))
-        assert message.startswith("The last files stay in place: local/file, line 1") and "toJSON" in message
+        assert (
+            message.startswith("The previously rendered files are kept: local/file, line 1")
+            and "toJSON" in message
+        )
         assert (folder / "local/file").read_text() == "WORD=one"
         server.write("nomad/jobs/job", word="two")
         await until(lambda: restarts(server, alloc))
@@ -47,7 +50,9 @@ async def test_a_variable_that_is_gone_holds_up_its_own_file_only(tmp_path):
         server.write("other", word="second")
         await until(lambda: events(server, alloc, "Signaling") and events(server, alloc))
         assert [(folder / name).read_text() for name in ("local/file", "local/other")] == ["one", "second"]
-        assert events(server, alloc) == ["The last files stay in place: Missing: variable nomad/jobs/job"]
+        assert events(server, alloc) == [
+            "The previously rendered files are kept: Missing: variable nomad/jobs/job"
+        ]
 
 
 def no_space(*args):

@@ -423,7 +423,7 @@ def test_capabilities(
         ({"volumes": ["local/a:/local"]}, {}, "two mounts have the same path in the container: /local"),
         ({"ports": ["nope"]}, {}, "port 'nope' is not in the network block.*db, http"),
         ({"port_map": {"nope": 1}}, {}, "port 'nope'"),
-        ({"network_aliases": ["a"]}, {}, "network of your own"),
+        ({"network_aliases": ["a"]}, {}, "user-defined network"),
         ({"pids_limit": 100}, {"pids_limit": 50}, "above this node's 50"),
     ],
 )

@@ -301,7 +301,11 @@ def test_pull_progress() -> None:
     ("text", "words", "recoverable"),
     [
         ("manifest for x:9 not found: manifest unknown", "is not in its registry", False),
-        ("unauthorized: authentication required", "was refused .the registry may want an auth block", False),
+        (
+            "unauthorized: authentication required",
+            "was refused .the registry may require an auth block",
+            False,
+        ),
         ("dial tcp: lookup r.io: no such host", "failed", True),
         ("toomanyrequests: rate limit", "failed", True),
     ],
@@ -325,7 +329,7 @@ def test_pull_errors(text: str, words: str, recoverable: bool) -> None:
         ),
         (EngineError('exec: "x": executable file not found in $PATH', status=400), "not in image img", False),
         (EngineError("No command specified", status=400), "has no command of its own", False),
-        (EngineError("No such image: sha256:1", status=404), "has gone", True),
+        (EngineError("No such image: sha256:1", status=404), "was removed", True),
         (EngineError("network mine not found", status=404), "no such network", False),
         (
             EngineError("unknown or invalid runtime name: nvidia", status=400),

@@ -64,11 +64,12 @@ async def test_a_task_that_its_plugin_cannot_recover_goes_on_and_is_taken_back(b
     events = listening(bench)
     await bench.driver.recover(handle)
     assert events[0].message.startswith(
-        "Out of reach, and goes on: plugin 'moody' has a fault: ValueError: not today, at moody.py:"
+        "The task keeps running, but its plugin is unreachable: "
+        "plugin 'moody' has a bug: ValueError: not today, at moody.py:"
     )
     (bench.root / "data/recover").unlink()
     await bench.driver.signal(task.id, "SIGUSR1")
-    assert events[1].message == "Taken back by its plugin"
+    assert events[1].message == "The plugin has reattached to the task"
     assert (await bench.driver.wait(task.id)).signal == signal.SIGUSR1
     await bench.driver.destroy(task.id)
 
@@ -83,7 +84,7 @@ async def test_after_any_signal_the_plugin_is_started_again_though_it_cannot_rec
     found = await bench.driver.fingerprint()
     assert (found.health, found.description) == (
         "healthy",
-        "Healthy again: its plugin was ended by signal 40",
+        "Healthy again: its plugin was killed by signal 40",
     )
     await bench.driver.stop(task.id, "SIGTERM", 5)
     await bench.driver.destroy(task.id)
@@ -94,7 +95,7 @@ async def test_nothing_large_reaches_the_servers(bench):
     events = listening(bench)
     found = await bench.driver.fingerprint()
     assert found.health == "unhealthy" and not found.attributes
-    assert "plugin 'moody' has a fault: the answer to `fingerprint` has 1,000,0" in found.description
+    assert "plugin 'moody' has a bug: the response to `fingerprint` has 1,000,0" in found.description
     task = bench.task({})
     await bench.driver.start(task)
     (event,) = await eventually(lambda: events, "the event")

@@ -175,7 +175,7 @@ def test_a_built_in_driver_keeps_its_name_unless_the_operator_allows_it(hosts, a
         assert issubclass(kind, HostedDriver) and failures == {}
     else:
         assert kind is RawExecDriver
-        assert "which plugin 'raw_exec' has too" in failures["a"]
+        assert "which plugin 'raw_exec' provides too" in failures["a"]
 
 
 async def test_a_flood_of_output_is_cut_short(caplog):
@@ -221,5 +221,5 @@ def test_a_plugin_that_fails_brings_nothing_and_the_doctor_says_why(tmp_path, mo
 
 def test_a_driver_whose_plugin_does_not_load_is_not_taken_for_a_misspelt_one(monkeypatch):
     monkeypatch.setattr(PluginManager, "names", lambda self: ["moody"])
-    assert like_known_driver("moody") == "`encamp plugin doctor moody` says why"
+    assert like_known_driver("moody") == "run `encamp plugin doctor moody` for the cause"
     assert like_known_driver("mody") == 'did you mean "moody"?'

@@ -64,7 +64,7 @@ SITUATIONS: list[tuple[str, list[Node], Job, list[str]]] = [
         [make_node("a", attributes={"kernel.version": "6.1.0-18-amd64"})],
         make_job(make_group("web", constraints=(kernel,))),
         [
-            'is "6.1.0-18-amd64", which "version" takes for a version before its release',
+            'is "6.1.0-18-amd64", which "version" treats as a pre-release',
             'operator = "semver"',
         ],
     ),
@@ -137,7 +137,7 @@ SITUATIONS: list[tuple[str, list[Node], Job, list[str]]] = [
         "limit of allocations",
         [make_node("a", node_max_allocs=1)],
         make_job(make_group("web", 2)),
-        ["the node's limit of allocations reached", "1 of 2 allocations found no node"],
+        ["the node's allocation limit is reached", "1 of 2 allocations found no node"],
     ),
     (
         "static port kept back",
@@ -182,7 +182,7 @@ SITUATIONS: list[tuple[str, list[Node], Job, list[str]]] = [
         "host volume read-only",
         [make_node("a", host_volumes={"disk1": HostVolume(name="disk1", path="/srv", read_only=True)})],
         make_job(writer),
-        ['host volume "disk1" is read-only', "ask for host volume"],
+        ['host volume "disk1" is read-only', "request host volume"],
     ),
     (
         "nodes take no work",
@@ -192,7 +192,10 @@ SITUATIONS: list[tuple[str, list[Node], Job, list[str]]] = [
             make_node("c", drain_strategy=DrainStrategy()),
         ],
         make_job(),
-        ["of 3 nodes there, these take no new work: 1 down, 1 draining, 1 ineligible", "would serve"],
+        [
+            "of 3 nodes in the job's datacenters, these accept no new allocations: 1 down, 1 draining, 1 ineligible",
+            "that would make 3 nodes feasible",
+        ],
     ),
     (
         "network mode",
@@ -228,7 +231,7 @@ def test_room_held_by_other_work_is_said() -> None:
     other = make_job(make_group("big", 1, memory=6000), id="other", priority=10)
     said = words([make_node("a")], make_job(hungry(memory=4096)), before=other)
     assert "memory: 2192 MB free of 8192, 4096 needed" in said
-    assert "or free 1904 MB there: running work is not pushed out" in said
+    assert "or free 1904 MB there: running allocations are not preempted" in said
 
 
 def test_stopped_and_missing_jobs() -> None:
@@ -241,9 +244,9 @@ def test_waiting_evaluations() -> None:
     job = make_job()
     waiting = make_eval(job, wait_until_ns=NOW + 30 * SECOND, triggered_by=Trigger.ALLOC_RESCHEDULE)
     assert explain(job, waiting, now_ns=NOW) == [
-        "the next evaluation is due in 30 s (failed work is replaced then)"
+        "the next evaluation is due in 30 s (to reschedule failed allocations)"
     ]
-    assert "waits for a worker" in explain(job, make_eval(job), now_ns=NOW)[0]
+    assert "is waiting for a scheduler worker" in explain(job, make_eval(job), now_ns=NOW)[0]
     broken = make_eval(job, status=EvalStatus.FAILED, status_description="too many tries")
     assert explain(job, broken)[0] == "its evaluation failed: too many tries"
     fought = make_eval(job, status=EvalStatus.BLOCKED, triggered_by=Trigger.MAX_PLAN_ATTEMPTS)
@@ -274,7 +277,7 @@ def test_failed_allocations_name_their_last_event_and_what_follows() -> None:
     assert line == 'job.web[0] failed on node "a": task "main": exit 7; its group is not rescheduled'
     later = make_job(make_group(reschedule_policy=ReschedulePolicy()))
     assert explain(later, done, allocs=[failed_alloc(later)], now_ns=NOW)[0].endswith(
-        "it is replaced in 30 s"
+        "it will be rescheduled in 30 s"
     )
     limited = ReschedulePolicy(
         unlimited=False, attempts=1, interval_ns=1, delay_ns=5 * SECOND, delay_function="constant"
@@ -295,7 +298,7 @@ def test_placed_but_not_started_and_old_versions_waiting() -> None:
     old = msgspec.structs.replace(pending, client_status=ClientStatus.RUNNING, job_version=0)
     assert "of an older version waiting" in explain(job, done, allocs=[old])[0]
     lost = msgspec.structs.replace(pending, client_status=ClientStatus.UNKNOWN)
-    assert "out of reach" in explain(job, done, allocs=[lost])[0]
+    assert "unreachable" in explain(job, done, allocs=[lost])[0]
 
 
 def test_nothing_to_say_when_all_is_well() -> None:

@@ -48,7 +48,7 @@ def test_the_reason_names_the_block_and_the_agent(asking):
     [blocked] = [each for each in attempt.new_evals if each.status == EvalStatus.BLOCKED]
     words = "\n".join(explain(asking, attempt.evaluation, blocked=blocked, now_ns=NOW))
     place = newest(asking).place.removeprefix("task_groups.web.")
-    assert f"agent is too old to know {place}" in words and 'upgrade encamp on node "old"' in words
+    assert f"agent is too old to support {place}" in words and 'upgrade encamp on node "old"' in words
 
 
 def test_only_what_is_set_counts():

@@ -201,16 +201,16 @@ async def test_an_id_updates_the_volume_but_not_its_node_or_pool_and_not_while_i
     ("text", "why"),
     [
         ('parameters { colour = "red" }', 'no parameter "colour"'),
-        ('parameters { mode = "0999" }', "mode is octal"),
-        ('parameters { uid = "me" }', "uid is a number"),
+        ('parameters { mode = "0999" }', "mode must be octal"),
+        ('parameters { uid = "me" }', "uid must be a number"),
         ('capacity_min = "much"', "not a size"),
         ('capacity_min = "99999999PB"', "out of range"),
         ('capacity_min = "1GiB"\ncapacity_max = "1GB"', "less than capacity_min"),
         ('capability { access_mode = "all" }', "access_mode"),
         ('type = "csi"', "not supported"),
-        ('id = "../x"', "not the whole id"),
+        ('id = "../x"', "not a full volume id"),
         ('host_path = "/srv"', "volume register"),
-        ("constraint { distinct_hosts = true }", "is for allocations"),
+        ("constraint { distinct_hosts = true }", "applies only to allocations"),
     ],
 )
 def test_an_unknown_parameter_a_bad_mode_and_other_mistakes_are_refused_with_their_line(text, why):
@@ -219,7 +219,7 @@ def test_an_unknown_parameter_a_bad_mode_and_other_mistakes_are_refused_with_the
 
 
 async def test_the_server_checks_a_volume_itself(kit):
-    with pytest.raises(InvalidInput, match="not the whole id"):
+    with pytest.raises(InvalidInput, match="not a full volume id"):
         await kit.call(
             api.VOLUME_PUT, api.VolumePutRequest(volume=replace(read('name = "a"')[0], id=".."), is_new=True)
         )
@@ -328,7 +328,7 @@ async def test_a_plugin_gets_only_its_variables_and_runs_again_at_a_start_withou
         ("echo broken >&2; exit 3", "exit code 3: broken"),
         ("head -c 1000000 /dev/zero; exit", "cannot be read"),
         ("""echo '{"path": "/no/where"}'; exit""", "does not exist"),
-        ("sleep 100", "has not ended"),
+        ("sleep 100", "did not finish"),
     ],
 )
 async def test_what_a_plugin_fails_to_do_is_told_and_tried_again(site, monkeypatch, mood, why):

@@ -88,7 +88,9 @@ def warnings(driver, path, config=None, **facts):
         **facts,
     )
     return [
-        each.path[-1] for each in validate_job(make_job(task)) if each.is_warning and " sees " in each.message
+        each.path[-1]
+        for each in validate_job(make_job(task))
+        if each.is_warning and (" sees " in each.message or "hides this file" in each.message)
     ]
 
 

@@ -94,7 +94,7 @@ async def test_a_healthy_task_outlives_bad_data_and_servers_that_are_away(tmp_pa
         await server.status(alloc, "running")
         server.write("nomad/jobs/job", word="hunter2")
         (told,) = await until(lambda: events(server, alloc))
-        assert told.startswith("The last files stay in place") and "hunter2" not in told
+        assert told.startswith("The previously rendered files are kept") and "hunter2" not in told
         server.away = True
         server.changed.notify()
         await until(lambda: "no server answers" in caplog.text)
