@@ -80,7 +80,7 @@ def explain_metric(job: Job, metric: AllocMetric) -> list[str]:
         lines.append(f"{_plural(count, 'node')} excluded: {reason}")
     for dimension, count in sorted(metric.dimension_exhausted.items(), key=lambda item: (-item[1], item[0])):
         words = _SHORTAGES.get(dimension, f"{dimension} in use")
-        lines.append(f"{_plural(count, 'node')} without room: {words}")
+        lines.append(f"{_plural(count, 'node')} exhausted: {words}")
     near = metric.nearest_miss
     if near is not None and near.lacks:
         lines.append(f'nearest miss: node "{near.node_name or near.node_id[:8]}": {"; ".join(near.lacks)}')

@@ -122,7 +122,7 @@ SITUATIONS: list[tuple[str, list[Node], Job, list[str]]] = [
         [make_node("a", memory=2048), make_node("b", memory=1024)],
         make_job(hungry(memory=4096)),
         [
-            "2 nodes without room: too little free memory",
+            "2 nodes exhausted: too little free memory",
             'node "a": memory: 2048 MB free of 2048, 4096 needed',
             'lower memory of group "web" from 4096 MB to at most 2048 MB (free on node "a")',
         ],
