@@ -40,7 +40,7 @@ _SAME_AS: dict[type, type] = {
     ExecCommand: MockConfig,
 }
 _COMMENTED = re.compile(r"((?:^    #: .*\n)+)    (\w+):", re.MULTILINE)
-_SCALARS = {
+_SCALARS: dict[type, str] = {
     types.StrType: "string",
     types.IntType: "integer",
     types.BoolType: "bool",
