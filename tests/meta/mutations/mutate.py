@@ -61,12 +61,12 @@ def _write(file: Path, text: str) -> None:
     Path(cache_from_source(file)).unlink(missing_ok=True)
 
 
-def survives(mutation: Mutation, directory: Path) -> str:
-    """Run its tests on the mutated copy in `directory`; "" when they fail as they should, else what they said."""
+def run_tests(mutation: Mutation, directory: Path) -> subprocess.CompletedProcess[str]:
+    """Run its tests on the mutated copy in `directory`. Raises: subprocess.TimeoutExpired."""
     file = directory / mutation.file
     _write(file, mutation.source.replace(mutation.before, mutation.after))
     try:
-        done = subprocess.run(
+        return subprocess.run(
             [*_PYTEST, *mutation.tests],
             cwd=directory,
             env=os.environ | {"PYTHONPATH": str(directory)},
@@ -74,11 +74,17 @@ def survives(mutation: Mutation, directory: Path) -> str:
             text=True,
             timeout=TIMEOUT_S,
         )
+    finally:
+        _write(file, mutation.source)
+
+
+def survives(mutation: Mutation, directory: Path) -> str:
+    """Empty when its tests fail as they should; otherwise their output."""
+    try:
+        done = run_tests(mutation, directory)
     except subprocess.TimeoutExpired:
         # a mistake that hangs the tests is seen as well.
         return ""
-    finally:
-        _write(file, mutation.source)
     # 1: tests failed. Anything else (nothing collected, usage) proves nothing.
     return (
         ""

@@ -19,7 +19,7 @@ from tests.meta.mutations import (
     serving,
     writes,
 )
-from tests.meta.mutations.mutate import Mutation, copy_sources, survives
+from tests.meta.mutations.mutate import Mutation, copy_sources, run_tests, survives
 
 ALL = [
     *evaluation.MUTATIONS,
@@ -66,4 +66,5 @@ def test_it_is_seen_too(mutation: Mutation, copied: Path) -> None:
 def test_the_right_code_passes(copied: Path) -> None:
     """Otherwise everything would seem to be killed."""
     unchanged = Mutation(ALL[0].file, ALL[0].before, ALL[0].before, ALL[0].tests)
-    assert "exit code 0" in survives(unchanged, copied)
+    done = run_tests(unchanged, copied)
+    assert done.returncode == 0, done.stdout + done.stderr

@@ -345,17 +345,19 @@ async def test_workers_in_each_others_way_are_told_to_keep_apart() -> None:
 
 
 @pytest.mark.real_time
-async def test_a_hanging_worker_is_killed_and_its_evaluation_done() -> None:
-    kit = await Kit(ServerConfig(data_dir=None, hang_s=0.5), workers=WorkerProcesses).start()
-    try:
-        await kit.node()
-        await kit.run_and_settle(make_job("first"))
-        [worker] = kit.server.leader.evaluation.pool.workers.values()
-        os.kill(kit.server.workers.pid(worker.name), signal.SIGSTOP)
-        evaluation = await kit.run_and_settle(make_job("second"))
-        assert evaluation.placed
-    finally:
-        await kit.close()
+async def test_a_hanging_worker_is_killed_and_its_evaluation_done(real_kit: Kit) -> None:
+    kit = real_kit
+    await kit.node()
+    await kit.run_and_settle(make_job("first"))
+    pool = kit.server.leader.evaluation.pool
+    [worker] = pool.workers.values()
+    os.kill(kit.server.workers.pid(worker.name), signal.SIGSTOP)
+    registered = await kit.run(make_job("second"))
+    await kit.until("the worker to hold it", lambda: registered.eval_id in worker.busy)
+    # only this evaluation is overdue: a short limit would also hit the new worker on a busy machine
+    worker.busy[registered.eval_id] -= ServerConfig(data_dir=None).hang_s
+    evaluation = await kit.settled(registered.eval_id)
+    assert evaluation.placed and pool.replaced == 1
 
 
 async def test_the_state_is_there_after_a_restart(tmp_path: Path) -> None:
