@@ -215,7 +215,7 @@ class ClientSettings(Settings, frozen=True, kw_only=True):
     bridge_network_name: str = "encamp"
     #: addresses for them; no other network of the machine may use the range.
     bridge_network_subnet: str = "172.26.64.0/20"
-    #: IPv6 addresses for them, at least as many; empty: they have none.
+    #: the IPv6 range of the bridge, at least as large as the IPv4 range; empty: no IPv6.
     bridge_network_subnet_ipv6: str = ""
     #: an allocation reaches its own mapped ports at the node's address.
     bridge_network_hairpin_mode: bool = True
