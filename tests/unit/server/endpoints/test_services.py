@@ -176,7 +176,7 @@ async def test_nodes_that_do_not_know_services_get_no_such_jobs(kit):
     job = make_job("web", group={"services": (Service(name="web"),)})
     await kit.run_and_settle(job)
     assert not kit.allocs("web")
-    assert "does not know services" in str(await kit.why("web"))
+    assert "does not support services" in str(await kit.why("web"))
 
 
 async def test_why_names_what_runs_and_does_not_answer(kit):
