@@ -21,7 +21,7 @@ def sections() -> Iterator[Section]:
     for entry in TABLE:
         command = load(entry)
         if isinstance(command, Command):
-            usage = " ".join(command.collect_usage_pieces(click.Context(command)))
+            usage = " ".join(command.collect_usage_pieces(_context(command)))
             parts = [
                 f"    encamp {entry.path} {usage}",
                 inspect.cleandoc(command.help or "").replace("\b\n", ""),
@@ -37,6 +37,11 @@ def sections() -> Iterator[Section]:
 
 
 def _options(command: click.Command, parameters: list[click.Parameter]) -> list[Entry]:
-    context = click.Context(command)
+    context = _context(command)
     records = (each.get_help_record(context) for each in parameters if isinstance(each, click.Option))
     return [Entry(record[0], " ".join(record[1].split())) for record in records if record is not None]
+
+
+def _context(command: click.Command) -> click.Context:
+    """A context with the command's own settings, because the command caches a help option that depends on them."""
+    return click.Context(command, **command.context_settings)

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import re
+import subprocess
+import sys
 
 import pytest
 
@@ -186,3 +188,12 @@ def test_explain_shows_one_entry_for_a_key_and_suggests_a_name(encamp) -> None:
     code, _, err = encamp("explain", "template.change_mod")
     assert code == 1 and "did you mean 'template.change_mode'" in err
     assert encamp("explain", "(").code == 1
+
+
+def test_building_the_reference_does_not_change_the_commands() -> None:
+    code = (
+        "from daemon.cli.main import main\n"
+        "assert main(['explain', 'version']) == 0 and main(['version', '-help']) == 0"
+    )
+    done = subprocess.run([sys.executable, "-c", code], cwd=ROOT, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stderr
