@@ -17,6 +17,7 @@ from contextlib import suppress
 
 from plugins.hosts.calls import ANSWER_MAX_BYTES, LOAD_S, UNUSABLE_STATUS, Description, environment
 from plugins.hosts.channel import Channel, ChannelLost, Handler, Unexpected, WrongAnswer
+from plugins.hosts.deadline import answer_within
 from plugins.hosts.output import PluginOutput
 
 #: seconds between two questions whether it still answers, and seconds for the answer.
@@ -114,7 +115,7 @@ class PluginProcess:
         serving = asyncio.create_task(channel.run(), name=f"plugin {self.name}")
         why = ""
         try:
-            why = await self._supervise(channel, serving)
+            why = await self._supervise(process.pid, channel, serving)
         finally:
             why = await self._end(process, channel, serving, kill=bool(why)) or why
             with suppress(TimeoutError):
@@ -122,19 +123,17 @@ class PluginProcess:
                 await asyncio.wait_for(reading, 0.5)
         return why or _ending(process.returncode or 0, plugin_output.last)
 
-    async def _supervise(self, channel: Channel, serving: asyncio.Task[None]) -> str:
+    async def _supervise(self, pid: int, channel: Channel, serving: asyncio.Task[None]) -> str:
         """Ask regularly. Returns why the process must be ended; "" when it has ended by itself."""
         limit_s = LOAD_S
         try:
-            async with asyncio.timeout(LOAD_S):
-                self.description = await channel.call("describe", Description)
+            self.description = await answer_within(LOAD_S, pid, channel.call("describe", Description))
             self.generation += 1
             self._note(channel, "")
             limit_s = _ANSWER_S
             while not serving.done():
                 await asyncio.wait([serving], timeout=_PING_S)
-                async with asyncio.timeout(_ANSWER_S):
-                    await channel.call("ping", type(None))
+                await answer_within(_ANSWER_S, pid, channel.call("ping", type(None)))
         except TimeoutError:
             return f"did not answer for {limit_s:g} s, because a call in the plugin blocks; it was killed"
         except (WrongAnswer, Unexpected) as error:
