@@ -166,7 +166,7 @@ LATELY = tuple(
     for at, status, text in (
         (2, "down", "node compute-0013 is down"),
         (3, "pending", "job checkout has version 12"),
-        (88, "successful", "deployment of web successful: every group has what it wants"),
+        (88, "successful", "deployment of web successful: all allocations are placed"),
         (91, "pending", "job web has version 117"),
         (140, "draining", "node compute-0007 is draining"),
     )

@@ -42,7 +42,7 @@ def default_reschedule(job_type: JobType) -> ReschedulePolicy | None:
 
 
 def default_update(job_type: JobType) -> UpdateStrategy | None:
-    """How changes are rolled out, for job types that have a rollout."""
+    """How changes are rolled out, for job types that have a deployment."""
     return None if job_type in _BATCH else UpdateStrategy()
 
 

@@ -1,4 +1,4 @@
-"""Deployment: one rollout of a job version. Pure."""
+"""Deployment: the update of a job to one version. Pure."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ from daemon.model.job import Job
 TERMINAL = frozenset({DeploymentStatus.SUCCESSFUL, DeploymentStatus.FAILED, DeploymentStatus.CANCELLED})
 
 
-UNDER_WAY = "the deployment is in progress"
+IN_PROGRESS = "the deployment is in progress"
 NEEDS_PROMOTION = "in progress; once healthy, its canaries need a manual promotion"
 PROMOTES_ITSELF = "in progress; once healthy, its canaries are promoted automatically"
 
 
 class GroupDeployment(Wire, frozen=True, kw_only=True):
-    """State of the rollout of one group."""
+    """State of the deployment of one group."""
 
     auto_revert: bool = False
     auto_promote: bool = False
@@ -35,7 +35,7 @@ class GroupDeployment(Wire, frozen=True, kw_only=True):
 
 
 class Deployment(Wire, frozen=True, kw_only=True):
-    """The rollout of one job version. Versions that need no rollout have none."""
+    """The update of a job to one version. Versions that need no deployment have none."""
 
     id: str
     namespace: str = "default"
@@ -88,14 +88,14 @@ class Deployment(Wire, frozen=True, kw_only=True):
 
 def reverted_to(version: int) -> str:
     """The end of the status description of a deployment whose job was reverted."""
-    return f"; the job goes back to version {version}"
+    return f"; reverting the job to version {version}"
 
 
 def words_of(groups: Iterable[GroupDeployment]) -> str:
-    """The status description of a running rollout: it says what the rollout waits for."""
+    """The status description of a running deployment: it says what it waits for."""
     waiting = [group for group in groups if group.desired_canaries > 0 and not group.promoted]
     if not waiting:
-        return UNDER_WAY
+        return IN_PROGRESS
     return PROMOTES_ITSELF if all(group.auto_promote for group in waiting) else NEEDS_PROMOTION
 
 

@@ -117,7 +117,7 @@ class TaskStateName(StrEnum):
 
 
 class DeploymentStatus(StrEnum):
-    """State of a rollout; successful, failed and cancelled are final."""
+    """State of a deployment; successful, failed and cancelled are final."""
 
     RUNNING = "running"
     PAUSED = "paused"

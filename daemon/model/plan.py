@@ -92,9 +92,9 @@ class Plan(Wire, frozen=True, kw_only=True):
     in_place: tuple[InPlaceUpdate, ...] = ()
     marks: tuple[AllocMark, ...] = ()
     annotations: dict[str, GroupAnnotation] = {}
-    #: a rollout that starts with this plan.
+    #: a deployment that starts with this plan.
     deployment: Deployment | None = None
-    #: rollouts that end with this plan: complete, or cancelled by a newer version.
+    #: deployments that end with this plan: complete, or cancelled by a newer version.
     deployment_changes: tuple[DeploymentChange, ...] = ()
 
     @property

@@ -44,7 +44,7 @@ class Check(Wire, frozen=True, kw_only=True):
 
     @property
     def may_fail(self) -> bool:
-        """True when rollouts ignore its failures."""
+        """True when deployments ignore its failures."""
         return self.on_update == "ignore"
 
 

@@ -52,7 +52,7 @@ class Call:
 
     @property
     def stream(self) -> Stream:
-        """Of an operation that is a stream."""
+        """The stream of a streaming operation."""
         assert self._stream is not None
         return self._stream
 

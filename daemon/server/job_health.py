@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from daemon.model.deployment import Deployment, reverted_to
+from daemon.model.deployment import Deployment
 from daemon.model.enums import DeploymentStatus, JobHealth, JobStatus, JobType
 from daemon.model.job import Job
 from daemon.model.summary import JobSummary
@@ -108,7 +108,8 @@ def revert_notice(state: State, job: Job) -> str:
     failed = reverted_deployment(state, job)
     if failed is None:
         return ""
-    cause = failed.status_description.removesuffix(reverted_to(job.reverts_to))
+    # the last clause says to which version; released versions have stored it in other words
+    cause = failed.status_description.rpartition("; ")[0] or failed.status_description
     return (
         f"the deployment of version {failed.job_version} failed, and the job was reverted to version "
         f"{job.reverts_to} (now version {job.version}). Cause: {cause}."

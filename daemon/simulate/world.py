@@ -2,7 +2,7 @@
 
 Theory: jobs are registered by the same commands that the log carries, evaluations run over the tracker's fleet, plans
 are applied at once. Between evaluations the nodes do what is asked of them at once: what is stopped has ended, and,
-where a rollout waits for it, what is placed runs and is healthy. Jobs come in the order of their priority, then in
+where a deployment waits for it, what is placed runs and is healthy. Jobs come in the order of their priority, then in
 that of the input. Same input and seed: same world. Time stands still, so nothing is due later.
 
 Not here: reading fleets and clusters; what people are told (report.py); heartbeats, the log, conflicts of workers.
@@ -43,7 +43,7 @@ from daemon.state.commands import (
 from daemon.state.state import State
 
 JobKey = tuple[str, str]
-#: evaluations of one job in a row, each of which placed something: a rollout of this many steps is let go on.
+#: evaluations of one job in a row, each of which placed something: a deployment of this many steps is let go on.
 STEPS_MAX = 10_000
 _NODE_BOUND = (JobType.SYSTEM, JobType.SYSBATCH)
 

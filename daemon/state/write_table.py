@@ -45,14 +45,12 @@ class WriteTable:
                 return None
             return Conflict(
                 f"this was sent when the servers were at entry {write.since}, and they remember the writes since "
-                f"{self.forgotten}: whether it took effect then is not known; look at the state, then try again"
+                f"{self.forgotten}: it is unknown whether it took effect then; check the state, then try again"
             )
         if write.number == latest.number:
             return Repeated(latest)
         if write.number < latest.number:
-            return Conflict(
-                "this is older than what its sender has written since; it takes no effect any more"
-            )
+            return Conflict("this write is older than its sender's latest write, and is ignored")
         return None
 
     def put(self, row: Written) -> None:

@@ -76,7 +76,7 @@ def status(session: Session, deployment: str | None, monitor: bool, verbose: boo
     if monitor:
         if as_json:
             raise InvalidInput("-monitor has no JSON output; omit either -json or -monitor")
-        return Follower(session, row.namespace, verbose=verbose).rollout(row.id).exit_code
+        return Follower(session, row.namespace, verbose=verbose).deployment(row.id).exit_code
     if as_json:
         allocs = session.call(DEPLOYMENT_ALLOCS, id=row.id).allocations
         console.json(to_json({"Deployment": row, "Allocations": allocs}, indent=2))
@@ -127,7 +127,7 @@ def promoted(
         if not as_json:
             session.console.line(f"Evaluation ID: {answer.eval_id}")
         return 0
-    return Follower(session, row.namespace, verbose=verbose).rollout(row.id).exit_code
+    return Follower(session, row.namespace, verbose=verbose).deployment(row.id).exit_code
 
 
 def _steered(

@@ -19,7 +19,7 @@ from daemon.model.enums import DeploymentStatus
 
 
 @dataclass(slots=True)
-class RolloutWatch:
+class DeploymentWatch:
     """Follows the deployment of one job version. `until_healthy`: continue after canaries that wait for a person."""
 
     job_id: str

@@ -17,6 +17,7 @@ from daemon.api.deployments import DEPLOYMENT_GET, JOB_DEPLOYMENTS
 from daemon.api.jobs import JOB_GET
 from daemon.api.operation import Operation
 from daemon.cli.following.checks import CheckWatch
+from daemon.cli.following.deployment_watch import DeploymentWatch
 from daemon.cli.following.judge import (
     HealthJudge,
     Outcome,
@@ -25,7 +26,6 @@ from daemon.cli.following.judge import (
     judge_stopped,
     stop_limit_s,
 )
-from daemon.cli.following.rollout import RolloutWatch
 from daemon.cli.following.watch import AllocWatch, EvalWatch, Line
 from daemon.cli.session import Session
 from daemon.cli.text import iso, many, short, span
@@ -40,8 +40,8 @@ PAUSE_S = 0.1
 PATIENCE_S = 30.0
 #: if an evaluation takes longer than this, no server works on it, which is a fault of the servers.
 EVAL_LIMIT_S = 300.0
-#: a rollout has its own deadlines; this limit only prevents a script from waiting for ever.
-ROLLOUT_S = 24 * 3600.0
+#: a deployment has its own deadlines; this limit only prevents a script from waiting for ever.
+DEPLOYMENT_S = 24 * 3600.0
 
 
 class Follower:
@@ -152,10 +152,10 @@ class Follower:
         """Follow a service or system job until it is healthy, or cannot become healthy in time.
 
         The wait also ends when canaries wait for promotion by a person, unless `until_healthy` is set. `since_index` is
-        the index of the submission: results of earlier rollouts of the same version do not count.
+        the index of the submission: results of earlier deployments of the same version do not count.
         """
         judge = HealthJudge(job, version, time.monotonic(), self._evaluated_ns)
-        rollout = RolloutWatch(job.id, version, until_healthy=until_healthy, verbose=self._verbose)
+        deployment = DeploymentWatch(job.id, version, until_healthy=until_healthy, verbose=self._verbose)
         checks = CheckWatch(job, version)
 
         def step() -> Verdict | None:
@@ -171,8 +171,8 @@ class Follower:
                 ),
                 None,
             )
-            news, ended = rollout.step(row, self.allocs)
-            lines, verdict = judge.step(time.monotonic(), self.allocs, ruled=rollout.ruled(row))
+            news, ended = deployment.step(row, self.allocs)
+            lines, verdict = judge.step(time.monotonic(), self.allocs, ruled=deployment.ruled(row))
             self.say([*news, *lines, *self._poll(checks)])
             if (
                 ended is None
@@ -181,7 +181,7 @@ class Follower:
                 and row is not None
                 and row.active
             ):
-                # the version is not known to be good before the rollout has ended.
+                # the version is not known to be good before the deployment has ended.
                 return None
             return ended or verdict
 
@@ -198,10 +198,10 @@ class Follower:
                 lines += checks.step(alloc, answer.checks.values())
         return lines
 
-    def rollout(self, deployment_id: str, limit_s: float = ROLLOUT_S) -> Verdict:
+    def deployment(self, deployment_id: str, limit_s: float = DEPLOYMENT_S) -> Verdict:
         """Follow a deployment to its end. It does not stop at canaries that wait for a person."""
         until = time.monotonic() + limit_s
-        watch: RolloutWatch | None = None
+        watch: DeploymentWatch | None = None
         self._index = 0
         while True:
             row = self.changed(DEPLOYMENT_GET, id=deployment_id).deployment
@@ -210,7 +210,9 @@ class Follower:
                     f"deployment {deployment_id} was garbage collected while it was being followed"
                 )
             if watch is None:
-                watch = RolloutWatch(row.job_id, row.job_version, until_healthy=True, verbose=self._verbose)
+                watch = DeploymentWatch(
+                    row.job_id, row.job_version, until_healthy=True, verbose=self._verbose
+                )
             lines, verdict = watch.step(row)
             self.say([*lines, *watch.progress(row)])
             if verdict is None and not row.active:

@@ -4,8 +4,8 @@ Theory: the caller passes the job's allocations and the time to a judge, until t
 allocations of the submitted version count. The node's own health report has priority, unless a task has restarted
 since. Without a report, tasks count as healthy after they have been seen running for min_healthy_time plus GRACE_S. A
 successful verdict is true at the moment at which it is given. Every wait is limited by the job's own deadlines, which
-start again whenever another allocation becomes healthy. A rollout has its own deadlines and replaces failed
-allocations; during a rollout, a failure is therefore only reported, and does not end the wait.
+start again whenever another allocation becomes healthy. A deployment has its own deadlines and replaces failed
+allocations; during a deployment, a failure is therefore only reported, and does not end the wait.
 """
 
 from __future__ import annotations
@@ -111,7 +111,7 @@ class HealthJudge:
             mine = [each for each in current if each.task_group == group.name]
             wanted = len(mine) if self.job.type == JobType.SYSTEM else group.count
             if group.name in ruled:
-                # the rollout counts only the nodes' health reports
+                # the deployment counts only the nodes' health reports
                 healthy = sum(_said(each) is True for each in mine)
             else:
                 healthy = sum(self._is_healthy(now_s, each, group) for each in mine)

@@ -1,4 +1,4 @@
-"""RolloutDelta: what one log entry changes in the counters and deadlines of deployments. Pure.
+"""DeploymentDelta: what one log entry changes in the counters and deadlines of deployments. Pure.
 
 Theory: the changes are written once, at the end of the entry. Counters grow with what was really stored: one addition
 per block or changed row. The deadlines of all groups start with the deployment's first placement. When an allocation
@@ -30,7 +30,7 @@ class _Group:
     healthy_at_ns: int = 0
 
 
-class RolloutDelta:
+class DeploymentDelta:
     """What to add, per deployment and group."""
 
     def __init__(self) -> None:

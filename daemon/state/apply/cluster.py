@@ -74,12 +74,12 @@ def apply_autopilot(draft: Draft, command: AutopilotConfigSet) -> None:
     )
     if min(times) <= 0 or config.max_trailing_logs < 1 or config.min_quorum < 0:
         draft.changes.result = InvalidInput(
-            "the autopilot's times and its number of trailing logs are more than 0, and min_quorum is not below 0"
+            "the autopilot's durations and max_trailing_logs must be positive, and min_quorum must not be negative"
         )
     elif command.check_index not in (None, stored.modify_index):
         draft.changes.result = Conflict(
             f"the autopilot's settings are at index {stored.modify_index}, not {command.check_index}: "
-            "somebody has changed them; read them again",
+            "they were changed meanwhile; read them again",
             modify_index=stored.modify_index,
         )
     else:

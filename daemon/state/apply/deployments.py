@@ -4,7 +4,7 @@ Theory: one entry makes a complete change. In particular, the entry that fails a
 newest stable version, so that no crash can come between the two. A deployment that has ended does not change any more,
 and a promotion is never undone.
 
-Not here: counters and deadlines that follow from allocations (`rollout_counts`); when to do what (the watcher).
+Not here: counters and deadlines that follow from allocations (`deployment_counts`); when to do what (the watcher).
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from daemon.model.deployment import Deployment, DeploymentChange, GroupDeploymen
 from daemon.model.enums import DeploymentStatus
 from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound
 from daemon.model.evaluation import Evaluation
-from daemon.state.allocs.rollout_counts import restarted, stopped
+from daemon.state.allocs.deployment_counts import restarted, stopped
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.apply.jobs import add_version
 from daemon.state.apply.tags import set_stable
@@ -24,7 +24,7 @@ from daemon.state.changes import DeploymentChanged
 from daemon.state.commands import DeploymentHealth, DeploymentPromote, DeploymentStatusUpdate
 from daemon.state.job_versions import newest_stable, repeated, same_spec
 
-NEWER = "a newer version of the job has taken its place"
+NEWER = "superseded by a newer version of the job"
 BY_HAND = "allocations were marked as unhealthy by hand"
 
 
@@ -102,7 +102,9 @@ def apply_promote(draft: Draft, command: DeploymentPromote) -> None:
     waiting = [name for name in named if name in canaried]
     problems = [f"it has no group {name!r}" for name in unknown]
     if not waiting and not unknown:
-        problems.append("no canaries wait to be promoted" + (f" in {', '.join(named)}" if named else ""))
+        problems.append(
+            "no canaries are waiting for promotion" + (f" in {', '.join(named)}" if named else "")
+        )
     problems += [words for name in waiting if (words := _unready(draft, name, row.task_groups[name]))]
     if problems:
         draft.changes.result = InvalidInput(
@@ -145,7 +147,7 @@ def apply_health(draft: Draft, command: DeploymentHealth) -> None:
             _judge(draft, before, judged[alloc_id])
     reverted = -1
     if command.unhealthy:
-        draft.count_rollouts()
+        draft.count_deployments()
         row = draft.tables.deployments.get(row.id) or row
         words = BY_HAND
         if command.revert:
@@ -210,7 +212,7 @@ def _refusal(row: Deployment | None, deployment_id: str) -> EncampError | None:
         return NotFound(f"deployment not found: {deployment_id!r}", deployment_id=deployment_id)
     if not row.active:
         return Conflict(
-            f"deployment {row.id} is already {row.status} and takes no update", deployment_id=row.id
+            f"deployment {row.id} is already {row.status} and cannot be updated", deployment_id=row.id
         )
     return None
 
@@ -230,12 +232,15 @@ def _revert(draft: Draft, row: Deployment, words: str) -> tuple[str, int]:
     key = (row.namespace, row.job_id)
     job = draft.tables.jobs.get(key)
     if job is None or job.stop or job.version != row.job_version:
-        return f"{words}; the job has changed since, and is left as it is", -1
+        return f"{words}; the job has changed since, and is not reverted", -1
     stable = newest_stable(draft.tables.old_versions.get(key) or ())
     if stable is None:
-        return f"{words}; there is no stable version to go back to", -1
+        return f"{words}; there is no stable version to revert to", -1
     if same_spec(stable, job):
-        return f"{words}; the newest stable version ({stable.version}) asks for the same as this one", -1
+        return (
+            f"{words}; the newest stable version ({stable.version}) has the same specification as this one",
+            -1,
+        )
     source = (draft.tables.sources.get(key) or {}).get(stable.version)
     add_version(draft, job, repeated(stable, draft.time_ns), source)
     return words + reverted_to(stable.version), stable.version

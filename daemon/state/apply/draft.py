@@ -17,7 +17,7 @@ from daemon.model.enums import EvalStatus, JobStatus, JobType
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
 from daemon.model.node import Node
-from daemon.state.allocs.rollout_counts import RolloutDelta, counted
+from daemon.state.allocs.deployment_counts import DeploymentDelta, counted
 from daemon.state.allocs.rows import without_states
 from daemon.state.allocs.summary import SummaryDelta
 from daemon.state.allocs.table import JobKey
@@ -51,7 +51,7 @@ class Draft(PlainDraft):
         self._touched: dict[JobKey, bool] = {}
         self._summary = SummaryDelta()
         self._deployments: dict[str, tuple[Deployment | None, Deployment | None]] = {}
-        self._rollouts = RolloutDelta()
+        self._deployment_counts = DeploymentDelta()
         #: children of other jobs that have ended with this entry.
         self._ended: list[Job] = []
 
@@ -157,7 +157,7 @@ class Draft(PlainDraft):
         self._summary.placed(key, block.task_group, block.count)
         if block.deployment_id:
             ids = [block.alloc_id(row) for row in range(block.count)] if block.canary else ()
-            self._rollouts.placed(block.deployment_id, block.task_group, block.count, ids)
+            self._deployment_counts.placed(block.deployment_id, block.task_group, block.count, ids)
         self.touch(key)
 
     def add_alloc(self, alloc: Allocation) -> None:
@@ -166,7 +166,7 @@ class Draft(PlainDraft):
         _note(self._allocs, alloc.id, None, without_states(alloc))
         key = (alloc.namespace, alloc.job_id)
         self._summary.moved(key, alloc.task_group, None, alloc.client_status)
-        self._rollouts.new_row(alloc, everywhere=self._everywhere(alloc))
+        self._deployment_counts.new_row(alloc, everywhere=self._everywhere(alloc))
         self.touch(key)
 
     def put_alloc(self, before: Allocation, after: Allocation, states: bytes = b"") -> None:
@@ -181,7 +181,7 @@ class Draft(PlainDraft):
         if before.client_status != after.client_status:
             self._summary.moved(key, after.task_group, before.client_status, after.client_status)
         if after.deployment_id:
-            self._rollouts.changed_row(before, after, everywhere=self._everywhere(after))
+            self._deployment_counts.changed_row(before, after, everywhere=self._everywhere(after))
         if before.terminal != after.terminal or before.job_version != after.job_version:
             self.touch(key)
 
@@ -208,9 +208,9 @@ class Draft(PlainDraft):
         """Derive this job's status again at the end of the entry."""
         self._touched.setdefault(key, False)
 
-    def count_rollouts(self) -> None:
+    def count_deployments(self) -> None:
         """Write the counts so far into the active deployments."""
-        counts, self._rollouts = self._rollouts, RolloutDelta()
+        counts, self._deployment_counts = self._deployment_counts, DeploymentDelta()
         for deployment_id, added in counts.added.items():
             row = self.tables.deployments.get(deployment_id)
             after = counted(row, added, self.time_ns) if row is not None and row.active else row
@@ -220,7 +220,7 @@ class Draft(PlainDraft):
     def finish(self) -> Changes:
         """Write all that follows from the entry, and return what changed."""
         tables, changes = self.tables, self.changes
-        self.count_rollouts()
+        self.count_deployments()
         for key, lost_evals in self._touched.items():
             self._settle_job(key, lost_evals)
         summaries = self._summary.write(tables, self.index)

@@ -139,7 +139,7 @@ def _refusal(stored: Job | None, command: JobRegister) -> EncampError | None:
                 else "job already exists"
             )
         return Conflict(
-            f"Enforcing job modify index {expected}: {what} (job {job.id}); read it again and decide anew",
+            f"Enforcing job modify index {expected}: {what} (job {job.id}); check the current job, then try again",
             job_id=job.id,
             job_modify_index=current,
         )

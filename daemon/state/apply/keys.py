@@ -32,7 +32,7 @@ def apply_enrol(draft: Draft, command: KeyEnrol) -> None:
     if other is not None:
         draft.changes.result = Conflict(
             f"node {key.node_id} is known by another key, {other.id[:8]}; if that is lost, `encamp operator keys "
-            f"revoke {other.id[:8]}` lets the node enrol again",
+            f"revoke {other.id[:8]}` lets the node enroll again",
             key=other.id,
         )
         return

@@ -58,7 +58,7 @@ def apply_launch(draft: Draft, command: PeriodicLaunch) -> None:
     parent = draft.tables.jobs.get(key)
     if parent is None or parent.periodic is None or parent.stop:
         draft.changes.result = NotFound(
-            f"there is no periodic job {command.job_id} in namespace {command.namespace} that takes launches",
+            f"there is no periodic job {command.job_id} in namespace {command.namespace} that can be launched",
             job_id=command.job_id,
         )
         return
@@ -78,7 +78,7 @@ def apply_launch(draft: Draft, command: PeriodicLaunch) -> None:
         and children
         and children.active
     ):
-        reason = "the launch before it is not over, and prohibit_overlap is set"
+        reason = "the previous launch is still running, and prohibit_overlap is set"
     child = None if reason else command.child
     run = Run(
         job_id=child.id if child is not None else "",
@@ -112,7 +112,7 @@ def apply_dispatch(draft: Draft, command: JobDispatch) -> None:
     if parent.parameterized_job is None or parent.stop:
         what = "stopped" if parent.stop else "not parameterized"
         draft.changes.result = InvalidInput(
-            f"job {parent.id} is {what}: it takes no dispatch", job_id=parent.id
+            f"job {parent.id} is {what}: it cannot be dispatched", job_id=parent.id
         )
         return
     children = draft.tables.job_index.children(key)

@@ -57,7 +57,7 @@ class PlainDraft:
         self.put(table, replace(row, create_index=created, modify_index=self.index))
 
     def remove(self, table: Table[K, V], key: K) -> bool:
-        """Remove a row. False when there is none."""
+        """Remove a row. False if it does not exist."""
         is_removed = table.pop(key) is not None
         self.note(table, (key,) if is_removed else ())
         return is_removed

@@ -20,9 +20,7 @@ def apply_restore_part(draft: Draft, command: RestorePart) -> None:
         or incoming.id != command.restore_id
         or incoming.size != command.offset
     ):
-        draft.changes.result = Conflict(
-            "another restore has taken the place of this one; nothing was changed"
-        )
+        draft.changes.result = Conflict("a newer restore has replaced this one; nothing was changed")
         return
     try:
         incoming.add(command.data, tables.feature_level)

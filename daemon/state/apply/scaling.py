@@ -62,17 +62,17 @@ def _refusal(draft: Draft, job: Job, group: TaskGroup, command: JobScale) -> Enc
     limits = group.scaling
     why = ""
     if command.error:
-        why = "an error is noted without a count"
+        why = "an error is recorded only without a count"
     elif job.stop:
         why = "the job is stopped; run it again first"
     elif count < 0:
-        why = f"a count of {count} is less than none"
+        why = f"the count must not be negative, but is {count}"
     elif job.type in (JobType.SYSTEM, JobType.SYSBATCH) and count > 1:
         why = f"a {job.type} job runs once on every node: its count is 0 or 1"
     elif limits is not None and not limits.min <= count <= limits.max:
-        why = f"{count} lies outside of its scaling block, {limits.min} to {limits.max}"
+        why = f"{count} is outside the range of its scaling block, {limits.min} to {limits.max}"
     elif deployment is not None:
-        why = f"deployment {deployment.id} is under way; wait for its end, or fail it"
+        why = f"deployment {deployment.id} is in progress; wait until it has finished, or use `encamp deployment fail`"
     return InvalidInput(f"{where} was not scaled: {why}", job_id=job.id, group=group.name) if why else None
 
 

@@ -29,7 +29,7 @@ def apply_scheduler_config(draft: Draft, command: SchedulerConfigSet) -> None:
     if refused is None and command.check_index is not None and command.check_index != stored.modify_index:
         refused = Conflict(
             f"the scheduler's settings are at index {stored.modify_index}, not {command.check_index}: "
-            "somebody has changed them; read them again",
+            "they were changed meanwhile; read them again",
             modify_index=stored.modify_index,
         )
     if refused is not None:

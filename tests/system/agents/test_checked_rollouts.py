@@ -133,7 +133,7 @@ def test_a_rollout_whose_check_fails_is_taken_back(agent: Agent) -> None:
     rollouts = wait_for("the end of the revert", ended)
     assert [each["Status"] for each in rollouts[:3]] == ["successful", "failed", "successful"]
     assert "HTTP status 500" in rollouts[1]["StatusDescription"]
-    assert f"goes back to version {rollouts[2]['JobVersion']}" in rollouts[1]["StatusDescription"]
+    assert f"reverting the job to version {rollouts[2]['JobVersion']}" in rollouts[1]["StatusDescription"]
 
 
 def test_a_service_whose_check_begins_to_fail_is_restarted(agent: Agent) -> None:

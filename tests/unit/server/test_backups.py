@@ -219,7 +219,7 @@ async def test_a_restore_that_is_half_done_survives_restarts_and_another_begins_
     await restore(host, pieces)
     assert jobs(host) == {"old"}
     rest = RestorePart(time_ns=1, restore_id="x", offset=700, data=b"".join(pieces)[700:])
-    with pytest.raises(EncampError, match="another restore"):
+    with pytest.raises(EncampError, match="a newer restore"):
         await host.log.propose(rest)
 
 

@@ -34,7 +34,7 @@ ROW = Deployment(
         "front": GroupDeployment(desired_total=4, desired_canaries=1, healthy_allocs=1, placed_allocs=1),
         "back": GroupDeployment(desired_total=2, auto_revert=True, unhealthy_allocs=1),
     },
-    status_description="the rollout is under way; its canaries wait to be promoted",
+    status_description="in progress; once healthy, its canaries need a manual promotion",
 )
 
 

@@ -58,7 +58,7 @@ ROLLOUT = Deployment(
     task_groups={
         "front": GroupDeployment(desired_total=4, desired_canaries=1, healthy_allocs=1, placed_allocs=1)
     },
-    status_description="the rollout is under way; its canaries wait to be promoted",
+    status_description="in progress; once healthy, its canaries need a manual promotion",
 )
 METRIC = AllocMetric(nodes_evaluated=1, nodes_exhausted=1, dimension_exhausted={"memory": 1})
 

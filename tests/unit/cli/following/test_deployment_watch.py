@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
+from daemon.cli.following.deployment_watch import DeploymentWatch
 from daemon.cli.following.judge import Outcome
-from daemon.cli.following.rollout import RolloutWatch
 from daemon.model.deployment import Deployment, GroupDeployment
 from daemon.model.enums import DeploymentStatus
 from tests.support.cli.records import ALLOC_2, failed
@@ -40,14 +40,14 @@ def row(*groups: GroupDeployment, **facts: Any) -> Deployment:
     ],
 )
 def test_verdicts(deployment: Deployment | None, until_healthy: bool, outcome: Outcome | None) -> None:
-    _, verdict = RolloutWatch("web", 1, until_healthy=until_healthy).step(deployment)
+    _, verdict = DeploymentWatch("web", 1, until_healthy=until_healthy).step(deployment)
     assert (verdict.outcome if verdict else None) == outcome
     if verdict is not None:
         assert verdict.exit_code == (0 if outcome is Outcome.PROMOTABLE else 1)
 
 
 def test_news_are_said_once() -> None:
-    watch = RolloutWatch("web", 1)
+    watch = DeploymentWatch("web", 1)
     first, _ = watch.step(row(PLAIN, status_description="under way"))
     again, _ = watch.step(row(PLAIN, status_description="under way"))
     later, _ = watch.step(row(PLAIN, status=DeploymentStatus.PAUSED, status_description="held"))
@@ -55,7 +55,7 @@ def test_news_are_said_once() -> None:
 
 
 def test_whose_deadlines_and_failures_count() -> None:
-    watch = RolloutWatch("web", 1)
+    watch = DeploymentWatch("web", 1)
     assert watch.ruled(row(PLAIN, WAITING)) == {"g0": 0, "g1": 0} and not watch.ruled(None)
     assert watch.ruled(row(PLAIN, status=DeploymentStatus.PAUSED)) == {"g0": 0}
     assert not watch.ruled(row(PLAIN, status=DeploymentStatus.SUCCESSFUL))
@@ -68,7 +68,7 @@ def test_a_rollout_that_failed_says_what_its_allocation_said() -> None:
         failed(job_version=1),
         failed(job_version=1, id=ALLOC_2, create_index=99, desired_status="stop"),
     )
-    _, verdict = RolloutWatch("web", 1).step(row(PLAIN, status=DeploymentStatus.FAILED), [newer, older])
+    _, verdict = DeploymentWatch("web", 1).step(row(PLAIN, status=DeploymentStatus.FAILED), [newer, older])
     assert verdict is not None
     text = "\n".join(verdict.lines)
     assert f'allocation "{ALLOC_2[:8]}"' in text and "Exit code 3" in text and "alloc logs -stderr" in text

@@ -90,7 +90,7 @@ def test_a_task_that_waits_for_its_restart_is_not_healthy_however_long_it_waits(
     )
 
 
-def test_a_rollout_counts_only_what_nodes_have_judged() -> None:
+def test_a_deployment_counts_only_what_nodes_have_judged() -> None:
     judge = HealthJudge(make_job(), 0, 0.0)
     ruled = {"front": 0}
     for now_s in (0.0, 16.0, 32.0):

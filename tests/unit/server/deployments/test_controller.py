@@ -110,7 +110,7 @@ async def test_an_unhealthy_update_fails_at_once_and_the_job_goes_back(kit):
             (d for d in kit.server.context.state.deployments() if d.status == DeploymentStatus.FAILED), None
         ),
     )
-    assert "the job goes back to version 0" in failed.status_description
+    assert "reverting the job to version 0" in failed.status_description
     await all_healthy(kit, node, 2, until=DeploymentStatus.SUCCESSFUL)
     job = kit.server.context.state.job("default", "web")
     assert job.task_groups[0].tasks[0].resources.cpu == 100
@@ -123,7 +123,7 @@ async def test_without_a_stable_version_the_job_stays_as_it_is(kit):
     await kit.run_and_settle(web(progress_deadline_ns=0, auto_revert=True))
     await kit.report(node, kit.live("web")[0], ClientStatus.RUNNING, healthy=False)
     row = await reached(kit, DeploymentStatus.FAILED, 0)
-    assert "no stable version to go back to" in row.status_description
+    assert "no stable version to revert to" in row.status_description
     assert versions(kit) == [(0, False)]
 
 

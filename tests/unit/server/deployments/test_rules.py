@@ -11,9 +11,9 @@ from hypothesis import strategies as st
 from daemon.model.alloc import Allocation, AllocHealth, DesiredTransition
 from daemon.model.base import NS_PER_S
 from daemon.model.deployment import (
+    IN_PROGRESS,
     NEEDS_PROMOTION,
     PROMOTES_ITSELF,
-    UNDER_WAY,
     Deployment,
     GroupDeployment,
     words_of,
@@ -260,8 +260,8 @@ def test_what_is_over_is_left_alone(status):
 @pytest.mark.parametrize(
     ("groups", "words"),
     [
-        ([GroupDeployment()], UNDER_WAY),
-        ([GroupDeployment(desired_canaries=1, promoted=True, auto_promote=True)], UNDER_WAY),
+        ([GroupDeployment()], IN_PROGRESS),
+        ([GroupDeployment(desired_canaries=1, promoted=True, auto_promote=True)], IN_PROGRESS),
         ([GroupDeployment(desired_canaries=1)], NEEDS_PROMOTION),
         ([GroupDeployment(desired_canaries=1, auto_promote=True), GroupDeployment()], PROMOTES_ITSELF),
         (

@@ -86,7 +86,7 @@ def test_all_of_them_are_part_of_a_snapshot() -> None:
 async def test_two_operators_do_not_undo_each_others_settings(kit: Kit) -> None:
     first = await set_config(kit, cas=0, scheduler_algorithm=SPREAD)
     assert first.updated and first.scheduler_config.modify_index > 0
-    with pytest.raises(EncampError, match="somebody has changed them"):
+    with pytest.raises(EncampError, match="were changed meanwhile"):
         await set_config(kit, cas=0)
     read = await kit.call(api.SCHEDULER_GET_CONFIG, api.Query())
     assert read.scheduler_config == first.scheduler_config

@@ -61,7 +61,7 @@ def test_nothing_is_scaled_while_a_deployment_is_under_way() -> None:
         )
     )
     result = scaled(world, 5)
-    assert isinstance(result, InvalidInput) and "under way" in result.message
+    assert isinstance(result, InvalidInput) and "in progress" in result.message
     assert not isinstance(scaled(world, message="noted all the same"), InvalidInput)
     stored = world.state.job("default", "web")
     assert stored is not None and stored.version == 0
@@ -70,7 +70,7 @@ def test_nothing_is_scaled_while_a_deployment_is_under_way() -> None:
 @pytest.mark.parametrize(
     ("facts", "count", "words"),
     [
-        ({}, -1, "less than none"),
+        ({}, -1, "must not be negative"),
         ({"stop": True}, 2, "stopped"),
         ({"type": JobType.SYSTEM, "count": 1}, 2, "once on every node"),
     ],
@@ -101,7 +101,7 @@ async def test_scaling_places_and_stops_and_keeps_to_its_block(kit: Kit) -> None
     answer = await scale(4)
     await kit.settled(answer.eval_id)
     assert len(kit.live("work")) == 4
-    with pytest.raises(InvalidInput, match="outside of its scaling block, 1 to 4"):
+    with pytest.raises(InvalidInput, match="outside the range of its scaling block, 1 to 4"):
         await scale(5)
     await kit.settled((await scale(2)).eval_id)
     assert len(kit.live("work")) == 2

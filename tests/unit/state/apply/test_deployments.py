@@ -245,7 +245,7 @@ def test_promotion_needs_the_canaries_healthy_and_clears_their_mark():
         assert row.deployment_status is not None
         assert (row.deployment_status.canary, row.deployment_status.healthy) == (False, True)
     assert world.state.eval(uid(5, 2)) is not None
-    assert "no canaries wait" in str(world.apply(promote).result)
+    assert "no canaries are waiting" in str(world.apply(promote).result)
 
 
 def test_a_canary_that_is_over_does_not_help_to_promote():
@@ -298,7 +298,7 @@ def test_one_entry_fails_the_deployment_and_takes_the_job_back():
     assert job_ is not None
     assert (job_.version, job_.priority, job_.reverts_to, job_.stable) == (2, 50, 0, False)
     assert world.row(2).status == DeploymentStatus.FAILED
-    assert world.row(2).status_description == "bad; the job goes back to version 0"
+    assert world.row(2).status_description == "bad; reverting the job to version 0"
     stored = world.state.eval(uid(8, 2))
     assert stored is not None
     assert stored.job_modify_index == job_.job_modify_index == world.state.index
@@ -308,7 +308,7 @@ def test_a_job_that_has_moved_on_is_left_as_it_is():
     world = stable_then_bad()
     world.change_job(priority=80)
     assert fail(world).reverted_version == -1
-    assert world.row(2).status_description == "bad; the job has changed since, and is left as it is"
+    assert world.row(2).status_description == "bad; the job has changed since, and is not reverted"
     assert [v.version for v in world.state.job_versions("default", "web")] == [2, 1, 0]
 
 
@@ -316,7 +316,7 @@ def test_without_a_stable_version_it_fails_and_the_job_stays():
     world = stable_then_bad()
     world.apply(JobStable(time_ns=1, namespace="default", job_id="web", version=0, stable=False))
     assert fail(world).reverted_version == -1
-    assert world.row(2).status_description == "bad; there is no stable version to go back to"
+    assert world.row(2).status_description == "bad; there is no stable version to revert to"
 
 
 def test_a_stable_version_that_asks_for_the_same_is_no_way_back():
@@ -328,7 +328,9 @@ def test_a_stable_version_that_asks_for_the_same_is_no_way_back():
     world.begin(1, number=3, first=20)
     change = DeploymentChange(deployment_id=uid(3, 4), status=DeploymentStatus.FAILED, status_description="b")
     world.apply(DeploymentStatusUpdate(time_ns=600, change=change, revert=True))
-    assert world.row(3).status_description.startswith("b; the newest stable version (0) asks for the same")
+    assert world.row(3).status_description.startswith(
+        "b; the newest stable version (0) has the same specification"
+    )
     assert len(world.state.job_versions("default", "web")) == 3
 
 
