@@ -16,7 +16,7 @@ from typing import TypeVar
 T = TypeVar("T")
 
 #: a plugin that loops for ever waits for a CPU too, so a deadline is extended to this multiple at most.
-_EXTENDED_MAX = 4
+EXTENDED_MAX = 4
 
 
 def run_queue_s(pid: int) -> float:
@@ -35,7 +35,7 @@ async def answer_within(limit_s: float, pid: int, call: Awaitable[T]) -> T:
     try:
         while not answer.done():
             allowed_s = limit_s + max(0.0, run_queue_s(pid) - queued_before_s)
-            left_s = began_s + min(allowed_s, _EXTENDED_MAX * limit_s) - now()
+            left_s = began_s + min(allowed_s, EXTENDED_MAX * limit_s) - now()
             if left_s <= 0:
                 raise TimeoutError
             await asyncio.wait([answer], timeout=left_s)

@@ -23,6 +23,7 @@ import msgspec
 from plugins.common import DriverError
 from plugins.hosts.answers import Answers
 from plugins.hosts.calls import LOAD_S, Description, DriverFacts
+from plugins.hosts.deadline import EXTENDED_MAX
 from plugins.hosts.process import PluginProcess
 from plugins.hosts.schema import ANYTHING
 from plugins.private import private_directory
@@ -154,7 +155,7 @@ class Hosts:
         for name, plugin in self._opened.items():
             plugin.is_removed = name in removed
             # with a record the node need not wait long for a plugin that hangs
-            limit_s = LOAD_S if records.get(name) is None else _KNOWN_S
+            limit_s = EXTENDED_MAX * LOAD_S if records.get(name) is None else _KNOWN_S
             if self.due_s is not None:
                 limit_s = self.due_s - _QUESTION_S - began_s
             with suppress(TimeoutError):

@@ -106,10 +106,11 @@ def test_each_bad_plugin_harms_only_its_own_tasks(cluster: LocalCluster, tmp_pat
 
         def said(name: str = name) -> bool:
             found = drivers(cluster, "node1").get(name, {})
-            return not found.get("Healthy", True) and f"plugin {name!r}" in str(found["HealthDescription"])
+            why = str(found.get("HealthDescription"))
+            return not found.get("Healthy", True) and f"plugin {name!r}" in why and "has not started yet" not in why
 
         wait_for(
-            f"the trouble with {name}", said, detail=lambda: json.dumps(drivers(cluster, "node1"), indent=1)
+            f"the trouble with {name}", said, 90, lambda: json.dumps(drivers(cluster, "node1"), indent=1)
         )
         assert troubles.AT_LOAD[name][1] in str(drivers(cluster, "node1")[name]["HealthDescription"])
     for name in troubles.IN_START:
