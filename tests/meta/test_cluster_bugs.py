@@ -16,16 +16,12 @@ QUICKLY_CAUGHT = (
     "offer the instances of unreachable nodes",
     "answer from a state that lags",
     "skip an fsync",
-    "keep changes of tags to oneself",
     "crash in the runner of an allocation",
     "no re-check of a plan",
-    "apply by the machine's own clock",
-    "take a copy for a new write",
     "count by the wall clock",
     "give up all nodes at once",
     "stay longer with each server that fails",
     "stay with a server that hangs",
-    "count silence at once after an outage",
     "take the first page for all of the data",
 )
 

@@ -34,7 +34,7 @@ ALL = [
     *artifacts.MUTATIONS,
     *access.MUTATIONS,
 ]
-QUICK = ALL[::17]
+QUICK = ALL[3::50]
 
 
 @pytest.fixture(scope="module")

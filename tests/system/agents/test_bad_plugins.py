@@ -107,7 +107,11 @@ def test_each_bad_plugin_harms_only_its_own_tasks(cluster: LocalCluster, tmp_pat
         def said(name: str = name) -> bool:
             found = drivers(cluster, "node1").get(name, {})
             why = str(found.get("HealthDescription"))
-            return not found.get("Healthy", True) and f"plugin {name!r}" in why and "has not started yet" not in why
+            return (
+                not found.get("Healthy", True)
+                and f"plugin {name!r}" in why
+                and "has not started yet" not in why
+            )
 
         wait_for(
             f"the trouble with {name}", said, 90, lambda: json.dumps(drivers(cluster, "node1"), indent=1)

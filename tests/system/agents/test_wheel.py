@@ -15,7 +15,8 @@ import pytest
 from tests.support.harness import ROOT, wait_for
 from tests.support.jobs import service
 
-pytestmark = [pytest.mark.timeout(400)]
+# CI installs the package too, in test_service_page.py
+pytestmark = [pytest.mark.long, pytest.mark.timeout(400)]
 
 
 def test_the_wheel_runs_jobs_and_plugins(tmp_path: Path) -> None:
