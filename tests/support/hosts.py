@@ -251,7 +251,9 @@ class Fewest(Meanwhile):
         self._count = count
 
     def step(self) -> None:
-        self.seen = min(self.seen, self._count())
+        # a scan of the processes is not atomic: a slow one misses both a process that ends and its replacement
+        if (count := self._count()) < self.seen:
+            self.seen = min(self.seen, max(count, self._count()))
 
 
 class Submitter(Meanwhile):

@@ -197,9 +197,9 @@ def test_a_port_of_the_machine_leads_to_the_task(play: Play) -> None:
     play(story)
 
 
-def test_output_survives_a_restart_of_the_agent_whole(play: Play) -> None:
-    """30 MB that are written faster than anybody reads them, while the agent restarts."""
-    count = 150_000
+@pytest.mark.parametrize("count", [25_000, pytest.param(150_000, marks=pytest.mark.long)])
+def test_output_survives_a_restart_of_the_agent_whole(play: Play, count: int) -> None:
+    """5 or 30 MB that are written faster than anybody reads them, while the agent restarts."""
     script = (
         f"i=0; while [ $i -lt 1000 ]; do echo $i; i=$((i+1)); done; yes $(printf %0199d 7) | head -n {count}"
     )
