@@ -241,7 +241,11 @@ class Agent:
 
     async def _bind(self, address: Address) -> str:
         identify = self._server.keyring.identify if self._server is not None else None
-        listener = Listener(self._dispatcher, credentials=self._keys.credentials, identify=identify)
+        # every local user and task can reach a TCP port
+        role = Role.GUEST if address.transport == "tcp" and self.config.acl.enabled else Role.LOCAL
+        listener = Listener(
+            self._dispatcher, credentials=self._keys.credentials, identify=identify, role=role
+        )
         self._listeners.append(listener)
         if self._server is not None:
             listener.on_gone = self._server.departures.note

@@ -36,6 +36,13 @@ class AgentEndpoints:
         """The name, roles, configuration and statistics of this agent."""
         return self._describe()
 
+    @handles(api.AGENT_HEALTH)
+    async def health(self, request: api.Query, call: Call) -> api.AgentHealthResponse:
+        """Whether the roles of this agent work."""
+        found = self._describe()
+        has_leader = bool(found.stats.get("log", {}).get("leader"))
+        return api.AgentHealthResponse(server=found.server, client=found.client, has_leader=has_leader)
+
     @handles(api.AGENT_METRICS)
     async def metrics(self, request: api.Query, call: Call) -> api.AgentMetricsResponse:
         """The current values of all metrics."""

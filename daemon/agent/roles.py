@@ -4,13 +4,15 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import msgspec
+
 import encamp
 from daemon.config.settings import AgentConfig, ArtifactSettings
 from daemon.model.base import NS_PER_S
 from daemon.model.node import HostVolume, NodeReserved
 from daemon.node.config import ArtifactLimits, GcLimits, HostNetworkRule, NodeConfig
 from daemon.node.network.plan import Bridge
-from daemon.server.config import BackupConfig, ServerConfig
+from daemon.server.config import AclConfig, BackupConfig, ServerConfig
 from daemon.server.gc.rules import Ages
 
 
@@ -32,6 +34,11 @@ def server_config(config: AgentConfig, data_dir: Path) -> ServerConfig:
         ),
         collect_interval_s=server.job_gc_interval_s,
         jobs_read_all_variables=server.jobs_read_all_variables,
+        acl=AclConfig(
+            **msgspec.structs.asdict(config.acl),
+            authoritative_region=server.authoritative_region,
+            token_gc_threshold_s=server.acl_token_gc_threshold_s,
+        ),
         backups=BackupConfig(
             directory=Path(server.snapshot.directory),
             interval_s=server.snapshot.interval_s,

@@ -1,13 +1,12 @@
-"""Who may call what: roles and their rights, the permissions that operations need, and the checks. Pure.
+"""Who may call what: roles and their rights, the permissions that operations need, and the checks of roles. Pure.
 
 Theory: a caller proves its role with a key, or by access to one of the agent's ipc sockets. Every agent that a request
-passes calls `admit` and `authenticate`. The server that handles it also calls `authorize`, with the namespace of the
-object that it has found.
+passes calls `authenticate` and `admit`. With ACLs, a token takes the place of the role, and only the server that
+handles the request judges it (daemon/server/auth/).
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from enum import StrEnum
 from operator import attrgetter
 from typing import Any, Literal, NoReturn, get_args
@@ -15,14 +14,16 @@ from typing import Any, Literal, NoReturn, get_args
 import msgspec
 from msgspec.structs import replace
 
+from daemon.api.rights import Rights
+from daemon.model.capabilities import ALL, Capability, ReadCapability
 from daemon.model.errors import PermissionDenied
 
 
 class Role(StrEnum):
     """What a caller has proved to be."""
 
-    #: this process, or a caller that may open the agent's ipc socket; with -dev and no keys, any caller on this
-    #: machine.
+    #: this process, or a caller that may open the agent's ipc socket; with -dev and neither keys nor ACLs, any caller
+    #: on this machine.
     LOCAL = "local"
     SERVER = "server"
     OPERATOR = "operator"
@@ -30,6 +31,8 @@ class Role(StrEnum):
     READER = "reader"
     #: the process that serves HTTP.
     HTTP = "http"
+    #: may connect, but has no rights without a token.
+    GUEST = "guest"
     NODE = "node"
     #: has a key that is not enrolled yet.
     STRANGER = "stranger"
@@ -43,6 +46,8 @@ class Principal(msgspec.Struct, frozen=True, array_like=True, gc=False):
     node_id: str = ""
     #: the public key that it has proved; empty where no key is needed.
     key: str = ""
+    #: where it has connected from, for the audit log.
+    address: str = ""
 
 
 class Caller(Principal, frozen=True, kw_only=True):
@@ -63,50 +68,37 @@ class Caller(Principal, frozen=True, kw_only=True):
         return self.is_forwarded or self.role is Role.SERVER
 
 
-# ---- rights ----
+class Bearer(msgspec.Struct, frozen=True, gc=False):
+    """Who a caller is for the ACLs."""
 
-# fmt: off
-#: a read-only key has exactly these. The names are those of Nomad's ACL policies, where it has one. Those with a
-#: colon belong to no namespace.
-ReadCapability = Literal[
-    "list-jobs", "read-job", "plan-job", "read-job-scaling", "read-logs", "list-fs", "read-services", "list-variables",
-    "host-volume-read",
-    "status:read", "metrics:read", "keyring:read", "node:read", "agent:read", "agent:debug", "operator:read",
-]
-Capability = Literal[
-    ReadCapability,
-    "submit-job", "dispatch-job", "scale-job", "alloc-lifecycle", "alloc-exec", "read-fs", "read-variables",
-    "write-variables", "destroy-variables", "host-volume-write", "host-volume-delete",
-    "node:write", "agent:write", "operator:write", "cluster:manage",
-]
-# fmt: on
+    kind: Literal["token", "workload", "anonymous"]
+    #: the token's accessor, or the task's allocation.
+    id: str = ""
+    name: str = ""
+
+    def __str__(self) -> str:
+        """For messages, and for the history of a job."""
+        if self.kind == "anonymous":
+            return "a request without a token"
+        what = "token" if self.kind == "token" else "task"
+        return f"the {what} {self.name!r} ({self.id[:8]})" if self.name else f"the {what} {self.id[:8]}"
 
 
-class Rights(msgspec.Struct, frozen=True):
-    """The capabilities of a caller: those that it has `everywhere`, and further ones in single namespaces."""
+# ---- the rights of roles ----
 
-    everywhere: frozenset[str] = frozenset()
-    namespaces: Mapping[str, frozenset[str]] = {}
-
-    def has(self, capability: str, namespace: str) -> bool:
-        """Whether the caller has the capability in this namespace."""
-        return capability in self.everywhere or capability in self.namespaces.get(namespace, ())
-
-    def has_any(self, namespace: str) -> bool:
-        """Whether the caller has some capability in this namespace. If not, it must not learn what is in there."""
-        return bool(self.namespaces.get(namespace)) or any(":" not in each for each in self.everywhere)
-
-
-_ALL = Rights(frozenset(get_args(Capability)))
-_HTTP = Rights(frozenset({"read-services", "status:read", "metrics:read", "keyring:read", "agent:read"}))
+MANAGER = Rights(ALL)
+NOBODY = Rights()
+#: what HTTP answers without a token, also with ACLs: the leader, health, metrics and public keys.
+PUBLIC = frozenset({"status:read", "metrics:read", "keyring:read"})
 RIGHTS: dict[Role, Rights] = {
-    Role.LOCAL: _ALL,
-    Role.SERVER: _ALL,
-    Role.OPERATOR: _ALL,
+    Role.LOCAL: MANAGER,
+    Role.SERVER: MANAGER,
+    Role.OPERATOR: MANAGER,
     Role.READER: Rights(frozenset(get_args(ReadCapability))),
-    Role.HTTP: _HTTP,
-    Role.NODE: Rights(),
-    Role.STRANGER: Rights(),
+    Role.HTTP: Rights(PUBLIC | {"read-services"}),
+    Role.GUEST: NOBODY,
+    Role.NODE: NOBODY,
+    Role.STRANGER: NOBODY,
 }
 #: roles that may call every operation, and may therefore do so on behalf of anybody.
 _TRUSTED = (Role.LOCAL, Role.SERVER)
@@ -123,24 +115,36 @@ class Target(msgspec.Struct, frozen=True):
     field: str = "id"
 
 
-class InCluster(msgspec.Struct, frozen=True):
-    """A capability that belongs to no namespace."""
+class Capable(msgspec.Struct, frozen=True):
+    """The base of the permissions that a token can have."""
 
     capability: Capability
     of: Target | None = None
+
+
+class InCluster(Capable, frozen=True):
+    """A capability that belongs to no namespace."""
+
     #: a node may call it too, about itself.
     or_own_node: bool = False
 
 
-class InNamespace(msgspec.Struct, frozen=True):
+class InNamespace(Capable, frozen=True):
     """A capability in the namespace of the target or, without a target, in that of the request."""
-
-    capability: Capability
-    of: Target | None = None
 
 
 class Filtered(InNamespace, frozen=True):
     """The same for a list, which may be of all namespaces (`*`): its handler filters with `Call.may_see`."""
+
+
+class OnVariable(InNamespace, frozen=True):
+    """A capability for the variable at the request's `path`."""
+
+
+class OnNamed(Capable, frozen=True):
+    """A capability for the node pool whose name is in a field of the request, such as "pool.name"."""
+
+    field: str = "name"
 
 
 class OwnNode(msgspec.Struct, frozen=True):
@@ -159,7 +163,7 @@ class Servers(msgspec.Struct, frozen=True):
     of: Target | None = None
 
 
-Permission = InCluster | InNamespace | OwnNode | OwnKey | Servers
+Permission = Capable | OwnNode | OwnKey | Servers
 
 
 # ---- the checks ----
@@ -168,6 +172,7 @@ _ADVICE = {
     Role.OPERATOR: "an operator's key is for commands",
     Role.READER: "this key may only read; `encamp operator keys create` without -read-only creates one that may write",
     Role.HTTP: "it is not available over HTTP",
+    Role.GUEST: "this key has no rights of its own; it needs a token, and servers with `acl { enabled = true }`",
     Role.NODE: "a node's key is valid only for its node; commands need an operator's key: use the operator.key of "
     "`encamp operator keygen` with -key-file, or add its operator key to this agent's key_file",
     Role.STRANGER: "this key is unknown; a node enrolls with the join key in its key_file",
@@ -178,12 +183,10 @@ def admit(name: str, needs: Permission, role: Role) -> None:
     """Raises PermissionDenied, unless some request of this role may pass. `name`: of the operation."""
     if role in _TRUSTED:
         return
-    rights = RIGHTS[role]
     match needs:
-        case InNamespace(capability):
-            may = any(rights.has(capability, namespace) for namespace in ("*", *rights.namespaces))
-        case InCluster(capability):
-            may = capability in rights.everywhere or (needs.or_own_node and role is Role.NODE)
+        case Capable(capability):
+            is_own = role is Role.NODE and getattr(needs, "or_own_node", False)
+            may = is_own or capability in RIGHTS[role].everywhere
         case OwnNode():
             may = role is Role.NODE
         case OwnKey():
@@ -191,29 +194,34 @@ def admit(name: str, needs: Permission, role: Role) -> None:
         case Servers():
             may = False
     if not may:
-        _refuse(name, _ADVICE[role], role=role.value)
+        refuse(name, _ADVICE[role], role=role.value)
 
 
-def authenticate(name: str, needs: Permission, peer: Caller, request: Any) -> Caller:
-    """The caller of a request that has come from an admitted `peer`, which may have forwarded it.
+def authenticate(peer: Caller, request: Any) -> Caller:
+    """The caller of a request that has come from `peer`, which may have forwarded it.
 
     Only a trusted peer can name the caller. Any other can say no more than that the request has come over HTTP, which
-    takes rights away. Raises: PermissionDenied, also when a node or a key acts for another one.
+    takes rights away.
     """
-    caller, origin = peer, getattr(request, "on_behalf_of", None)
-    if origin is not None and peer.role in _TRUSTED:
-        caller = replace(
-            peer, role=origin.role, node_id=origin.node_id, key=origin.key, is_forwarded=peer.is_from_server
-        )
-    _check_own(name, needs, caller, request)
-    if origin is not None and origin.role is Role.HTTP:
-        caller = replace(caller, role=Role.HTTP)
+    origin: Principal | None = getattr(request, "on_behalf_of", None)
+    if origin is None:
+        return peer
+    if peer.role not in _TRUSTED:
+        return replace(peer, role=Role.HTTP) if origin.role is Role.HTTP else peer
+    return replace(
+        peer,
+        role=origin.role,
+        node_id=origin.node_id,
+        key=origin.key,
+        address=origin.address,
+        is_forwarded=peer.is_from_server,
+    )
+
+
+def check_role(name: str, needs: Permission, peer: Caller, caller: Caller, request: Any) -> None:
+    """Raises PermissionDenied, unless the caller's role may make this request. `peer` is admitted already."""
     if caller is not peer:
         admit(name, needs, caller.role)
-    return caller
-
-
-def _check_own(name: str, needs: Permission, caller: Caller, request: Any) -> None:
     if isinstance(needs, OwnKey):
         # a server of an older version forwards the request without naming its caller
         if caller.role is not Role.SERVER and request.key != caller.key:
@@ -223,15 +231,9 @@ def _check_own(name: str, needs: Permission, caller: Caller, request: Any) -> No
         node_id = attrgetter(named.field)(request) if named is not None else ""
         if node_id != caller.node_id:
             why = f"this key belongs to node {caller.node_id}, and is not valid for {node_id!r}"
-            _refuse(name, f"{why}; was its data_dir copied?")
+            refuse(name, f"{why}; was its data_dir copied?")
 
 
-def authorize(name: str, needs: InNamespace, caller: Caller, namespace: str) -> None:
-    """Raises PermissionDenied, unless the caller has the capability in the namespace."""
-    is_filtered = namespace == "*" and isinstance(needs, Filtered)
-    if not is_filtered and not RIGHTS[caller.role].has(needs.capability, namespace):
-        _refuse(name, f"it needs the capability {needs.capability} in namespace {namespace!r}")
-
-
-def _refuse(name: str, why: str, **details: str) -> NoReturn:
+def refuse(name: str, why: str, **details: str) -> NoReturn:
+    """Raises PermissionDenied for the operation with this name."""
     raise PermissionDenied(f"{name} is refused: {why}", **details)

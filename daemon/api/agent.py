@@ -61,6 +61,14 @@ class AgentStacksResponse(Answer, frozen=True, kw_only=True):
     text: str = ""
 
 
+class AgentHealthResponse(Answer, frozen=True, kw_only=True):
+    """The roles of the agent that answers, and whether its server knows a leader."""
+
+    server: bool = False
+    client: bool = False
+    has_leader: bool = False
+
+
 class LeaderResponse(Answer, frozen=True, kw_only=True):
     """Address of the leader, "" when there is none."""
 
@@ -71,6 +79,9 @@ class LeaderResponse(Answer, frozen=True, kw_only=True):
 AGENT_SELF = Operation(
     "Agent.Self", Query, AgentSelfResponse, Kind.READ, served_by="agent",
     needs=InCluster("agent:read"), http="GET /v1/agent/self")
+AGENT_HEALTH = Operation(
+    "Agent.Health", Query, AgentHealthResponse, Kind.READ, served_by="agent",
+    needs=InCluster("status:read"), http="GET /v1/agent/health")
 AGENT_MONITOR = Operation(
     "Agent.Monitor", MonitorRequest, Empty, Kind.READ, served_by="agent", is_stream=True,
     needs=InCluster("agent:debug"), http="GET /v1/agent/monitor")

@@ -15,6 +15,8 @@ class Request(Wire, frozen=True, kw_only=True):
     namespace: str = ""
     #: who has made the request; set by the agent that forwards it. Older servers ignore it.
     on_behalf_of: Principal | None = None
+    #: the secret of an ACL token, or a task's identity. Servers without ACLs ignore it; nodes never get it.
+    token: str = ""
 
 
 class Query(Request, frozen=True, kw_only=True):

@@ -3,6 +3,7 @@
 `OPERATIONS` has them by name. Commands import the module of their subject instead, so that they start sooner.
 """
 
+from daemon.api.acl import *
 from daemon.api.agent import *
 from daemon.api.alloc_files import *
 from daemon.api.allocs import *

@@ -111,13 +111,13 @@ JOB_LATEST_DEPLOYMENT = Operation(
     needs=InNamespace("read-job"), http="GET /v1/job/{id}/deployment")
 JOB_REVERT = Operation(
     "Job.Revert", JobRevertRequest, JobRegisterResponse, Kind.WRITE,
-    needs=InNamespace("submit-job", of=Target("job", "job_id")), http="PUT /v1/job/{job_id}/revert")
+    needs=InNamespace("revert-job", of=Target("job", "job_id")), http="PUT /v1/job/{job_id}/revert")
 JOB_STABLE = Operation(
     "Job.Stable", JobStableRequest, Empty, Kind.WRITE,
-    needs=InNamespace("submit-job", of=Target("job", "job_id")), http="PUT /v1/job/{job_id}/stable")
+    needs=InNamespace("stable-job", of=Target("job", "job_id")), http="PUT /v1/job/{job_id}/stable")
 JOB_TAG = Operation(
     "Job.TagVersion", JobTagRequest, JobTagResponse, Kind.WRITE,
-    needs=InNamespace("submit-job", of=Target("job", "job_id")), http="PUT /v1/job/{job_id}/versions/{name}/tag")
+    needs=InNamespace("tag-job-version", of=Target("job", "job_id")), http="PUT /v1/job/{job_id}/versions/{name}/tag")
 DEPLOYMENT_LIST = Operation(
     "Deployment.List", DeploymentListRequest, DeploymentListResponse, Kind.READ,
     needs=Filtered("read-job"), http="GET /v1/deployments")
@@ -129,17 +129,17 @@ DEPLOYMENT_ALLOCS = Operation(
     needs=InNamespace("read-job", of=Target("deployment")), http="GET /v1/deployment/allocations/{id}")
 DEPLOYMENT_PROMOTE = Operation(
     "Deployment.Promote", DeploymentPromoteRequest, DeploymentUpdateResponse, Kind.WRITE,
-    needs=InNamespace("submit-job", of=Target("deployment", "deployment_id")),
+    needs=InNamespace("promote-deployment", of=Target("deployment", "deployment_id")),
     http="PUT /v1/deployment/promote/{deployment_id}")
 DEPLOYMENT_PAUSE = Operation(
     "Deployment.Pause", DeploymentPauseRequest, DeploymentUpdateResponse, Kind.WRITE,
-    needs=InNamespace("submit-job", of=Target("deployment", "deployment_id")),
+    needs=InNamespace("pause-deployment", of=Target("deployment", "deployment_id")),
     http="PUT /v1/deployment/pause/{deployment_id}")
 DEPLOYMENT_FAIL = Operation(
     "Deployment.Fail", DeploymentFailRequest, DeploymentUpdateResponse, Kind.WRITE,
-    needs=InNamespace("submit-job", of=Target("deployment", "deployment_id")),
+    needs=InNamespace("fail-deployment", of=Target("deployment", "deployment_id")),
     http="PUT /v1/deployment/fail/{deployment_id}")
 DEPLOYMENT_HEALTH = Operation(
     "Deployment.SetAllocHealth", DeploymentHealthRequest, DeploymentUpdateResponse, Kind.WRITE,
-    needs=InNamespace("submit-job", of=Target("deployment", "deployment_id")),
+    needs=InNamespace("set-alloc-health-deployment", of=Target("deployment", "deployment_id")),
     http="PUT /v1/deployment/allocation-health/{deployment_id}")

@@ -217,7 +217,7 @@ class JobWhyResponse(Answer, frozen=True, kw_only=True):
 # fmt: off
 JOB_REGISTER = Operation(
     "Job.Register", JobRegisterRequest, JobRegisterResponse, Kind.WRITE,
-    needs=InNamespace("submit-job", of=Target("submitted job", "job")), http="PUT /v1/jobs")
+    needs=InNamespace("register-job", of=Target("submitted job", "job")), http="PUT /v1/jobs")
 JOB_VALIDATE = Operation(
     "Job.Validate", JobValidateRequest, JobValidateResponse, Kind.LEADER_READ,
     needs=InNamespace("read-job", of=Target("submitted job", "job")), http="PUT /v1/validate/job")
@@ -235,16 +235,16 @@ JOB_SOURCE = Operation(
     needs=InNamespace("read-job", of=Target("job")), http="GET /v1/job/{id}/submission")
 JOB_DEREGISTER = Operation(
     "Job.Deregister", JobDeregisterRequest, EvalIdResponse, Kind.WRITE,
-    needs=InNamespace("submit-job"), http="DELETE /v1/job/{id}")
+    needs=InNamespace("deregister-job"), http="DELETE /v1/job/{id}")
 JOB_EVALUATE = Operation(
     "Job.Evaluate", JobEvaluateRequest, EvalIdResponse, Kind.WRITE,
-    needs=InNamespace("submit-job", of=Target("job")), http="PUT /v1/job/{id}/evaluate")
+    needs=InNamespace("evaluate-job", of=Target("job")), http="PUT /v1/job/{id}/evaluate")
 JOB_DISPATCH = Operation(
     "Job.Dispatch", JobDispatchRequest, JobDispatchResponse, Kind.WRITE,
     needs=InNamespace("dispatch-job", of=Target("job", "job_id")), http="PUT /v1/job/{job_id}/dispatch")
 PERIODIC_FORCE = Operation(
     "Periodic.Force", PeriodicForceRequest, PeriodicForceResponse, Kind.WRITE,
-    needs=InNamespace("dispatch-job", of=Target("job", "job_id")), http="PUT /v1/job/{job_id}/periodic/force")
+    needs=InNamespace("force-periodic-job", of=Target("job", "job_id")), http="PUT /v1/job/{job_id}/periodic/force")
 JOB_SCALE = Operation(
     "Job.Scale", JobScaleRequest, JobScaleResponse, Kind.WRITE,
     needs=InNamespace("scale-job", of=Target("job", "job_id")), http="PUT /v1/job/{job_id}/scale")

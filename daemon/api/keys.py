@@ -22,11 +22,12 @@ class KeyEnrolRequest(Write, frozen=True, kw_only=True):
 class KeyAddRequest(Write, frozen=True, kw_only=True):
     """Enrol the key of another operator."""
 
-    newer: ClassVar[dict[str, int]] = {"read_only": 2}
+    newer: ClassVar[dict[str, int]] = {"read_only": 2, "token_only": 3}
 
     key: str
     name: str
     read_only: bool = False
+    token_only: bool = False
 
 
 class KeyAddResponse(Answer, frozen=True, kw_only=True):

@@ -45,6 +45,8 @@ class Operation(msgspec.Struct, Generic[Q, A], frozen=True):
     is_stream: bool = False
     #: it does not queue behind a burst of other requests: it costs little, and a late one does harm.
     is_urgent: bool = False
+    #: it writes what all regions share, so the authoritative region handles it.
+    is_shared: bool = False
 
     def __post_init__(self) -> None:
         if OPERATIONS.setdefault(self.name, self) is not self:

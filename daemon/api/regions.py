@@ -36,6 +36,10 @@ class RegionRequest(Wire, frozen=True, kw_only=True):
     #: of the sender, so that a refusal can name it.
     sender: str = ""
     timeout_s: float = 0.0
+    #: the request has a token, so a key that is unknown there is no reason to refuse it.
+    has_token: bool = False
+    #: where the caller has connected from.
+    address: str = ""
 
 
 class RegionResponse(Wire, frozen=True, kw_only=True):
@@ -56,7 +60,27 @@ class RevokedKeysResponse(Answer, frozen=True, kw_only=True):
     keys: tuple[EnrolledKey, ...] = ()
 
 
+class SharedRequest(Query, frozen=True, kw_only=True):
+    """Ask the authoritative region for what all regions share, with the rows that have changed after an index."""
+
+    after_index: int = 0
+
+
+class SharedTable(Wire, frozen=True, kw_only=True):
+    """The keys of all rows of a table, and the changed rows, encoded."""
+
+    keys: tuple[str, ...] = ()
+    changed: dict[str, bytes] = {}
+
+
+class SharedResponse(Answer, frozen=True, kw_only=True):
+    """By table name."""
+
+    tables: dict[str, SharedTable] = {}
+
+
 # fmt: off
+REGION_SHARED = Operation("Region.ReadShared", SharedRequest, SharedResponse, Kind.READ, needs=Servers(), http=None)
 REGION_LIST = Operation(
     "Region.List", Query, RegionListResponse, Kind.READ, served_by="agent",
     needs=InCluster("status:read"), http="GET /v1/regions")

@@ -56,4 +56,4 @@ SERVICE_GET = Operation(
     needs=InNamespace("read-services"), http="GET /v1/service/{name}")
 SERVICE_DELETE = Operation(
     "Service.Delete", ServiceDeleteRequest, Empty, Kind.WRITE,
-    needs=InNamespace("submit-job"), http="DELETE /v1/service/{name}/{id}")
+    needs=InNamespace("delete-service-registration"), http="DELETE /v1/service/{name}/{id}")

@@ -24,7 +24,7 @@ class SnapshotRestored(Answer, frozen=True, kw_only=True):
 #: a backup contains the secrets of the nodes.
 SNAPSHOT_SAVE = Operation(
     "Operator.SnapshotSave", SnapshotSaveRequest, Empty, Kind.READ, is_stream=True,
-    needs=InCluster("cluster:manage"), http="GET /v1/operator/snapshot")
+    needs=InCluster("snapshot:save"), http="GET /v1/operator/snapshot")
 SNAPSHOT_RESTORE = Operation(
     "Operator.SnapshotRestore", SnapshotRestoreRequest, SnapshotRestored, Kind.AT_MOST_ONCE, is_stream=True,
     needs=InCluster("cluster:manage"), http="PUT /v1/operator/snapshot")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from daemon.api.access import Filtered, InCluster, InNamespace
+from daemon.api.access import Filtered, InCluster, OnVariable
 from daemon.api.base import Answer, Empty, Query, Write
 from daemon.api.operation import Kind, Operation
 from daemon.model.variable import RootKey, Variable, VariableLock, VariableStub
@@ -94,28 +94,28 @@ VARIABLE_LIST = Operation(
     "Variables.List", Query, VariableListResponse, Kind.READ, needs=Filtered("list-variables"), http="GET /v1/vars")
 VARIABLE_GET = Operation(
     "Variables.Read", VariableGetRequest, VariableGetResponse, Kind.READ,
-    needs=InNamespace("read-variables"), http="GET /v1/var/{path}")
+    needs=OnVariable("read-variables"), http="GET /v1/var/{path}")
 VARIABLE_PUT = Operation(
     "Variables.Apply", VariablePutRequest, Empty, Kind.WRITE,
-    needs=InNamespace("write-variables"), http="PUT /v1/var/{path}")
+    needs=OnVariable("write-variables"), http="PUT /v1/var/{path}")
 VARIABLE_DELETE = Operation(
     "Variables.Delete", VariableDeleteRequest, Empty, Kind.WRITE,
-    needs=InNamespace("destroy-variables"), http="DELETE /v1/var/{path}")
+    needs=OnVariable("destroy-variables"), http="DELETE /v1/var/{path}")
 VARIABLE_ACQUIRE = Operation(
     "Variables.AcquireLock", VariableAcquireRequest, Empty, Kind.WRITE,
-    needs=InNamespace("write-variables"), http="PUT /v1/var/{path}?lock-acquire")
+    needs=OnVariable("write-variables"), http="PUT /v1/var/{path}?lock-acquire")
 VARIABLE_RELEASE = Operation(
     "Variables.ReleaseLock", VariableReleaseRequest, Empty, Kind.WRITE,
-    needs=InNamespace("write-variables"), http="PUT /v1/var/{path}?lock-release")
+    needs=OnVariable("write-variables"), http="PUT /v1/var/{path}?lock-release")
 VARIABLE_RENEW = Operation(
     "Variables.RenewLock", VariableRenewRequest, Empty, Kind.LEADER_READ,
-    needs=InNamespace("write-variables"), http="PUT /v1/var/{path}?lock-renew")
+    needs=OnVariable("write-variables"), http="PUT /v1/var/{path}?lock-renew")
 ROOT_KEY_LIST = Operation(
     "Keyring.List", Query, RootKeyListResponse, Kind.READ,
     needs=InCluster("keyring:read"), http="GET /v1/operator/keyring/keys")
 ROOT_KEY_REMOVE = Operation(
     "Keyring.Delete", RootKeyRemoveRequest, Empty, Kind.WRITE,
-    needs=InCluster("cluster:manage"), http="DELETE /v1/operator/keyring/key/{id}")
+    needs=InCluster("keyring:delete"), http="DELETE /v1/operator/keyring/key/{id}")
 ROOT_KEY_ROTATE = Operation(
     "Keyring.Rotate", RootKeyRotateRequest, Empty, Kind.WRITE,
-    needs=InCluster("cluster:manage"), http="PUT /v1/operator/keyring/rotate")
+    needs=InCluster("keyring:rotate"), http="PUT /v1/operator/keyring/rotate")

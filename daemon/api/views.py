@@ -97,11 +97,13 @@ class ViewFrame(Wire, frozen=True, kw_only=True):
     position: int = -1
     #: the caller's key may change nothing.
     read_only: bool = False
+    #: for a token: namespace -> its capabilities there; "" has those for nodes. None: the key decides.
+    capabilities: dict[str, tuple[str, ...]] | None = None
     #: why the spec cannot be answered.
     problem: str = ""
 
 
 # fmt: off
-#: every frame counts the jobs of all namespaces, so a capability in some of them is not enough.
+#: each table, count and event in a frame is filtered by its own capability.
 VIEW_STREAM = Operation(
-    "View.Stream", ViewRequest, Empty, Kind.LOCAL_READ, needs=InCluster("read-job"), http=None, is_stream=True)
+    "View.Stream", ViewRequest, Empty, Kind.LOCAL_READ, needs=InCluster("self:read"), http=None, is_stream=True)

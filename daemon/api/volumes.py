@@ -49,7 +49,7 @@ class VolumeReportRequest(Write, frozen=True, kw_only=True):
 # fmt: off
 VOLUME_PUT = Operation(
     "HostVolume.Put", VolumePutRequest, Empty, Kind.WRITE,
-    needs=InNamespace("host-volume-write"), http="PUT /v1/volume/host/create")
+    needs=InNamespace("host-volume-create"), http="PUT /v1/volume/host/create")
 VOLUME_DELETE = Operation(
     "HostVolume.Delete", VolumeDeleteRequest, Empty, Kind.WRITE,
     needs=InNamespace("host-volume-delete"), http="DELETE /v1/volume/host/{id}")

@@ -21,7 +21,7 @@ from daemon.cli.settings import Settings
 from daemon.model.errors import EncampError
 
 GLOBAL_HELP = (
-    "Global options: -address -key-file -region -namespace -stale -no-color -force-color; "
+    "Global options: -address -key-file -token -region -namespace -stale -no-color -force-color; "
     "see `encamp --help`."
 )
 
@@ -79,6 +79,7 @@ def _global_params() -> list[click.Parameter]:
             keep("key_file"),
             metavar="FILE",
         ),
+        make("token", "Secret of an ACL token (ENCAMP_TOKEN, NOMAD_TOKEN).", keep("token"), metavar="SECRET"),
         make("region", "Region of the request (ENCAMP_REGION).", keep("region"), metavar="NAME"),
         make(
             "namespace",

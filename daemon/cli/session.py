@@ -15,7 +15,7 @@ from daemon.api.operation import Operation
 from daemon.cli.console import Console
 from daemon.cli.settings import Settings
 from daemon.model.base import NS_PER_S
-from daemon.model.errors import NotFound, Unavailable
+from daemon.model.errors import NotFound, PermissionDenied, Unavailable
 from daemon.model.levels import newest
 from daemon.rpc.address import Address
 
@@ -126,7 +126,12 @@ class Session:
             return
         from daemon.api.autopilot import SERVER_MEMBERS
 
-        if self.call(SERVER_MEMBERS).feature_level < needed.level:
+        try:
+            level = self.call(SERVER_MEMBERS).feature_level
+        except PermissionDenied:
+            # only servers with ACLs refuse this, and each of them checks the level itself
+            return
+        if level < needed.level:
             raise Unavailable(
                 f"{needed.place} was not sent: not every server can read it yet; {self._upgrade_advice()}"
             )
@@ -183,6 +188,7 @@ class Session:
         fields.setdefault("namespace", self.namespace)
         if self.settings.stale and "allow_stale" in method.request.__struct_fields__:
             fields.setdefault("allow_stale", True)
+        fields.setdefault("token", self.settings.token)
         return method.request(region=self.settings.region, **fields)
 
 

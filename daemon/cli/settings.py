@@ -22,6 +22,7 @@ class Settings:
         namespace: str = "",
         stale: bool = False,
         color: bool | None = None,
+        token: str = "",
     ) -> None:
         #: "": `address.choose` finds the address.
         self.address = address
@@ -33,6 +34,8 @@ class Settings:
         self.stale = stale
         #: None: decided by the terminal and the environment.
         self.color = color
+        #: the secret of an ACL token.
+        self.token = token
 
     def merge_environment(self, environment: Mapping[str, str]) -> None:
         """Fill settings that no flag has set."""
@@ -40,6 +43,7 @@ class Settings:
         self.key_file = self.key_file or environment.get("ENCAMP_KEY_FILE", "")
         self.region = self.region or _either(environment, "REGION")
         self.namespace = self.namespace or _either(environment, "NAMESPACE")
+        self.token = (self.token or _either(environment, "TOKEN")).strip()
 
 
 def _either(environment: Mapping[str, str], name: str) -> str:

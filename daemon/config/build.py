@@ -13,6 +13,7 @@ from typing import Any
 from daemon.config.merge import Layers, Path
 from daemon.config.ranges import parse_ranges
 from daemon.config.settings import (
+    AclSettings,
     Addresses,
     Advertise,
     AgentConfig,
@@ -29,6 +30,7 @@ from daemon.config.settings import (
     TelemetrySettings,
 )
 from daemon.config.tables import (
+    ACL,
     ADDRESSES,
     ADVERTISE,
     AGENT,
@@ -88,6 +90,7 @@ def build_config(layers: Layers, *, dev: bool) -> tuple[AgentConfig, list[Diagno
         ),
         client=_client(layers, found),
         http=HttpSettings(**_group(layers, ("http",), HTTP)),
+        acl=AclSettings(**_seconds(_group(layers, ("acl",), ACL), ACL)),
         telemetry=TelemetrySettings(**_group(layers, ("telemetry",), TELEMETRY)),
         plugins={name: _plugin(layers, name) for name in layers.names("plugin")},
         **kept,
@@ -180,9 +183,13 @@ def _convert_flags(layers: Layers, found: list[Diagnostic]) -> None:
         place = layers.places.get(path)
         if place is None or not place.source.name.startswith("flag ") or path[0] == "plugin":
             continue
-        definition = {"ports": PORTS, "advertise": ADVERTISE, "server": SERVER, "client": CLIENT}.get(
-            path[0], AGENT
-        )
+        definition = {
+            "acl": ACL,
+            "ports": PORTS,
+            "advertise": ADVERTISE,
+            "server": SERVER,
+            "client": CLIENT,
+        }.get(path[0], AGENT)
         key = definition.key(path[-1]) if len(path) <= 2 else None
         if path[:2] == ("client", "meta"):
             continue

@@ -108,6 +108,19 @@ class ServerSettings(Settings, frozen=True, kw_only=True):
     node_gc_threshold_s: float = 24 * 3600.0
     #: every job may read all variables of its namespace, as in Nomad without ACLs. -dev: yes.
     jobs_read_all_variables: bool = False
+    #: time after which an expired token is deleted.
+    acl_token_gc_threshold_s: float = 3600.0
+    #: the region whose namespaces, pools and ACL objects all others copy; empty: each has its own.
+    authoritative_region: str = ""
+
+
+class AclSettings(Settings, frozen=True, kw_only=True):
+    """Access control."""
+
+    enabled: bool = False
+    #: limits for the lifetime of tokens that expire.
+    token_min_expiration_ttl_s: float = 60.0
+    token_max_expiration_ttl_s: float = 24 * 3600.0
 
 
 class Reserved(Settings, frozen=True, kw_only=True):
@@ -287,6 +300,7 @@ class AgentConfig(Settings, frozen=True, kw_only=True):
     server: ServerSettings = ServerSettings()
     client: ClientSettings = ClientSettings()
     http: HttpSettings = HttpSettings()
+    acl: AclSettings = AclSettings()
     telemetry: TelemetrySettings = TelemetrySettings()
     #: plugin name -> its `config` block, which the plugin checks.
     plugins: dict[str, dict[str, Any]] = {}

@@ -57,6 +57,10 @@ SERVER = block("server", "The server role, which stores the cluster's state and 
     Key("batch_eval_gc_threshold", "duration", '`"24h"`', "The same for batch jobs."),
     Key("deployment_gc_threshold", "duration", '`"1h"`', "The age at which a finished deployment is deleted."),
     Key("node_gc_threshold", "duration", '`"24h"`', "The age at which a node that is down is deleted."),
+    Key("acl_token_gc_threshold", "duration", '`"1h"`', "How long an expired ACL token is kept before it is deleted."),
+    Key("authoritative_region", "string", "none",
+        "The region in which namespaces, node pools, quotas, ACL objects and global tokens are written; all other "
+        "regions copy them from there. Set it on the servers of all regions. Without it, each region has its own."),
     Key("jobs_read_all_variables", "bool", "false; `-dev`: true",
         "Let every job read all variables of its namespace, as Nomad does without ACLs. Set it on all servers."),
     Child("server_join", SERVER_JOIN), Child("snapshot", SNAPSHOT),
@@ -150,6 +154,12 @@ HTTP = block("http", "The HTTP API, through which programs discover services. It
         'The networks whose requests are answered, such as `["10.0.0.0/8"]`. Required for an address other than '
         "loopback."),
 )
+ACL = block("acl", "Access control with tokens and policies. Only servers use it.",
+    Key("enabled", "bool", "`false`",
+        "Give requests with a token exactly the rights of that token. Set it on all servers."),
+    Key("token_min_expiration_ttl", "duration", '`"1m"`', "The shortest lifetime of a token that expires."),
+    Key("token_max_expiration_ttl", "duration", '`"24h"`', "The longest lifetime of a token that expires."),
+)
 TELEMETRY = block("telemetry", "Metrics for Prometheus.",
     Key("prometheus_metrics", "bool", "`false`", "Serve metrics at `/v1/metrics` on `ports.http`."),
     Key("address", "string", '`"127.0.0.1"`', "The IP address to serve them at. There is no authentication."),
@@ -179,12 +189,10 @@ AGENT = block("configuration", "The keys at the top level of an agent's configur
     Key("log_rotate_duration", "duration", '`"24h"`', "Rotate the log file at this age."),
     Key("log_rotate_max_files", "int", "`0`", "How many rotated files are kept; 0 keeps all."),
     Child("ports", PORTS), Child("addresses", ADDRESSES), Child("advertise", ADVERTISE), Child("server", SERVER),
-    Child("client", CLIENT), Child("http", HTTP), Child("telemetry", TELEMETRY),
+    Child("client", CLIENT), Child("http", HTTP), Child("acl", ACL), Child("telemetry", TELEMETRY),
     Child("plugin", PLUGIN, many=True, labels=1),
 )
 # fmt: on
-
-_SECURITY = "access control is not supported, so this block would protect nothing; remove it"
 
 _KEYS = (
     "all traffic between machines is encrypted with the keys from `encamp operator keygen`: set "
@@ -194,7 +202,7 @@ _KEYS = (
 _TOP = """autopilot audit consul eventlog http_api_response_headers keyring keyrings
 limits log_include_location plugin_dir reporting retry_interval retry_join retry_max rpc sentinel start_join
 syslog_facility ui vault enable_debug"""
-_SERVER = """acl_token_gc_threshold authoritative_region client_introduction csi_plugin_gc_threshold
+_SERVER = """client_introduction csi_plugin_gc_threshold
 csi_volume_claim_gc_interval csi_volume_claim_gc_threshold data_dir default_scheduler_config
 deploy_query_rate_limit enable_event_broker enabled_schedulers event_buffer_size failover_heartbeat_ttl
 heartbeat_grace job_default_priority job_max_count job_max_priority job_max_source_size job_tracked_versions
@@ -251,11 +259,12 @@ SUPPORT = Support(
             ("artifact", f"{name}_timeout"): "http_read_timeout applies to these downloads too"
             for name in ("s3", "gcs")
         },
+        **{("acl", f"{name}_ttl"): "changes take effect at once" for name in ("token", "policy", "role")},
+        ("acl", "replication_token"): "regions trust each other by the cluster key",
         ("artifact", "hg_timeout"): "Mercurial sources are not supported",
     },
     refused={
         ("configuration", "tls"): _KEYS,
-        ("configuration", "acl"): _SECURITY,
         ("server", "encrypt"): _KEYS,
     },
     message="{what} is not supported by this version of encamp; see `encamp help agent-configuration`",

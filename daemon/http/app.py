@@ -1,6 +1,6 @@
 """The application: a route for each call, who may ask, and what becomes of errors.
 
-Theory: only calls that read are answered, because there are no tokens yet. A request may wait for a change; when its
+Theory: only calls that read are answered. A request may wait for a change; when its
 client has gone, the agent is asked no longer.
 """
 
@@ -18,13 +18,13 @@ from starlette.routing import Route
 
 from daemon.agent.http_setup import HttpSetup, is_plain_host
 from daemon.agent.metrics.exporter import text_of
-from daemon.api.agent import AGENT_METRICS, AGENT_SELF, EVENT_STREAM, STATUS_LEADER
+from daemon.api.agent import AGENT_HEALTH, AGENT_METRICS, EVENT_STREAM, STATUS_LEADER
 from daemon.api.base import Answer, Query
 from daemon.api.operation import Operation
 from daemon.api.services import SERVICE_GET, SERVICE_LIST, ServiceGetRequest
 from daemon.api.variables import ROOT_KEY_LIST
 from daemon.http import shape
-from daemon.model.errors import EncampError, InvalidInput, NotFound, Unavailable
+from daemon.model.errors import EncampError, InvalidInput, NotFound, PermissionDenied, Unavailable
 from daemon.rpc.client import Client
 from daemon.server.variables.tokens import jwks
 
@@ -58,7 +58,7 @@ class Api:
             _path(SERVICE_GET): self.service,
             _path(EVENT_STREAM): self.events,
             _path(STATUS_LEADER): self.leader,
-            "/v1/agent/health": self.health,
+            _path(AGENT_HEALTH): self.health,
             _path(AGENT_METRICS): self.metrics,
             JWKS: self.jwks,
         }
@@ -79,6 +79,11 @@ class Api:
                 return PlainTextResponse(refused, 403)
             try:
                 return await work(request)
+            except PermissionDenied as error:
+                # programs match on this body
+                return PlainTextResponse(
+                    "Permission denied", 403, {"X-Encamp-Reason": shape.one_line(str(error))}
+                )
             except EncampError as error:
                 return PlainTextResponse(str(error), shape.status_of(error))
 
@@ -114,6 +119,11 @@ class Api:
             else "use an IP address or localhost as the host name"
         )
 
+    def _fields(self, request: Request) -> dict[str, Any]:
+        """The fields of a Query, with the request's token."""
+        token = shape.token_of(request.headers)
+        return {**shape.query_fields(request.query_params), "token": token}
+
     async def _ask(self, request: Request, method: Operation[Q, A], query: Q, wait_ns: int = 0) -> A:
         """Call the agent, until the client has gone."""
         asking = asyncio.ensure_future(self._client.call(method, query, timeout_s=CALL_S + wait_ns / _NS))
@@ -131,7 +141,7 @@ class Api:
         """GET /v1/services."""
         if request.query_params.get("filter"):
             raise InvalidInput("the list of services has no filter; /v1/service/NAME has one for tags")
-        query = Query(**shape.query_fields(request.query_params))
+        query = Query(**self._fields(request))
         answer = await self._ask(request, SERVICE_LIST, query, _waits_ns(query))
         return _json(answer, shape.services(answer.services))
 
@@ -142,7 +152,7 @@ class Api:
             name=request.path_params["name"],
             choose=given.get("choose", ""),
             passing="all" not in given,
-            **shape.query_fields(given),
+            **self._fields(request),
         )
         answer = await self._ask(request, SERVICE_GET, query, _waits_ns(query))
         return _json(answer, shape.instances(shape.matching(answer.instances, given.get("filter", ""))))
@@ -152,19 +162,21 @@ class Api:
         given = request.query_params
         if set(given.getlist("topic")) not in ({"Service"}, {"Service:*"}):
             raise InvalidInput("over HTTP, only the events of all services are available: use topic=Service")
-        query = replace(Query(**shape.query_fields(given)), per_page=1, min_query_index=0)
+        query = replace(Query(**self._fields(request)), per_page=1, min_query_index=0)
         first = await self._ask(request, SERVICE_LIST, query)
         query = replace(query, min_query_index=first.index, max_query_time_ns=HEARTBEAT_S * _NS)
         return StreamingResponse(self._changes(query), media_type="application/json")
 
     async def _changes(self, query: Query) -> AsyncIterator[bytes]:
-        """Lines for ever. `{}` says that nothing has changed, also while no server answers: clients do not expect an
-        end."""
+        """Lines, while the caller may read them. `{}` says that nothing has changed, also while no server answers:
+        clients do not expect an end."""
         # something may have changed since the client read the services
         yield shape.service_event(query.min_query_index, query.namespace)
         while True:
             try:
                 index = (await self._client.call(SERVICE_LIST, query, timeout_s=CALL_S + HEARTBEAT_S)).index
+            except PermissionDenied:
+                return
             except EncampError:
                 index = query.min_query_index
             yield shape.service_event(index, query.namespace) if index != query.min_query_index else b"{}\n"
@@ -179,10 +191,10 @@ class Api:
 
     async def health(self, request: Request) -> Response:
         """GET /v1/agent/health: 200 while the agent's roles work, else 500."""
-        answer = await self._ask(request, AGENT_SELF, Query())
+        answer = await self._ask(request, AGENT_HEALTH, Query())
         found = {}
         if answer.server:
-            good = bool(answer.stats.get("log", {}).get("leader"))
+            good = answer.has_leader
             found["server"] = {"ok": good, "message": "ok" if good else "No cluster leader"}
         if answer.client:
             found["client"] = {"ok": True, "message": "ok"}

@@ -34,6 +34,17 @@ def query_fields(given: Mapping[str, str]) -> dict[str, Any]:
     }
 
 
+def token_of(headers: Mapping[str, str]) -> str:
+    """The ACL token in the headers of a request; "" if there is none."""
+    scheme, _, value = headers.get("authorization", "").partition(" ")
+    return (headers.get("x-nomad-token") or (value if scheme.lower() == "bearer" else "")).strip()
+
+
+def one_line(text: str) -> str:
+    """A message as the value of a header."""
+    return " ".join(text.encode("unicode_escape").decode()[:2000].split())
+
+
 def _number(given: Mapping[str, str], name: str) -> int:
     text = given.get(name, "0")
     if not (text.isascii() and text.isdigit() and len(text) <= _DIGITS_MAX):

@@ -47,6 +47,7 @@ DROPPED: dict[str, tuple[str, ...]] = {
         "JobModifyIndex",
         "VersionTag",
         "RevertsTo",
+        "SubmittedBy",
         "NomadTokenID",
     ),
     "scaling": ("ID", "Namespace", "Target", "CreateIndex", "ModifyIndex"),

@@ -34,6 +34,7 @@ _JOB_SKIPPED = frozenset(
         "status_time_ns",
         "reverts_to",
         "submit_time_ns",
+        "submitted_by",
         "create_index",
         "modify_index",
         "job_modify_index",

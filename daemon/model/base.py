@@ -23,6 +23,7 @@ NS_PER_S = 1_000_000_000
 
 #: words that are not just capitalised on the wire.
 _ACRONYMS = {
+    "acl": "ACL",
     "id": "ID",
     "ids": "IDs",
     "mb": "MB",

@@ -220,6 +220,9 @@ def _by_name(key: _Groups) -> dict[str, TaskGroup]:
     return {group.name: group for group in reversed(key.groups)}
 
 
+SUBMITTER_SINCE = 3
+
+
 class Job(Wire, frozen=True, kw_only=True):
     """A job as the user describes it: groups of tasks, with rules. (namespace, id) identifies it."""
 
@@ -262,6 +265,9 @@ class Job(Wire, frozen=True, kw_only=True):
     #: not in Nomad: when the status last changed; 0: not since the job was submitted.
     status_time_ns: int = 0
     submit_time_ns: int = 0
+    #: not in Nomad: the token or key that has made this version; "": the servers, or unknown. Not in `newer`, because
+    #: nodes need not understand it; it is set from SUBMITTER_SINCE on.
+    submitted_by: str = ""
     create_index: int = 0
     modify_index: int = 0
     job_modify_index: int = 0

@@ -19,13 +19,15 @@ class EnrolledKey(Wire, frozen=True, kw_only=True):
     """One key. It is enrolled once and revoked once. A revoked key stays in the state, so that it cannot be enrolled
     again."""
 
-    newer: ClassVar[dict[str, int]] = {"read_only": 2}
+    newer: ClassVar[dict[str, int]] = {"read_only": 2, "token_only": 3}
 
     #: the public half: 64 hex digits.
     id: str
     role: KeyRole
     #: an operator who may look, and change nothing.
     read_only: bool = False
+    #: it only opens the connection; requests need a token.
+    token_only: bool = False
     #: the only node for which the key may speak.
     node_id: str = ""
     #: name of the node or the person, for people to read.

@@ -15,10 +15,23 @@ from msgspec.structs import replace
 
 from daemon.aio.deadlines import Deadlines
 from daemon.aio.throttle import Throttle
-from daemon.api.access import RIGHTS, Caller, InNamespace, Principal, Rights, admit, authenticate
+from daemon.api.access import (
+    NOBODY,
+    RIGHTS,
+    Bearer,
+    Caller,
+    Capable,
+    Principal,
+    Role,
+    admit,
+    authenticate,
+    check_role,
+    refuse,
+)
 from daemon.api.base import Request
 from daemon.api.catalog import OPERATIONS
 from daemon.api.operation import Operation
+from daemon.api.rights import Rights, needed
 from daemon.model.base import decode, encode
 from daemon.model.errors import Conflict, InvalidInput, NotFound
 from daemon.rpc.stream import Stream, splice
@@ -49,6 +62,9 @@ class Call:
     _stream: Stream | None = None
     #: the object that `needs` of the operation names, found and permitted.
     target: Any = None
+    #: what the caller may do, and who it is for the ACLs; None: its role decides. Set before the handler runs.
+    rights: Rights = NOBODY
+    bearer: Bearer | None = None
 
     @property
     def stream(self) -> Stream:
@@ -56,22 +72,26 @@ class Call:
         assert self._stream is not None
         return self._stream
 
-    @property
-    def rights(self) -> Rights:
-        """What the caller may do."""
-        return RIGHTS[self.caller.role]
+    def require(self, capability: str, name: str = "") -> None:
+        """Raises PermissionDenied with the reason, unless the caller has a capability; see `Rights.has`."""
+        if not self.rights.has(capability, name):
+            why = f"it needs {needed(capability, name)}"
+            if self.bearer is not None:
+                why += f"; {self.bearer} lacks that: {self.rights.reason(capability, name)}"
+            refuse(self.operation.name, why, capability=capability)
 
     def may_see(self, namespace: str) -> bool:
         """Whether the caller has the operation's capability in a namespace. Lists filter by this before they page."""
         needs = self.operation.needs
-        return isinstance(needs, InNamespace) and self.rights.has(needs.capability, namespace)
+        return isinstance(needs, Capable) and self.rights.has(needs.capability, namespace)
 
     def on_behalf(self, request: Q) -> Q:
         """The request with its caller's identity, as the next agent must receive it."""
         if not isinstance(request, Request):
             return request
+        caller = self.caller
         return replace(
-            request, on_behalf_of=Principal(self.caller.role, self.caller.node_id, self.caller.key)
+            request, on_behalf_of=Principal(caller.role, caller.node_id, caller.key, caller.address)
         )
 
     async def forward(self, to: Connection, request: Any, timeout_s: float = ANSWER_S) -> Any:
@@ -104,6 +124,29 @@ class Router(Protocol):
         """The answer of this server, with a note of how old its data may be."""
 
 
+class Acl(Protocol):
+    """The part of a server that judges tokens (daemon/server/auth/acl.py)."""
+
+    def decides(self, request: Any, call: Call) -> bool:
+        """Whether the ACLs decide about a request, and not the caller's role."""
+
+    async def identify(self, request: Any, call: Call) -> None:
+        """Set the call's bearer and rights."""
+
+    def supervising(self, request: Any, call: Call) -> AbstractAsyncContextManager[None]:
+        """Surrounds a handler that may run for long."""
+
+
+class Audit(Protocol):
+    """The part of a server that records changes and refusals."""
+
+    def begin(self, request: Any, call: Call) -> None:
+        """An authorized request is about to be handled. Raises: Unavailable, if it could not be recorded."""
+
+    def end(self, request: Any, call: Call, error: BaseException | None) -> None:
+        """This agent has answered or refused a request. `request`: None if it was refused before it was decoded."""
+
+
 def handles(
     operation: Operation[Q, A],
 ) -> Callable[[Callable[[Any, Q, Call], Awaitable[A | None]]], Callable[[Any, Q, Call], Awaitable[Any]]]:
@@ -134,8 +177,11 @@ class Dispatcher:
         #: these are set by a server. Other agents have no state: they only check the role.
         self.to_region: Route | None = None
         self.router: Router | None = None
-        #: returns the target, if the caller has the permission in its namespace.
-        self.find_and_authorize: Callable[[Any, Call], Any] = lambda request, call: None
+        #: sets the target, if the caller has the permission in its namespace.
+        self.find_and_authorize: Callable[[Any, Call], None] = lambda request, call: None
+        #: these are set by a server on which they are enabled.
+        self.acl: Acl | None = None
+        self.audit: Audit | None = None
 
     def add(self, *endpoints: object) -> None:
         """Serve the operations that these objects handle."""
@@ -162,15 +208,59 @@ class Dispatcher:
             raise NotFound(f"this agent does not serve {name}: it does not have the required role")
         if not operation.is_urgent:
             await self._throttle.admit()
-        admit(name, operation.needs, peer.role)
-        request = decode(body, operation.request)
-        call = Call(operation, authenticate(name, operation.needs, peer, request), timeout_s, stream)
-        if (forwarded := await self._route(request, call)) is not None:
-            return forwarded
-        call.target = self.find_and_authorize(request, call)
-        if self.router is None or stream is not None:
+        call = Call(operation, peer, timeout_s, stream)
+        request, is_ours = None, True
+        try:
+            # without ACLs, a role that can never call the operation does not get its request decoded
+            acl = self.acl if peer.role is not Role.STRANGER else None
+            if acl is None:
+                admit(name, operation.needs, peer.role)
+            request = decode(body, operation.request)
+            call.caller = authenticate(peer, request)
+            acl = self._judge(request, call, peer, acl)
+            is_ours = False
+            if (forwarded := await self._route(request, call)) is not None:
+                return forwarded
+            is_ours = True
+            answer = await self._serve(handler, request, call, acl)
+        except BaseException as error:
+            if self.audit is not None and is_ours:
+                self.audit.end(request, call, error)
+            raise
+        if self.audit is not None:
+            self.audit.end(request, call, None)
+        return answer
+
+    @staticmethod
+    def _judge(request: Any, call: Call, peer: Caller, acl: Acl | None) -> Acl | None:
+        """The ACLs, if they decide about the request once it is routed; otherwise the role is checked now."""
+        name, needs = call.operation.name, call.operation.needs
+        if acl is not None:
+            if isinstance(needs, Capable) and acl.decides(request, call):
+                return acl
+            if getattr(request, "token", ""):
+                refuse(name, "only agents call it, and no token may")
+            admit(name, needs, peer.role)
+        check_role(name, needs, peer, call.caller, request)
+        call.rights = RIGHTS[call.caller.role]
+        return None
+
+    async def _serve(self, handler: Handler, request: Any, call: Call, acl: Acl | None) -> bytes:
+        if acl is not None:
+            await acl.identify(request, call)
+        self.find_and_authorize(request, call)
+        if self.audit is not None:
+            self.audit.begin(request, call)
+        if acl is None or not (call.operation.is_stream or getattr(request, "min_query_index", 0)):
+            return await self._handle(handler, request, call)
+        async with acl.supervising(request, call):
+            return await self._handle(handler, request, call)
+
+    async def _handle(self, handler: Handler, request: Any, call: Call) -> bytes:
+        operation = call.operation
+        if self.router is None or operation.is_stream:
             answer = await handler(request, call)
-            return encode(answer) if stream is None else b""
+            return b"" if operation.is_stream else encode(answer)
         try:
             async with self.router.answering(operation):
                 answer = await handler(request, call)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -11,9 +10,6 @@ from daemon.rpc.timeouts import EXPIRY_S
 from daemon.server.admission import Limits
 from daemon.server.gc.rules import Ages
 from daemon.state.commands.base import SCHEMA
-
-if TYPE_CHECKING:
-    pass
 
 
 class ClusterConfig(msgspec.Struct, frozen=True, kw_only=True):
@@ -41,6 +37,18 @@ class BackupConfig(msgspec.Struct, frozen=True, kw_only=True):
     retain: int = 24
 
 
+class AclConfig(msgspec.Struct, frozen=True, kw_only=True):
+    """Access control, and where its objects are written."""
+
+    enabled: bool = False
+    #: "": each region has its own namespaces, pools, policies and tokens.
+    authoritative_region: str = ""
+    token_min_expiration_ttl_s: float = 60.0
+    token_max_expiration_ttl_s: float = 24 * 3600.0
+    #: how long a token is kept after it has expired.
+    token_gc_threshold_s: float = 3600.0
+
+
 class ServerConfig(msgspec.Struct, frozen=True, kw_only=True):
     """The settings that the server role gets from the agent's configuration."""
 
@@ -56,6 +64,7 @@ class ServerConfig(msgspec.Struct, frozen=True, kw_only=True):
     #: every job may read all variables of its namespace.
     jobs_read_all_variables: bool = False
     limits: Limits = Limits()
+    acl: AclConfig = AclConfig()
     #: seconds after which a worker that does not answer is replaced.
     hang_s: float = 30.0
     #: silence after which a node counts as gone.

@@ -12,11 +12,13 @@ from weakref import WeakKeyDictionary
 from msgspec.structs import replace
 
 from daemon.aio.signal import Signal
+from daemon.api.access import Role
 from daemon.model.enums import JobType, Trigger
-from daemon.model.errors import PermissionDenied, Unavailable
+from daemon.model.errors import InvalidInput, PermissionDenied, Unavailable
 from daemon.model.evaluation import Evaluation
-from daemon.model.job import Job
+from daemon.model.job import SUBMITTER_SINCE, Job
 from daemon.model.write import WriteId
+from daemon.rpc.dispatch import Call
 from daemon.rpc.timeouts import CATCH_UP_S
 from daemon.server.clock import Clock
 from daemon.server.waiters import Waiters
@@ -112,6 +114,7 @@ class ServerContext:
         self.region = region
         #: every job may read all variables of its namespace.
         self.jobs_read_all_variables = False
+        self.has_acls = False
         #: called before new work is accepted: (what, stopping) -> raises Unavailable.
         self.admit: Callable[[str, bool], None] = lambda what, stopping: None
         #: whether this server leads now.
@@ -144,6 +147,31 @@ class ServerContext:
                 "lagging, or has lost contact with the other servers",
                 retry_after_s=1,
             )
+
+    def need_acls(self) -> None:
+        """Raises InvalidInput, unless ACLs are enabled."""
+        if not self.has_acls:
+            # programs match on the beginning
+            raise InvalidInput(
+                "ACL support disabled: set `acl { enabled = true }` on all servers, and restart them"
+            )
+
+    def who(self, call: Call) -> str:
+        """The caller of a request, for people."""
+        if call.bearer is not None:
+            return str(call.bearer)
+        if not call.caller.key:
+            return (
+                "a local user"
+                if call.caller.role is Role.LOCAL
+                else f"a caller with the role {call.caller.role}"
+            )
+        known = self.state.keys.get(call.caller.key)
+        return f"the key {known.name if known is not None else 'operator keygen'!r} ({call.caller.key[:8]})"
+
+    def submitter(self, call: Call) -> str:
+        """The same for a job's history; "" while an older server could not read it."""
+        return self.who(call) if self.state.feature_level >= SUBMITTER_SINCE else ""
 
     def check_open(self, what: str) -> None:
         """Raises PermissionDenied while operators allow no new work."""

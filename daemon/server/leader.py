@@ -16,7 +16,9 @@ from daemon.evaluation.service import EvaluationService
 from daemon.evaluation.workers import Workers
 from daemon.model.server import ServerRecord
 from daemon.server.admission import Admission, Load
+from daemon.server.auth.replication import Replication
 from daemon.server.auth.revocations import Revocations
+from daemon.server.auth.tokens import ExpiredTokens, TokenStore
 from daemon.server.autopilot.controller import AutopilotController
 from daemon.server.cluster.member import MemberInfo
 from daemon.server.config import ServerConfig
@@ -55,6 +57,7 @@ class Leader:
         pool: Callable[[], Sequence[MemberInfo]] = tuple,
         regions: RegionRouter,
         encrypter: Encrypter,
+        tokens: TokenStore,
     ) -> None:
         self._context = context
         self._log = log_
@@ -71,6 +74,10 @@ class Leader:
         add(DrainController(context))
         add(DeploymentController(context))
         add(Revocations(context, regions))
+        if config.acl.enabled:
+            add(ExpiredTokens(context, config.acl))
+        if regions.authoritative != regions.own:
+            add(Replication(context, regions, tokens))
         add(WallTimeController(context))
         self.evaluation = EvaluationService(
             context.state,

@@ -98,11 +98,12 @@ def page(items: Iterable[T], key: Callable[[T], str], query: Query) -> tuple[Seq
     return taken, ""
 
 
-def check_namespace(state: State, query: Query) -> None:
+def check_namespace(state: State, query: Query, call: Call) -> None:
     """Raises NotFound for a list of a namespace that does not exist; an empty list would hide the typing error."""
     name = namespace_of(query.namespace)
     if name != "*" and state.scopes.namespace(name) is None:
-        raise NotFound(f"there is no namespace {name!r}; there are: {', '.join(state.scopes.namespaces())}")
+        known = ", ".join(filter(call.rights.has_any, state.scopes.namespaces()))
+        raise NotFound(f"there is no namespace {name!r}; there are: {known or 'none that you may use'}")
 
 
 def listed(query: Query, call: Call) -> Callable[[str], bool]:

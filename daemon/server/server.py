@@ -19,8 +19,11 @@ from daemon.consensus.log import Log
 from daemon.consensus.membership import Sources
 from daemon.model.errors import NotLeader
 from daemon.rpc.dispatch import Dispatcher
+from daemon.server.auth.acl import Acl
 from daemon.server.auth.authorize import find_and_authorize
 from daemon.server.auth.keyring import Keyring
+from daemon.server.auth.replication import is_shared_write
+from daemon.server.auth.tokens import TokenStore
 from daemon.server.backups import Backups
 from daemon.server.clock import resume
 from daemon.server.cluster.bootstrap import Bootstrap
@@ -34,31 +37,14 @@ from daemon.server.cluster.removal_check import RemovalCheck
 from daemon.server.cluster.transport import ServerTransport
 from daemon.server.config import ServerConfig
 from daemon.server.context import ServerContext
-from daemon.server.endpoints.allocs import AllocEndpoints
 from daemon.server.endpoints.cluster import ClusterEndpoints
 from daemon.server.endpoints.departures import Departures
-from daemon.server.endpoints.deployments import DeploymentEndpoints
-from daemon.server.endpoints.disks import DiskEndpoints
-from daemon.server.endpoints.dry_run import DryRunner
-from daemon.server.endpoints.evals import EvalEndpoints
 from daemon.server.endpoints.gossip import GossipEndpoints
-from daemon.server.endpoints.heartbeat import HeartbeatEndpoints
-from daemon.server.endpoints.job_list import JobListEndpoints
-from daemon.server.endpoints.jobs import JobEndpoints
-from daemon.server.endpoints.keys import KeyEndpoints
-from daemon.server.endpoints.launches import LaunchEndpoints
-from daemon.server.endpoints.nodes import NodeEndpoints
-from daemon.server.endpoints.operator import OperatorEndpoints
 from daemon.server.endpoints.regions import RegionEndpoints
-from daemon.server.endpoints.scaling import ScalingEndpoints
+from daemon.server.endpoints.registry import Parts, endpoints
 from daemon.server.endpoints.servers import ServerEndpoints
-from daemon.server.endpoints.services import ServiceEndpoints
 from daemon.server.endpoints.snapshots import SnapshotEndpoints
 from daemon.server.endpoints.system import SystemEndpoints
-from daemon.server.endpoints.templates import TemplateEndpoints
-from daemon.server.endpoints.variables import VariableEndpoints
-from daemon.server.endpoints.versions import VersionEndpoints
-from daemon.server.endpoints.volumes import VolumeEndpoints
 from daemon.server.events.buffer import ChangeBuffer
 from daemon.server.leader import Leader
 from daemon.server.nodes.connections import NodeConnections
@@ -139,12 +125,15 @@ class Server:
         self._grace = GracePeriod(has_restarted=bool(log_.cluster_id))
         self.context = ServerContext(log_.state, log_.propose, clock, ids, region=self.config.region)
         self.context.jobs_read_all_variables = self.config.jobs_read_all_variables
+        self.context.has_acls = self.config.acl.enabled
         resume(clock, log_.state)
         self.context.is_leader = lambda: log_.is_leader
         self.context.read_barrier = log_.read_barrier
         self.context.admit = lambda what, stopping: self.leader.admission.check(what, stopping=stopping)
         self.keyring = Keyring(log_.state)
         self.encrypter = Encrypter(log_.state, ids, self.ports.wrapping_keys, self.ports.signing_key)
+        self.acl = Acl(self.context)
+        self.tokens = TokenStore(self.context, self.encrypter, lambda: self.leader.key_rotation.ensure_key())
         handover = self._handover = Handover(log_.state, self.watch.touch)
         views = Views(
             self.context, log_, self.config.name, self.directory.all, self.get_leader, self._in_pool
@@ -152,6 +141,7 @@ class Server:
         dispatcher.add(views)
         log_.attach(
             (
+                self.acl.observe,
                 self._observe,
                 self.watch.observe,
                 handover.observe,
@@ -186,26 +176,15 @@ class Server:
         for each in (dispatcher, self.back):
             each.find_and_authorize = partial(find_and_authorize, context.state)
             self.to_node.serve_on(each)
+        parts = Parts(
+            *(context, self.config, leader, self.acl, self.tokens, self.keyring, self.encrypter),
+            *(self.connections, self.to_node, self.watch, self._handover),
+        )
+        dispatcher.acl = self.acl if self.config.acl.enabled else None
         dispatcher.add(
-            AllocEndpoints(context, leader),
-            DeploymentEndpoints(context, leader),
-            DiskEndpoints(context, self.to_node),
-            EvalEndpoints(context, leader),
-            HeartbeatEndpoints(context, leader, self.connections),
-            JobEndpoints(context, DryRunner(context, leader)),
-            JobListEndpoints(context),
-            KeyEndpoints(context, self.keyring),
-            LaunchEndpoints(context, leader),
-            NodeEndpoints(context, self.watch, self._handover),
-            OperatorEndpoints(context, leader),
-            ScalingEndpoints(context, leader),
-            ServiceEndpoints(context, leader),
+            *endpoints(parts),
             SnapshotEndpoints(context, log_, self.without_services, self.encrypter.check_backup),
             SystemEndpoints(context, self.change_buffer, leader, self.directory.leader_address),
-            TemplateEndpoints(context, self.encrypter, leader),
-            VariableEndpoints(context, self.encrypter, leader),
-            VersionEndpoints(context, leader),
-            VolumeEndpoints(context),
         )
 
     def _join_cluster(self, dispatcher: Dispatcher, log_: Log) -> None:
@@ -227,13 +206,15 @@ class Server:
             self.directory.bootstrap = self.bootstrap
             dispatcher.add(ClusterEndpoints(context, log_, self.bootstrap, self.get_leader))
         self.regions = RegionRouter(region, self.wan, self.peers, context.ids.new)
+        self.regions.authoritative = self.config.acl.authoritative_region or region
+        self.regions.is_shared_write = partial(is_shared_write, context.state)
         self.removal_check = RemovalCheck(log_, self.peers, context.clock)
         relay = Relay(log_, self.peers, dispatcher)
         heartbeats = self._heartbeats = HeartbeatBatcher(dispatcher)
         me = partial(self.directory.record, log_)
         dispatcher.add(
             GossipEndpoints(self.pool, self.wan),
-            RegionEndpoints(context, self.regions, self.keyring, dispatcher),
+            RegionEndpoints(context, self.regions, self.keyring, dispatcher, self.tokens),
             ServerEndpoints(context, log_, self.get_leader, me, self.regions.servers, self._in_pool),
             Recovery(log_, self.peers, record),
             *(relay, heartbeats, self.departures),
@@ -285,6 +266,7 @@ class Server:
             pool=self._in_pool,
             regions=self.regions,
             encrypter=self.encrypter,
+            tokens=self.tokens,
         )
         self._leader = leader
         self._served_term.raise_to(log_.term)

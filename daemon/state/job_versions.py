@@ -53,11 +53,16 @@ def newest_stable(old: tuple[Job, ...]) -> Job | None:
     return next((job for job in old if job.stable and not job.stop), None)
 
 
-def repeated(version: Job, submit_time_ns: int) -> Job:
+def repeated(version: Job, submit_time_ns: int, submitted_by: str = "") -> Job:
     """An earlier version's spec, to be registered as a new version. If it was stable, `reverts_to` names it."""
     reverts_to = version.version if version.stable else -1
     return replace(
-        version, version_tag=None, stable=False, reverts_to=reverts_to, submit_time_ns=submit_time_ns
+        version,
+        version_tag=None,
+        stable=False,
+        reverts_to=reverts_to,
+        submit_time_ns=submit_time_ns,
+        submitted_by=submitted_by,
     )
 
 
@@ -72,6 +77,7 @@ def _bare(job: Job) -> Job:
         version_tag=None,
         reverts_to=-1,
         submit_time_ns=0,
+        submitted_by="",
         create_index=0,
         modify_index=0,
         job_modify_index=0,

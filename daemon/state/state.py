@@ -11,6 +11,7 @@ Not here: history, waiting for changes, access rights.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from typing import Any
 
 from daemon.model.alloc import Allocation, AllocBlock
 from daemon.model.autopilot import AutopilotConfig
@@ -25,6 +26,7 @@ from daemon.model.scheduler_config import SchedulerConfig
 from daemon.model.server import ServerRecord
 from daemon.model.summary import JobSummary
 from daemon.state import commands as c
+from daemon.state.acl import AclTables
 from daemon.state.allocs.holdings import failed_since, holdings
 from daemon.state.allocs.newest import Found, Wanted, newest
 from daemon.state.apply.draft import Draft
@@ -40,7 +42,7 @@ from daemon.state.scopes import Scopes
 from daemon.state.service_table import ServiceTable
 from daemon.state.snapshots.incoming import read_pieces
 from daemon.state.snapshots.snapshot import StateSnapshot
-from daemon.state.table import name_shard
+from daemon.state.table import Table, name_shard
 from daemon.state.tables import TOPICS, Membership, Tables
 from daemon.state.variables import Variables
 from daemon.state.volumes import Volumes
@@ -177,6 +179,15 @@ class State:
     def scopes(self) -> Scopes:
         """Namespaces and node pools."""
         return Scopes(self._tables)
+
+    @property
+    def acl(self) -> AclTables:
+        """Policies, roles and tokens."""
+        return AclTables(self._tables)
+
+    def table(self, name: str) -> Table[Any, Any]:
+        """A table by its name in snapshots. Callers must not change it."""
+        return self._tables.stored[name].rows
 
     @property
     def volumes(self) -> Volumes:

@@ -11,6 +11,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, NamedTuple, Protocol, TypeVar
 
+from daemon.model.acl import AclRole, Bootstrapped, ParsedPolicy, SealedToken
 from daemon.model.autopilot import AutopilotConfig
 from daemon.model.deployment import Deployment
 from daemon.model.evaluation import Evaluation
@@ -36,6 +37,7 @@ from daemon.state.job_index import JobIndex
 from daemon.state.key_table import KeyTable
 from daemon.state.service_table import ServiceTable
 from daemon.state.table import ID_SHARDS, Table, id_shard, name_shard, one_shard
+from daemon.state.token_table import TokenTable
 from daemon.state.write_table import WriteTable
 
 K = TypeVar("K")
@@ -153,6 +155,14 @@ class Tables:
         self.servers = table("servers", ServerRecord, lambda row: row.id, "cluster", _FEW)
         self.namespaces = table("namespaces", Namespace, lambda row: row.name, "settings", _FEW)
         self.node_pools = table("node_pools", NodePool, lambda row: row.name, "settings", _FEW)
+        self.policies = table("acl_policies", ParsedPolicy, lambda row: row.name, "policies", _FEW)
+        self.roles = table("acl_roles", AclRole, lambda row: row.id, "policies", _FEW)
+        self.tokens = TokenTable()
+        indexed("acl_tokens", SealedToken, self.tokens, "tokens",
+                lambda tables, row: tables.tokens.put(row.accessor_id, row))
+        self.bootstrapped = table("acl_bootstrap", Bootstrapped, lambda row: "", "tokens", _FEW)
+        #: tables whose rows have a `secret` that a root key has encrypted.
+        self.with_secrets: list[Table[str, Any]] = [self.tokens]
         self.root_keys = table("root_keys", RootKey, lambda row: row.id, "variables", _FEW)
         self.variables = table("variables", SealedVariable, lambda row: row.key, "variables")
         self.jobs = table("jobs", Job, lambda row: row.key, "jobs", load=Tables.put_job)

@@ -36,6 +36,10 @@ class Variables:
         rows = self._tables.root_keys.values()
         return sorted(rows, key=lambda key: (-key.create_time_ns, key.id))
 
+    def has_root_key(self, key_id: str) -> bool:
+        """Whether a root key still exists."""
+        return key_id in self._tables.root_keys
+
     @property
     def arriving_root_keys(self) -> list[RootKey]:
         """The root keys in a backup that is being restored."""

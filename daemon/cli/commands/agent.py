@@ -33,6 +33,8 @@ KEYS = {
     "rpc_port": "ports.rpc",
     "server": "server.enabled",
     "bootstrap_expect": "server.bootstrap_expect",
+    "acl_enabled": "acl.enabled",
+    "authoritative_region": "server.authoritative_region",
     "client": "client.enabled",
     "node_class": "client.node_class",
     "node_pool": "client.node_pool",
@@ -105,6 +107,13 @@ def overrides(region: str, meta: Sequence[str], servers: Sequence[str], **flags:
     type=int,
     metavar="N",
     help="Number of servers that must be present to form the cluster. Default: 1.",
+)
+@option("-acl-enabled", "acl_enabled", is_flag=True, help="Enable access control with tokens.")
+@option(
+    "-authoritative-region",
+    "authoritative_region",
+    metavar="NAME",
+    help="Region whose namespaces and ACL objects all others copy.",
 )
 @option("-client", "client", is_flag=True, help="Run a node.")
 @option(

@@ -77,6 +77,8 @@ def history(
             session.console.line()
         items = [("Version", str(each.version)), ("Stable", str(each.stable).lower())]
         items.append(("Submit Date", iso(each.submit_time_ns)))
+        if each.submitted_by:
+            items.append(("Submitted By", each.submitted_by))
         if each.version_tag is not None:
             items.append(("Tag Name", each.version_tag.name))
             if each.version_tag.description:

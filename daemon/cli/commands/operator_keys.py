@@ -42,7 +42,7 @@ def key_list(
     rows: list[list[Cell]] = [
         [
             short(key.id, verbose),
-            "reader" if key.read_only else key.role.value,
+            "tokens" if key.token_only else "reader" if key.read_only else key.role.value,
             clean(key.name),
             short(key.node_id, verbose),
             age(key.enrolled_at_ns, now_ns),
@@ -77,18 +77,27 @@ def revoke(session: Session, key: str, as_json: bool) -> None:
 @click.argument("name")
 @click.argument("file", type=click.Path(path_type=Path))
 @option("-read-only", "read_only", is_flag=True, help="Create a read-only key.")
+@option(
+    "-token-only",
+    "token_only",
+    is_flag=True,
+    help="Create a key without rights, for people who have ACL tokens.",
+)
 @with_session
-def create(session: Session, name: str, file: Path, read_only: bool) -> None:
+def create(session: Session, name: str, file: Path, read_only: bool, token_only: bool) -> None:
     """Create a key file for another operator. Each operator has a separate key, which can be revoked separately.
 
-    With -read-only, the key also reads logs and files of tasks, but runs nothing in them.
+    With -read-only, the key also reads logs and files of tasks, but runs nothing in them. With -token-only, it
+    only encrypts the connection, so a whole team can share it.
     """
     from daemon.rpc.transport.curve import public_key
 
     if file.exists():
         raise Conflict(f"{file} already exists, and keys are never overwritten: choose another file")
     secret = secrets.token_bytes(KEY_BYTES)
-    servers = session.call(KEY_ADD, key=public_key(secret), name=name, read_only=read_only).servers
+    servers = session.call(
+        KEY_ADD, key=public_key(secret), name=name, read_only=read_only, token_only=token_only
+    ).servers
     lines = [*(key_text(Kind.SERVER, bytes.fromhex(key)) for key in servers), key_text(Kind.OPERATOR, secret)]
     write_private(file, "\n".join(lines) + "\n")
     session.console.line(f"{file}  for {clean(name)}")

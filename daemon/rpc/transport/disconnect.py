@@ -11,7 +11,7 @@ import errno
 import os
 import socket
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 
 
 @contextmanager
@@ -47,6 +47,13 @@ def _local_port(connection: socket.socket) -> str:
         return str(connection.getsockname()[1])
     except OSError:
         return ""
+
+
+def address_of(fd: int, endpoint: str) -> str:
+    """The IP address at the other end of a connection; "" when it is gone."""
+    with connection_of(fd, endpoint) as connection, suppress(OSError):
+        return str(connection.getpeername()[0]) if connection is not None else ""
+    return ""
 
 
 def disconnect(fd: int, endpoint: str) -> bool:

@@ -25,7 +25,7 @@ from daemon.rpc.frames import MESSAGE_BYTES_MAX, PARTS_MAX, Header, Kind, encode
 from daemon.rpc.peer import Peer
 from daemon.rpc.stream import SendFrame
 from daemon.rpc.transport.curve import Authenticator, Credentials, read_proof, receive
-from daemon.rpc.transport.disconnect import disconnect
+from daemon.rpc.transport.disconnect import address_of, disconnect
 from daemon.rpc.transport.idle_timeout import IdleTimeouts
 from daemon.rpc.transport.preauth_limit import PreauthLimit
 from daemon.rpc.transport.pump import Pump, read_parts
@@ -76,6 +76,8 @@ class Listener:
         role: Role = Role.LOCAL,
     ) -> None:
         self._role = role
+        #: the address of callers that need no key: they are on this machine.
+        self._local = os.uname().nodename
         self._dispatcher = dispatcher
         self._credentials = credentials
         self._identify = identify or self._servers_only
@@ -174,7 +176,7 @@ class Listener:
                         connection.identity, PermissionDenied("the key of this connection was revoked")
                     )
                 elif (principal.role, principal.node_id) != (caller.role, caller.node_id):
-                    connection.caller = self._caller(caller.peer, key, principal)
+                    connection.caller = self._caller(caller.peer, key, principal, caller.address)
                     connection.peer.identify(connection.caller)
                     self._watch(connection)
 
@@ -204,14 +206,17 @@ class Listener:
 
     def _admit(self, identity: bytes, line: bytes) -> _Connection | None:
         number = next(self._numbers)
-        caller, fd = Caller(self._role, peer=number, transport=self.transport), -1
+        caller, fd = Caller(self._role, address=self._local, peer=number, transport=self.transport), -1
         if line:
             proof = read_proof(line)
             principal = self._identify(proof.key)
             if principal is None:
                 disconnect(proof.fd, self.address)
                 return None
-            caller, fd = self._caller(number, proof.key, principal), proof.fd
+            caller, fd = (
+                self._caller(number, proof.key, principal, address_of(proof.fd, self.address)),
+                proof.fd,
+            )
 
         def send_frame(header: Header, body: bytes) -> None:
             self._send(identity, encode_header(header), body)
@@ -253,9 +258,14 @@ class Listener:
             if self._pump is not None and not self._pump.send(parts):
                 self._drop(identity, Unavailable("the peer does not read what it is sent"))
 
-    def _caller(self, number: int, key: str, principal: Principal) -> Caller:
+    def _caller(self, number: int, key: str, principal: Principal, address: str) -> Caller:
         return Caller(
-            peer=number, transport=self.transport, role=principal.role, key=key, node_id=principal.node_id
+            peer=number,
+            transport=self.transport,
+            role=principal.role,
+            key=key,
+            node_id=principal.node_id,
+            address=address,
         )
 
     def _on_disconnect(self, fd: int) -> None:

@@ -54,6 +54,8 @@ class Keyring:
         if known is not None:
             if known.revoked:
                 return None
+            if known.token_only:
+                return Principal(Role.GUEST)
             return Principal(Role.READER if known.read_only else Role(known.role.value), known.node_id)
         return Principal(Role.OPERATOR if key in self._secrets.operators else Role.STRANGER)
 

@@ -25,7 +25,7 @@ class AllocEndpoints(Endpoints):
     async def list(self, request: api.AllocListRequest, call: Call) -> api.AllocListResponse:
         """Allocations of a job, a node, an evaluation, or all; newest first."""
         state = self._context.state
-        check_namespace(state, request)
+        check_namespace(state, request, call)
 
         def read() -> api.AllocListResponse:
             found: Iterable[Found]

@@ -33,7 +33,7 @@ class DeploymentEndpoints(Endpoints):
     async def list(self, request: api.DeploymentListRequest, call: Call) -> api.DeploymentListResponse:
         """Deployments, newest first."""
         state = self._context.state
-        check_namespace(state, request)
+        check_namespace(state, request, call)
 
         def read() -> api.DeploymentListResponse:
             is_listed = listed(request, call)

@@ -17,7 +17,7 @@ class EvalEndpoints(Endpoints):
     async def list(self, request: api.EvalListRequest, call: Call) -> api.EvalListResponse:
         """Evaluations, newest first."""
         state = self._context.state
-        check_namespace(state, request)
+        check_namespace(state, request, call)
 
         def read() -> api.EvalListResponse:
             namespace, is_listed = namespace_of(request.namespace), listed(request, call)

@@ -46,7 +46,7 @@ class JobListEndpoints:
     async def list(self, request: api.JobListRequest, call: Call) -> api.JobListResponse:
         """Jobs whose id begins with the prefix, with the counts of their groups."""
         state = self._context.state
-        check_namespace(state, request)
+        check_namespace(state, request, call)
 
         def read() -> api.JobListResponse:
             size = request.per_page if 0 < request.per_page <= PAGE_MAX else PAGE_MAX

@@ -20,6 +20,8 @@ from daemon.model.job import Job
 from daemon.model.metrics import AllocMetric
 from daemon.model.plan import GroupAnnotation
 from daemon.rpc.dispatch import Call, handles, require
+from daemon.server.auth.acl import Acl
+from daemon.server.auth.authorize import require_volumes
 from daemon.server.context import ServerContext, is_parent
 from daemon.server.endpoints.dry_run import DryRunner
 from daemon.server.launches.periodic import next_ns
@@ -36,8 +38,9 @@ SOURCE_BYTES_MAX = 1_000_000
 class JobEndpoints:
     """Handlers of Job.*."""
 
-    def __init__(self, context: ServerContext, dry_runner: DryRunner) -> None:
+    def __init__(self, context: ServerContext, dry_runner: DryRunner, acl: Acl) -> None:
         self._context = context
+        self._acl = acl
         self._dry_runner = dry_runner
         self._sound = SoundJobs()
 
@@ -48,7 +51,8 @@ class JobEndpoints:
         """Create or change a job, and ask for its evaluation."""
         self._context.admit("the job", False)
         self._context.check_open("the job")
-        job = self._admit(request.job, request.namespace)
+        job = self._admit(request.job, request.namespace, call)
+        require_volumes(job, call)
         source = request.submission
         if request.preserve_counts:
             written, job = job, _with_counts(job, self._context.state.job(*job.key))
@@ -92,10 +96,13 @@ class JobEndpoints:
     def _warnings(self, job: Job) -> tuple[str, ...]:
         """What only the servers can know to be wrong with a valid job."""
         return access_warnings(
-            job, self._context.state.variables, reads_all=self._context.jobs_read_all_variables
+            job,
+            self._context.state.variables,
+            self._acl.of_task,
+            reads_all=self._context.jobs_read_all_variables,
         )
 
-    def _admit(self, job: Job, namespace: str) -> Job:
+    def _admit(self, job: Job, namespace: str, call: Call) -> Job:
         """The job with defaults filled in. Raises InvalidInput with all that is wrong with it."""
         if namespace and namespace != job.namespace:
             job = msgspec.structs.replace(job, namespace=namespace)
@@ -104,6 +111,7 @@ class JobEndpoints:
         job = msgspec.structs.replace(
             job,
             submit_time_ns=self._context.clock.now_ns(),
+            submitted_by=self._context.submitter(call),
             parent_id="",
             dispatched=False,
             dispatch_idempotency_token="",
@@ -128,7 +136,7 @@ class JobEndpoints:
     async def validate(self, request: api.JobValidateRequest, call: Call) -> api.JobValidateResponse:
         """What Register would say, without writing."""
         try:
-            self._admit(request.job, request.namespace)
+            self._admit(request.job, request.namespace, call)
         except InvalidInput as error:
             return api.JobValidateResponse(
                 validation_errors=tuple(error.details.get("problems", [error.message]))
@@ -138,7 +146,7 @@ class JobEndpoints:
     @handles(api.JOB_PLAN)
     async def plan(self, request: api.JobPlanRequest, call: Call) -> api.JobPlanResponse:
         """What Register would do: the diff, and the scheduler's plan, nothing written."""
-        job = self._admit(request.job, request.namespace)
+        job = self._admit(request.job, request.namespace, call)
         state = self._context.state
         before = state.job(job.namespace, job.id)
         annotations: dict[str, GroupAnnotation] = {}
@@ -170,6 +178,8 @@ class JobEndpoints:
         """Stop a job. An unknown job is no error."""
         self._context.admit("the stop", True)
         namespace = namespace_of(request.namespace)
+        if request.purge:
+            call.require("purge-job", namespace)
         job = self._context.state.job(namespace, require(request.id, "a job id"))
         if job is None:
             return api.EvalIdResponse(index=self._context.state.index)
@@ -183,6 +193,7 @@ class JobEndpoints:
                 time_ns=self._context.clock.now_ns(),
                 namespace=namespace,
                 job_id=job.id,
+                submitted_by=self._context.submitter(call),
                 purge=request.purge,
                 evaluation=evaluation,
                 no_shutdown_delay=request.no_shutdown_delay,

@@ -92,7 +92,13 @@ class KeyEndpoints:
 
 
 def _operators(request: api.KeyAddRequest, name: str) -> EnrolledKey:
-    return EnrolledKey(id=_key(request.key), role=KeyRole.OPERATOR, name=name, read_only=request.read_only)
+    return EnrolledKey(
+        id=_key(request.key),
+        role=KeyRole.OPERATOR,
+        name=name,
+        read_only=request.read_only,
+        token_only=request.token_only,
+    )
 
 
 def _key(text: str) -> str:

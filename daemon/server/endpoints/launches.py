@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from msgspec.structs import replace
+
 from daemon.api import catalog as api
 from daemon.model.enums import Trigger
 from daemon.model.errors import InvalidInput
@@ -28,6 +30,7 @@ class LaunchEndpoints(Endpoints):
         child = dispatched_child(
             parent, request, now, self._context.clock.wall_ns(), self._context.ids.new()[:8]
         )
+        child = replace(child, submitted_by=self._context.submitter(call))
         evaluation = None
         if child.periodic is None:
             evaluation = self._context.evaluation(child, Trigger.JOB_REGISTER)

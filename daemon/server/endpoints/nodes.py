@@ -73,7 +73,11 @@ class NodeEndpoints:
                 allocated_memory_mb=sum(usage.memory_mb for usage in usages),
                 allocated_disk_mb=sum(usage.disk_mb for usage in usages),
                 allocations=len(held),
-                volumes=tuple(each.name for each in state.volumes.all() if each.node_id == node.id),
+                volumes=tuple(
+                    each.name
+                    for each in state.volumes.all()
+                    if each.node_id == node.id and call.rights.has("host-volume-read", each.namespace)
+                ),
             )
 
         return await blocking(self._context, request, read, ("nodes", id_))

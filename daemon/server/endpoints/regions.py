@@ -9,7 +9,10 @@ from daemon.api.access import Caller, Role
 from daemon.model.errors import NotFound, PermissionDenied
 from daemon.rpc.dispatch import Call, Dispatcher, handles
 from daemon.server.auth.keyring import Keyring
+from daemon.server.auth.replication import TOPICS, read_shared, shared_tables
+from daemon.server.auth.tokens import TokenStore
 from daemon.server.context import ServerContext
+from daemon.server.queries import blocking
 from daemon.server.routing.to_region import RegionRouter
 
 
@@ -17,12 +20,18 @@ class RegionEndpoints:
     """Handlers about regions."""
 
     def __init__(
-        self, context: ServerContext, regions: RegionRouter, keyring: Keyring, dispatcher: Dispatcher
+        self,
+        context: ServerContext,
+        regions: RegionRouter,
+        keyring: Keyring,
+        dispatcher: Dispatcher,
+        tokens: TokenStore,
     ) -> None:
         self._context = context
         self._regions = regions
         self._keyring = keyring
         self._dispatcher = dispatcher
+        self._shared = shared_tables(context, tokens)
 
     @handles(api.REGION_LIST)
     async def list(self, request: api.Query, call: Call) -> api.RegionListResponse:
@@ -49,12 +58,15 @@ class RegionEndpoints:
         own = self._regions.own
         if request.region != own:
             raise NotFound(f"this server is in region {own!r}, and no longer in {request.region!r}")
+        caller = replace(caller, address=request.address)
         if not request.key:
             return replace(caller, role=Role.LOCAL, key="", is_relayed=True)
         principal = self._keyring.identify(request.key)
         short = request.key[:12]
         if principal is None:
             raise PermissionDenied(f"the key {short} was revoked in region {own!r}", key=request.key)
+        if principal.role is Role.STRANGER and request.has_token:
+            return replace(caller, role=Role.GUEST, key=request.key, is_relayed=True)
         if principal.role is Role.STRANGER:
             raise PermissionDenied(
                 f"region {own!r} does not know the key {short}, which region {request.sender!r} accepts: an operator "
@@ -63,6 +75,17 @@ class RegionEndpoints:
             )
         role = Role.LOCAL if principal.role is Role.SERVER else principal.role
         return replace(caller, role=role, key=request.key, node_id=principal.node_id, is_relayed=True)
+
+    @handles(api.REGION_SHARED)
+    async def shared(self, request: api.SharedRequest, call: Call) -> api.SharedResponse:
+        """What other regions copy from this one."""
+        state = self._context.state
+
+        def index() -> api.Empty:
+            return api.Empty(index=max(1, *map(state.table_index, TOPICS)))
+
+        await blocking(self._context, request, index, *TOPICS)
+        return read_shared(state, self._shared, request.after_index)
 
     @handles(api.KEY_REVOKED)
     async def revoked(self, request: api.RevokedKeysRequest, call: Call) -> api.RevokedKeysResponse:

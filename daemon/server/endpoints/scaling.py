@@ -35,6 +35,7 @@ class ScalingEndpoints(Endpoints):
                 evaluation = self._context.evaluation(job, Trigger.JOB_SCALING)
         changes = await self._context.propose(
             JobScale(
+                submitted_by=self._context.submitter(call),
                 time_ns=self._context.clock.now_ns(),
                 namespace=job.namespace,
                 job_id=job.id,

@@ -70,4 +70,4 @@ class SystemEndpoints:
 
 
 def _may_see(event: StreamEvent, call: Call) -> bool:
-    return "node:read" in call.rights.everywhere if event.topic == "Node" else call.may_see(event.namespace)
+    return call.rights.has("node:read") if event.topic == "Node" else call.may_see(event.namespace)

@@ -24,15 +24,16 @@ from daemon.api.templates import (
     TokensResponse,
     Want,
 )
+from daemon.model.acl import Workload
 from daemon.model.alloc import Allocation
 from daemon.model.errors import NotFound
 from daemon.model.variable import SealedVariable
 from daemon.rpc.dispatch import Call, handles
+from daemon.server.auth.acl import Acl
 from daemon.server.auth.node_secret import authenticate, own_alloc, runs_on
 from daemon.server.context import ServerContext
 from daemon.server.leader import Leader
 from daemon.server.queries import WAIT_MAX_S
-from daemon.server.variables.access import may_read
 from daemon.server.variables.encrypter import Encrypter
 from daemon.server.variables.tokens import claims
 from daemon.server.waiters import Topic
@@ -46,8 +47,11 @@ _BYTES_MAX = 8 * 1024 * 1024
 class TemplateEndpoints:
     """Handlers for nodes."""
 
-    def __init__(self, context: ServerContext, encrypter: Encrypter, leader: Callable[[], Leader]) -> None:
+    def __init__(
+        self, context: ServerContext, encrypter: Encrypter, leader: Callable[[], Leader], acl: Acl
+    ) -> None:
         self._context = context
+        self._acl = acl
         self._encrypter = encrypter
         self._leader = leader
 
@@ -97,7 +101,7 @@ class TemplateEndpoints:
         authenticate(self._context.state, request.node_id, request.secret_id)
         now_s = self._context.clock.mono_s
         until = now_s() + min(WAIT_MAX_S, request.max_query_time_ns / 1e9)
-        topics = {_topic(want) for want in request.wants}
+        topics = {"policies", *map(_topic, request.wants)}
         while True:
             found = self._newer(request)
             left = until - now_s()
@@ -125,9 +129,9 @@ class TemplateEndpoints:
             case SourceKind.SERVICES:
                 return state.table_index("services")
             case SourceKind.VARIABLE:
-                return state.variables.index(want.namespace, want.name)
+                return max(state.variables.index(want.namespace, want.name), state.table_index("policies"))
             case SourceKind.VARIABLES:
-                return state.table_index("variables")
+                return max(state.table_index("variables"), state.table_index("policies"))
 
     def _found(self, at: int, index: int, want: Want, node_id: str) -> Found:
         state = self._context.state
@@ -160,14 +164,15 @@ class TemplateEndpoints:
 
     def _may_read(self, alloc: Allocation, node_id: str, task: str, variable: SealedVariable) -> bool:
         """Whether a task of this allocation may read the variable, and the node may ask for it."""
-        if not runs_on(alloc, node_id) or alloc.namespace != variable.namespace:
+        if not runs_on(alloc, node_id):
             return False
         job = self._context.state.job(alloc.namespace, alloc.job_id)
         # children of periodic and parameterized jobs read what their parent may
         own = (job.parent_id if job is not None else "") or alloc.job_id
-        return self._context.jobs_read_all_variables or may_read(
-            own, alloc.task_group, task, variable.path, variable
+        rights = self._acl.of_task(
+            Workload(namespace=alloc.namespace, job_id=own, group=alloc.task_group, task=task)
         )
+        return rights.has_variable("read-variables", variable.namespace, variable.path, variable.jobs)
 
 
 def _topic(want: Want) -> Topic:

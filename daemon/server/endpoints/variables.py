@@ -44,7 +44,9 @@ class VariableEndpoints:
 
         def read() -> api.VariableListResponse:
             found = state.variables.below(request.prefix.lstrip("/"), None if wanted == "*" else wanted)
-            visible = (each for each in found if call.may_see(each.namespace))
+            visible = (
+                each for each in found if call.rights.has_variable("list-variables", *each.key, each.jobs)
+            )
             rows, token = page(visible, lambda each: "\0".join(each.key), request)
             stubs = tuple(each.stub for each in rows)
             return api.VariableListResponse(

@@ -9,6 +9,7 @@ from daemon.model.enums import Trigger
 from daemon.model.errors import Conflict, InvalidInput, NotFound
 from daemon.model.job import Job
 from daemon.rpc.dispatch import Call, handles, require
+from daemon.server.auth.authorize import require_volumes
 from daemon.server.context import is_parent
 from daemon.server.endpoints.base import Endpoints
 from daemon.server.launches.periodic import next_ns
@@ -41,8 +42,9 @@ class VersionEndpoints(Endpoints):
             raise NotFound(
                 f"job version not found: job {job.id!r} has no version {request.job_version}; kept are {known}"
             )
+        require_volumes(version, call)
         now = self._context.clock.now_ns()
-        again = msgspec.structs.replace(repeated(version, now), stop=False)
+        again = msgspec.structs.replace(repeated(version, now, self._context.submitter(call)), stop=False)
         evaluation = None if is_parent(again) else self._context.evaluation(again, Trigger.JOB_REGISTER)
         changes = await self._context.propose(
             JobRegister(

@@ -38,6 +38,8 @@ class VolumeEndpoints:
         """Write what is wanted; the volume is pending until its node has reported. Raises: InvalidInput, Conflict."""
         state = self._context.state
         wanted = replace(request.volume, namespace=namespace_of(request.namespace), state_description="")
+        if wanted.host_path or not wanted.plugin_id:
+            call.require("host-volume-register", wanted.namespace)
         if problems := errors(check_volume(wanted)):
             raise InvalidInput(f'volume "{wanted.name}" is not valid: {"; ".join(map(str, problems))}')
         if state.scopes.namespace(wanted.namespace) is None:
@@ -106,7 +108,7 @@ class VolumeEndpoints:
     async def list(self, request: Query, call: Call) -> api.VolumeListResponse:
         """The volumes of a namespace, or of all of them (`*`)."""
         state, is_listed = self._context.state, listed(request, call)
-        check_namespace(state, request)
+        check_namespace(state, request, call)
 
         def read() -> api.VolumeListResponse:
             rows = (

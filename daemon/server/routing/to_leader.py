@@ -51,7 +51,7 @@ _CATALOG = frozenset((api.SERVICE_GET.name, api.SERVICE_LIST.name))
 _KNOWN_SINCE = Command.newer["write_id"]
 
 #: callers that cannot go to another server: commands, and the node in this process.
-_CANNOT_FAIL_OVER = (Role.LOCAL, Role.OPERATOR, Role.READER, Role.HTTP)
+_CANNOT_FAIL_OVER = (Role.LOCAL, Role.OPERATOR, Role.READER, Role.HTTP, Role.GUEST)
 
 
 class LeaderRouter:

@@ -6,10 +6,12 @@ connected to another server is reached through the leader, which knows the serve
 
 from __future__ import annotations
 
+import dataclasses
 from typing import Any
 
 from msgspec.structs import replace
 
+from daemon.api.access import Role
 from daemon.api.catalog import OPERATIONS
 from daemon.model.errors import NotFound, Unavailable
 from daemon.model.node import Node
@@ -47,7 +49,10 @@ class NodeRouter:
         node_id = target.id if isinstance(target, Node) else target.node_id
         if self._state.node(node_id) is None:
             raise NotFound(f"node {node_id} of allocation {target.id} is gone, and its files with it")
-        request = replace(request, id=target.id)
+        request = replace(request, id=target.id, token="")
+        if call.bearer is not None:
+            # only this server has judged the token, so the next agent is asked in the server's name
+            call = dataclasses.replace(call, caller=replace(call.caller, role=Role.LOCAL))
         if node_id == self._local_id:
             return await self._local[call.operation.name](request, call)
         return await call.forward(await self._connection(node_id, call), request, TO_NODE_CALL_S)

@@ -18,7 +18,7 @@ from typing import Any, TypeVar
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
-from daemon.api.access import Caller, Role
+from daemon.api.access import MANAGER, NOBODY, Caller, Role
 from daemon.api.operation import Kind, Operation
 from daemon.model.base import decode, encode
 from daemon.model.errors import Conflict, EncampError, NotFound, Unavailable
@@ -30,6 +30,7 @@ from daemon.rpc.timeouts import inner_s
 from daemon.server.cluster.gossip_pool import GossipPool
 from daemon.server.cluster.member import MemberInfo
 from daemon.server.cluster.peers import Peers
+from daemon.state.commands.acl import TokenPut
 from gossip import Status
 
 Q = TypeVar("Q")
@@ -50,6 +51,9 @@ class RegionRouter:
         self._new_id = new_id
         #: region -> the server there that answered last; it is asked first.
         self._last_used: dict[str, str] = {}
+        #: the region in which shared objects are written, and which requests write them.
+        self.authoritative = own
+        self.is_shared_write: Callable[[Any, Call], bool] = lambda request, call: False
 
     # ---- reading ----
 
@@ -73,8 +77,23 @@ class RegionRouter:
 
     async def route(self, request: Any, call: Call) -> bytes | None:
         """The answer of another region; None when the request is for this one."""
+        if self.authoritative != self.own and self.is_shared_write(request, call):
+            return await self._to_authoritative(request, call)
         region = self._region_of(request, call.caller)
         return await self._forward(region, request, call) if region else None
+
+    async def _to_authoritative(self, request: Any, call: Call) -> bytes:
+        if call.caller.is_relayed and request.region == self.own:
+            raise Conflict(
+                f"the regions disagree about authoritative_region: region {self.own!r} has {self.authoritative!r}; "
+                "set the same value on all servers"
+            )
+        try:
+            return await self._forward(self.authoritative, replace(request, region=self.authoritative), call)
+        except Unavailable as error:
+            raise Unavailable(
+                f"this is written in the authoritative region; {error}", **error.details
+            ) from error
 
     def _region_of(self, request: Any, caller: Caller) -> str:
         """The other region for which the request is meant; "" when it is for this one.
@@ -102,7 +121,9 @@ class RegionRouter:
     async def call(self, region: str, operation: Operation[Q, A], request: Q, *, timeout_s: float) -> A:
         """Ask another region in the name of this server."""
         return decode(
-            await self._forward(region, request, Call(operation, Caller(Role.LOCAL), timeout_s)),
+            await self._forward(
+                region, request, Call(operation, Caller(Role.LOCAL), timeout_s, rights=MANAGER)
+            ),
             operation.response,
         )
 
@@ -112,16 +133,23 @@ class RegionRouter:
         if operation.kind is Kind.WRITE and request.write_id is None:
             # by this id that region recognizes the retry that a second server of it gets
             request = replace(request, write_id=WriteId(writer=self._new_id(), number=1))
+        has_token = bool(getattr(request, "token", ""))
         wrapped = api.RegionRequest(
             region=region,
             method=operation.name,
             body=encode(call.on_behalf(request)),
             key=call.caller.key,
             sender=self.own,
+            has_token=has_token,
+            address=call.caller.address,
             timeout_s=inner_s(call.timeout_s),
         )
         failures = []
         for server in self._candidates(region):
+            if call.rights is NOBODY and not call.caller.key and server.record.feature_level < TokenPut.since:
+                # it would ignore the token, and give a request without a key all rights
+                failures.append(f"{server.record.name}: it is too old for ACLs")
+                continue
             try:
                 connection = await self._peers.at(server.record.rpc_address)
                 if operation.is_stream:

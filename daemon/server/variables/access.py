@@ -1,14 +1,16 @@
-"""Which variables a task may read, and warnings about those that a job names and may not read. Pure."""
+"""Warnings about the variables that a job names and may not read. Pure."""
 
 from __future__ import annotations
 
 import re
 import shlex
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from functools import lru_cache
 
+from daemon.api.rights import Rights
+from daemon.model.acl import Workload
 from daemon.model.job import Job, Task
-from daemon.model.variable import SealedVariable, item_of_key, path_of_secret, paths_of_job
+from daemon.model.variable import SealedVariable, item_of_key, path_of_secret
 from daemon.state.variables import Variables
 
 #: functions that read one variable -> whether a task waits for it.
@@ -24,20 +26,20 @@ _MAY_READ_ONE = re.compile("nomadVar|key|secret")
 _WARNINGS_MAX = 20
 
 
-def may_read(job_id: str, group: str, task: str, path: str, variable: SealedVariable | None) -> bool:
-    """Whether the path names the task, or the variable names its job. `job_id`: that of the parent for launched
-    jobs."""
-    return path in paths_of_job(job_id, group, task) or (variable is not None and job_id in variable.jobs)
-
-
-def access_warnings(job: Job, variables: Variables, *, reads_all: bool) -> tuple[str, ...]:
+def access_warnings(
+    job: Job, variables: Variables, rights_of: Callable[[Workload], Rights], *, reads_all: bool
+) -> tuple[str, ...]:
     """One line for each variable that the job names literally and has no right to. `reads_all`: it gets them anyway."""
     found: dict[str, str] = {}
     for group in job.task_groups:
         for task in group.tasks:
             for path, waits in _paths(task):
                 variable = variables.get(job.namespace, path)
-                if path in found or may_read(job.id, group.name, task.name, path, variable):
+                own = Workload(namespace=job.namespace, job_id=job.id, group=group.name, task=task.name)
+                # without what `reads_all` adds, so that development shows what production will refuse
+                rights = Rights(policies=rights_of(own).policies, workload=own)
+                shared_with = variable.jobs if variable is not None else ()
+                if path in found or rights.has_variable("read-variables", job.namespace, path, shared_with):
                     continue
                 if waits or variable is not None:
                     result = _result(waits=waits, reads_all=reads_all)

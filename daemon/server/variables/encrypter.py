@@ -12,6 +12,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from daemon.model.acl import Sealed
 from daemon.model.errors import InvalidInput, Unavailable
 from daemon.model.variable import RootKey, SealedVariable, Variable, with_items
 from daemon.server.context import Ids
@@ -126,6 +127,22 @@ class Encrypter:
                 "write it again"
             )
         return with_items(sealed.stub, items)
+
+    def seal_secret(self, table: str, key: str, text: str) -> Sealed:
+        """The secret of one row of a table, as it is stored. Raises: Unavailable, when there is no root key yet."""
+        key_id, nonce = self._newest().id, self._ids.secret(sealing.NONCE_BYTES)
+        return Sealed(
+            key_id=key_id, data=sealing.wrap(self._secret_of(key_id), nonce, f"{table} {key}", text.encode())
+        )
+
+    def open_secret(self, table: str, key: str, sealed: Sealed) -> str:
+        """The secret of that row. Raises: Unavailable, when it cannot be opened."""
+        data = sealing.unwrap(self._secret_of(sealed.key_id), f"{table} {key}", sealed.data)
+        if data is None:
+            raise Unavailable(
+                f"the secret of {key} is damaged on this server; ask another server, or replace it"
+            )
+        return data.decode()
 
     def _secret_of(self, key_id: str) -> bytes:
         if key_id not in self._opened:

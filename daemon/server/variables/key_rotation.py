@@ -1,4 +1,4 @@
-"""The controller of the root keys: rotates them, and re-encrypts variables with the newest one.
+"""The controller of the root keys: rotates them, and re-encrypts variables and other secrets with the newest one.
 
 Theory: one pass reads the state and does what is missing, so that a crash at any point leaves nothing undone: the
 first key is made, keys are wrapped with the wrapping keys of today, an old key gets a successor, and variables move to
@@ -22,6 +22,7 @@ from daemon.model.variable import RootKey, SealedVariable
 from daemon.server.context import ServerContext
 from daemon.server.controller import Controller
 from daemon.server.variables.encrypter import Encrypter
+from daemon.state.commands.acl import SecretsReseal
 from daemon.state.commands.variables import RootKeysPut, VariablesReseal
 from daemon.state.state import State
 
@@ -34,6 +35,7 @@ PUBLISH_NS = 3600 * NS_PER_S
 INTERVAL_S = 3600.0
 #: bytes of variables in one log entry.
 _ENTRY_BYTES = 512 * 1024
+_SECRETS_AT_ONCE = 512
 
 
 class KeyRotation(Controller):
@@ -107,11 +109,20 @@ class KeyRotation(Controller):
         await self._context.propose(command)
 
     async def _reseal(self) -> None:
-        """Re-encrypt the variables that an older key has encrypted."""
+        """Re-encrypt the variables and secrets that an older key has encrypted."""
         for batch in self._old():
             sealed = tuple(self._encrypter.seal(self._encrypter.open(each)) for each in batch)
             command = VariablesReseal(time_ns=self._context.clock.now_ns(), variables=sealed)
             await self._context.propose(command)
+        seal, open_, state = self._encrypter.seal_secret, self._encrypter.open_secret, self._context.state
+        newest = state.variables.root_keys[0].id
+        stale = [each for each in state.acl.secrets() if each[2].key_id != newest]
+        for at in range(0, len(stale), _SECRETS_AT_ONCE):
+            secrets = tuple(
+                (table, key, old, seal(table, key, open_(table, key, old)))
+                for table, key, old in stale[at : at + _SECRETS_AT_ONCE]
+            )
+            await self._context.propose(SecretsReseal(time_ns=self._context.clock.now_ns(), secrets=secrets))
 
     def _old(self) -> Iterator[list[SealedVariable]]:
         variables = self._context.state.variables
@@ -133,6 +144,7 @@ class KeyRotation(Controller):
         variables = self._context.state.variables
         keys = variables.root_keys
         used = {each.key_id for each in variables.below("")} | {keys[0].id}
+        used |= {secret.key_id for _, _, secret in self._context.state.acl.secrets()}
         now_ns = self._context.clock.now_ns()
         for key, newer in itertools.pairwise(reversed(keys)):
             retired_ns = max(newer.create_time_ns, newer.signs_from_ns)

@@ -1,4 +1,4 @@
-"""Signs tokens for tasks (JWT, RS256), and shows the keys that check them (JWKS). Pure, but for new keys."""
+"""Signs and verifies tokens for tasks (JWT, RS256), and lists their keys (JWKS). Pure, but for new keys."""
 
 from __future__ import annotations
 
@@ -39,6 +39,21 @@ def sign(key: bytes, key_id: str, claims: Mapping[str, Any]) -> str:
     header = {"alg": "RS256", "kid": key_id, "typ": "JWT"}
     text = f"{_text(json.dumps(header).encode())}.{_text(json.dumps(claims).encode())}"
     return f"{text}.{_text(private.sign(text.encode(), padding.PKCS1v15(), SHA256()))}"
+
+
+def verify(token: str, keys: Iterable[RootKey]) -> tuple[str, dict[str, Any]] | None:
+    """The id of the key that has signed a token, and its claims; None: none of these has. Times are not checked."""
+    import jwt
+
+    try:
+        key_id = jwt.get_unverified_header(token).get("kid")
+        for each in jwks(key for key in keys if key.id == key_id)["keys"]:
+            return each["kid"], json.loads(
+                jwt.api_jws.decode(token, jwt.PyJWK(each).key, algorithms=["RS256"])
+            )
+    except (jwt.PyJWTError, ValueError, RecursionError):
+        pass
+    return None
 
 
 def jwks(keys: Iterable[RootKey]) -> dict[str, Any]:

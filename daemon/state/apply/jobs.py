@@ -99,6 +99,7 @@ def apply_deregister(draft: Draft, command: JobDeregister) -> None:
             version=stored.version + 1,
             version_tag=None,
             reverts_to=-1,
+            submitted_by=command.submitted_by,
             modify_index=draft.index,
             job_modify_index=draft.index,
         )

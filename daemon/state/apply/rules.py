@@ -1,6 +1,7 @@
 """All apply rules: importing a module registers the functions that it marks with `@applies`. Pure."""
 
 from daemon.state.apply import (  # noqa: F401
+    acl,
     allocs,
     clock,
     cluster,

@@ -39,7 +39,10 @@ def apply_scale(draft: Draft, command: JobScale) -> None:
             replace(each, count=command.count) if each.name == group.name else each
             for each in job.task_groups
         )
-        before, scaled = job, replace(job, task_groups=groups, submit_time_ns=draft.time_ns)
+        before, scaled = (
+            job,
+            replace(job, task_groups=groups, submit_time_ns=draft.time_ns, submitted_by=command.submitted_by),
+        )
         job = add_version(draft, before, scaled, None, command.next_launch_ns)
         carry_source(draft, before, job)
     if evaluation is not None:

@@ -7,6 +7,7 @@ from msgspec.structs import replace
 from daemon.model.errors import Conflict, EncampError, NotFound, Unavailable
 from daemon.model.scopes import DEFAULT
 from daemon.model.variable import SealedVariable, index_of
+from daemon.state.acl import AclTables
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.commands import variables as vc
 
@@ -61,9 +62,10 @@ def apply_release(draft: Draft, command: vc.VariableRelease) -> None:
 
 @applies(vc.RootKeysPut)
 def apply_root_keys(draft: Draft, command: vc.RootKeysPut) -> None:
-    """Replace the root keys, unless somebody else did so first, or a variable still needs one of them."""
+    """Replace the root keys, unless somebody else did so first, or a variable or token still needs one of them."""
     kept = {key.id for key in command.keys}
     used = {each.key_id for each in draft.tables.variables.values() if each.data}
+    used |= {secret.key_id for _, _, secret in AclTables(draft.tables).secrets()}
     if index_of(draft.tables.root_keys.values()) != command.before_index or not used <= kept:
         draft.changes.result = Conflict(
             "the root keys, or the variables that need them, have changed meanwhile"

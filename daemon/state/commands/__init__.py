@@ -12,6 +12,7 @@ import operator
 from typing import TYPE_CHECKING
 
 from daemon.model.base import Strict
+from daemon.state.commands.acl import *
 from daemon.state.commands.allocs import *
 from daemon.state.commands.base import Command as Command
 from daemon.state.commands.clock import *

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from typing import ClassVar
+
 from daemon.model.evaluation import Evaluation
-from daemon.model.job import Job, JobSource
+from daemon.model.job import SUBMITTER_SINCE, Job, JobSource
 from daemon.state.commands.base import Command
 
 
@@ -25,8 +27,11 @@ class JobRegister(Command, frozen=True, kw_only=True):
 class JobDeregister(Command, frozen=True, kw_only=True):
     """Stop a job (a new version with stop=true), or purge it with all that belongs to it."""
 
+    newer: ClassVar[dict[str, int]] = {**Command.newer, "submitted_by": SUBMITTER_SINCE}
+
     namespace: str
     job_id: str
+    submitted_by: str = ""
     purge: bool = False
     evaluation: Evaluation | None = None
     no_shutdown_delay: bool = False
@@ -55,8 +60,11 @@ class JobDispatch(Command, frozen=True, kw_only=True):
 class JobScale(Command, frozen=True, kw_only=True):
     """Change the count of a group, which makes a new version. Without a count, only an event is stored."""
 
+    newer: ClassVar[dict[str, int]] = {**Command.newer, "submitted_by": SUBMITTER_SINCE}
+
     namespace: str
     job_id: str
+    submitted_by: str = ""
     group: str
     count: int | None = None
     message: str = ""

@@ -3,132 +3,152 @@
 from __future__ import annotations
 
 import re
-from typing import Any, get_args
+from typing import Any
 
 import msgspec
 import pytest
 
 from daemon.api import catalog as api
-from daemon.api.access import Caller, Capability, Principal, Role, Servers
+from daemon.api.access import Caller, Principal, Role, Servers
 from daemon.api.catalog import OPERATIONS
 from daemon.api.operation import Kind, Operation
 from daemon.model.base import encode
+from daemon.model.capabilities import ALL
 from daemon.model.errors import PermissionDenied
 from daemon.rpc.dispatch import Call, Dispatcher
 from tests.support.requests import least_request
 
 #: operation, capability, and who may call it besides servers and the agent's own socket. `node`: only about itself.
 TABLE = """
-Agent.Metrics                       metrics:read        operator reader http
-Agent.Monitor                       agent:debug         operator reader
-Agent.Self                          agent:read          operator reader http
-Agent.Stacks                        agent:debug         operator reader
-Alloc.GetAlloc                      read-job            operator reader
-Alloc.GetAllocs                     -                   node
-Alloc.List                          read-job            operator reader
-Alloc.Stop                          alloc-lifecycle     operator
-Allocations.Checks                  read-job            operator reader
-Allocations.Exec                    alloc-exec          operator
+ACL.Bootstrap                       cluster:manage               operator
+ACL.Check                           self:read                    operator reader
+ACL.DeletePolicy                    cluster:manage               operator
+ACL.DeleteRole                      cluster:manage               operator
+ACL.DeleteToken                     cluster:manage               operator
+ACL.GetOwnToken                     self:read                    operator reader
+ACL.GetPolicy                       self:read                    operator reader
+ACL.GetRole                         self:read                    operator reader
+ACL.GetRoleByName                   self:read                    operator reader
+ACL.GetToken                        self:read                    operator reader
+ACL.ListOwnPolicies                 self:read                    operator reader
+ACL.ListPolicies                    self:read                    operator reader
+ACL.ListRoles                       self:read                    operator reader
+ACL.ListTokens                      cluster:manage               operator
+ACL.UpsertPolicy                    cluster:manage               operator
+ACL.UpsertRole                      cluster:manage               operator
+ACL.UpsertToken                     cluster:manage               operator
+Agent.Health                        status:read                  operator reader http
+Agent.Metrics                       metrics:read                 operator reader http
+Agent.Monitor                       agent:debug                  operator reader
+Agent.Self                          agent:read                   operator reader
+Agent.Stacks                        agent:debug                  operator reader
+Alloc.GetAlloc                      read-job                     operator reader
+Alloc.GetAllocs                     -                            node
+Alloc.List                          read-job                     operator reader
+Alloc.Stop                          alloc-lifecycle              operator
+Allocations.Checks                  read-job                     operator reader
+Allocations.Exec                    alloc-exec                   operator
 Allocations.ReadDisk                -
-Allocations.Restart                 alloc-lifecycle     operator
-Allocations.Signal                  alloc-lifecycle     operator
-Allocations.Stats                   read-job            operator reader
-ClientStats.Stats                   node:read           operator reader
-Deployment.Allocations              read-job            operator reader
-Deployment.Fail                     submit-job          operator
-Deployment.GetDeployment            read-job            operator reader
-Deployment.List                     read-job            operator reader
-Deployment.Pause                    submit-job          operator
-Deployment.Promote                  submit-job          operator
-Deployment.SetAllocHealth           submit-job          operator
-Eval.GetEval                        read-job            operator reader
-Eval.List                           read-job            operator reader
-Event.Stream                        read-job            operator reader
-FileSystem.List                     list-fs             operator reader
-FileSystem.Logs                     read-logs           operator reader
-FileSystem.Stat                     list-fs             operator reader
-FileSystem.Stream                   read-fs             operator
-Gossip.Keyring                      agent:write         operator
-HostVolume.Delete                   host-volume-delete  operator
-HostVolume.Get                      host-volume-read    operator reader
-HostVolume.List                     host-volume-read    operator reader
-HostVolume.Put                      host-volume-write   operator
-Job.Deployments                     read-job            operator reader
-Job.Deregister                      submit-job          operator
-Job.Dispatch                        dispatch-job        operator
-Job.Evaluate                        submit-job          operator
-Job.GetJob                          read-job            operator reader
-Job.GetJobSubmission                read-job            operator reader
-Job.GetJobVersions                  read-job            operator reader
-Job.LatestDeployment                read-job            operator reader
-Job.List                            list-jobs           operator reader
-Job.Plan                            plan-job            operator reader
-Job.Register                        submit-job          operator
-Job.Revert                          submit-job          operator
-Job.Scale                           scale-job           operator
-Job.ScaleStatus                     read-job-scaling    operator reader
-Job.Stable                          submit-job          operator
-Job.TagVersion                      submit-job          operator
-Job.Validate                        read-job            operator reader
-Job.Why                             read-job            operator reader
-Key.Add                             cluster:manage      operator
-Key.Enrol                           -                   operator node stranger
-Key.List                            operator:read       operator reader
-Key.Revoke                          cluster:manage      operator
+Allocations.Restart                 alloc-lifecycle              operator
+Allocations.Signal                  alloc-lifecycle              operator
+Allocations.Stats                   read-job                     operator reader
+ClientStats.Stats                   node:read                    operator reader
+Deployment.Allocations              read-job                     operator reader
+Deployment.Fail                     fail-deployment              operator
+Deployment.GetDeployment            read-job                     operator reader
+Deployment.List                     read-job                     operator reader
+Deployment.Pause                    pause-deployment             operator
+Deployment.Promote                  promote-deployment           operator
+Deployment.SetAllocHealth           set-alloc-health-deployment  operator
+Eval.GetEval                        read-job                     operator reader
+Eval.List                           read-job                     operator reader
+Event.Stream                        read-job                     operator reader
+FileSystem.List                     list-fs                      operator reader
+FileSystem.Logs                     read-logs                    operator reader
+FileSystem.Stat                     list-fs                      operator reader
+FileSystem.Stream                   read-fs                      operator
+Gossip.Keyring                      agent:write                  operator
+HostVolume.Delete                   host-volume-delete           operator
+HostVolume.Get                      host-volume-read             operator reader
+HostVolume.List                     host-volume-read             operator reader
+HostVolume.Put                      host-volume-create           operator
+Job.Deployments                     read-job                     operator reader
+Job.Deregister                      deregister-job               operator
+Job.Dispatch                        dispatch-job                 operator
+Job.Evaluate                        evaluate-job                 operator
+Job.GetJob                          read-job                     operator reader
+Job.GetJobSubmission                read-job                     operator reader
+Job.GetJobVersions                  read-job                     operator reader
+Job.LatestDeployment                read-job                     operator reader
+Job.List                            list-jobs                    operator reader
+Job.Plan                            plan-job                     operator reader
+Job.Register                        register-job                 operator
+Job.Revert                          revert-job                   operator
+Job.Scale                           scale-job                    operator
+Job.ScaleStatus                     read-job-scaling             operator reader
+Job.Stable                          stable-job                   operator
+Job.TagVersion                      tag-job-version              operator
+Job.Validate                        read-job                     operator reader
+Job.Why                             read-job                     operator reader
+Key.Add                             cluster:manage               operator
+Key.Enrol                           -                            operator node stranger
+Key.List                            operator:read                operator reader
+Key.Revoke                          cluster:manage               operator
 Key.Revoked                         -
-Keyring.Delete                      cluster:manage      operator
-Keyring.List                        keyring:read        operator reader http
-Keyring.Rotate                      cluster:manage      operator
-Node.FetchDisk                      -                   node
-Node.GetClientAllocs                -                   node
-Node.GetNode                        node:read           operator reader node
+Keyring.Delete                      keyring:delete               operator
+Keyring.List                        keyring:read                 operator reader http
+Keyring.Rotate                      keyring:rotate               operator
+Node.FetchDisk                      -                            node
+Node.GetClientAllocs                -                            node
+Node.GetNode                        node:read                    operator reader node
 Node.Left                           -
-Node.List                           node:read           operator reader
-Node.ReadSources                    -                   node
-Node.Register                       -                   node
-Node.ReportVolume                   -                   node
-Node.SignIdentities                 -                   node
-Node.TakeTurn                       -                   node
-Node.UpdateAlloc                    -                   node
-Node.UpdateDrain                    node:write          operator node
-Node.UpdateEligibility              node:write          operator
-Node.UpdateStatus                   -                   node
+Node.List                           node:read                    operator reader
+Node.ReadSources                    -                            node
+Node.Register                       -                            node
+Node.ReportVolume                   -                            node
+Node.SignIdentities                 -                            node
+Node.TakeTurn                       -                            node
+Node.UpdateAlloc                    -                            node
+Node.UpdateDrain                    node:write                   operator node
+Node.UpdateEligibility              node:write                   operator
+Node.UpdateStatus                   -                            node
 Node.UpdateStatuses                 -
-Operator.AutopilotGetConfiguration  operator:read       operator reader
-Operator.AutopilotSetConfiguration  operator:write      operator
-Operator.RaftRemovePeerByID         cluster:manage      operator
-Operator.Recover                    cluster:manage      operator
-Operator.SchedulerGetConfiguration  operator:read       operator reader
-Operator.SchedulerSetConfiguration  operator:write      operator
-Operator.ServerHealth               operator:read       operator reader
-Operator.SnapshotRestore            cluster:manage      operator
-Operator.SnapshotSave               cluster:manage      operator
-Operator.TransferLeadershipToPeer   cluster:manage      operator
-Periodic.Force                      dispatch-job        operator
+Operator.AutopilotGetConfiguration  operator:read                operator reader
+Operator.AutopilotSetConfiguration  operator:write               operator
+Operator.RaftRemovePeerByID         cluster:manage               operator
+Operator.Recover                    cluster:manage               operator
+Operator.SchedulerGetConfiguration  operator:read                operator reader
+Operator.SchedulerSetConfiguration  operator:write               operator
+Operator.ServerHealth               operator:read                operator reader
+Operator.SnapshotRestore            cluster:manage               operator
+Operator.SnapshotSave               snapshot:save                operator
+Operator.TransferLeadershipToPeer   cluster:manage               operator
+Periodic.Force                      force-periodic-job           operator
 Raft.Snapshot                       -
 Region.Ask                          -
-Region.List                         status:read         operator reader http
+Region.List                         status:read                  operator reader http
+Region.ReadShared                   -
 Region.Stream                       -
-Server.ForceLeave                   agent:write         operator
-Server.Join                         agent:write         operator
+Server.ForceLeave                   agent:write                  operator
+Server.Join                         agent:write                  operator
 Server.Pledge                       -
 Server.Register                     -
 Server.Relay                        -
 Server.Status                       -
-Service.Delete                      submit-job          operator
-Service.Get                         read-services       operator reader http
-Service.List                        read-services       operator reader http
-Status.Leader                       status:read         operator reader http
-Status.Members                      node:read           operator reader
-System.GarbageCollect               cluster:manage      operator
-Variables.AcquireLock               write-variables     operator
-Variables.Apply                     write-variables     operator
-Variables.Delete                    destroy-variables   operator
-Variables.List                      list-variables      operator reader
-Variables.Read                      read-variables      operator
-Variables.ReleaseLock               write-variables     operator
-Variables.RenewLock                 write-variables     operator
-View.Stream                         read-job            operator reader
+Service.Delete                      delete-service-registration  operator
+Service.Get                         read-services                operator reader http
+Service.List                        read-services                operator reader http
+Status.Leader                       status:read                  operator reader http
+Status.Members                      node:read                    operator reader
+System.GarbageCollect               cluster:manage               operator
+Variables.AcquireLock               write-variables              operator
+Variables.Apply                     write-variables              operator
+Variables.Delete                    destroy-variables            operator
+Variables.List                      list-variables               operator reader
+Variables.Read                      read-variables               operator
+Variables.ReleaseLock               write-variables              operator
+Variables.RenewLock                 write-variables              operator
+View.Stream                         self:read                    operator reader
 Worker.Lend                         -
 """
 EXPECTED = {
@@ -205,7 +225,7 @@ def test_permission_and_route_have_no_default() -> None:
 def test_declarations_fit_their_requests() -> None:
     routes = [each.http for each in OPERATIONS.values() if each.http]
     assert len(set(routes)) == len(routes)
-    assert {capability for capability, _ in EXPECTED.values()} == {"-", *get_args(Capability)}
+    assert {capability for capability, _ in EXPECTED.values()} <= {"-", *ALL}
     for each in OPERATIONS.values():
         fields = {field.name for field in msgspec.structs.fields(each.request)}
         target = getattr(each.needs, "of", None)

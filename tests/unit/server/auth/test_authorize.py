@@ -7,7 +7,7 @@ from typing import Any, get_args
 import pytest
 
 from daemon.api import catalog as api
-from daemon.api.access import RIGHTS, Caller, Capability, Filtered, InNamespace, Rights, Role
+from daemon.api.access import RIGHTS, Caller, Filtered, InNamespace, Role
 from daemon.model.base import decode, encode
 from daemon.model.errors import EncampError, NotFound, PermissionDenied
 from daemon.model.scopes import Namespace

@@ -1,0 +1,209 @@
+"""Rights: the capabilities that a key or a set of policies grants, and the rules that decide about them. Pure.
+
+Theory: rules with the same label are merged, whichever policies they come from, and `deny` wins among them. For a name,
+only one label counts: the name itself, or else the matching pattern with the most characters besides `*`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import TYPE_CHECKING, NamedTuple
+
+from daemon.model.capabilities import ALL, DENY, KIND_OF, KINDS, words_for
+
+if TYPE_CHECKING:
+    from daemon.model.acl import ParsedPolicy, Rule, Workload
+
+#: names whose matching rule is remembered; callers choose the names.
+_REMEMBERED_MAX = 1024
+#: joins namespace and path in the name of a variable.
+_JOINT = "\0"
+_OF_NAMESPACES = frozenset(each for each in ALL if KIND_OF.get(each) == "namespace")
+_OF_OWN_VARIABLES = ("read-variables", "list-variables")
+
+
+class Grant(NamedTuple):
+    """What the rules with one label allow together."""
+
+    capabilities: frozenset[str] = frozenset()
+    is_denied: bool = False
+    #: each with the name of its policy.
+    rules: tuple[tuple[str, Rule], ...] = ()
+
+
+_NOTHING = Grant()
+
+
+class _Labels:
+    """The rules of one kind, by their labels."""
+
+    def __init__(self, rules: list[tuple[str, Rule]]) -> None:
+        by_label: dict[str, list[tuple[str, Rule]]] = {}
+        for policy, rule in rules:
+            label = variable_name(rule.name, rule.path) if rule.kind == "variables" else rule.name
+            by_label.setdefault(label, []).append((policy, rule))
+        self.exact = {label: _merged(found) for label, found in by_label.items()}
+        patterns = sorted(
+            (each for each in by_label if "*" in each), key=lambda p: (p.count("*") - len(p), p)
+        )
+        self._patterns = [(pattern.split("*"), self.exact[pattern]) for pattern in patterns]
+        self._matched: dict[str, Grant] = {}
+
+    def match(self, name: str) -> Grant:
+        """The rules that count for a name."""
+        found = self.exact.get(name) or self._matched.get(name)
+        if found is None:
+            if len(self._matched) >= _REMEMBERED_MAX:
+                self._matched.clear()
+            matching = (grant for parts, grant in self._patterns if _matches(parts, name))
+            found = self._matched[name] = next(matching, _NOTHING)
+        return found
+
+
+def _merged(rules: list[tuple[str, Rule]]) -> Grant:
+    denying = tuple(each for each in rules if DENY in each[1].words)
+    if denying:
+        return Grant(is_denied=True, rules=denying)
+    return Grant(frozenset(each for _, rule in rules for each in _granted_by(rule)), rules=tuple(rules))
+
+
+def _granted_by(rule: Rule) -> Iterable[str]:
+    return (each for word in rule.words for each in KINDS[rule.kind].words.get(word, ()))
+
+
+def _matches(parts: list[str], name: str) -> bool:
+    """Whether a name matches a pattern that was split at its stars. A regular expression could take exponential
+    time."""
+    at, end = len(parts[0]), len(name) - len(parts[-1])
+    if at > end or not name.startswith(parts[0]) or not name.endswith(parts[-1]):
+        return False
+    for part in parts[1:-1]:
+        at = name.find(part, at, end)
+        if at < 0:
+            return False
+        at += len(part)
+    return True
+
+
+def variable_name(namespace: str, path: str) -> str:
+    """What the capabilities of variables are asked for."""
+    return f"{namespace}{_JOINT}{path}"
+
+
+class Rights:
+    """What a caller may do. It never changes; callers with the same policies share one."""
+
+    def __init__(
+        self,
+        everywhere: frozenset[str] = frozenset(),
+        policies: Iterable[ParsedPolicy] = (),
+        *,
+        workload: Workload | None = None,
+        reads_all_variables: bool = False,
+    ) -> None:
+        """`everywhere`: capabilities that need no rule. `workload`: the task whose rights these are;
+        `reads_all_variables`: it may read all those of its namespace."""
+        self.everywhere = everywhere
+        self.policies = tuple(policies)
+        self.workload = workload
+        self._reads_all_variables = reads_all_variables
+        by_kind: dict[str, list[tuple[str, Rule]]] = {}
+        for policy in self.policies:
+            for rule in policy.parsed:
+                by_kind.setdefault(rule.kind, []).append((policy.name, rule))
+        self._kinds = {kind: _Labels(rules) for kind, rules in by_kind.items()}
+        #: nothing has to be filtered for this caller.
+        self.sees_all_namespaces = "read-job" in everywhere
+
+    @property
+    def is_management(self) -> bool:
+        """Whether the caller may do everything."""
+        return "cluster:manage" in self.everywhere
+
+    def has(self, capability: str, name: str = "") -> bool:
+        """Whether the caller has a capability for a namespace, a node pool, a host volume, or a `variable_name`."""
+        if capability in self.everywhere or capability in self.grant(capability, name).capabilities:
+            return True
+        return self.workload is not None and self._is_own(self.workload, capability, name)
+
+    def has_variable(
+        self, capability: str, namespace: str, path: str, shared_with: Iterable[str] = ()
+    ) -> bool:
+        """The same for a variable, which may name jobs that it is shared with."""
+        name, own = variable_name(namespace, path), self.workload
+        return self.has(capability, name) or (
+            own is not None
+            and own.job_id in shared_with
+            and self._is_own(own, capability, name, is_shared=True)
+        )
+
+    def _is_own(self, own: Workload, capability: str, name: str, *, is_shared: bool = False) -> bool:
+        """Whether a task has a capability without a policy. Only a rule for exactly that path takes it away."""
+        from daemon.model.variable import paths_of_job
+
+        if capability not in _OF_OWN_VARIABLES:
+            return capability == "read-services" and name == own.namespace
+        namespace, _, path = name.partition(_JOINT)
+        rules = self._kinds.get("variables")
+        if namespace != own.namespace or (rules is not None and rules.exact.get(name, _NOTHING).is_denied):
+            return False
+        return is_shared or self._reads_all_variables or path in paths_of_job(own.job_id, own.group, own.task)
+
+    def grant(self, capability: str, name: str = "") -> Grant:
+        """The rules that decide about a capability for this name."""
+        kind = KIND_OF.get(capability, "")
+        if kind == "variables" and (around := self.grant("read-job", name.partition(_JOINT)[0])).is_denied:
+            return around
+        rules = self._kinds.get(kind)
+        return rules.match(name) if rules is not None else _NOTHING
+
+    def has_somewhere(self, capability: str) -> bool:
+        """Whether the caller has a capability for any name at all."""
+        rules = self._kinds.get(KIND_OF.get(capability, ""))
+        return (
+            capability in self.everywhere
+            or (rules is not None and any(capability in each.capabilities for each in rules.exact.values()))
+            or (self.workload is not None and capability in (*_OF_OWN_VARIABLES, "read-services"))
+        )
+
+    def has_any(self, namespace: str) -> bool:
+        """Whether the caller has some capability in a namespace. If not, it must not learn what is in there."""
+        return self.sees_all_namespaces or bool(self.grant("read-job", namespace).capabilities)
+
+    def in_namespace(self, namespace: str) -> list[str]:
+        """The caller's capabilities in a namespace, without those of variables."""
+        return sorted(each for each in _OF_NAMESPACES if self.has(each, namespace))
+
+    def reason(self, capability: str, name: str = "") -> str:
+        """Why `has` answers as it does, for people."""
+        grant = self.grant(capability, name)
+        if capability in self.everywhere:
+            return "it may do everything" if self.is_management else "it needs no rule for that"
+        if capability in grant.capabilities:
+            policy, rule = next(each for each in grant.rules if capability in _granted_by(each[1]))
+            return f"the rule {rule} of policy {policy!r} (line {rule.line}) grants it"
+        if self.has(capability, name):
+            return "every task may read its own variables, and the services of its namespace"
+        if not grant.rules:
+            names = ", ".join(policy.name for policy in self.policies)
+            return f"no rule of its policies ({names}) matches" if names else "it has no policies"
+        policy, rule = grant.rules[0]
+        verb = "denies" if grant.is_denied else "is the closest match, and does not grant"
+        return f"the rule {rule} of policy {policy!r} (line {rule.line}) {verb} it"
+
+
+def needed(capability: str, name: str = "") -> str:
+    """A capability in the words of a policy."""
+    kind = KIND_OF.get(capability)
+    if kind is None:
+        return "a management token" if capability == "cluster:manage" else "a token"
+    words = words_for(capability)
+    if not KINDS[kind].is_named:
+        level = next(word for word in words if word in KINDS[kind].shorthands)
+        return f'the rule {kind} {{ policy = "{level}" }}'
+    namespace, _, path = name.partition(_JOINT)
+    place = {
+        "namespace": "in any namespace" if name == "*" else f"in namespace {name!r}",
+        "variables": f"for {f'the variable {path!r}' if path else 'variables'} in namespace {namespace!r}",
+    }.get(kind, f"for the {kind.replace('_', ' ')} {name!r}")
+    return f"the capability {' or '.join(words)} {place}"

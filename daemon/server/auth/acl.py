@@ -1,0 +1,177 @@
+"""Acl: finds the rights of a request's token, and ends the calls whose token has lost them.
+
+Theory: rights are compiled once for each combination of policies and roles, and forgotten when any of those changes. A
+token is looked up for every request, so a deleted or expired one stops working at once.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Hashable
+from contextlib import asynccontextmanager
+from typing import Any
+
+from daemon.api.access import MANAGER, NOBODY, PUBLIC, Bearer, Role, refuse
+from daemon.api.rights import Rights
+from daemon.model.acl import ANONYMOUS, MANAGEMENT, ParsedPolicy, Workload
+from daemon.model.capabilities import OF_EVERY_TOKEN
+from daemon.model.errors import EncampError, PermissionDenied, Unavailable
+from daemon.rpc.dispatch import Call
+from daemon.server.auth.authorize import authorize
+from daemon.server.auth.workload_tokens import WorkloadTokens
+from daemon.server.context import ServerContext
+from daemon.state.changes import Changes
+from daemon.state.commands.acl import TokenPut
+from daemon.state.token_table import hash_of
+
+#: how long an unknown token may be on its way from the leader, or from the authoritative region.
+ARRIVAL_S = 0.5
+#: interval at which the tokens of running calls are checked for expiry, and for the end of their task.
+RECHECK_S = 1.0
+_COMPILED_MAX = 20_000
+_ANONYMOUS = Bearer("anonymous")
+
+
+class Acl:
+    """Owned by the server. The dispatcher uses it only when ACLs are enabled."""
+
+    def __init__(self, context: ServerContext) -> None:
+        self._context = context
+        self._workload_tokens = WorkloadTokens(context)
+        self._compiled: dict[Hashable, Rights] = {}
+        #: the policies that are attached to jobs; None: not read yet.
+        self._attached: list[ParsedPolicy] | None = None
+        #: streams and blocking queries with their requests, by the timeouts that end them.
+        self._running: dict[asyncio.Timeout, tuple[Any, Call]] = {}
+        self._refusals: dict[asyncio.Timeout, EncampError] = {}
+        self._timer: asyncio.TimerHandle | None = None
+
+    def observe(self, changes: Changes) -> None:
+        """Consumer of changes."""
+        if "policies" in changes.tables:
+            self._compiled.clear()
+            self._attached = None
+        if self._running and ("policies" in changes.tables or "tokens" in changes.tables):
+            self._recheck()
+
+    # ---- rights ----
+
+    def decides(self, request: Any, call: Call) -> bool:
+        """Whether the ACLs decide about a request, and not the caller's role.
+
+        Raises: Unavailable for a token, while an older server would ignore it.
+        """
+        if self._context.state.feature_level >= TokenPut.since:
+            return bool(request.token) or call.caller.role in (Role.HTTP, Role.GUEST)
+        if request.token:
+            raise Unavailable(
+                "a token cannot be used yet: ACLs take effect when all servers are upgraded; until then, use a key "
+                "without -token, ENCAMP_TOKEN or NOMAD_TOKEN",
+                retry_after_s=1,
+            )
+        return False
+
+    async def identify(self, request: Any, call: Call) -> None:
+        """Set the call's bearer and rights. Raises: PermissionDenied."""
+        if not self._resolve(request.token, call):
+            until = self._context.clock.mono_s() + ARRIVAL_S
+            while (left_s := until - self._context.clock.mono_s()) > 0:
+                await self._context.waiters.wait(("tokens",), left_s)
+                if self._resolve(request.token, call):
+                    return
+            self._refuse_unknown(call)
+
+    def _resolve(self, secret: str, call: Call) -> bool:
+        """The same, but returns False for an unknown token."""
+        acl = self._context.state.acl
+        if not secret:
+            key: Hashable = call.caller.role
+            call.bearer, rights = _ANONYMOUS, self._compiled.get(key)
+            if rights is None:
+                everywhere = OF_EVERY_TOKEN | PUBLIC if key is Role.HTTP else OF_EVERY_TOKEN
+                rights = self._keep(key, Rights(everywhere, filter(None, [acl.policies.get(ANONYMOUS)])))
+        elif (token := acl.tokens.with_hash(hash_of(secret))) is not None:
+            call.bearer = Bearer("token", token.accessor_id, token.name)
+            if token.is_expired(self._context.clock.wall_ns()):
+                refuse(
+                    call.operation.name, f"{call.bearer} has expired; create a new one, or use `encamp login`"
+                )
+            key = (token.policies, token.roles)
+            rights = MANAGER if token.type == MANAGEMENT else self._compiled.get(key)
+            rights = rights or self._keep(key, Rights(OF_EVERY_TOKEN, acl.policies_of(token)))
+        elif (task := self._workload_tokens.task_of(secret, call.operation.name)) is not None:
+            call.bearer, rights = (
+                Bearer("workload", task.alloc_id, str(task.workload)),
+                self.of_task(task.workload),
+            )
+        else:
+            return False
+        call.rights = rights
+        return True
+
+    def of_task(self, task: Workload) -> Rights:
+        """What a task may do, with its token and in its templates."""
+        rights = self._compiled.get(task)
+        if rights is None:
+            if self._attached is None:
+                attached = (each for each in self._context.state.acl.policies.values() if each.job_acl)
+                self._attached = sorted(attached, key=lambda each: each.name)
+            policies = [each for each in self._attached if each.job_acl and each.job_acl.includes(task)]
+            reads_all = self._context.jobs_read_all_variables
+            rights = Rights(OF_EVERY_TOKEN, policies, workload=task, reads_all_variables=reads_all)
+            self._keep(task, rights)
+        return rights
+
+    def _keep(self, key: Hashable, rights: Rights) -> Rights:
+        if len(self._compiled) >= _COMPILED_MAX:
+            self._compiled.clear()
+        self._compiled[key] = rights
+        return rights
+
+    def _refuse_unknown(self, call: Call) -> None:
+        refuse(
+            call.operation.name,
+            f"ACL token not found in region {self._context.region!r}: it is mistyped, was deleted, or belongs to "
+            "another region; check -token, ENCAMP_TOKEN and NOMAD_TOKEN",
+        )
+
+    # ---- calls that last ----
+
+    @asynccontextmanager
+    async def supervising(self, request: Any, call: Call) -> AsyncIterator[None]:
+        """Surrounds a handler, and ends it with PermissionDenied when its caller loses the right to it."""
+        limit = asyncio.timeout(None)
+        try:
+            async with limit:
+                self._running[limit] = request, call
+                self._timer = self._timer or asyncio.get_running_loop().call_later(RECHECK_S, self._tick)
+                yield
+        except TimeoutError:
+            if limit not in self._refusals:
+                raise
+        finally:
+            self._running.pop(limit, None)
+            refusal = self._refusals.pop(limit, None)
+            if not self._running and self._timer is not None:
+                self._timer.cancel()
+                self._timer = None
+        # also if the handler has finished first: its answer may contain what was written after the revocation
+        if refusal is not None:
+            raise refusal
+
+    def _tick(self) -> None:
+        self._timer = asyncio.get_running_loop().call_later(RECHECK_S, self._tick)
+        self._recheck()
+
+    def _recheck(self) -> None:
+        for limit, (request, call) in list(self._running.items()):
+            before = call.rights
+            try:
+                if not self._resolve(request.token, call):
+                    self._refuse_unknown(call)
+                if call.rights is not before:
+                    authorize(self._context.state, request, call)
+            except PermissionDenied as error:
+                call.rights, self._refusals[limit] = NOBODY, error
+                del self._running[limit]
+                limit.reschedule(0)

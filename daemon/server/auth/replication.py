@@ -1,0 +1,174 @@
+"""Copies namespaces, node pools and the objects of access control from the authoritative region.
+
+Theory: the leader of every other region keeps one blocking query open there. An answer has the keys of all shared rows,
+and the rows that have changed since the last complete pass. The leader writes the differences with the usual commands,
+so their rules hold: a namespace that is in use here stays until it is not. Requests never wait for any of this.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable
+from typing import Any, NamedTuple
+
+from msgspec.structs import replace
+
+from daemon.api import catalog as api
+from daemon.model.acl import AclRole, ParsedPolicy, Token
+from daemon.model.base import NS_PER_S, decode, encode
+from daemon.model.errors import Conflict, InvalidInput
+from daemon.model.scopes import Namespace, NodePool
+from daemon.rpc.dispatch import Call
+from daemon.server.auth.tokens import TokenStore
+from daemon.server.context import ServerContext
+from daemon.server.controller import Controller
+from daemon.server.routing.to_region import RegionRouter
+from daemon.state import commands as c
+from daemon.state.state import State
+
+log = logging.getLogger("encamp.replication")
+
+#: what an answer depends on.
+TOPICS = ("settings", "policies", "tokens")
+#: the longest wait for a change, and so the interval at which refused deletions are tried again.
+WAIT_S = 30
+_WRITES_AT_ONCE = 256
+
+
+class Shared(NamedTuple):
+    """How the rows of one table are copied."""
+
+    #: of a row as it is sent.
+    row_type: type[Any]
+    put: Callable[[Any], Awaitable[object]]
+    delete: Callable[[str], Awaitable[object]]
+    #: from a stored row, which may contain ciphertext that only its own region can open.
+    sent: Callable[[Any], Any] = lambda row: row
+    is_shared: Callable[[Any], bool] = lambda row: True
+
+
+def shared_tables(context: ServerContext, tokens: TokenStore) -> dict[str, Shared]:
+    """By table name. A table comes after those that its rows refer to."""
+
+    def by(command: Callable[..., c.Command], field: str) -> Callable[[Any], Awaitable[object]]:
+        return lambda value: context.propose(command(time_ns=context.clock.now_ns(), **{field: value}))
+
+    def delete(table: str) -> Callable[[str], Awaitable[object]]:
+        return lambda key: context.propose(
+            c.AclDelete(time_ns=context.clock.now_ns(), table=table, keys=(key,))
+        )
+
+    return {
+        "node_pools": Shared(NodePool, by(c.NodePoolUpsert, "pool"), by(c.NodePoolDelete, "name")),
+        "namespaces": Shared(Namespace, by(c.NamespaceUpsert, "namespace"), by(c.NamespaceDelete, "name")),
+        "acl_policies": Shared(ParsedPolicy, by(c.PolicyPut, "policy"), delete("acl_policies")),
+        "acl_roles": Shared(AclRole, by(c.RolePut, "role"), delete("acl_roles")),
+        "acl_tokens": Shared(Token, tokens.put, delete("acl_tokens"), tokens.open, lambda row: row.global_),
+    }
+
+
+def is_shared_write(state: State, request: Any, call: Call) -> bool:
+    """Whether a request must be handled in the authoritative region."""
+    if call.operation is api.TOKEN_PUT:
+        return bool((state.acl.tokens.get(request.acl_token.accessor_id) or request.acl_token).global_)
+    if call.operation is api.TOKEN_DELETE:
+        return (token := state.acl.tokens.get(request.id)) is not None and token.global_
+    return call.operation.is_shared
+
+
+def _rows(state: State, name: str, shared: Shared) -> dict[str, Any]:
+    table = state.table(name)
+    return {table.key_of(row): row for row in table.values() if shared.is_shared(row)}
+
+
+def read_shared(state: State, tables: dict[str, Shared], after_index: int) -> api.SharedResponse:
+    """The answer of the authoritative region."""
+    if not state.restored_index <= after_index <= state.index:
+        after_index = 0
+    found = {}
+    for name, shared in tables.items():
+        rows = _rows(state, name, shared)
+        changed = {
+            key: encode(shared.sent(row)) for key, row in rows.items() if row.modify_index > after_index
+        }
+        found[name] = api.SharedTable(keys=tuple(rows), changed=changed)
+    return api.SharedResponse(index=max(1, *map(state.table_index, TOPICS)), tables=found)
+
+
+class Replication(Controller):
+    """Runs only outside of the authoritative region."""
+
+    log = log
+    failure = "copying from the authoritative region failed and will be retried; the last copies stay in use"
+    retry_s = 2.0
+
+    def __init__(self, context: ServerContext, regions: RegionRouter, tokens: TokenStore) -> None:
+        super().__init__(context)
+        self._regions = regions
+        self._tables = shared_tables(context, tokens)
+        #: indexes of the authoritative region: of its last answer, and of the last one whose rows were all written.
+        self._seen = self._copied = 0
+        self._refused: set[str] = set()
+
+    def reset(self) -> None:
+        """A restored backup may have older copies."""
+        self._seen = self._copied = 0
+
+    async def reconcile(self) -> float:
+        """Wait for a change there, and copy it."""
+        request = api.SharedRequest(
+            after_index=self._copied, min_query_index=self._seen, max_query_time_ns=WAIT_S * NS_PER_S
+        )
+        region = self._regions.authoritative
+        state_since = self._context.state.restored_index
+        answer = await self._regions.call(region, api.REGION_SHARED, request, timeout_s=WAIT_S + 15)
+        if answer.index < self._seen or state_since != self._context.state.restored_index:
+            # that region was founded again, or this one was restored
+            self.reset()
+            return 0
+        known = [
+            (name, shared, answer.tables[name])
+            for name, shared in self._tables.items()
+            if name in answer.tables
+        ]
+        refused: set[str] = set()
+        # revocations first; a second round deletes what only the replaced rows still referred to
+        await self._delete(known, set())
+        for name, shared, theirs in known:
+            ours = _rows(self._context.state, name, shared)
+            rows = {key: decode(data, shared.row_type) for key, data in theirs.changed.items()}
+            new = [
+                row for key, row in rows.items() if key not in ours or not _same(shared.sent(ours[key]), row)
+            ]
+            await _write_all(shared.put, new, refused)
+        is_complete = not refused
+        await self._delete(known, refused)
+        for message in sorted(refused - self._refused):
+            log.warning("this region differs from region %s until this is resolved: %s", region, message)
+        self._seen, self._refused = answer.index, refused
+        self._copied = answer.index if is_complete else self._copied
+        return 0
+
+    async def _delete(self, known: list[tuple[str, Shared, api.SharedTable]], refused: set[str]) -> None:
+        for name, shared, theirs in reversed(known):
+            gone = _rows(self._context.state, name, shared).keys() - set(theirs.keys)
+            await _write_all(shared.delete, sorted(gone), refused)
+
+
+async def _write_all(write: Callable[[Any], Awaitable[object]], values: list[Any], refused: set[str]) -> None:
+    """Note the writes that the state refuses. Raises: EncampError, when the log takes no writes."""
+    for at in range(0, len(values), _WRITES_AT_ONCE):
+        for result in await asyncio.gather(
+            *map(write, values[at : at + _WRITES_AT_ONCE]), return_exceptions=True
+        ):
+            if isinstance(result, Conflict | InvalidInput):
+                refused.add(result.message)
+            elif isinstance(result, BaseException):
+                raise result
+
+
+def _same(ours: Any, theirs: Any) -> bool:
+    return bool(
+        replace(ours, create_index=0, modify_index=0) == replace(theirs, create_index=0, modify_index=0)
+    )

@@ -1,0 +1,176 @@
+"""ACL.*: the bootstrap, and tokens."""
+
+from __future__ import annotations
+
+import re
+from contextlib import suppress
+
+from msgspec.structs import replace
+
+from daemon.api import catalog as api
+from daemon.api.access import refuse
+from daemon.jobspec.duration import format_duration
+from daemon.model.acl import MANAGEMENT, Link, SealedToken, Token, TokenStub, as_kind, check_name, check_text
+from daemon.model.base import NS_PER_S
+from daemon.model.errors import InvalidInput, NotFound
+from daemon.rpc.dispatch import Call, handles
+from daemon.server.auth.tokens import TokenStore
+from daemon.server.config import ServerConfig
+from daemon.server.context import ServerContext
+from daemon.server.queries import blocking, page
+from daemon.state.commands import AclDelete
+
+#: in the leader's data directory; with the reset index as its content, it allows another bootstrap.
+RESET_FILE = "acl-bootstrap-reset"
+_UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+_LINKS_MAX = 1000
+
+
+class TokenEndpoints:
+    """Handlers about tokens."""
+
+    def __init__(self, context: ServerContext, config: ServerConfig, tokens: TokenStore) -> None:
+        self._context = context
+        self._config = config
+        self._tokens = tokens
+
+    @handles(api.ACL_BOOTSTRAP)
+    async def bootstrap(self, request: api.BootstrapRequest, call: Call) -> api.TokenResponse:
+        """Create the first management token. Raises: InvalidInput, when there was one."""
+        self._context.need_acls()
+        reset_index = 0
+        if self._config.data_dir is not None:
+            with suppress(OSError, ValueError):
+                reset_index = int((self._config.data_dir / RESET_FILE).read_text())
+        secret = _uuid("secret", request.bootstrap_secret)
+        first = Token(name="Bootstrap Token", type=MANAGEMENT, global_=True, secret_id=secret)
+        # a reset file that is left over from a lost cluster must not prevent the first bootstrap
+        reset_index = reset_index if self._context.state.acl.reset_index else 0
+        return self._answer(await self._tokens.create(first, reset_index=reset_index))
+
+    @handles(api.TOKEN_PUT)
+    async def put(self, request: api.TokenPutRequest, call: Call) -> api.TokenResponse:
+        """Create, import or update a token."""
+        self._context.need_acls()
+        token = self._checked(request.acl_token)
+        stored = self._context.state.acl.tokens.get(token.accessor_id)
+        if stored is None and bool(token.accessor_id) == bool(token.secret_id):
+            if token.secret_id and token.type == MANAGEMENT:
+                raise InvalidInput("only a client token can be imported with its ids")
+            _uuid("accessor", token.accessor_id)
+            _uuid("secret", token.secret_id)
+            return self._answer(
+                await self._tokens.create(replace(token, expiration_time_ns=self._expiry(request)))
+            )
+        before = self._tokens.open(self._tokens.find(token.accessor_id))
+        is_same_time = token.expiration_time_ns in (0, before.expiration_time_ns)
+        if (
+            token.global_ != before.global_
+            or token.secret_id not in ("", before.secret_id)
+            or not is_same_time
+        ):
+            raise InvalidInput(
+                "the secret, the expiry and the regions of a token cannot change; create a new one"
+            )
+        after = replace(before, name=token.name, type=token.type, policies=token.policies, roles=token.roles)
+        return self._answer(await self._tokens.put(after, is_update=True))
+
+    def _checked(self, token: Token) -> Token:
+        """The token with its roles by id. Policies need not exist yet."""
+        check_text("name", token.name)
+        if len(token.policies) + len(token.roles) > _LINKS_MAX:
+            raise InvalidInput(f"a token has at most {_LINKS_MAX} policies and roles")
+        if token.type == MANAGEMENT and (token.policies or token.roles):
+            raise InvalidInput("a management token may do everything, so it cannot have policies or roles")
+        if token.type != MANAGEMENT and not (token.policies or token.roles):
+            # programs match on "missing policies"
+            raise InvalidInput("the client token is missing policies or roles; give it at least one")
+        acl, roles = self._context.state.acl, {}
+        for link in token.roles:
+            role = acl.roles.get(link.id) if link.id else acl.role_named(link.name)
+            if role is None:
+                raise NotFound(
+                    f"ACL role not found: {link.id or link.name!r}; `encamp acl role list` lists them"
+                )
+            roles[role.id] = Link(id=role.id)
+        policies = tuple(dict.fromkeys(check_name("policy", name) for name in token.policies))
+        return replace(token, policies=policies, roles=tuple(roles.values()))
+
+    def _expiry(self, request: api.TokenPutRequest) -> int:
+        now_ns, at_ns = self._context.clock.wall_ns(), request.acl_token.expiration_time_ns
+        if not at_ns and not request.expiration_ttl_ns:
+            return 0
+        ttl_ns, acl = request.expiration_ttl_ns or at_ns - now_ns, self._config.acl
+        low, high = (
+            round(each * NS_PER_S)
+            for each in (acl.token_min_expiration_ttl_s, acl.token_max_expiration_ttl_s)
+        )
+        if not low <= ttl_ns <= high:
+            raise InvalidInput(
+                f"a token must expire after {format_duration(low)} to {format_duration(high)}, or never; the servers' "
+                "acl.token_min_expiration_ttl and acl.token_max_expiration_ttl set these limits"
+            )
+        return now_ns + ttl_ns
+
+    @handles(api.TOKEN_DELETE)
+    async def delete(self, request: api.IdWrite, call: Call) -> api.Empty:
+        """Delete a token; its streams end."""
+        self._context.need_acls()
+        keys = (self._tokens.find(request.id).accessor_id,)
+        command = AclDelete(time_ns=self._context.clock.now_ns(), table="acl_tokens", keys=keys)
+        return api.Empty(index=(await self._context.propose(command)).index)
+
+    @handles(api.TOKEN_LIST)
+    async def list(self, request: api.TokenListRequest, call: Call) -> api.TokenListResponse:
+        """The tokens, without their secrets."""
+        self._context.need_acls()
+        state = self._context.state
+
+        def is_listed(token: SealedToken) -> bool:
+            return token.accessor_id.startswith(request.prefix) and (token.global_ or not request.global_only)
+
+        def read() -> api.TokenListResponse:
+            found = sorted(filter(is_listed, state.acl.tokens.values()), key=lambda each: each.accessor_id)
+            taken, token = page(found, lambda each: each.accessor_id, request)
+            stubs = tuple(as_kind(TokenStub, each, roles=self._tokens.links(each)) for each in taken)
+            return api.TokenListResponse(
+                index=max(1, state.table_index("tokens")), tokens=stubs, next_token=token
+            )
+
+        return await blocking(self._context, request, read, "tokens")
+
+    @handles(api.TOKEN_GET)
+    async def get(self, request: api.IdQuery, call: Call) -> api.TokenResponse:
+        """One token with its secret, for itself or for a management token."""
+        self._context.need_acls()
+
+        def read() -> api.TokenResponse:
+            if call.bearer is None or call.bearer.id != request.id:
+                call.require("cluster:manage")
+            return self._read(request.id)
+
+        return await blocking(self._context, request, read, "tokens")
+
+    @handles(api.TOKEN_SELF)
+    async def own(self, request: api.Query, call: Call) -> api.TokenResponse:
+        """The caller's token."""
+        self._context.need_acls()
+        if call.bearer is None or call.bearer.kind != "token":
+            refuse(
+                call.operation.name, "the request has no ACL token; set -token, ENCAMP_TOKEN or NOMAD_TOKEN"
+            )
+        return self._read(call.bearer.id)
+
+    def _read(self, accessor_id: str) -> api.TokenResponse:
+        return self._answer(self._tokens.open(self._tokens.find(accessor_id)))
+
+    def _answer(self, token: Token) -> api.TokenResponse:
+        return api.TokenResponse(
+            index=token.modify_index, token=replace(token, roles=self._tokens.links(token))
+        )
+
+
+def _uuid(what: str, text: str) -> str:
+    if text and not _UUID.fullmatch(text):
+        raise InvalidInput(f"the {what} of a token must be a UUID in lower case")
+    return text

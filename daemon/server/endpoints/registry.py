@@ -1,0 +1,81 @@
+"""The list of the handlers that are about the state. Those about the servers themselves are made in server.py."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from daemon.server.auth.acl import Acl
+from daemon.server.auth.keyring import Keyring
+from daemon.server.auth.tokens import TokenStore
+from daemon.server.config import ServerConfig
+from daemon.server.context import ServerContext
+from daemon.server.endpoints.acl_policies import PolicyEndpoints
+from daemon.server.endpoints.acl_tokens import TokenEndpoints
+from daemon.server.endpoints.allocs import AllocEndpoints
+from daemon.server.endpoints.deployments import DeploymentEndpoints
+from daemon.server.endpoints.disks import DiskEndpoints
+from daemon.server.endpoints.dry_run import DryRunner
+from daemon.server.endpoints.evals import EvalEndpoints
+from daemon.server.endpoints.heartbeat import HeartbeatEndpoints
+from daemon.server.endpoints.job_list import JobListEndpoints
+from daemon.server.endpoints.jobs import JobEndpoints
+from daemon.server.endpoints.keys import KeyEndpoints
+from daemon.server.endpoints.launches import LaunchEndpoints
+from daemon.server.endpoints.nodes import NodeEndpoints
+from daemon.server.endpoints.operator import OperatorEndpoints
+from daemon.server.endpoints.scaling import ScalingEndpoints
+from daemon.server.endpoints.services import ServiceEndpoints
+from daemon.server.endpoints.templates import TemplateEndpoints
+from daemon.server.endpoints.variables import VariableEndpoints
+from daemon.server.endpoints.versions import VersionEndpoints
+from daemon.server.endpoints.volumes import VolumeEndpoints
+from daemon.server.leader import Leader
+from daemon.server.nodes.connections import NodeConnections
+from daemon.server.nodes.handover import Handover
+from daemon.server.nodes.watch import NodeWatch
+from daemon.server.routing.to_node import NodeRouter
+from daemon.server.variables.encrypter import Encrypter
+
+
+@dataclass(frozen=True, slots=True)
+class Parts:
+    """What handlers use of their server."""
+
+    context: ServerContext
+    config: ServerConfig
+    leader: Callable[[], Leader]
+    acl: Acl
+    tokens: TokenStore
+    keyring: Keyring
+    encrypter: Encrypter
+    connections: NodeConnections
+    to_node: NodeRouter
+    watch: NodeWatch
+    handover: Handover
+
+
+def endpoints(parts: Parts) -> list[object]:
+    """One object of handlers for each subject."""
+    context, leader = parts.context, parts.leader
+    return [
+        AllocEndpoints(context, leader),
+        DeploymentEndpoints(context, leader),
+        DiskEndpoints(context, parts.to_node),
+        EvalEndpoints(context, leader),
+        HeartbeatEndpoints(context, leader, parts.connections),
+        JobEndpoints(context, DryRunner(context, leader), parts.acl),
+        JobListEndpoints(context),
+        KeyEndpoints(context, parts.keyring),
+        LaunchEndpoints(context, leader),
+        NodeEndpoints(context, parts.watch, parts.handover),
+        OperatorEndpoints(context, leader),
+        PolicyEndpoints(context, leader),
+        ScalingEndpoints(context, leader),
+        ServiceEndpoints(context, leader),
+        TemplateEndpoints(context, parts.encrypter, leader, parts.acl),
+        TokenEndpoints(context, parts.config, parts.tokens),
+        VariableEndpoints(context, parts.encrypter, leader),
+        VersionEndpoints(context, leader),
+        VolumeEndpoints(context),
+    ]

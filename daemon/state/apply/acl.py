@@ -1,0 +1,80 @@
+"""Apply: policies, roles and tokens. Pure."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from daemon.model.acl import Bootstrapped, Sealed
+from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound, Unavailable
+from daemon.state.acl import AclTables
+from daemon.state.apply.draft import Draft, applies
+from daemon.state.commands.acl import AclDelete, PolicyPut, RolePut, SecretsReseal, TokenPut
+
+
+@applies(PolicyPut)
+def apply_policy(draft: Draft, command: PolicyPut) -> None:
+    """Create or replace a policy."""
+    draft.upsert(draft.tables.policies, command.policy)
+
+
+@applies(RolePut)
+def apply_role(draft: Draft, command: RolePut) -> None:
+    """Create or replace a role, unless another one has its name."""
+    role = command.role
+    other = AclTables(draft.tables).role_named(role.name)
+    if command.is_update and role.id not in draft.tables.roles:
+        draft.changes.result = NotFound(f"ACL role not found: {role.id!r}")
+    elif other is not None and other.id != role.id:
+        draft.changes.result = Conflict(f"a role with the name {role.name!r} already exists: {other.id}")
+    else:
+        draft.upsert(draft.tables.roles, role)
+
+
+@applies(TokenPut)
+def apply_token(draft: Draft, command: TokenPut) -> None:
+    """Create or replace a token."""
+    draft.changes.result = _token_fault(draft, command) or key_fault(draft, command.token.secret)
+    if draft.changes.result is None:
+        draft.upsert(draft.tables.tokens, command.token)
+        if command.reset_index is not None:
+            draft.upsert(draft.tables.bootstrapped, Bootstrapped())
+
+
+def _token_fault(draft: Draft, command: TokenPut) -> EncampError | None:
+    token, acl = command.token, AclTables(draft.tables)
+    if command.reset_index not in (None, acl.reset_index):
+        # programs match on the beginning
+        return InvalidInput(
+            f"ACL bootstrap already done (reset index: {acl.reset_index}); with an operator's key, `encamp acl token "
+            "create -type management -global` creates another management token"
+        )
+    if command.is_update and token.accessor_id not in acl.tokens:
+        return NotFound(f"ACL token not found: {token.accessor_id!r}")
+    other = acl.tokens.with_hash(token.hash)
+    if other is not None and other.accessor_id != token.accessor_id:
+        return Conflict("another token has this secret; use a random one")
+    return None
+
+
+def key_fault(draft: Draft, secret: Sealed | None) -> EncampError | None:
+    """Why a secret cannot be stored: its root key was removed since it was encrypted."""
+    if secret is None or secret.key_id in draft.tables.root_keys:
+        return None
+    return Unavailable("the key of this secret was replaced meanwhile; try again", retry_after_s=0)
+
+
+@applies(AclDelete)
+def apply_delete(draft: Draft, command: AclDelete) -> None:
+    """Remove rows. Links to them stay, and grant nothing."""
+    for key in command.keys:
+        draft.remove(draft.tables.stored[command.table].rows, key)
+
+
+@applies(SecretsReseal)
+def apply_reseal(draft: Draft, command: SecretsReseal) -> None:
+    """Replace ciphertext. The content is the same, so the rows keep their indexes."""
+    for name, key, old, new in command.secrets:
+        table = draft.tables.stored[name].rows
+        row = table.get(key)
+        if row is not None and row.secret == old and key_fault(draft, new) is None:
+            draft.put(table, replace(row, secret=new))

@@ -1,0 +1,53 @@
+"""Commands about policies, roles and tokens. Pure."""
+
+from __future__ import annotations
+
+from typing import ClassVar
+
+from daemon.model.acl import AclRole, ParsedPolicy, Sealed, SealedToken
+from daemon.state.commands.base import Command
+
+
+class PolicyPut(Command, frozen=True, kw_only=True):
+    """Create or replace a policy."""
+
+    since: ClassVar[int] = 3
+
+    policy: ParsedPolicy
+
+
+class RolePut(Command, frozen=True, kw_only=True):
+    """Create a role, or replace one. `is_update`: it must still exist."""
+
+    since: ClassVar[int] = 3
+
+    role: AclRole
+    is_update: bool = False
+
+
+class TokenPut(Command, frozen=True, kw_only=True):
+    """Create a token, or replace one. `is_update`: it must still exist."""
+
+    since: ClassVar[int] = 3
+
+    token: SealedToken
+    is_update: bool = False
+    #: for a bootstrap: the reset index, which is 0 the first time.
+    reset_index: int | None = None
+
+
+class AclDelete(Command, frozen=True, kw_only=True):
+    """Remove rows that nothing depends on from a table of access control."""
+
+    since: ClassVar[int] = 3
+
+    table: str
+    keys: tuple[str, ...]
+
+
+class SecretsReseal(Command, frozen=True, kw_only=True):
+    """Replace secrets by the same ones under a newer root key: table, key, old and new ciphertext."""
+
+    since: ClassVar[int] = 3
+
+    secrets: tuple[tuple[str, str, Sealed, Sealed], ...]
