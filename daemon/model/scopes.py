@@ -6,6 +6,8 @@ an operator has changed them. A pool may have its own scheduler settings; for th
 
 from __future__ import annotations
 
+from typing import ClassVar
+
 from msgspec.structs import replace
 
 from daemon.model.base import Wire
@@ -20,8 +22,12 @@ BUILT_IN_POOLS = (ALL, DEFAULT)
 class Namespace(Wire, frozen=True, kw_only=True):
     """A namespace: job ids are unique within it."""
 
+    newer: ClassVar[dict[str, int]] = {"quota": 3}
+
     name: str
     description: str = ""
+    #: name of the quota that limits its allocations; "": none.
+    quota: str = ""
     meta: dict[str, str] = {}
     create_index: int = 0
     modify_index: int = 0
