@@ -11,6 +11,8 @@ from typing import NamedTuple
 
 from textual.binding import Binding, BindingType
 
+from daemon.api.views import ViewFrame
+
 
 class Action(NamedTuple):
     """One action. `where`: the widgets or pages that have it; "": all pages."""
@@ -29,12 +31,14 @@ class Action(NamedTuple):
     changes: bool = False
     #: its word in the footer; "": it is not there.
     foot: str = ""
+    #: what a token needs for it, in the namespace of the selected object or, with a colon, in the cluster.
+    capability: str = ""
 
 
 def _change(
-    id_: str, keys: str, label: str, needs: str, command: str, asks: str = "", foot: str = ""
+    id_: str, keys: str, label: str, needs: str, capability: str, command: str, asks: str = "", foot: str = ""
 ) -> Action:
-    return Action(id_, keys, label, "", needs, tuple(command.split()), asks, changes=True, foot=foot)
+    return Action(id_, keys, label, "", needs, tuple(command.split()), asks, True, foot, capability)
 
 
 ACTIONS: tuple[Action, ...] = (
@@ -92,41 +96,45 @@ ACTIONS: tuple[Action, ...] = (
     Action("page('overview')", "1", "overview"),
     Action("page('jobs')", "2,J", "jobs"),
     Action("page('allocs')", "3,A", "allocations"),
-    Action("page('nodes')", "4", "nodes"),
-    Action("page('topology')", "5", "topology"),
+    Action("page('nodes')", "4", "nodes", capability="node:read"),
+    Action("page('topology')", "5", "topology", capability="node:read"),
     Action("page('evals')", "6", "evaluations"),
     Action("page('deployments')", "7", "deployments"),
-    Action("page('servers')", "8", "servers and regions"),
+    Action("page('servers')", "8", "servers and regions", capability="node:read"),
     Action("page('events')", "9,V", "events"),
     Action("page('services')", "0", "services"),
     # looking at the selected object
-    Action("logs", "l", "logs", needs="job", foot="logs"),
-    Action("why", "x", "why it is not running", needs="job", foot="why"),
-    Action("edit", "e", "edit and run the job", needs="job", changes=True, foot="edit"),
-    Action("files", "F", "files", needs="alloc", foot="files"),
-    Action("shell", "E,s", "a shell in the task", needs="alloc", changes=True, foot="shell"),
-    Action("node", "N", "its node", needs="node"),
+    Action("logs", "l", "logs", needs="job", foot="logs", capability="read-logs"),
+    Action("why", "x", "why it is not running", needs="job", foot="why", capability="read-job"),
+    Action("edit", "e", "edit and run the job", needs="job", changes=True, foot="edit", capability="register-job"),
+    Action("files", "F", "files", needs="alloc", foot="files", capability="list-fs"),
+    Action("shell", "E,s", "a shell in the task", needs="alloc", changes=True, foot="shell", capability="alloc-exec"),
+    Action("node", "N", "its node", needs="node", capability="node:read"),
     # changing it
-    _change("stop_job", "K", "stop the job", "job", "job stop -detach -yes {job}", "Stop job {job}?", "stop"),
-    _change("purge_job", "", "stop and delete the job", "job", "job stop -detach -yes -purge {job}",
+    _change("stop_job", "K", "stop the job", "job", "deregister-job", "job stop -detach -yes {job}",
+            "Stop job {job}?", "stop"),
+    _change("purge_job", "", "stop and delete the job", "job", "purge-job", "job stop -detach -yes -purge {job}",
             "Stop job {job}, and delete it with its history?"),
-    _change("start_job", "", "start the stopped job again", "job", "job start -detach {job}"),
-    _change("evaluate_job", "", "evaluate and reschedule", "job", "job eval -detach -force-reschedule {job}"),
-    _change("restart_alloc", "", "restart its tasks in place", "alloc", "alloc restart {alloc}",
+    _change("start_job", "", "start the stopped job again", "job", "revert-job", "job start -detach {job}"),
+    _change("evaluate_job", "", "evaluate and reschedule", "job", "evaluate-job",
+            "job eval -detach -force-reschedule {job}"),
+    _change("restart_alloc", "", "restart its tasks in place", "alloc", "alloc-lifecycle", "alloc restart {alloc}",
             "Restart the tasks of {name}?"),
-    _change("stop_alloc", "", "stop the allocation, and replace it", "alloc", "alloc stop -detach {alloc}",
-            "Stop {name}, and let the servers replace it?"),
-    _change("drain", "D", "drain the node", "node", "node drain -enable -detach -yes {node}",
+    _change("stop_alloc", "", "stop the allocation, and replace it", "alloc", "alloc-lifecycle",
+            "alloc stop -detach {alloc}", "Stop {name}, and let the servers replace it?"),
+    _change("drain", "D", "drain the node", "node", "node:write", "node drain -enable -detach -yes {node}",
             "Migrate all allocations off node {node_name}?", "drain"),
-    _change("undrain", "", "cancel the drain", "node", "node drain -disable -yes {node}"),
-    _change("ineligible", "", "mark the node ineligible", "node", "node eligibility -disable {node}"),
-    _change("eligible", "U", "mark the node eligible", "node", "node eligibility -enable {node}"),
-    _change("promote", "P", "promote the canaries", "deployment", "deployment promote -detach {deployment}",
-            "Promote the canaries of job {job}?", "promote"),
-    _change("fail", "", "fail the deployment", "deployment", "deployment fail {deployment}",
+    _change("undrain", "", "cancel the drain", "node", "node:write", "node drain -disable -yes {node}"),
+    _change("ineligible", "", "mark the node ineligible", "node", "node:write", "node eligibility -disable {node}"),
+    _change("eligible", "U", "mark the node eligible", "node", "node:write", "node eligibility -enable {node}"),
+    _change("promote", "P", "promote the canaries", "deployment", "promote-deployment",
+            "deployment promote -detach {deployment}", "Promote the canaries of job {job}?", "promote"),
+    _change("fail", "", "fail the deployment", "deployment", "fail-deployment", "deployment fail {deployment}",
             "Fail the deployment of job {job}?"),
-    _change("pause_rollout", "", "pause the deployment", "deployment", "deployment pause {deployment}"),
-    _change("resume_rollout", "", "resume the deployment", "deployment", "deployment resume {deployment}"),
+    _change("pause_rollout", "", "pause the deployment", "deployment", "pause-deployment",
+            "deployment pause {deployment}"),
+    _change("resume_rollout", "", "resume the deployment", "deployment", "pause-deployment",
+            "deployment resume {deployment}"),
 )  # fmt: skip
 
 
@@ -165,12 +173,24 @@ def call_of(action: Action) -> str:
 _OF_THE_APP = frozenset({"page", "region", "connection", "theme", "help", "pause", "save", "menu", "quit"})
 
 
-def possible(target: Mapping[str, str], *, read_only: bool) -> list[Action]:
+def is_permitted(action: Action, frame: ViewFrame | None, namespace: str | None = None) -> bool:
+    """Whether the user's token may take an action in a namespace; None: in any."""
+    granted = frame.capabilities if frame is not None else None
+    if granted is None or not action.capability:
+        return True
+    places = granted if namespace is None else ("", namespace)
+    return any(action.capability in granted.get(place, ()) for place in places)
+
+
+def possible(target: Mapping[str, str], frame: ViewFrame | None, *, read_only: bool) -> list[Action]:
     """What can be done with the selected object, for the menu."""
     return [
         action
         for action in ACTIONS
-        if action.needs and target.get(action.needs) and not (read_only and action.changes)
+        if action.needs
+        and target.get(action.needs)
+        and not (read_only and action.changes)
+        and is_permitted(action, frame, target.get("namespace", ""))
     ]
 
 

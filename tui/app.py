@@ -262,7 +262,7 @@ class Tui(App[None]):
     def action_help(self) -> None:
         """All keys."""
         self.push_screen(
-            Page("Help", [Pane("Help", text=help_text(self.own_keys, read_only=self.read_only))])
+            Page("Help", [Pane("Help", text=help_text(self.own_keys, self.frame, read_only=self.read_only))])
         )
 
     def action_theme(self) -> None:
@@ -309,7 +309,7 @@ class Tui(App[None]):
         target = page.target
         choices = [
             (action.id, f"{action.label:<42} {keys_of(action, self.own_keys)}")
-            for action in possible(target, read_only=self.read_only)
+            for action in possible(target, self.frame, read_only=self.read_only)
         ]
         if not choices:
             self.toast("nothing is selected")
@@ -388,7 +388,9 @@ class Tui(App[None]):
             with self.suspend():
                 print(f"A shell in {clean(task)} of {clean(target['name'])}; `exit` or ~. returns to the UI.")
                 code = subprocess.run(
-                    self.runner.command(command, target["namespace"]), check=False
+                    self.runner.command(command, target["namespace"]),
+                    env=self.runner.environment(),
+                    check=False,
                 ).returncode
             if code:
                 self.toast(f"the shell has ended with {code}", is_error=True)

@@ -11,7 +11,7 @@ import inspect
 import os
 import sys
 import threading
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from typing import Any, TypeVar
@@ -115,7 +115,13 @@ class Runner:
         """A copy, because commands change theirs."""
         mine = self.settings
         return Settings(
-            mine.address, mine.key_file, mine.region, namespace or mine.namespace, mine.stale, True
+            mine.address,
+            mine.key_file,
+            mine.region,
+            namespace or mine.namespace,
+            mine.stale,
+            True,
+            mine.token,
         )
 
     def _session(self, recorder: Recorder, settings: Settings) -> Session:
@@ -173,15 +179,18 @@ class Runner:
         options = [arg for name, value in flags if value for arg in (name, value)]
         return [sys.executable, "-m", "daemon.cli.main", *options, *argv]
 
+    def environment(self) -> dict[str, str]:
+        """The environment of such a process. The token is there, because other users can read arguments."""
+        return {**os.environ, "ENCAMP_TOKEN": self.settings.token}
+
     async def follow(self, argv: Sequence[str], namespace: str = "") -> AsyncIterator[list[str]]:
         """Lines of a command's output as they come, in batches; the process ends with the iteration."""
-        environment: Mapping[str, str] = {**os.environ, "ENCAMP_CLI_FORCE_COLOR": "1"}
         process = await asyncio.create_subprocess_exec(
             *self.command(argv, namespace),
             stdin=asyncio.subprocess.DEVNULL,
             stdout=asyncio.subprocess.PIPE,
             stderr=asyncio.subprocess.STDOUT,
-            env=environment,
+            env={**self.environment(), "ENCAMP_CLI_FORCE_COLOR": "1"},
             limit=LINE_BYTES_MAX,
         )
         assert process.stdout is not None

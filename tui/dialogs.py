@@ -14,7 +14,8 @@ from textual.screen import ModalScreen
 from textual.widgets import OptionList, Static
 from textual.widgets.option_list import Option
 
-from tui.actions import ACTIONS, Action
+from daemon.api.views import ViewFrame
+from tui.actions import ACTIONS, Action, is_permitted
 from tui.host import Host
 
 T = TypeVar("T")
@@ -126,13 +127,13 @@ _KEY_WORDS = {
 }
 
 
-def help_text(keymap: Mapping[str, str], *, read_only: bool) -> str:
+def help_text(keymap: Mapping[str, str], frame: ViewFrame | None, *, read_only: bool) -> str:
     """All keys, in groups, each with the id of its action."""
     titles = {"grid": "Tables and text", "lines": "In text", "logs": "In logs", "map": "On the map of nodes"}
     groups: dict[str, list[str]] = {"Pages": [], "The selected object": [], "Everywhere": []}
     seen = set()
     for action in ACTIONS:
-        if action.id in seen or (read_only and action.changes):
+        if action.id in seen or (read_only and action.changes) or not is_permitted(action, frame):
             continue
         seen.add(action.id)
         of_all = "Pages" if "page(" in action.id else "The selected object" if action.needs else "Everywhere"

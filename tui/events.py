@@ -105,7 +105,7 @@ class EventsPage(OwnRowsPage):
             try:
                 connection = connect.connect(settings.address, settings.key_file)
                 try:
-                    request = EventStreamRequest(region=settings.region)
+                    request = EventStreamRequest(region=settings.region, namespace="*", token=settings.token)
                     with connection.stream(EVENT_STREAM, request) as stream:
                         heard_at = time.monotonic()
                         while not self._is_over.is_set():

@@ -18,7 +18,7 @@ from daemon.api.views import ViewFrame, ViewSpec
 from daemon.cli.registry import TABLE
 from daemon.model.errors import EncampError
 from tui import frame as draw
-from tui.actions import ACTIONS, TAKE_TEXT, bindings_of, by_id
+from tui.actions import ACTIONS, TAKE_TEXT, bindings_of, by_id, is_permitted
 from tui.grid import MARGIN, Grid
 from tui.host import Host
 from tui.lines import Lines
@@ -187,10 +187,17 @@ class Page(Screen[None]):
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
         """Whether a key does something here."""
         id_ = str(parameters[0]) if action == "run" and parameters else action
+        id_ = f"page({parameters[0]!r})" if action == "page" and parameters else id_
         known = next((each for each in ACTIONS if each.id == id_), None)
         if known is None:
             return True
         if known.changes and self.app.read_only:
+            return False
+        if known.capability and not is_permitted(
+            known,
+            self.app.frame,
+            self.target.get("namespace", "") if known.needs and self.is_mounted else None,
+        ):
             return False
         if id_ in TAKE_TEXT:
             # where letters are text, these keys are text too

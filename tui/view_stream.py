@@ -112,7 +112,7 @@ class ViewStream:
         connection = connect.connect(address, settings.key_file)
         try:
             sent = self._spec
-            request = ViewRequest(region=settings.region, spec=sent)
+            request = ViewRequest(region=settings.region, token=settings.token, spec=sent)
             with connection.stream(VIEW_STREAM, request) as stream:
                 heard_at = time.monotonic()
                 while not (self._is_over or self._must_reconnect):

@@ -27,6 +27,7 @@ from daemon.agent.metrics.telemetry import Telemetry
 from daemon.agent.notify import Notifier
 from daemon.agent.redact import redact_plugins
 from daemon.agent.reload import accept, pending
+from daemon.agent.remote_acl import RemoteAcl
 from daemon.agent.roles import node_config, server_config
 from daemon.agent.socket_claim import WellKnownName, socket_path
 from daemon.api import catalog as api
@@ -180,6 +181,7 @@ class Agent:
             )
             await self._operator.start()
         server = self._operator or self._client
+        self._dispatcher.acl = RemoteAcl(server)
         for operation in OPERATIONS.values():
             if operation.served_by != "agent" and not isinstance(operation.needs, OwnNode):
                 self._dispatcher.serve(operation, lambda request, call: call.forward(server, request))

@@ -73,6 +73,20 @@ def variables(ctx: click.Context, param: click.Parameter, incomplete: str) -> li
     return _ids(ctx, VARIABLE_LIST, "variables", incomplete, key="path")
 
 
+def policies(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
+    """Names of ACL policies."""
+    from daemon.api.acl import POLICY_LIST
+
+    return _ids(ctx, POLICY_LIST, "policies", incomplete, key="name")
+
+
+def roles(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
+    """Names of ACL roles."""
+    from daemon.api.acl import ROLE_LIST
+
+    return [name for name in _ids(ctx, ROLE_LIST, "roles", "", key="name") if name.startswith(incomplete)]
+
+
 def servers(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
     """Names and ids of servers."""
     from daemon.api.autopilot import SERVER_MEMBERS

@@ -7,14 +7,14 @@ Lists are always read page by page, so that a large cluster neither needs one hu
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Protocol, TypeVar
 
 from daemon.api.base import Write
 from daemon.api.operation import Operation
 from daemon.cli.console import Console
 from daemon.cli.settings import Settings
-from daemon.model.base import NS_PER_S
+from daemon.model.base import NS_PER_S, to_json
 from daemon.model.errors import NotFound, PermissionDenied, Unavailable
 from daemon.model.levels import newest
 from daemon.rpc.address import Address
@@ -163,6 +163,13 @@ class Session:
             before, token = token, getattr(answer, "next_token", "")
             if not token or token == before:
                 return
+
+    def show(self, value: Any, view: Callable[..., Iterable[str]], *, as_json: bool) -> None:
+        """Print a value as JSON, or as the lines that `view(value, color=...)` makes of it."""
+        if as_json:
+            self.console.json(to_json(value, indent=2))
+        else:
+            self.console.lines(view(value, color=self.console.color))
 
     def _aged(self, answer: A) -> A:
         """Print how old a stale answer may be."""

@@ -125,7 +125,7 @@ class Router(Protocol):
 
 
 class Acl(Protocol):
-    """The part of a server that judges tokens (daemon/server/auth/acl.py)."""
+    """Judges tokens: daemon/server/auth/acl.py, or daemon/agent/remote_acl.py."""
 
     def decides(self, request: Any, call: Call) -> bool:
         """Whether the ACLs decide about a request, and not the caller's role."""
@@ -179,7 +179,7 @@ class Dispatcher:
         self.router: Router | None = None
         #: sets the target, if the caller has the permission in its namespace.
         self.find_and_authorize: Callable[[Any, Call], None] = lambda request, call: None
-        #: these are set by a server on which they are enabled.
+        #: None: not enabled.
         self.acl: Acl | None = None
         self.audit: Audit | None = None
 
@@ -236,9 +236,10 @@ class Dispatcher:
         """The ACLs, if they decide about the request once it is routed; otherwise the role is checked now."""
         name, needs = call.operation.name, call.operation.needs
         if acl is not None:
-            if isinstance(needs, Capable) and acl.decides(request, call):
-                return acl
-            if getattr(request, "token", ""):
+            if isinstance(needs, Capable):
+                if acl.decides(request, call):
+                    return acl
+            elif getattr(request, "token", ""):
                 refuse(name, "only agents call it, and no token may")
             admit(name, needs, peer.role)
         check_role(name, needs, peer, call.caller, request)

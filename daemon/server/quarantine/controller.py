@@ -20,7 +20,7 @@ from daemon.scheduler.reconcile.reschedule import fail_time_ns
 from daemon.server.context import ServerContext
 from daemon.server.controller import Controller
 from daemon.server.nodes import evals
-from daemon.server.quarantine.rules import Marks, step
+from daemon.server.quarantine.rules import Marks, step, without_jobs
 from daemon.server.quarantine.scores import FailureScores, JobKey
 from daemon.state.changes import Changes
 from daemon.state.commands import NodesQuarantine
@@ -132,6 +132,9 @@ class QuarantineController(Controller):
                 log.info("node %s: no quarantine any more", node_id)
             else:
                 log.warning("node %s: %s (%s)", node_id, mark.reason, mark.held_back or "quarantined")
+        if len(state.scopes.namespaces()) > 1:
+            # whoever may read nodes must not learn the jobs of other teams; the log has them
+            marks = {id_: mark and without_jobs(mark) for id_, mark in marks.items()}
         await self._context.propose(
             NodesQuarantine(time_ns=now_ns, marks=marks, evaluations=self._for_released(marks))
         )

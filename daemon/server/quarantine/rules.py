@@ -119,6 +119,11 @@ def _suspects(nodes: list[Node], blames: Blames, config: QuarantineConfig) -> li
     return found
 
 
+def without_jobs(mark: NodeQuarantine) -> NodeQuarantine:
+    """The mark with a reason that only counts the jobs."""
+    return NodeQuarantine(reason=mark.reason.partition(": ")[0], held_back=mark.held_back)
+
+
 def _reason(suspect: _Suspect, now_ns: int) -> str:
     """Which jobs failed there, how often, and since when."""
     telling = [blame for blame in suspect.blames if blame.weight >= WEIGHT_MIN]

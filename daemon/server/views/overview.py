@@ -10,6 +10,7 @@ from collections import Counter
 from collections.abc import Callable, Generator, Iterable
 from typing import TypeVar
 
+from daemon.api.rights import Rights
 from daemon.api.views import Overview
 from daemon.model.base import NS_PER_S
 from daemon.model.job import Job
@@ -27,10 +28,11 @@ FRESH_NS = 10 * NS_PER_S
 
 
 class Counts:
-    """The counts of one state."""
+    """The counts of what callers with these rights may read."""
 
-    def __init__(self, state: State) -> None:
+    def __init__(self, state: State, rights: Rights) -> None:
         self._state = state
+        self._rights = rights
         self._known: dict[str, tuple[object, dict[str, int]]] = {}
 
     def read(self, now_ns: int) -> Generator[None, None, Overview]:
@@ -41,14 +43,26 @@ class Counts:
             return {health_of(state, job, counts_of(state, job, state.summary(*job.key), now_ns)).value: 1}
 
         return Overview(
-            nodes=(yield from self._counted("nodes", state.nodes, lambda node: {node_status(node): 1})),
+            nodes=(
+                yield from self._counted(
+                    "nodes", "node:read", state.nodes, lambda node: {node_status(node): 1}
+                )
+            ),
             # the health of a job follows from several tables, and from the time
-            jobs=(yield from self._counted("jobs", state.jobs, health, (state.index, now_ns // FRESH_NS))),
-            allocs=(yield from self._counted("allocs", self._summaries, _of_summary)),
-            evals=(yield from self._counted("evals", state.evals, lambda each: {each.status.value: 1})),
+            jobs=(
+                yield from self._counted(
+                    "jobs", "list-jobs", state.jobs, health, (state.index, now_ns // FRESH_NS)
+                )
+            ),
+            allocs=(yield from self._counted("allocs", "read-job", self._summaries, _of_summary)),
+            evals=(
+                yield from self._counted(
+                    "evals", "read-job", state.evals, lambda each: {each.status.value: 1}
+                )
+            ),
             deployments=(
                 yield from self._counted(
-                    "deployments", state.deployments, lambda each: {each.status.value: 1}
+                    "deployments", "read-job", state.deployments, lambda each: {each.status.value: 1}
                 )
             ),
         )
@@ -56,6 +70,7 @@ class Counts:
     def _counted(
         self,
         table: str,
+        capability: str,
         objects: Callable[[], Iterable[T]],
         count: Callable[[T], dict[str, int]],
         version: object = None,
@@ -65,8 +80,9 @@ class Counts:
         if known is None or known[0] != index:
             found: Counter[str] = Counter()
             for at, each in enumerate(list(objects())):
-                for status, number in count(each).items():
-                    found[status] += number
+                if self._rights.has(capability, getattr(each, "namespace", "")):
+                    for status, number in count(each).items():
+                        found[status] += number
                 if at % AT_ONCE == 0:
                     yield
             known = self._known[table] = index, {status: number for status, number in found.items() if number}

@@ -34,6 +34,8 @@ LOOKED_AT = 2000
 _FINE = (JobHealth.HEALTHY, JobHealth.ACTIVE, JobHealth.IDLE, JobHealth.COMPLETE, JobHealth.STOPPED)
 
 Row = tuple[Any, ...]
+#: whether the watcher has asked for a namespace, and may read it.
+Shown = Callable[[str], bool]
 
 
 #: yields rows, and None where it has worked without one; returns how many rows there are, with those not searched.
@@ -44,18 +46,16 @@ class Table(NamedTuple):
     """One table."""
 
     columns: tuple[str, ...]
-    read: Callable[[State, ViewSpec, Callable[[], Fleet], int], Rows]
-
-
-def _has_namespace(spec: ViewSpec, namespace: str) -> bool:
-    return spec.namespace in ("*", namespace or "default")
+    #: what a watcher needs for a row.
+    capability: str
+    read: Callable[[State, ViewSpec, Shown, Callable[[], Fleet], int], Rows]
 
 
 # ---- jobs ----
 
 
-def _jobs(state: State, spec: ViewSpec, fleet: Callable[[], Fleet], now_ns: int) -> Rows:
-    found = [each for each in state.jobs_from(("", ""), children=True) if _has_namespace(spec, each[0][0])]
+def _jobs(state: State, spec: ViewSpec, is_shown: Shown, fleet: Callable[[], Fleet], now_ns: int) -> Rows:
+    found = [each for each in state.jobs_from(("", ""), children=True) if is_shown(each[0][0])]
     for _, job, summary in found:
         yield _job(job, summary, state, now_ns)
     return len(found)
@@ -88,15 +88,16 @@ def _job(job: Job, summary: JobSummary, state: State, now_ns: int) -> Row:
 # ---- allocations ----
 
 
-def _allocs(state: State, spec: ViewSpec, fleet: Callable[[], Fleet], now_ns: int) -> Rows:
+def _allocs(state: State, spec: ViewSpec, is_shown: Shown, fleet: Callable[[], Fleet], now_ns: int) -> Rows:
     if spec.node:
-        on_node = sorted(state.allocs_by_node(spec.node), key=lambda alloc: -alloc.create_index)
+        shown = (alloc for alloc in state.allocs_by_node(spec.node) if is_shown(alloc.namespace))
+        on_node = sorted(shown, key=lambda alloc: -alloc.create_index)
         for alloc in on_node[:LOOKED_AT]:
             yield _alloc(alloc, state, now_ns)
         return len(on_node)
 
     def wanted(namespace: str, job: str) -> bool:
-        return (not spec.job or job == spec.job) and _has_namespace(spec, namespace)
+        return (not spec.job or job == spec.job) and is_shown(namespace)
 
     found = list(islice(state.allocs_newest(state.index, wanted), LOOKED_AT))
     for each in found:
@@ -104,13 +105,16 @@ def _allocs(state: State, spec: ViewSpec, fleet: Callable[[], Fleet], now_ns: in
         yield _alloc(made, state, now_ns) if made is not None else None
     if len(found) < LOOKED_AT:
         return len(found)
-    return state.alloc_count if not spec.job else max(LOOKED_AT, _count(state, spec))
+    if not spec.job and all(map(is_shown, state.scopes.namespaces())):
+        return state.alloc_count
+    return max(
+        LOOKED_AT, sum(_count(summary) for key, _, summary in state.jobs_from(children=True) if wanted(*key))
+    )
 
 
-def _count(state: State, spec: ViewSpec) -> int:
+def _count(summary: JobSummary) -> int:
     """How many allocations a job has, by the counts that the state keeps."""
-    namespace = "default" if spec.namespace == "*" else spec.namespace
-    counts = state.summary(namespace, spec.job).summary.values()
+    counts = summary.summary.values()
     return sum(c.running + c.starting + c.complete + c.failed + c.lost + c.unknown for c in counts)
 
 
@@ -141,7 +145,7 @@ def _alloc(alloc: Allocation, state: State, now_ns: int) -> Row:
 # ---- nodes ----
 
 
-def _nodes(state: State, spec: ViewSpec, fleet: Callable[[], Fleet], now_ns: int) -> Rows:
+def _nodes(state: State, spec: ViewSpec, is_shown: Shown, fleet: Callable[[], Fleet], now_ns: int) -> Rows:
     found = sorted(state.nodes(), key=lambda node: (node.name, node.id))
     columns = fleet()
     used = columns.wanted + columns.stopping
@@ -180,12 +184,15 @@ def node_status(node: Node) -> str:
 # ---- evaluations and deployments ----
 
 
-def _evals(state: State, spec: ViewSpec, fleet: Callable[[], Fleet], now_ns: int) -> Rows:
+def _evals(state: State, spec: ViewSpec, is_shown: Shown, fleet: Callable[[], Fleet], now_ns: int) -> Rows:
     if spec.job:
-        namespace = "default" if spec.namespace == "*" else spec.namespace
-        found = state.evals_by_job(namespace, spec.job)
+        found = [
+            each
+            for name in filter(is_shown, state.scopes.namespaces())
+            for each in state.evals_by_job(name, spec.job)
+        ]
     else:
-        found = [each for each in state.evals() if _has_namespace(spec, each.namespace)]
+        found = [each for each in state.evals() if is_shown(each.namespace)]
     for each in heapq.nlargest(LOOKED_AT, found, key=lambda each: each.modify_index):
         yield _eval(each, state)
     return len(found)
@@ -205,11 +212,11 @@ def _eval(found: Evaluation, state: State) -> Row:
     )
 
 
-def _deployments(state: State, spec: ViewSpec, fleet: Callable[[], Fleet], now_ns: int) -> Rows:
+def _deployments(
+    state: State, spec: ViewSpec, is_shown: Shown, fleet: Callable[[], Fleet], now_ns: int
+) -> Rows:
     found = [
-        each
-        for each in state.deployments()
-        if _has_namespace(spec, each.namespace) and spec.job in ("", each.job_id)
+        each for each in state.deployments() if is_shown(each.namespace) and spec.job in ("", each.job_id)
     ]
     found.sort(key=lambda each: -each.modify_index)
     for each in found:
@@ -236,8 +243,8 @@ def _deployment(found: Deployment, state: State) -> Row:
 # ---- services ----
 
 
-def _services(state: State, spec: ViewSpec, fleet: Callable[[], Fleet], now_ns: int) -> Rows:
-    found = [key for key in state.services.names() if _has_namespace(spec, key[0])]
+def _services(state: State, spec: ViewSpec, is_shown: Shown, fleet: Callable[[], Fleet], now_ns: int) -> Rows:
+    found = [key for key in state.services.names() if is_shown(key[0])]
     for namespace, name in found:
         instances = state.services.named(namespace, name)
         if not instances:
@@ -260,27 +267,29 @@ def _services(state: State, spec: ViewSpec, fleet: Callable[[], Fleet], now_ns: 
 
 TABLES = {
     "services": Table(
-        ("id", "name", "namespace", "job", "status", "working", "instances", "tags"), _services
+        ("id", "name", "namespace", "job", "status", "working", "instances", "tags"), "read-services", _services
     ),
     "jobs": Table(
         ("id", "namespace", "type", "status", "running", "wanted", "missing", "queued", "failed",
          "version", "submitted"),
-        _jobs,
+        "list-jobs", _jobs,
     ),
     "allocs": Table(
         ("id", "name", "namespace", "job", "node", "status", "desired", "health", "restarts", "version",
          "created", "node_id"),
-        _allocs,
+        "read-job", _allocs,
     ),
     "nodes": Table(
-        ("id", "name", "datacenter", "pool", "class", "status", "cpu", "memory", "allocs", "version"), _nodes
+        ("id", "name", "datacenter", "pool", "class", "status", "cpu", "memory", "allocs", "version"),
+        "node:read", _nodes
     ),
     "evals": Table(
-        ("id", "namespace", "job", "type", "trigger", "status", "priority", "not_placed", "created"), _evals
+        ("id", "namespace", "job", "type", "trigger", "status", "priority", "not_placed", "created"),
+        "read-job", _evals
     ),
     "deployments": Table(
         ("id", "namespace", "job", "version", "status", "healthy", "wanted", "unhealthy", "created",
          "description"),
-        _deployments,
+        "read-job", _deployments,
     ),
 }  # fmt: skip

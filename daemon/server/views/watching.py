@@ -2,8 +2,8 @@
 
 Theory: any server answers from its own state. All watchers together may use BUDGET of a core: after a frame has cost
 so much, the next one waits accordingly. So the agent works on however many people watch, and in a small cluster they
-still see four frames a second. Watchers of the same thing share the work: each takes what another has found since its
-own last frame, and searches only if there is nothing new.
+still see four frames a second. Watchers of the same thing with the same rights share the work: each takes what another
+has found since its own last frame, and searches only if there is nothing new.
 """
 
 from __future__ import annotations
@@ -20,6 +20,7 @@ from msgspec.structs import replace
 from daemon.aio.scope import Scope
 from daemon.aio.signal import Signal
 from daemon.api.access import Role
+from daemon.api.rights import Rights, needed
 from daemon.api.views import VIEW_STREAM, KnownServer, Overview, ViewFrame, ViewRequest, ViewSpec
 from daemon.consensus.log import Log
 from daemon.fleet.fleet import Fleet
@@ -82,12 +83,12 @@ class Views:
         self._servers = servers
         self._leader = leader
         self._pool = pool
-        self._counts = Counts(context.state)
+        self._counts: dict[Rights, Counts] = {}
         self._news = RecentEvents()
         #: only while somebody watches nodes on a server that does not lead.
         self._tracker: FleetTracker | None = None
         self._watchers = 0
-        self._found: dict[ViewSpec, Found] = {}
+        self._found: dict[tuple[ViewSpec, Rights], Found] = {}
         self._reading = asyncio.Lock()
         #: when the next frame may be made.
         self._free_at = 0.0
@@ -105,7 +106,7 @@ class Views:
     @handles(VIEW_STREAM)
     async def stream(self, request: ViewRequest, call: Call) -> None:
         """Send frames until the client ends the stream."""
-        watcher = _Watcher(request.spec, is_reader=call.caller.role is Role.READER)
+        watcher = _Watcher(request.spec, call)
         self._watchers += 1
         try:
             async with Scope("view") as scope:
@@ -119,6 +120,7 @@ class Views:
             if not self._watchers:
                 self._tracker = None
                 self._found.clear()
+                self._counts.clear()
 
     async def _send(self, watcher: _Watcher, stream: Stream) -> None:
         loop, signal = asyncio.get_running_loop(), self._context.index_signal
@@ -127,13 +129,17 @@ class Views:
             index = self._context.state.index
             oldest = min(seen + 1, index) if watcher.changed.value == asked else index
             asked, spec, began = watcher.changed.value, watcher.spec, loop.time()
+            rights = watcher.call.rights
             # one at a time: others who watch the same thing get what the first one has found
             async with self._reading:
-                found = await self._read(replace(spec, serial=0, start=0, count=0, key=""), oldest)
-                overview = await self._drive(self._counts.read(self._context.clock.now_ns()))
+                found = await self._read(replace(spec, serial=0, start=0, count=0, key=""), rights, oldest)
+                overview = await self._drive(self._counts_for(rights).read(self._context.clock.now_ns()))
+            if rights is not watcher.call.rights:
+                # a policy has changed during the search
+                continue
             seen = found.at_index
             with self._charged():
-                frame = replace(self._frame(spec, found, overview), read_only=watcher.is_reader)
+                frame = self._frame(spec, found, overview, watcher.call)
                 is_due = sent is None or _differs(frame, sent) or loop.time() - at > SILENCE_S
                 data = encode(frame) if is_due else b""
             if data:
@@ -155,7 +161,7 @@ class Views:
 
     # ---- frames ----
 
-    def _frame(self, spec: ViewSpec, found: Found, overview: Overview) -> ViewFrame:
+    def _frame(self, spec: ViewSpec, found: Found, overview: Overview, call: Call) -> ViewFrame:
         day_ns = self._context.state.calendar.day_ns
         count = min(max(spec.count, 0), ROWS_MAX)
         keys = (at for at, row in enumerate(found.rows) if row[0] == spec.key)
@@ -169,7 +175,9 @@ class Views:
             last_contact_ns=int(self._log.last_contact_s * 1e9),
             servers=self._known_servers(),
             overview=overview,
-            lately=tuple(replace(each, time_ns=day_ns(each.time_ns)) for each in self._news.read()),
+            lately=tuple(
+                replace(each, time_ns=day_ns(each.time_ns)) for each in self._news.read(call.rights)
+            ),
             columns=TABLES[spec.table].columns if spec.table in TABLES else (),
             rows=tuple(found.rows[max(spec.start, 0) : max(spec.start, 0) + count]),
             start=max(spec.start, 0),
@@ -178,7 +186,23 @@ class Views:
             total=found.total,
             position=position,
             problem=found.problem,
+            read_only=call.bearer is None and call.caller.role is Role.READER,
+            capabilities=self._capabilities(call.rights) if call.bearer is not None else None,
         )
+
+    def _capabilities(self, rights: Rights) -> dict[str, tuple[str, ...]] | None:
+        if rights.is_management:
+            return None
+        names = filter(rights.has_any, self._context.state.scopes.namespaces())
+        found = {name: tuple(rights.in_namespace(name)) for name in names}
+        return {"": tuple(filter(rights.has, ("node:read", "node:write"))), **found}
+
+    def _counts_for(self, rights: Rights) -> Counts:
+        if rights not in self._counts:
+            if len(self._counts) > 4 * self._watchers:
+                self._counts.clear()
+            self._counts[rights] = Counts(self._context.state, rights)
+        return self._counts[rights]
 
     async def _drive(
         self, steps: Generator[Any, None, R], take: Callable[[Any], None] = lambda step: None
@@ -203,10 +227,10 @@ class Views:
             max(self._free_at, asyncio.get_running_loop().time()) + (time.perf_counter() - began) / BUDGET
         )
 
-    async def _read(self, spec: ViewSpec, oldest: int) -> Found:
+    async def _read(self, spec: ViewSpec, rights: Rights, oldest: int) -> Found:
         """The table, at this index of the state or a later one."""
         index = self._context.state.index
-        known = self._found.get(spec)
+        known = self._found.get((spec, rights))
         if (
             known is None
             or known.at_index < oldest
@@ -214,13 +238,23 @@ class Views:
         ):
             if len(self._found) > 4 * self._watchers:
                 self._found.clear()
-            known = self._found[spec] = await self._search(spec, index)
+            known = self._found[spec, rights] = await self._search(spec, rights, index)
         return known
 
-    async def _search(self, spec: ViewSpec, index: int) -> Found:
+    async def _search(self, spec: ViewSpec, rights: Rights, index: int) -> Found:
         table = TABLES.get(spec.table)
         if table is None:
             return Found(index, [], 0, 0, f"there is no table {spec.table!r}")
+        capability = table.capability
+        if not rights.has_somewhere(capability):
+            return Found(index, [], 0, 0, f"this list needs {needed(capability, '*')}")
+
+        def is_shown(namespace: str) -> bool:
+            # a node's page has all of its allocations
+            return (bool(spec.node) or spec.namespace in ("*", namespace or "default")) and rights.has(
+                capability, namespace
+            )
+
         rows: list[Row] = []
         searched = 0
         matches = _matcher(spec.search) if spec.search else None
@@ -233,7 +267,7 @@ class Views:
                     rows.append(row)
 
         now_ns = self._context.clock.now_ns()
-        total = await self._drive(table.read(self._context.state, spec, self._fleet, now_ns), take)
+        total = await self._drive(table.read(self._context.state, spec, is_shown, self._fleet, now_ns), take)
         if spec.sort in table.columns:
             at = table.columns.index(spec.sort)
             with self._charged():
@@ -252,7 +286,7 @@ class Views:
         )
 
     def _leader_name(self) -> str:
-        """ "" when there is none."""
+        """The name of the leader; "" while none is known."""
         leader = self._servers().get(self._log.leader)
         return self._name if self._log.is_leader else leader.name if leader is not None else ""
 
@@ -271,9 +305,9 @@ class Views:
 class _Watcher:
     """One client, and what it watches."""
 
-    def __init__(self, spec: ViewSpec, *, is_reader: bool) -> None:
+    def __init__(self, spec: ViewSpec, call: Call) -> None:
         self.spec = spec
-        self.is_reader = is_reader
+        self.call = call
         self.changed = Signal()
 
     async def read(self, stream: Stream) -> None:

@@ -1,0 +1,174 @@
+"""`encamp acl bootstrap` and `encamp acl token ...`."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from functools import partial
+from typing import Any, Literal
+
+import click
+from msgspec.structs import replace
+
+from daemon.api import acl as api
+from daemon.cli.durations import DURATION
+from daemon.cli.framework import command, json_option, option
+from daemon.cli.session import Session
+from daemon.cli.views import acl as view
+from daemon.cli.with_session import with_session
+from daemon.model.acl import MANAGEMENT, Link, Token
+from daemon.model.base import NS_PER_S
+from daemon.model.errors import NotFound
+
+TokenType = Literal["client", "management"]
+
+
+def _token_options(function: Callable[..., Any]) -> Callable[..., Any]:
+    for each in (
+        json_option,
+        option(
+            "-role-name",
+            "role_names",
+            multiple=True,
+            metavar="NAME",
+            help="A role, by name. Can be repeated.",
+        ),
+        option("-role-id", "role_ids", multiple=True, metavar="ID", help="A role, by id. Can be repeated."),
+        option("-policy", "policies", multiple=True, metavar="NAME", help="A policy. Can be repeated."),
+        option(
+            "-type",
+            "type_",
+            type=click.Choice(["client", MANAGEMENT]),
+            help="A client token has the rights of its policies and roles; a management token has all.",
+        ),
+        option(
+            "-name", "name", metavar="NAME", help="A name for people; the audit log and job history show it."
+        ),
+    ):
+        function = each(function)
+    return function
+
+
+@command("bootstrap", example="encamp acl bootstrap")
+@click.argument("file", type=click.File("r", errors="replace"), required=False)
+@json_option
+@with_session
+def bootstrap(session: Session, file: Any, as_json: bool) -> None:
+    """Create the first management token. It works once, with an operator's key or on a server's own socket.
+
+    FILE, or `-` for stdin, has a UUID that becomes the token's secret. By default the secret is random.
+    """
+    secret = file.read(1024).strip() if file is not None else ""
+    # no token exists yet, so one in the environment belongs to another cluster
+    token = session.call(api.ACL_BOOTSTRAP, bootstrap_secret=secret, token="").token
+    session.show(token, view.token_lines, as_json=as_json)
+
+
+@command("create", example="encamp acl token create -name shop-ci -policy shop-deploy -ttl 8h")
+@_token_options
+@option("-global", "is_global", is_flag=True, help="Make the token valid in all regions.")
+@option(
+    "-ttl", "ttl_s", type=DURATION, help="Let the token expire after this time, such as 8h. Default: never."
+)
+@with_session
+def create(
+    session: Session,
+    name: str | None,
+    type_: TokenType | None,
+    policies: tuple[str, ...],
+    role_ids: tuple[str, ...],
+    role_names: tuple[str, ...],
+    as_json: bool,
+    is_global: bool,
+    ttl_s: float | None,
+) -> None:
+    """Create a token, and print it with its secret."""
+    token = Token(
+        name=name or "",
+        type=type_ or "client",
+        policies=policies,
+        roles=_links(role_ids, role_names),
+        global_=is_global,
+    )
+    # -ttl 0 must not mean "never"
+    ttl_ns = 0 if ttl_s is None else max(1, round(min(ttl_s, 1e9) * NS_PER_S))
+    created = session.call(api.TOKEN_PUT, acl_token=token, expiration_ttl_ns=ttl_ns).token
+    _warn_of_missing(session, policies)
+    session.show(created, view.token_lines, as_json=as_json)
+
+
+@command("update", example="encamp acl token update -policy shop-read 5b7fd453-d3f7-6814-81dc-fcfe6daedea5")
+@click.argument("accessor")
+@_token_options
+@with_session
+def update(
+    session: Session,
+    accessor: str,
+    name: str | None,
+    type_: TokenType | None,
+    policies: tuple[str, ...],
+    role_ids: tuple[str, ...],
+    role_names: tuple[str, ...],
+    as_json: bool,
+) -> None:
+    """Change the name, type, policies or roles of a token. Policies and roles that are given replace the old ones."""
+    token = session.call(api.TOKEN_GET, id=accessor).token
+    if type_ == MANAGEMENT:
+        token = replace(token, policies=(), roles=())
+    token = replace(
+        token,
+        name=token.name if name is None else name,
+        type=type_ or token.type,
+        policies=policies or token.policies,
+        roles=_links(role_ids, role_names) or token.roles,
+    )
+    updated = session.call(api.TOKEN_PUT, acl_token=token).token
+    _warn_of_missing(session, policies)
+    session.show(updated, view.token_lines, as_json=as_json)
+
+
+def _links(ids: tuple[str, ...], names: tuple[str, ...]) -> tuple[Link, ...]:
+    return (*(Link(id=each) for each in ids), *(Link(name=each) for each in names))
+
+
+def _warn_of_missing(session: Session, policies: tuple[str, ...]) -> None:
+    for name in policies:
+        try:
+            session.call(api.POLICY_GET, name=name)
+        except NotFound:
+            session.console.warn(f"there is no policy {name!r}; the token gets its rights when it is created")
+
+
+@command("delete", example="encamp acl token delete 5b7fd453-d3f7-6814-81dc-fcfe6daedea5")
+@click.argument("accessor")
+@with_session
+def delete(session: Session, accessor: str) -> None:
+    """Delete a token. Its streams, such as followed logs and shells, end at once."""
+    session.call(api.TOKEN_DELETE, id=accessor)
+    session.console.line(f"Deleted the token {accessor}.")
+
+
+@command("info", example="encamp acl token info 5b7fd453-d3f7-6814-81dc-fcfe6daedea5")
+@click.argument("accessor")
+@json_option
+@with_session
+def info(session: Session, accessor: str, as_json: bool) -> None:
+    """Show a token with its secret."""
+    session.show(session.call(api.TOKEN_GET, id=accessor).token, view.token_lines, as_json=as_json)
+
+
+@command("self", example="encamp acl token self")
+@json_option
+@with_session
+def self_(session: Session, as_json: bool) -> None:
+    """Show the token in use."""
+    session.show(session.call(api.TOKEN_SELF).token, view.token_lines, as_json=as_json)
+
+
+@command("list", example="encamp acl token list")
+@json_option
+@with_session
+def list_(session: Session, as_json: bool) -> None:
+    """List the tokens, without their secrets."""
+    rows = [row for page in session.pages(api.TOKEN_LIST) for row in page.tokens]
+    session.show(rows, partial(view.token_list, now_ns=time.time_ns()), as_json=as_json)
