@@ -20,6 +20,7 @@ from daemon.api.keys import *
 from daemon.api.nodes import *
 from daemon.api.operation import OPERATIONS as OPERATIONS
 from daemon.api.operator import *
+from daemon.api.quotas import *
 from daemon.api.regions import *
 from daemon.api.services import *
 from daemon.api.snapshots import *

@@ -87,6 +87,13 @@ def roles(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[s
     return [name for name in _ids(ctx, ROLE_LIST, "roles", "", key="name") if name.startswith(incomplete)]
 
 
+def quotas(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
+    """Names of quotas."""
+    from daemon.api.quotas import QUOTA_LIST
+
+    return _ids(ctx, QUOTA_LIST, "quotas", incomplete, key="name")
+
+
 def servers(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
     """Names and ids of servers."""
     from daemon.api.autopilot import SERVER_MEMBERS

@@ -196,7 +196,8 @@ class Session:
         if self.settings.stale and "allow_stale" in method.request.__struct_fields__:
             fields.setdefault("allow_stale", True)
         fields.setdefault("token", self.settings.token)
-        return method.request(region=self.settings.region, **fields)
+        fields.setdefault("region", self.settings.region)
+        return method.request(**fields)
 
 
 def _version_key(version: str) -> list[int]:

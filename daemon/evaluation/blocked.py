@@ -4,7 +4,8 @@ Theory: an evaluation that failed to place something has recorded which computed
 class gains room, it wakes all evaluations that did not record it as infeasible. So a new class wakes them too. Any
 class wakes `escaped` evaluations. The log index of each wake-up is remembered: if an evaluation was decided on a state
 older than a wake-up that concerns it, it goes back to the broker at once. Only one evaluation is kept per job, the
-newer one. Evaluations of system jobs for a single node are kept per node.
+newer one. Evaluations of system jobs for a single node are kept per node. An evaluation that has reached a quota is
+woken when that quota may have more room; if nothing else has failed, no class wakes it.
 """
 
 from __future__ import annotations
@@ -45,7 +46,9 @@ class BlockedEvals:
         self._by_node: dict[str, dict[str, None]] = {}
         self._deaf: dict[str, int] = {}
         self._hearing = 0
-        #: "class C" or "node N" -> (index, time) of its last wake-up.
+        #: quota -> ids of evaluations that wait for it.
+        self._by_quota: dict[str, dict[str, None]] = {}
+        #: "class C", "node N" or "quota Q" -> (index, time) of its last wake-up.
         self._woken: dict[str, tuple[int, int]] = {}
         self._cancelable: list[Evaluation] = []
         self._retry_at_ns = 0
@@ -86,6 +89,11 @@ class BlockedEvals:
         """Wake evaluations that wait for this node, because it has changed or gained room."""
         self._woken[f"node {node_id}"] = (index, now_ns)
         return self._wake([self._blocked[eval_id] for eval_id in self._by_node.get(node_id, ())])
+
+    def unblock_quota(self, name: str, index: int, now_ns: int) -> list[Evaluation]:
+        """Wake evaluations that wait for this quota, because it has changed or gained room."""
+        self._woken[f"quota {name}"] = (index, now_ns)
+        return self._wake([self._blocked[eval_id] for eval_id in self._by_quota.get(name, ())])
 
     def untrack(self, namespace: str, job_id: str, node_id: str = "") -> list[Evaluation]:
         """Forget the job's blocked evaluations, because a later one succeeded or the job is gone.
@@ -154,14 +162,12 @@ class BlockedEvals:
         self._index(evaluation, -1)
 
     def _index(self, evaluation: Evaluation, sign: int) -> None:
+        if evaluation.quota_limit_reached:
+            _note(self._by_quota, evaluation.quota_limit_reached, evaluation.id, sign)
         if evaluation.node_id:
-            waiting = self._by_node.setdefault(evaluation.node_id, {})
-            if sign > 0:
-                waiting[evaluation.id] = None
-            else:
-                del waiting[evaluation.id]
-                if not waiting:
-                    del self._by_node[evaluation.node_id]
+            _note(self._by_node, evaluation.node_id, evaluation.id, sign)
+            return
+        if evaluation.waits_only_for_quota:
             return
         self._hearing += sign
         if evaluation.escaped_computed_class:
@@ -176,6 +182,9 @@ class BlockedEvals:
 
     def _missed(self, evaluation: Evaluation) -> bool:
         """True when a wake-up that concerns the evaluation is newer than the state on which it was decided."""
+        quota = evaluation.quota_limit_reached
+        if quota and self._woken.get(f"quota {quota}", (0, 0))[0] > evaluation.snapshot_index:
+            return True
         if evaluation.node_id:
             return self._woken.get(f"node {evaluation.node_id}", (0, 0))[0] > evaluation.snapshot_index
         return any(
@@ -183,6 +192,17 @@ class BlockedEvals:
             for key, (index, _) in self._woken.items()
             if key.startswith("class ")
         )
+
+
+def _note(index: dict[str, dict[str, None]], key: str, eval_id: str, sign: int) -> None:
+    """Add an evaluation to those that wait for the key, or remove it."""
+    waiting = index.setdefault(key, {})
+    if sign > 0:
+        waiting[eval_id] = None
+    else:
+        del waiting[eval_id]
+        if not waiting:
+            del index[key]
 
 
 def _key(evaluation: Evaluation) -> JobKey:
@@ -194,7 +214,7 @@ def _age(evaluation: Evaluation) -> int:
 
 
 def _hears_class(evaluation: Evaluation, computed_class: str) -> bool:
-    if evaluation.node_id:
+    if evaluation.node_id or evaluation.waits_only_for_quota:
         return False
     if evaluation.escaped_computed_class:
         return True

@@ -125,7 +125,7 @@ def pushed_out(
             type=job.type.value,
             priority=job.priority,
             triggered_by=Trigger.PREEMPTION,
-            previous_eval=plan.eval_id,
+            previous_eval=plan.eval_id if job.namespace == plan.namespace else "",
             job_modify_index=job.job_modify_index,
             create_time_ns=now_ns,
             modify_time_ns=now_ns,

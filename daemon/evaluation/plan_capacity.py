@@ -17,11 +17,11 @@ from daemon.fleet.deltas import amounts
 from daemon.fleet.fleet import Fleet
 from daemon.fleet.holders import count_holders
 from daemon.fleet.units import UnitBook, units_of
-from daemon.fleet.usage import ports_of, usage_of
+from daemon.fleet.usage import ports_of
 from daemon.model.alloc import Allocation
 from daemon.model.enums import DesiredStatus
 from daemon.model.plan import Plan
-from daemon.model.resources import AllocatedPort
+from daemon.model.resources import AllocatedPort, usage_of
 
 _MANY = 1 << 40
 _NONE: dict[int, int] = {}

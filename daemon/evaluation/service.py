@@ -145,6 +145,8 @@ class EvaluationService:
                 node = self._state.node(held.node_id)
                 if node is not None:
                     self._capacity(node, changes.index)
+        for name in changes.quota_room:
+            self._again_from_blocked(self.blocked.unblock_quota(name, changes.index, self._now_ns()))
         self._wake()
 
     def _capacity(self, node: Node, index: int) -> None:
@@ -237,6 +239,9 @@ class EvaluationService:
             # they come in no order: one that has ended says nothing about others of its job that still wait
             if not evaluation.terminal:
                 self._observe_eval(None, evaluation)
+                if name := evaluation.quota_limit_reached:
+                    # the last leader may have seen room in the quota, and lost its leadership before it placed this
+                    self._again_from_blocked(self.blocked.unblock_quota(name, 0, self._now_ns()))
         self._observe_launched([])
         self._wake()
 

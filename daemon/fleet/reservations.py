@@ -11,9 +11,10 @@ import numpy as np
 from daemon.fleet.columns import Ints, true_rows, upright
 from daemon.fleet.deltas import amounts
 from daemon.fleet.units import units_of
-from daemon.fleet.usage import ports_of, usage_of
+from daemon.fleet.usage import ports_of
 from daemon.model.alloc import AllocBlock
 from daemon.model.plan import Plan
+from daemon.model.resources import usage_of
 
 
 class Reservation(msgspec.Struct, frozen=True):

@@ -19,10 +19,11 @@ from daemon.fleet.fleet import Fleet
 from daemon.fleet.holders import count_holders, listed
 from daemon.fleet.reservations import Reservation, block_ports, block_positions, block_rows, reservation_of
 from daemon.fleet.units import units_of
-from daemon.fleet.usage import ports_of, usage_of
+from daemon.fleet.usage import ports_of
 from daemon.model.alloc import Allocation, AllocBlock
 from daemon.model.node import Node
 from daemon.model.plan import Plan
+from daemon.model.resources import usage_of
 
 
 class ChangesLike(Protocol):

@@ -41,6 +41,7 @@ def eval_input(
     # what a user submits or evaluates is replaced at once, also in a mass loss of nodes
     asked = evaluation.triggered_by == Trigger.JOB_REGISTER
     nodes = _nodes(state, allocs, asked=asked) if allocs else ()
+    scopes = state.scopes
     return EvalInput(
         evaluation=evaluation,
         job=job,
@@ -53,7 +54,8 @@ def eval_input(
         volumes=volumes,
         writers={row.id: found for row in volumes if (found := state.volumes.writers(row))},
         claims=state.volumes.claims(namespace, job_id),
-        config=state.scopes.config_for(job.node_pool) if job is not None else state.scheduler_config,
+        quota=scopes.quota_of(namespace),
+        config=scopes.config_for(job.node_pool) if job is not None else state.scheduler_config,
         index=state.index,
         now_ns=now_ns,
         seed=seed,

@@ -28,6 +28,8 @@ class Evaluation(Wire, frozen=True, kw_only=True):
     blocked_eval: str = ""
     class_eligibility: dict[str, bool] = {}
     escaped_computed_class: bool = False
+    #: the quota that a blocked evaluation waits for. Not in `newer`, like `AllocMetric.quota_exhausted`.
+    quota_limit_reached: str = ""
     failed_tg_allocs: dict[str, AllocMetric] = {}
     queued_allocations: dict[str, int] = {}
     annotate_plan: bool = False
@@ -52,6 +54,11 @@ class Evaluation(Wire, frozen=True, kw_only=True):
     def only_node(self) -> str:
         """For a system job, the only node that the evaluation is about. "": it is about the whole job."""
         return self.node_id if self.type in (JobType.SYSTEM, JobType.SYSBATCH) else ""
+
+    @property
+    def waits_only_for_quota(self) -> bool:
+        """True when room on nodes cannot unblock it."""
+        return bool(self.quota_limit_reached) and not (self.class_eligibility or self.escaped_computed_class)
 
     def covers(self, other: Evaluation) -> bool:
         """True when this evaluation includes everything that the other evaluation of the same job is about."""

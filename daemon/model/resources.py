@@ -129,3 +129,19 @@ class AllocatedResources(Wire, frozen=True, kw_only=True):
     tasks: dict[str, AllocatedTask] = {}
     shared: AllocatedShared = AllocatedShared()
     usage: Usage = Usage()
+
+
+_NOTHING = Usage()
+
+
+def usage_of(resources: AllocatedResources) -> Usage:
+    """The usage that the scheduler has computed; without it, the sum of the tasks (never less than the real usage)."""
+    if resources.usage != _NOTHING:
+        return resources.usage
+    tasks = resources.tasks.values()
+    return Usage(
+        cpu=sum(task.cpu_shares for task in tasks),
+        memory_mb=sum(task.memory_mb for task in tasks),
+        disk_mb=resources.shared.disk_mb,
+        cores=sum(len(task.reserved_cores) for task in tasks),
+    )

@@ -51,7 +51,7 @@ def generic_attempt(input_: EvalInput, fleet: Fleet) -> Attempt:
         for stop in decision.stops:
             outcome.stops.append(stop_record(stop))
             if placer:
-                placer.plan.working.stop(stop.alloc)
+                placer.plan.working.end(stop.alloc)
         outcome.waits(decision)
         if input_.evaluation.annotate_plan:
             outcome.annotations[decision.name] = _annotation(decision)

@@ -77,7 +77,8 @@ class Outcome(msgspec.Struct):
             self.annotations[group] = msgspec.structs.replace(before, preemptions=evicted)
         if placed.metric is not None:
             self.failed[group] = placed.metric
-            self.eligibility.append(placed.eligibility)
+            if placed.needs_nodes:
+                self.eligibility.append(placed.eligibility)
 
     def attempt(self, wants_nodes: Iterable[str] = ()) -> Attempt:
         """Build the attempt. `wants_nodes`: nodes whose allocations must be seen before the attempt counts."""
@@ -135,16 +136,18 @@ class Outcome(msgspec.Struct):
             snapshot_index=self.input.index,
             class_eligibility={},
             escaped_computed_class=False,
+            quota_limit_reached="",
         )
         if not self.failed:
             return done, following
+        quota = self._quota_reached()
         if source.status == EvalStatus.BLOCKED:
-            again = self._blocked_facts()
+            again = self._blocked_facts(quota)
             return (
                 msgspec.structs.replace(
                     done,
                     status=EvalStatus.BLOCKED,
-                    status_description="still waiting for a node that can run the remaining allocations",
+                    status_description=f"still {self._waiting_for(quota)}",
                     **again,
                 ),
                 following,
@@ -153,16 +156,27 @@ class Outcome(msgspec.Struct):
             self._new(
                 Trigger.QUEUED_ALLOCS,
                 EvalStatus.BLOCKED,
-                status_description="waiting for a node that can run the remaining allocations",
+                status_description=self._waiting_for("" if node else quota),
                 failed_tg_allocs=self.failed,
                 queued_allocations=self.queued,
                 snapshot_index=self.input.index,
                 node_id=node,
-                **self._blocked_facts(),
+                **self._blocked_facts("" if node else quota),
             )
-            for node in self.full_nodes or [""]
+            # a quota is not about one node, so one evaluation of the whole job waits for it
+            for node in (["", *self.full_nodes] if quota else self.full_nodes or [""])
         ]
         return msgspec.structs.replace(done, blocked_eval=blocked[0].id), [*blocked, *following]
+
+    def _quota_reached(self) -> str:
+        """The name of the quota, if it has refused a placement."""
+        quota = self.input.quota
+        return quota.name if quota and any(metric.quota_exhausted for metric in self.failed.values()) else ""
+
+    def _waiting_for(self, quota: str) -> str:
+        if not quota:
+            return "waiting for a node that can run the remaining allocations"
+        return f'waiting for room in quota "{quota}"' + (" and on nodes" if self.eligibility else "")
 
     def _after_stops(self) -> list[Evaluation]:
         """Create evaluations for the time when lost work has stopped itself, and put their ids into the stops."""
@@ -196,16 +210,20 @@ class Outcome(msgspec.Struct):
         }
         return Evaluation(**(fields | facts))  # type: ignore[arg-type]
 
-    def _blocked_facts(self) -> dict[str, object]:
-        """Which computed classes can unblock the evaluation: those that could take any of the failed groups."""
+    def _blocked_facts(self, quota: str) -> dict[str, object]:
+        """What can unblock the evaluation: the quota, and computed classes that could take any of the failed groups."""
+        if quota and not self.eligibility:
+            return {"quota_limit_reached": quota}
         if self.input.job is not None and _escaped(self.input.job, self.failed):
-            return {"class_eligibility": {}, "escaped_computed_class": True}
+            return {"escaped_computed_class": True, "quota_limit_reached": quota}
         merged: dict[str, bool] = {}
         # groups that ask for the same share one list
         for checks in {id(each): each for each in self.eligibility}.values():
             for word, good in class_eligibility(self.fleet, checks).items():
                 merged[word] = merged.get(word, False) or good
-        return {"class_eligibility": merged, "escaped_computed_class": False}
+        # without any class it would seem to wait only for the quota
+        escaped = bool(quota) and not merged
+        return {"class_eligibility": merged, "escaped_computed_class": escaped, "quota_limit_reached": quota}
 
 
 def _escaped(job: Job, failed: dict[str, AllocMetric]) -> bool:

@@ -14,6 +14,7 @@ from daemon.fleet.columns import Mask
 from daemon.fleet.deltas import amounts
 from daemon.fleet.fleet import Fleet
 from daemon.model.alloc import Allocation
+from daemon.model.budget import Budget
 from daemon.model.job import Job, TaskGroup
 from daemon.model.metrics import AllocMetric
 from daemon.model.plan import EvalInput
@@ -28,6 +29,7 @@ from daemon.scheduler.fit.volumes import GroupVolumes
 from daemon.scheduler.ids import Ids
 from daemon.scheduler.place_group import GroupPlacer, Placed
 from daemon.scheduler.preempt.preempt import Preemption, enabled
+from daemon.scheduler.quota import GroupQuota
 from daemon.scheduler.rank.preferences import Preferences, preferences_of
 from daemon.scheduler.rank.ranker import Ranker
 from daemon.scheduler.reconcile.decision import GroupDecision, Replace
@@ -47,7 +49,9 @@ class Placer:
         working: Working | None = None,
         preemption: Preemption | None = None,
     ) -> None:
-        working = working or Working(fleet, input_.allocs)
+        if working is None:
+            quota = input_.quota
+            working = Working(fleet, input_.allocs, quota and Budget(quota.name, quota.limits, quota.used))
         self.plan = PlanContext(input_, job, fleet, ids, working)
         if preemption is None and enabled(input_.config.preemption_config, job):
             preemption = Preemption(input_, working)
@@ -138,7 +142,9 @@ class Placer:
         self, group: TaskGroup, ranker: Ranker, metric: AllocMetric, placed: Placed | None = None
     ) -> GroupPlacer:
         """Create the placer of one group, with the ranker of one of its views."""
-        return GroupPlacer(self.plan, group, ranker, metric, placed or Placed(), self.preemption)
+        budget = self.plan.working.budget
+        quota = budget and GroupQuota(budget, group_resources(group, self.plan.input.config), ranker)
+        return GroupPlacer(self.plan, group, ranker, metric, placed or Placed(), self.preemption, quota)
 
     def place(self, group: TaskGroup, decision: GroupDecision) -> Placed:
         """Find nodes for everything that the decision asks for."""
@@ -160,10 +166,15 @@ class Placer:
             if decision.fresh:
                 at.fresh(decision.fresh)
         placed = at.placed
-        if self.preemption is not None and (placed.failed or placed.evicted):
+        if self.preemption is not None and (placed.needs_nodes or placed.evicted):
             # ask for all suitable nodes, so that the best one is taken and not the first one seen.
             self.preemption.want(view)
-        if placed.failed:
+        if placed.over_quota:
+            placed.metric = placed.with_quota(
+                explained(view, 0) if placed.failed > placed.over_quota else None
+            )
+            placed.eligibility = [*self.location, *view.feasibility] if placed.needs_nodes else []
+        elif placed.failed:
             placed.metric = explained(view, placed.failed - 1)
             placed.eligibility = [*self.location, *view.feasibility]
             is_all = placed.failed == len(decision.fresh) == decision.placements

@@ -7,7 +7,7 @@ predecessor continues, so no other allocation may use its room. New allocations 
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 import msgspec
@@ -16,11 +16,13 @@ from daemon.model.alloc import Allocation, AllocBlock
 from daemon.model.enums import DesiredStatus
 from daemon.model.metrics import AllocMetric, NodeScore
 from daemon.model.plan import AllocMark, AllocStop
+from daemon.model.quota import charge_of
 from daemon.scheduler.blocks import block_of, row_of
 from daemon.scheduler.context import GroupContext
 from daemon.scheduler.fit.feasible import Check
 from daemon.scheduler.fit.ports import choose_ports
 from daemon.scheduler.preempt.preempt import Found, Preemption
+from daemon.scheduler.quota import GroupQuota
 from daemon.scheduler.rank.score import CLOSED
 from daemon.scheduler.rank.take import take
 from daemon.scheduler.reconcile import reschedule
@@ -40,8 +42,26 @@ class Placed(msgspec.Struct):
     #: how many allocations of other jobs end to make room.
     evicted: int = 0
     failed: int = 0
+    #: how many of the failed ones the quota has refused, and why.
+    over_quota: int = 0
+    quota_lacks: tuple[str, ...] = ()
+    #: another node may help, although the quota has refused them: its cores or devices may count less.
+    has_passed_over: bool = False
     metric: AllocMetric | None = None
     eligibility: list[Check] = []
+
+    @property
+    def needs_nodes(self) -> bool:
+        """True when more room on nodes could place something that has failed."""
+        return self.failed > self.over_quota or self.has_passed_over
+
+    def with_quota(self, metric: AllocMetric | None) -> AllocMetric:
+        """The metric of a failure, with the quota's refusal. `metric`: why no node was found; None: one was."""
+        return msgspec.structs.replace(
+            metric or AllocMetric(),
+            quota_exhausted=self.quota_lacks,
+            coalesced_failures=max(0, self.failed - 1),
+        )
 
 
 @dataclass(slots=True)
@@ -50,13 +70,27 @@ class GroupPlacer(GroupContext):
 
     placed: Placed
     preemption: Preemption | None
+    quota: GroupQuota | None = None
+
+    @property
+    def is_over_quota(self) -> bool:
+        """True when the quota has refused the last placement that failed."""
+        return self.quota is not None and bool(self.quota.lacks)
+
+    def fail(self, count: int = 1) -> None:
+        """Record placements that have failed."""
+        placed = self.placed
+        placed.failed += count
+        if self.quota is not None and self.quota.lacks:
+            placed.over_quota += count
+            placed.quota_lacks = self.quota.lacks
+            placed.has_passed_over |= self.quota.has_passed_over
 
     def replace(self, request: Replace) -> None:
         """Place a replacement on the best node."""
-        row = -1 if request.tied else self._pick(request)
-        if self.replace_at(request, row):
+        if self.replace_at(request, -1):
             return
-        self.placed.failed += 1
+        self.fail()
         if request.reschedule:
             previous = request.previous
             tracker = reschedule.tracker_without_placement(previous)
@@ -66,23 +100,37 @@ class GroupPlacer(GroupContext):
                 self.placed.marks.append(mark)
 
     def replace_at(self, request: Replace, row: int) -> bool:
-        """Place a replacement on `row`. Returns False, without a change, if it does not fit.
+        """Place a replacement on `row` (-1: the best). Returns False, without a change, if it does not fit."""
+        quota = self.quota
+        if quota is None:
+            return self._replace_at(request, row)
+        quota.lacks, quota.budget.credit = (
+            (),
+            quota.budget.held_by(request.previous if request.tied else None),
+        )
+        is_placed = not quota.is_exhausted() and self._replace_at(request, row)
+        quota.budget.credit = {}
+        if quota.lacks and quota.has_passed_over:
+            # the next placement has another credit, so the quota may allow the nodes that were closed for this one
+            self.ranker.refresh()
+        if is_placed:
+            quota.lacks = ()
+        return is_placed
 
-        `row` is -1 for a tied replacement, which then takes the best row.
-        """
+    def _replace_at(self, request: Replace, row: int) -> bool:
         previous, ranker, placed = request.previous, self.ranker, self.placed
         working = self.plan.working
         freed = working.stop(previous) if request.tied else -1
         if freed >= 0:
             ranker.changed(freed)
-        if row < 0 and request.tied:
+        if row < 0:
             row = self._pick(request)
         eviction = None
         if row < 0 or ranker.keys[row] == CLOSED:
             eviction = self._preempt(row, self._penalised(request))
         if eviction is not None:
             row = eviction.row
-        fits = row >= 0 and ranker.keys[row] != CLOSED
+        fits = row >= 0 and ranker.keys[row] != CLOSED and (self.quota is None or self.quota.allows(row))
         ports = choose_ports(working, row, ranker.ports, self.plan.ids) if fits else None
         assigned = ranker.assigned(row) if fits else None
         if ports is None or assigned is None:
@@ -96,6 +144,7 @@ class GroupPlacer(GroupContext):
             ranker.changed(freed)
         ranker.changed(row)
         alloc = row_of(self, request, row, ports, assigned)
+        self._charge(alloc, previous if request.tied else None)
         if eviction is not None:
             alloc = self._preempting(alloc, eviction)
         placed.allocs.append(alloc)
@@ -110,6 +159,11 @@ class GroupPlacer(GroupContext):
             )
         return True
 
+    def _charge(self, alloc: Allocation, replaced: Allocation | None = None) -> None:
+        """Count one placement in the quota. `replaced`: the allocation that stops for it."""
+        if self.quota is not None:
+            self.quota.budget.take(charge_of(alloc.allocated_resources), 1, replaced)
+
     def _preempt(self, row: int, penalised: Iterable[int]) -> Found | None:
         """End less important work on `row` (-1: on the best node) to make room; None when that does not help."""
         if self.preemption is None:
@@ -121,22 +175,31 @@ class GroupPlacer(GroupContext):
             victims = self.preemption.at(ranker, row)
             parts = self.preemption.parts(ranker, row, victims) if victims else {}
             eviction = Found(row, victims, parts) if victims else None
-        if eviction is not None:
-            self.preemption.evict(eviction.row, eviction.victims)
-            ranker.changed(eviction.row)
-        return eviction
+        if eviction is None:
+            return None
+        self.preemption.evict(eviction.row, eviction.victims)
+        # the exact charge is known only now, with the cores and devices that have become free
+        is_allowed = self.quota is None or self.quota.allows(eviction.row)
+        if not is_allowed:
+            self.preemption.spare(eviction.row, eviction.victims)
+        ranker.changed(eviction.row)
+        return eviction if is_allowed else None
 
     def _preempting(self, alloc: Allocation, eviction: Found) -> Allocation:
-        """Add the victims' stops to the plan, and name the victims in the allocation that takes their room."""
+        """Add the victims' stops to the plan, and name the victims in the allocation that takes their room.
+
+        Neither side learns a name or an id of another namespace.
+        """
         self.placed.evicted += len(eviction.victims)
         job = self.plan.job
-        reason = f'preempted by job "{job.id}" of priority {job.priority}'
+        own = f'preempted by job "{job.id}" of priority {job.priority}'
+        foreign = f"preempted by a job of another namespace with priority {job.priority}"
         self.placed.stops.extend(
             AllocStop(
                 alloc_id=victim.alloc_id,
                 node_id=alloc.node_id,
                 desired_status=DesiredStatus.EVICT,
-                desired_description=reason,
+                desired_description=own if victim.namespace == job.namespace else foreign,
                 replaced_by=alloc.id,
             )
             for victim in eviction.victims
@@ -144,7 +207,7 @@ class GroupPlacer(GroupContext):
         norm = sum(eviction.parts.values()) / len(eviction.parts)
         score = NodeScore(node_id=alloc.node_id, norm_score=norm, scores=eviction.parts)
         metrics = msgspec.structs.replace(alloc.metrics or AllocMetric(), score_meta_data=(score,))
-        preempted = tuple(victim.alloc_id for victim in eviction.victims)
+        preempted = tuple(victim.alloc_id for victim in eviction.victims if victim.namespace == job.namespace)
         return msgspec.structs.replace(alloc, preempted_allocations=preempted, metrics=metrics)
 
     def _penalised(self, request: Replace) -> list[int]:
@@ -155,49 +218,71 @@ class GroupPlacer(GroupContext):
     def _pick(self, request: Replace) -> int:
         disk = self.group.ephemeral_disk
         preferred = self.plan.working.row(request.previous.node_id) if disk.sticky or disk.migrate else -1
-        return self.ranker.pick(self._penalised(request), preferred)
+        return self._best(self._penalised(request), preferred)
+
+    def _best(self, penalised: Sequence[int] = (), preferred: int = -1) -> int:
+        """The best row that can take one more allocation within the quota; -1: none."""
+        if self.quota is None:
+            return self.ranker.pick(penalised, preferred)
+        return self.quota.first_allowed(lambda: self.ranker.pick(penalised, preferred))
 
     def fresh(self, indexes: list[int], *, canary: bool = False) -> None:
         """Place allocations without a predecessor, all at once if possible."""
-        ranker = self.ranker
+        ranker, quota = self.ranker, self.quota
         if ranker.units:
             self.fresh_by_one(indexes, canary=canary)
             return
-        rows = take(ranker, len(indexes))
+        if quota is None:
+            rows = take(ranker, len(indexes))
+        else:
+            allowed = quota.fitting(len(indexes))
+            rows = take(ranker, allowed) if allowed else []
+            quota.lacks = ()
+            quota.take(len(rows))
         for start in range(0, len(rows), BLOCK_ROWS):
             part = slice(start, min(start + BLOCK_ROWS, len(rows)))
             self.placed.blocks.append(block_of(self, rows[part], indexes[part], canary=canary))
         rest = indexes[len(rows) :]
         if rest and self.preemption is not None and self.preemption.known:
             ranker.refresh()
-        for index in rest:
+        for at, index in enumerate(rest):
+            if quota is not None and quota.is_exhausted():
+                self.fail(len(rest) - at)
+                return
             if not self.push_out(-1, index, canary=canary):
-                self.placed.failed += 1
+                self.fail()
 
     def fresh_by_one(self, indexes: list[int], *, canary: bool = False) -> None:
         """Place one at a time: for groups whose allocations each get their own cores, devices or volumes."""
-        for index in indexes:
-            row = self.ranker.pick()
+        if self.quota is not None and not self.quota.has_passed_over:
+            self.quota.lacks = ()
+        for at, index in enumerate(indexes):
+            if self.quota is not None and self.quota.is_exhausted():
+                self.fail(len(indexes) - at)
+                return
+            row = self._best()
             if row >= 0:
                 self.one_at(row, index, canary=canary)
             elif not self.push_out(-1, index, canary=canary):
-                self.placed.failed += 1
+                self.fail()
 
     def one_at(self, row: int, index: int, *, canary: bool = False) -> None:
         """Place one allocation on a row that can take it."""
         self.placed.allocs.append(block_of(self, [row], [index], canary=canary).row(0))
+        self._charge(self.placed.allocs[-1])
         self.ranker.changed(row)
 
     def push_out(self, row: int, index: int, *, canary: bool = False) -> bool:
         """Place one by ending less important work on `row` (-1: the best). False, without a change, if impossible."""
         if self.preemption is None or not self.preemption.known:
             return False
-        fits = row < 0 and (row := self.ranker.pick()) >= 0
+        fits = row < 0 and (row := self._best()) >= 0
         eviction = None if fits else self._preempt(row, ())
         if eviction is None and not fits:
             return False
         at = eviction.row if eviction is not None else row
         alloc = block_of(self, [at], [index], canary=canary).row(0)
+        self._charge(alloc)
         self.ranker.changed(at)
         self.placed.allocs.append(alloc if eviction is None else self._preempting(alloc, eviction))
         return True

@@ -27,7 +27,7 @@ from daemon.scheduler.ids import Ids
 from daemon.scheduler.nodewise import Nodewise
 from daemon.scheduler.outcome import Outcome
 from daemon.scheduler.place import Placer
-from daemon.scheduler.place_group import Placed
+from daemon.scheduler.place_group import GroupPlacer, Placed
 from daemon.scheduler.rank.ranker import Ranker
 from daemon.scheduler.rank.take import take
 from daemon.scheduler.reconcile.classify import stuck_on_lost_nodes
@@ -103,7 +103,7 @@ class _System:
     def _stop(self, stops: list[Stop]) -> None:
         for stop in stops:
             self.outcome.stops.append(stop_record(stop))
-            self.placer.plan.working.stop(stop.alloc)
+            self.placer.plan.working.end(stop.alloc)
 
     def _group(self, group: TaskGroup, allocs: list[Allocation]) -> None:
         checks = (*self.placer.location[:2], *self.placer.feasibility(group))
@@ -196,8 +196,14 @@ class _System:
         metric = build_metric(view, with_scores=False)
         full: list[int] = []
         rows = np.flatnonzero(missing & view.ranker.mask).tolist()
+        changing = self.placer.at(group, view.ranker, metric, placed)
         if not self.only:
-            total = len(destructive) + len(decision.in_place) + int((view.ranker.left[rows] > 0).sum())
+            new = int((view.ranker.left[rows] > 0).sum())
+            total = (
+                len(destructive)
+                + len(decision.in_place)
+                + (changing.quota.fitting(new) if changing.quota else new)
+            )
             self.deployments.begin(
                 group.name,
                 deployment,
@@ -207,35 +213,53 @@ class _System:
             )
         member = self.placer.plan.deployment_id = self.deployments.member(group.name, self.new_id)
         self.outcome.in_place.extend(in_place(self.job, alloc, member) for alloc in decision.in_place)
-        changing = self.placer.at(group, view.ranker, metric, placed)
         for request in decision.destructive:
             row = self.placer.plan.working.row(request.previous.node_id)
             if not changing.replace_at(request, row):
-                full.append(row)
+                _failed_at(changing, row, full)
         placer, wanted = self._placer_of_missing(group, deployment)
         ranker = view.ranker if placer is self.placer else placer.view(wanted, self.everywhere).ranker
         rows = np.flatnonzero(missing & view.ranker.mask & ranker.mask).tolist()
         chosen = self._fits(placer, wanted, ranker, rows)
         at = placer.at(wanted, ranker, metric, placed)
-        if ranker.units:
-            for row in chosen:
-                at.one_at(row, 0)
-        elif chosen:
-            self.outcome.blocks.append(block_of(at, chosen, [0] * len(chosen)))
+        self._fresh(at, chosen)
         taken = set(chosen)
         for rule in ranker.distinct:
             # these nodes are not full: a distinct rule forbids another allocation there
             taken.update(true_rows(~rule.open_rows(placer.plan.working)).tolist())
         for row in rows:
-            if row not in taken and not at.push_out(row, 0):
-                full.append(row)
+            if row in taken:
+                continue
+            if at.quota is not None:
+                at.quota.lacks = ()
+            if (at.quota is not None and at.quota.is_exhausted()) or not at.push_out(row, 0):
+                _failed_at(at, row, full)
         if self.placer.preemption is not None and full:
             self.placer.preemption.want_rows(ranker, np.array(full, dtype=np.int64))
-        placed.failed = len(full)
         self.outcome.add(group.name, placed)
         nothing = not (view.ranker.mask.any() or decision.ignored or decision.stops or self.only)
         if full or nothing:
             self._report(group, view, missing, full)
+        if placed.over_quota:
+            self.outcome.failed[group.name] = placed.with_quota(self.outcome.failed.get(group.name))
+
+    def _fresh(self, at: GroupPlacer, rows: list[int]) -> None:
+        """Place one allocation on each of these rows, which have room, as far as the quota allows."""
+        quota = at.quota
+        if at.ranker.units:
+            for row in rows:
+                if quota is None or quota.allows(row):
+                    at.one_at(row, 0)
+                else:
+                    at.fail()
+            return
+        allowed = rows if quota is None else rows[: quota.fitting(len(rows))]
+        if allowed:
+            self.outcome.blocks.append(block_of(at, allowed, [0] * len(allowed)))
+        if quota is not None:
+            quota.take(len(allowed))
+            if len(allowed) < len(rows) and quota.is_exhausted():
+                at.fail(len(rows) - len(allowed))
 
     def _fits(self, placer: Placer, group: TaskGroup, ranker: Ranker, rows: list[int]) -> list[int]:
         """The rows that can take one allocation each. With distinct rules, each choice can close other rows."""
@@ -257,6 +281,13 @@ class _System:
         self.outcome.full_nodes.extend(
             self.fleet.ids[row] for row in full if self.fleet.ids[row] not in known
         )
+
+
+def _failed_at(at: GroupPlacer, row: int, full: list[int]) -> None:
+    """Record a failure on a row: it is full, unless the quota has refused the placement."""
+    if not at.is_over_quota:
+        full.append(row)
+    at.fail()
 
 
 def canary_nodes(strategy: UpdateStrategy, changing: int) -> int:

@@ -17,8 +17,10 @@ from daemon.fleet.deltas import amounts
 from daemon.fleet.fleet import Fleet
 from daemon.fleet.holders import count_holders
 from daemon.fleet.units import UnitBook, units_of
-from daemon.fleet.usage import ports_of, usage_of
+from daemon.fleet.usage import ports_of
 from daemon.model.alloc import Allocation
+from daemon.model.budget import Budget
+from daemon.model.resources import usage_of
 
 _NONE: dict[int, int] = {}
 
@@ -26,8 +28,10 @@ _NONE: dict[int, int] = {}
 class Working:
     """The usage columns, with every stop and placement of the plan. They are copied before the first change."""
 
-    def __init__(self, fleet: Fleet, allocs: Iterable[Allocation]) -> None:
+    def __init__(self, fleet: Fleet, allocs: Iterable[Allocation], budget: Budget | None = None) -> None:
         self.fleet = fleet
+        #: what the plan may still place within the namespace's quota; None: there is no limit.
+        self.budget = budget
         self._used: Ints | None = None
         self._free_dynamic: Ints | None = None
         #: placed in bulk, but not yet in the columns: rows, counts, group, usage of one.
@@ -149,6 +153,12 @@ class Working:
             self._free_ports(row, ports_of(alloc), 1)
         return row
 
+    def end(self, alloc: Allocation) -> None:
+        """The plan stops the allocation whatever else happens, so that it also leaves the quota."""
+        self.stop(alloc)
+        if self.budget is not None:
+            self.budget.stop(alloc)
+
     def unstop(self, alloc: Allocation) -> int:
         """Take a stop back."""
         row = self._count(alloc, 1)
@@ -171,6 +181,14 @@ class Working:
         self._own()[:, row] -= usage
         self.units.free(row, units)
         self._free_ports(row, ports, 1)
+
+    def unfree(
+        self, row: int, usage: tuple[int, int, int, int], ports: Iterable[int], units: Iterable[str]
+    ) -> None:
+        """Take `free` back."""
+        self._own()[:, row] += usage
+        self.units.take(row, units)
+        self._free_ports(row, ports, -1)
 
     def close_pair(self, previous: Allocation, row: int, usage: tuple[int, int, int, int]) -> int:
         """The tied replacement of `previous` is placed on `row`: reserve what either of the two may need.

@@ -32,6 +32,7 @@ from daemon.server.launches.controller import LaunchController
 from daemon.server.mass_loss.controller import MassLossController
 from daemon.server.nodes.controller import HeartbeatController
 from daemon.server.quarantine.controller import QuarantineController
+from daemon.server.quota_region import QuotaRegion
 from daemon.server.routing.to_region import RegionRouter
 from daemon.server.variables.encrypter import Encrypter
 from daemon.server.variables.key_rotation import KeyRotation
@@ -73,6 +74,7 @@ class Leader:
         self.gc = add(GcController(context, config.collect_interval_s, config.ages))
         add(DrainController(context))
         add(DeploymentController(context))
+        add(QuotaRegion(context))
         add(Revocations(context, regions))
         if config.acl.enabled:
             add(ExpiredTokens(context, config.acl))

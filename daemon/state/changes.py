@@ -82,6 +82,7 @@ class Changes:
         "index",
         "jobs",
         "nodes",
+        "quota_room",
         "reset",
         "result",
         "rows",
@@ -107,6 +108,8 @@ class Changes:
         self.blocks: list[AllocBlock] = []
         #: table name -> keys of its changed rows, for the other tables. Services are keyed by (namespace, name).
         self.rows = _NONE
+        #: quotas that may have more room: their usage fell, they were changed, or a namespace left them.
+        self.quota_room: tuple[str, ...] = ()
         #: the answer for the proposer; an EncampError: nothing was applied.
         self.result: Result = None
         #: node id, allocation id, evaluation id, or `namespace/job` -> why that part was left out.

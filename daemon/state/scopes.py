@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from daemon.model.budget import QuotaView
 from daemon.model.scheduler_config import SchedulerConfig
 from daemon.model.scopes import BUILT_IN_POOLS, DEFAULT, Namespace, NodePool
+from daemon.state.quotas import quota_view
 from daemon.state.tables import Tables
 
 
@@ -24,6 +26,10 @@ class Scopes:
     def namespace(self, name: str) -> Namespace | None:
         """One namespace; `default` always exists."""
         return self._tables.namespaces.get(name) or (Namespace(name=name) if name == DEFAULT else None)
+
+    def quota_of(self, namespace: str) -> QuotaView | None:
+        """The limits and the usage of a namespace's quota; None when nothing limits the namespace."""
+        return quota_view(self._tables, namespace)
 
     def namespaces(self) -> list[str]:
         """Names of all namespaces, sorted."""

@@ -19,6 +19,7 @@ from daemon.model.job import Job, JobSource
 from daemon.model.key import EnrolledKey
 from daemon.model.launch import Launches
 from daemon.model.node import Node
+from daemon.model.quota import QuotaUsed, StoredQuota
 from daemon.model.scaling import JobScaling
 from daemon.model.scheduler_config import SchedulerConfig
 from daemon.model.scopes import Namespace, NodePool
@@ -155,6 +156,8 @@ class Tables:
         self.servers = table("servers", ServerRecord, lambda row: row.id, "cluster", _FEW)
         self.namespaces = table("namespaces", Namespace, lambda row: row.name, "settings", _FEW)
         self.node_pools = table("node_pools", NodePool, lambda row: row.name, "settings", _FEW)
+        self.quotas = table("quotas", StoredQuota, lambda row: row.name, "settings", _FEW)
+        self.quota_usage = table("quota_usage", QuotaUsed, lambda row: row.name, "quota_usage", _FEW)
         self.policies = table("acl_policies", ParsedPolicy, lambda row: row.name, "policies", _FEW)
         self.roles = table("acl_roles", AclRole, lambda row: row.id, "policies", _FEW)
         self.tokens = TokenTable()

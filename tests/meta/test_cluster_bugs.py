@@ -15,6 +15,7 @@ QUICKLY_CAUGHT = (
     "unlist an instance whose check was edited",
     "offer the instances of unreachable nodes",
     "answer from a state that lags",
+    "trust the scheduler with a quota",
     "skip an fsync",
     "crash in the runner of an allocation",
     "no re-check of a plan",

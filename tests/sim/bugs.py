@@ -18,6 +18,7 @@ from daemon.consensus.lag import Lag
 from daemon.consensus.log import Log
 from daemon.consensus.writing import Disk
 from daemon.evaluation import commits
+from daemon.evaluation.blocked import BlockedEvals
 from daemon.evaluation.broker import Broker
 from daemon.evaluation.plan_check import Checked
 from daemon.fleet import view
@@ -36,6 +37,7 @@ from daemon.server.nodes.grace import GracePeriod
 from daemon.server.routing.to_region import RegionRouter
 from daemon.state.apply import plan as apply_plan
 from daemon.state.apply.draft import Draft
+from daemon.state.quotas import QuotaLedger
 from daemon.state.service_table import ServiceTable
 from daemon.state.write_table import WriteTable
 from gossip import Gossip
@@ -175,6 +177,11 @@ BUGS = {
         GracePeriod, "grace_s", lambda real: lambda *_: 0.0, "is healthy", 5, "a_majority_returns"
     ),
     "take a copy for a new write": Bug(WriteTable, "fault", _all_new, "took effect twice", 5, "late_copies"),
+    "trust the scheduler with a quota": Bug(QuotaLedger, "budget", _drop, "is exceeded", 3, "quotas_short"),
+    "count only blocks in a quota": Bug(Draft, "_charge", _drop, "is in use", 1, "quotas_short"),
+    "wake nothing that waits for a quota": Bug(
+        BlockedEvals, "unblock_quota", lambda real: lambda *_: [], "waits for quota", 5, "quotas"
+    ),
     "skip an fsync": Bug(SimLogStore, "sync", _skip_fsync, "was something else", 5, "blackouts"),
     "acknowledge early": Bug(Disk, "put", _ack_early, "was something else", 100, "blackouts"),
     "drop a nack": Bug(Broker, "nack", _drop, "pending for too long", 20),

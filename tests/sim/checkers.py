@@ -11,15 +11,17 @@ import contextlib
 from collections import Counter
 from zlib import crc32
 
-from daemon.fleet.usage import ports_of, usage_of
+from daemon.fleet.usage import ports_of
 from daemon.model.base import encode
 from daemon.model.enums import ClientStatus, JobType, Trigger
 from daemon.model.errors import EncampError
+from daemon.model.resources import usage_of
 from daemon.state.commands import JobRegister
 from daemon.state.state import State
 from daemon.state.write_table import Repeated, WriteTable
 from tests.sim.catalog import Catalog
 from tests.sim.process import CURRENT
+from tests.sim.quotas import QuotaRules
 from tests.sim.tell import tell
 
 #: after each start of a whole cluster it may count up to two minutes that nobody has seen.
@@ -45,6 +47,7 @@ class Checkers:
         #: set by scenarios that harm only servers.
         self.nodes_are_healthy = False
         self.catalog = Catalog(world)
+        self.quotas = QuotaRules(world)
 
     @contextlib.contextmanager
     def watching(self):
@@ -105,6 +108,7 @@ class Checkers:
             self._check_losses(changes)
             self._check_held(state, changes)
             self.catalog.check(state, changes)
+            self.quotas.check(state, command, changes)
 
     def _check_region(self, region, command):
         """What is meant for one region is never written in another; such jobs end with its name."""

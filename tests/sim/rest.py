@@ -6,6 +6,7 @@ import itertools
 
 from daemon.model.enums import ClientStatus, EvalStatus, JobType, NodeStatus
 from gossip import Status
+from tests.sim.quotas import waiting_in_vain
 
 #: no policy of the jobs here says that anything waits for longer.
 WAIT_MAX_NS = 600 * 10**9
@@ -25,7 +26,7 @@ def unrest(state, nodes, day_ns):
         for e in state.evals()
         if e.status == EvalStatus.PENDING and e.wait_until_ns - state.time_ns > WAIT_MAX_NS
     ]
-    found += _of_times(state, day_ns)
+    found += _of_times(state, day_ns) + waiting_in_vain(state)
     blocked = {(e.namespace, e.job_id): e for e in state.evals() if e.status == EvalStatus.BLOCKED}
     for job in state.jobs():
         found += _of_job(state, job, blocked.get(job.key))

@@ -21,6 +21,7 @@ from tests.sim.bystanders import a_majority_returns, servers_fall_silent, server
 from tests.sim.catalog import catalog
 from tests.sim.faults import DAY_S, HOUR_S
 from tests.sim.jobs import make_checked, make_job
+from tests.sim.quotas import quotas
 
 
 def one_way_links(cluster):
@@ -341,5 +342,6 @@ SCENARIOS = {
         servers_part_often,
         servers_fall_silent,
         a_majority_returns,
+        quotas,
     )
 }

@@ -33,7 +33,9 @@ def test_a_cluster_keeps_its_promises(seed):
     assert report.virtual_s >= 120 and report.faults == 20 and report.operations == 200
 
 
-@pytest.mark.parametrize("name", [*(f"{name}_light" for name in LIGHT), "mass_loss", "catalog"])
+@pytest.mark.parametrize(
+    "name", [*(f"{name}_light" for name in LIGHT), "mass_loss", "catalog", "quotas_short"]
+)
 def test_a_cluster_survives(name):
     check(0, name)
 

@@ -69,6 +69,8 @@ def eval_pairs(
     items += [
         (key, value if key == "Wait Until" else short(value, verbose)) for key, value in optional if value
     ]
+    if each.quota_limit_reached:
+        items.append(("Quota Limit Reached", each.quota_limit_reached))
     return pairs(items, color=color)
 
 

@@ -19,7 +19,7 @@ def failures(
         lines.append(f'Task Group "{clean(group)}" (failed to place {count}):')
         explained = (explanations or {}).get(group, ())
         lines += [f"  * {clean(line)}" for line in metric_lines(metric, with_advice=not explained)]
-        lines += [f"  {clean(line)}" for line in explained]
+        lines += [f"  {clean(line)}" for line in explained if line not in metric.quota_exhausted]
     return lines
 
 
@@ -28,8 +28,8 @@ def metric_lines(metric: AllocMetric, *, with_advice: bool = True) -> list[str]:
 
     `with_advice` is False when the servers' explanation already contains the advice.
     """
-    lines: list[str] = []
-    if metric.nodes_evaluated == 0:
+    lines = [f"Quota limit hit: {lack}" for lack in metric.quota_exhausted]
+    if metric.nodes_evaluated == 0 and (metric.nodes_registered or not lines):
         lines.append("No nodes were eligible for evaluation")
     for datacenter, available in sorted(metric.nodes_available.items()):
         if available == 0:

@@ -11,6 +11,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from msgspec.structs import replace
+
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import ClientStatus, EvalStatus, JobType, Trigger
@@ -75,6 +77,10 @@ def explain_group(job: Job, name: str, metric: AllocMetric, missing: int = 0) ->
 
 def explain_metric(job: Job, metric: AllocMetric) -> list[str]:
     """What excluded the nodes, the nearest miss, and what would help."""
+    if metric.quota_exhausted:
+        advice = "would help: raise the quota, ask for less, or stop other allocations that count towards it"
+        nodes = explain_metric(job, replace(metric, quota_exhausted=())) if metric.nodes_registered else []
+        return [*metric.quota_exhausted, advice, *nodes]
     lines = _location(job, metric)
     for reason, count in sorted(metric.constraint_filtered.items(), key=lambda item: (-item[1], item[0])):
         lines.append(f"{_plural(count, 'node')} excluded: {reason}")
@@ -129,6 +135,8 @@ def _of_evaluation(job: Job, evaluation: Evaluation, now_ns: int) -> list[str]:
 
 
 def _what_wakes(blocked: Evaluation) -> str:
+    if blocked.waits_only_for_quota:
+        return f'the scheduler retries as soon as quota "{blocked.quota_limit_reached}" has more room'
     if blocked.node_id:
         return f"the scheduler retries when node {blocked.node_id[:8]} has more free capacity or changes"
     if blocked.triggered_by == Trigger.MAX_PLAN_ATTEMPTS:

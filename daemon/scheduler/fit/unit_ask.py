@@ -13,8 +13,10 @@ from dataclasses import dataclass, field
 from itertools import islice
 
 from daemon.fleet.units import NO_CORES, core_unit, device_unit
+from daemon.model.budget import Budget
 from daemon.model.job import TaskGroup
 from daemon.model.node import NodeDevice
+from daemon.model.quota import device_dimensions
 from daemon.model.resources import AllocatedDevice, DeviceRequest
 from daemon.scheduler.fit.device_values import device_holds
 from daemon.scheduler.working import Working
@@ -127,7 +129,7 @@ def choose_units(working: Working, row: int, ask: UnitAsk) -> AssignedUnits | No
             device.key: [one for one in healthy(device) if not book.taken(row, device_unit(device.key, one))]
             for device in devices
         }
-        chosen = _assign(ask, left, devices)
+        chosen = _within_quota(ask, left, devices, working.budget) or _assign(ask, left, devices)
         if chosen is None:
             return None
         liked = 0
@@ -142,6 +144,19 @@ def choose_units(working: Working, row: int, ask: UnitAsk) -> AssignedUnits | No
 
 
 _Choice = list[tuple[NodeDevice, list[str]]]
+
+
+def _within_quota(
+    ask: UnitAsk, free: dict[str, list[str]], devices: tuple[NodeDevice, ...], budget: Budget | None
+) -> _Choice | None:
+    """A choice among the instances that the quota has room for, so that a preferred model does not hide another."""
+    if budget is None:
+        return None
+    allowed = {
+        key: ids[: min(budget.room(dimension, len(ids)) for dimension in device_dimensions(key))]
+        for key, ids in free.items()
+    }
+    return _assign(ask, allowed, devices)
 
 
 def _assign(

@@ -115,6 +115,13 @@ class Preemption:
             self.known[row].remove(victim)
             self.gone[victim.group_key] = self.gone.get(victim.group_key, 0) + 1
 
+    def spare(self, row: int, victims: list[Neighbour]) -> None:
+        """Take `evict` back."""
+        for victim in victims:
+            self.working.unfree(row, amounts(victim.usage), victim.ports, victim.units)
+            self.known[row].append(victim)
+            self.gone[victim.group_key] -= 1
+
     def want(self, view: GroupView) -> None:
         """Ask for the allocations of nodes that are suitable but full."""
         ranker, working, fleet = view.ranker, self.working, view.fleet

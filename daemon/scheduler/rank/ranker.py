@@ -155,9 +155,9 @@ class Ranker:
             self._keys[true_rows(left <= 0)] = CLOSED
         self._correct(own)
         for port in self.ports.exclusive:
-            self._close(working.rows_with_port(port.value))
+            self.close(working.rows_with_port(port.value))
         for rule in self.distinct:
-            self._close(true_rows(~rule.open_rows(working)))
+            self.close(true_rows(~rule.open_rows(working)))
         if self.units:
             self._one_by_one()
 
@@ -216,7 +216,8 @@ class Ranker:
             return part_rows(sum_rows(pack, present, self.desired, worth), ties)
         return key_rows(final_rows(pack, present, self.desired, worth, self.terms), ties)
 
-    def _close(self, rows: Ints | list[int]) -> None:
+    def close(self, rows: Ints | list[int]) -> None:
+        """Take no more of these rows, until they change."""
         self._best = None
         self.left[rows] = 0
         self.keys[rows] = CLOSED

@@ -10,14 +10,16 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Any, NamedTuple
 
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
-from daemon.model.acl import AclRole, ParsedPolicy, Token
+from daemon.model.acl import AclRole, ParsedPolicy, Token, as_kind
 from daemon.model.base import NS_PER_S, decode, encode
 from daemon.model.errors import Conflict, InvalidInput
+from daemon.model.quota import QuotaSpec
 from daemon.model.scopes import Namespace, NodePool
 from daemon.rpc.dispatch import Call
 from daemon.server.auth.tokens import TokenStore
@@ -61,6 +63,12 @@ def shared_tables(context: ServerContext, tokens: TokenStore) -> dict[str, Share
 
     return {
         "node_pools": Shared(NodePool, by(c.NodePoolUpsert, "pool"), by(c.NodePoolDelete, "name")),
+        "quotas": Shared(
+            QuotaSpec,
+            by(partial(c.QuotaUpsert, region=context.region), "quota"),
+            by(c.QuotaDelete, "name"),
+            partial(as_kind, QuotaSpec),
+        ),
         "namespaces": Shared(Namespace, by(c.NamespaceUpsert, "namespace"), by(c.NamespaceDelete, "name")),
         "acl_policies": Shared(ParsedPolicy, by(c.PolicyPut, "policy"), delete("acl_policies")),
         "acl_roles": Shared(AclRole, by(c.RolePut, "role"), delete("acl_roles")),

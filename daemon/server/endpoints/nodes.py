@@ -8,7 +8,6 @@ from __future__ import annotations
 import msgspec
 
 from daemon.api import catalog as api
-from daemon.fleet.usage import usage_of
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import Eligibility, NodeStatus
@@ -16,6 +15,7 @@ from daemon.model.errors import InvalidInput, Unavailable
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
 from daemon.model.node import DrainStrategy, Node
+from daemon.model.resources import usage_of
 from daemon.model.service import ServiceInstance
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate

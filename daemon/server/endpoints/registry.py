@@ -24,6 +24,7 @@ from daemon.server.endpoints.keys import KeyEndpoints
 from daemon.server.endpoints.launches import LaunchEndpoints
 from daemon.server.endpoints.nodes import NodeEndpoints
 from daemon.server.endpoints.operator import OperatorEndpoints
+from daemon.server.endpoints.quotas import QuotaEndpoints
 from daemon.server.endpoints.scaling import ScalingEndpoints
 from daemon.server.endpoints.services import ServiceEndpoints
 from daemon.server.endpoints.templates import TemplateEndpoints
@@ -71,6 +72,7 @@ def endpoints(parts: Parts) -> list[object]:
         NodeEndpoints(context, parts.watch, parts.handover),
         OperatorEndpoints(context, leader),
         PolicyEndpoints(context, leader),
+        QuotaEndpoints(context, leader),
         ScalingEndpoints(context, leader),
         ServiceEndpoints(context, leader),
         TemplateEndpoints(context, parts.encrypter, leader, parts.acl),

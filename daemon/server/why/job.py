@@ -185,7 +185,7 @@ def _allocation_lines(job: Job, group: TaskGroup, mine: list[Allocation], due: d
         latest[alloc.name] = alloc
     for alloc in latest.values():
         if alloc.desired_status == DesiredStatus.EVICT and not alloc.next_allocation:
-            lines.append(f"{alloc.name} ({alloc.id[:8]}) was ended: it {alloc.desired_description}")
+            lines.append(f"{alloc.name} ({alloc.id[:8]}) was {alloc.desired_description}")
             continue
         if alloc.desired_status != DesiredStatus.RUN or alloc.client_status in (
             ClientStatus.RUNNING,

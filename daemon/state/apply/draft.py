@@ -26,6 +26,7 @@ from daemon.state.changes import Changes
 from daemon.state.commands.base import Command
 from daemon.state.job_status import derived_status
 from daemon.state.job_versions import trimmed_versions
+from daemon.state.quotas import QuotaLedger
 from daemon.state.run_history import with_end
 from daemon.state.tables import Tables
 
@@ -54,6 +55,8 @@ class Draft(PlainDraft):
         self._deployment_counts = DeploymentDelta()
         #: children of other jobs that have ended with this entry.
         self._ended: list[Job] = []
+        #: None while there are no quotas.
+        self.quotas = QuotaLedger(tables) if len(tables.quotas) else None
 
     def put_node(self, node: Node) -> None:
         """Insert or replace a node."""
@@ -155,6 +158,8 @@ class Draft(PlainDraft):
         self.changes.blocks.append(block)
         key = (block.namespace, block.job_id)
         self._summary.placed(key, block.task_group, block.count)
+        if self.quotas is not None:
+            self.quotas.count(block.namespace, block.allocated_resources, block.count)
         if block.deployment_id:
             ids = [block.alloc_id(row) for row in range(block.count)] if block.canary else ()
             self._deployment_counts.placed(block.deployment_id, block.task_group, block.count, ids)
@@ -167,6 +172,7 @@ class Draft(PlainDraft):
         key = (alloc.namespace, alloc.job_id)
         self._summary.moved(key, alloc.task_group, None, alloc.client_status)
         self._deployment_counts.new_row(alloc, everywhere=self._everywhere(alloc))
+        self._charge(alloc, 1)
         self.touch(key)
 
     def put_alloc(self, before: Allocation, after: Allocation, states: bytes = b"") -> None:
@@ -184,6 +190,16 @@ class Draft(PlainDraft):
             self._deployment_counts.changed_row(before, after, everywhere=self._everywhere(after))
         if before.terminal != after.terminal or before.job_version != after.job_version:
             self.touch(key)
+        elif before.allocated_resources is after.allocated_resources:
+            return
+        if self.quotas is not None:
+            self._charge(before, -1)
+            self._charge(after, 1)
+
+    def _charge(self, alloc: Allocation, sign: int) -> None:
+        """Add an allocation to the usage of its namespace's quota, or remove it."""
+        if self.quotas is not None and not alloc.terminal:
+            self.quotas.count(alloc.namespace, alloc.allocated_resources, sign)
 
     def _everywhere(self, alloc: Allocation) -> bool:
         job = self.tables.jobs.get((alloc.namespace, alloc.job_id)) if alloc.deployment_id else None
@@ -192,6 +208,7 @@ class Draft(PlainDraft):
     def remove_alloc(self, alloc: Allocation) -> None:
         """Forget an allocation."""
         self.tables.allocs.remove(alloc)
+        self._charge(alloc, -1)
         if alloc.id in self.tables.services.rows:
             self.put_services(alloc.id, ())
         _note(self._allocs, alloc.id, without_states(alloc), None)
@@ -221,6 +238,8 @@ class Draft(PlainDraft):
         """Write all that follows from the entry, and return what changed."""
         tables, changes = self.tables, self.changes
         self.count_deployments()
+        if self.quotas is not None:
+            self.quotas.write(self)
         for key, lost_evals in self._touched.items():
             self._settle_job(key, lost_evals)
         summaries = self._summary.write(tables, self.index)

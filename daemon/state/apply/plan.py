@@ -4,7 +4,7 @@ Theory: between the check of a plan and its commit, a node may fail or the job m
 its node's epoch, and the plan contains the job's version. What is out of date is dropped here, and listed in
 `Changes.dropped`. A stop with `replaced_by` happens only if its replacement is placed. If a placement was dropped, the
 evaluation's own outcome is not stored, so that the evaluation runs again. A deployment begins before its placements;
-its counters grow with what was really stored.
+its counters grow with what was really stored. What exceeds the namespace's quota is dropped, too (plan_quota.py).
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ from daemon.state.allocs.node_codes import GONE
 from daemon.state.apply.allocs import AWAY
 from daemon.state.apply.deployments import begin_deployment, change_deployment
 from daemon.state.apply.draft import Draft, applies
+from daemon.state.apply.plan_quota import QuotaGate
 from daemon.state.apply.volumes import claim_volumes, refused
 from daemon.state.changes import PlanApplied, PlansApplied
 from daemon.state.commands import PlanApply, PlansApply
@@ -43,6 +44,10 @@ class _Pass:
         self.first_block = draft.tables.allocs.next_block
         self.placed = 0
         self.full = True
+        self.quota: QuotaGate | None = None
+        if draft.quotas is not None and (command.blocks or command.allocs or command.in_place):
+            budget = draft.quotas.budget(command.namespace)
+            self.quota = QuotaGate(budget, draft.tables.allocs, command) if budget is not None else None
 
     def refuse(self, what: str, reason: str) -> None:
         """Drop a placement."""
@@ -146,6 +151,14 @@ def _place_block(run: _Pass, block: AllocBlock) -> None:
         block = _within_volumes(run, block)
         if not block.count:
             return
+    if (
+        run.quota is not None
+        and (fit := run.quota.admit(block.allocated_resources, block.count)) < block.count
+    ):
+        run.refuse(block.alloc_id(fit), run.quota.reason)
+        if not fit:
+            return
+        block = only_rows(block, np.arange(block.count) < fit)
     block = replace(block, create_index=draft.index, create_time_ns=draft.time_ns)
     draft.add_block(block, u32_column(node_codes))
     if len(draft.tables.volumes):
@@ -199,6 +212,8 @@ def _place_alloc(run: _Pass, alloc: Allocation, moved: str) -> None:
         run.refuse(alloc.id, "this allocation is stored already")
     elif len(tables.volumes) and (reason := _without_volumes(run, alloc)):
         run.refuse(alloc.id, reason)
+    elif (gate := run.quota) and not gate.admit(alloc.allocated_resources, 1, gate.replaced.get(alloc.id)):
+        run.refuse(alloc.id, gate.reason)
     else:
         _store_alloc(run, alloc)
 
@@ -264,6 +279,8 @@ def _stop(run: _Pass, stop: AllocStop) -> None:
     # if the node has reported the end, its report wins over the plan.
     status = stop.client_status if stop.client_status and not before.client_terminal else None
     wanted = before.server_terminal
+    # no id of another namespace is recorded
+    names_successor = evicted and before.namespace == run.command.namespace
     after = replace(
         before,
         desired_status=before.desired_status if wanted else stop.desired_status,
@@ -272,7 +289,7 @@ def _stop(run: _Pass, stop: AllocStop) -> None:
         client_description=stop.desired_description if status else before.client_description,
         followup_eval_id=stop.followup_eval_id or before.followup_eval_id,
         away_since_ns=draft.time_ns if status == ClientStatus.LOST else before.away_since_ns,
-        preempted_by_allocation=stop.replaced_by if evicted else before.preempted_by_allocation,
+        preempted_by_allocation=stop.replaced_by if names_successor else before.preempted_by_allocation,
         modify_index=draft.index,
         modify_time_ns=draft.time_ns,
         alloc_modify_index=draft.index,
@@ -288,6 +305,9 @@ def _update(run: _Pass, update: InPlaceUpdate, moved: str) -> None:
         return
     if moved or update.job_version not in run.versions:
         run.refuse(update.alloc_id, moved or f"job version {update.job_version} is gone")
+        return
+    if run.quota is not None and not run.quota.admit(update.allocated_resources, 1, before):
+        run.refuse(update.alloc_id, run.quota.reason)
         return
     joins = update.deployment_id != before.deployment_id
     after = replace(

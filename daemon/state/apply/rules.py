@@ -15,6 +15,7 @@ from daemon.state.apply import (  # noqa: F401
     nodes,
     plan,
     quarantine,
+    quotas,
     restore,
     scaling,
     services,

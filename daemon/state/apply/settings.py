@@ -8,6 +8,7 @@ from daemon.model.errors import Conflict, EncampError, InvalidInput
 from daemon.model.scheduler_config import ALGORITHMS, QUARANTINE_MODES, QuarantineConfig
 from daemon.model.scopes import BUILT_IN_POOLS, DEFAULT
 from daemon.state.apply.draft import Draft, applies
+from daemon.state.apply.quotas import put_namespace
 from daemon.state.commands import (
     NamespaceDelete,
     NamespaceUpsert,
@@ -44,7 +45,7 @@ def apply_scheduler_config(draft: Draft, command: SchedulerConfigSet) -> None:
 @applies(NamespaceUpsert)
 def apply_namespace(draft: Draft, command: NamespaceUpsert) -> None:
     """Create or change a namespace."""
-    draft.upsert(draft.tables.namespaces, command.namespace)
+    put_namespace(draft, command.namespace)
 
 
 @applies(NamespaceDelete)

@@ -22,6 +22,7 @@ from daemon.state.commands.jobs import *
 from daemon.state.commands.keys import *
 from daemon.state.commands.nodes import *
 from daemon.state.commands.plans import *
+from daemon.state.commands.quotas import *
 from daemon.state.commands.scopes import *
 from daemon.state.commands.services import *
 from daemon.state.commands.variables import *

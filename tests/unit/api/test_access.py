@@ -124,6 +124,12 @@ Operator.SnapshotRestore            cluster:manage               operator
 Operator.SnapshotSave               snapshot:save                operator
 Operator.TransferLeadershipToPeer   cluster:manage               operator
 Periodic.Force                      force-periodic-job           operator
+Quota.DeleteQuotaSpec               quota:write                  operator
+Quota.GetQuotaSpec                  self:read                    operator reader
+Quota.GetQuotaUsage                 self:read                    operator reader
+Quota.ListQuotaSpecs                self:read                    operator reader
+Quota.ListQuotaUsages               self:read                    operator reader
+Quota.UpsertQuotaSpec               quota:write                  operator
 Raft.Snapshot                       -
 Region.Ask                          -
 Region.List                         status:read                  operator reader http

@@ -10,12 +10,11 @@ from hypothesis import strategies as st
 from daemon.evaluation.plan_check import check_plan
 from daemon.fleet.fleet import Fleet
 from daemon.fleet.units import units_of
-from daemon.fleet.usage import usage_of
 from daemon.model.enums import ClientStatus, DesiredStatus
 from daemon.model.job import Job
 from daemon.model.node import DeviceInstance, Node, NodeDevice
 from daemon.model.plan import AllocStop, EvalInput, Neighbour, Plan
-from daemon.model.resources import DeviceRequest, Resources
+from daemon.model.resources import DeviceRequest, Resources, usage_of
 from daemon.model.scheduler_config import PreemptionConfig, SchedulerConfig
 from daemon.scheduler.schedule import schedule
 from tests.support.fleetkit import MiniWorld, make_eval, make_group, make_job, make_node, make_task

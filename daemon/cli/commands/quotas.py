@@ -1,0 +1,151 @@
+"""`encamp quota ...`: writes, shows and deletes quotas."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import click
+
+from daemon.api.quotas import QUOTA_DELETE, QUOTA_GET, QUOTA_LIST, QUOTA_PUT, QUOTA_USAGE_GET
+from daemon.api.regions import REGION_LIST
+from daemon.cli import complete
+from daemon.cli.console import Console
+from daemon.cli.framework import command, json_option, option, settings_of
+from daemon.cli.session import Session
+from daemon.cli.text import clean
+from daemon.cli.views import quotas as view
+from daemon.cli.with_session import with_session
+from daemon.model.base import to_json
+from daemon.model.errors import Conflict, EncampError
+from daemon.model.quota import QuotaSpec, QuotaUsage
+
+_HCL = """\
+name        = "default-quota"
+description = "An example of a quota"
+
+# One block for each region; a region without one is unlimited.
+limit {
+  region = "global"
+
+  # 0, or a missing key, means unlimited. A negative number allows nothing.
+  region_limit {
+    cpu        = 2500 # MHz
+    cores      = 0
+    memory     = 1000 # MB
+    memory_max = 2000 # MB
+
+    device "nvidia/gpu" {
+      count = 1
+    }
+  }
+}
+"""
+_name_argument = click.argument("name", shell_complete=complete.quotas)
+
+
+@command("init", example="encamp quota init\nencamp quota init -json team.json")
+@click.argument("file", default="")
+@option("-json", "as_json", is_flag=True, help="Write the JSON of the HTTP API instead of HCL.")
+@click.pass_context
+def init(ctx: click.Context, /, file: str, as_json: bool) -> None:
+    """Write an example of a quota to a file, spec.hcl by default."""
+    from daemon.jobspec.quota_file import read_quota
+
+    path = Path(file or ("spec.json" if as_json else "spec.hcl"))
+    text = to_json(read_quota(_HCL, "example"), indent=2).decode() + "\n" if as_json else _HCL
+    try:
+        with path.open("x") as opened:
+            opened.write(text)
+    except FileExistsError:
+        raise Conflict(f"{path} already exists; choose another name") from None
+    Console(settings_of(ctx).color).line(f"Wrote {path}. Submit it with `encamp quota apply {path}`.")
+
+
+@command("apply", example="encamp quota apply spec.hcl\nencamp quota apply - < spec.json")
+@click.argument("file")
+@option(
+    "-json", is_flag=True, expose_value=False, help="The file is JSON, which is also detected without this."
+)
+@with_session
+def apply(session: Session, file: str) -> None:
+    """Create or replace a quota. A limit below the usage stops nothing.
+
+    `encamp namespace apply -quota NAME` attaches it to a namespace. `encamp help quotas` explains the file.
+    """
+    from daemon.cli.job_file import read_file
+    from daemon.jobspec.quota_file import read_quota
+
+    name, data = read_file(file)
+    quota = read_quota(data, name)
+    known = [each.name for each in session.call(REGION_LIST).regions]
+    session.call(QUOTA_PUT, quota=quota)
+    session.console.line(f'Successfully applied quota specification "{quota.name}"!')
+    for limit in quota.limits:
+        if limit.region not in known:
+            session.console.warn(
+                f"there is no region {limit.region!r}, so its limit has no effect; there are: {', '.join(known)}"
+            )
+
+
+@command("list", example="encamp quota list")
+@json_option
+@with_session
+def list_(session: Session, as_json: bool) -> None:
+    """List the quotas. Without quota:read, a token sees those of its namespaces."""
+    rows = [row for page in session.pages(QUOTA_LIST) for row in page.quotas]
+    if as_json:
+        session.console.json(to_json(rows, indent=2))
+    else:
+        session.console.lines(view.quotas(rows, color=session.console.color))
+
+
+@command("status", example="encamp quota status team-a")
+@_name_argument
+@json_option
+@with_session
+def status(session: Session, name: str, as_json: bool) -> None:
+    """Show a quota, its namespaces, and its usage in each region."""
+    console, found = session.console, session.call(QUOTA_GET, name=name)
+    if as_json:
+        console.json(to_json(found.quota, indent=2))
+        return
+    usages, errors = _usages(session, found.quota)
+    console.lines(view.facts(found.quota, found.namespaces, color=console.color))
+    console.section("Quota Limits", view.limits(found.quota, usages, color=console.color))
+    console.section("Quota Device Limits", view.devices(found.quota, usages, color=console.color))
+    for region, error in errors.items():
+        console.warn(f"the usage in region {region!r} is unknown: {clean(error)}")
+
+
+@command("inspect", example="encamp quota inspect team-a\nencamp quota inspect -json team-a > team-a.json")
+@_name_argument
+@option("-json", "as_json", is_flag=True, help="Print only the specification, as `quota apply` reads it.")
+@with_session
+def inspect(session: Session, name: str, as_json: bool) -> None:
+    """Print a quota and its usage in each region as JSON."""
+    quota = session.call(QUOTA_GET, name=name).quota
+    if as_json:
+        session.console.json(to_json(quota, indent=2))
+        return
+    usages, errors = _usages(session, quota)
+    session.console.json(to_json({"Spec": quota, "Usages": usages, "UsageLookupErrors": errors}, indent=2))
+
+
+def _usages(session: Session, quota: QuotaSpec) -> tuple[dict[str, QuotaUsage], dict[str, str]]:
+    """By region: the usage, and for regions that do not tell it, why."""
+    usages, errors = {}, {}
+    for limit in quota.limits:
+        try:
+            usages[limit.region] = session.call(QUOTA_USAGE_GET, name=quota.name, region=limit.region).usage
+        except EncampError as error:
+            errors[limit.region] = error.message
+    return usages, errors
+
+
+@command("delete", example="encamp quota delete team-a")
+@_name_argument
+@with_session
+def delete(session: Session, name: str) -> None:
+    """Delete a quota that no namespace uses."""
+    session.call(QUOTA_DELETE, name=name)
+    session.console.line(f'Successfully deleted quota "{name}"!')

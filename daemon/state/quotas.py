@@ -1,0 +1,76 @@
+"""The usage of quotas: counted while entries are applied, and read. Pure.
+
+Theory: the usage is a table of the state, so a snapshot contains it and nothing is counted again at a start. A block
+of allocations is counted once, with its size. An entry's changes are summed up, and written at its end.
+"""
+
+from __future__ import annotations
+
+from daemon.model.budget import Budget, QuotaView
+from daemon.model.quota import Amounts, QuotaUsed, StoredQuota, charge_of
+from daemon.model.resources import AllocatedResources
+from daemon.state.apply.plain_draft import PlainDraft
+from daemon.state.tables import Tables
+
+
+def _quota_of(tables: Tables, namespace: str) -> StoredQuota | None:
+    space = tables.namespaces.get(namespace)
+    return tables.quotas.get(space.quota) if space is not None and space.quota else None
+
+
+def _stored_usage(tables: Tables, name: str) -> QuotaUsed:
+    return tables.quota_usage.get(name) or QuotaUsed(name=name)
+
+
+def quota_view(tables: Tables, namespace: str) -> QuotaView | None:
+    """The limits and the usage of a namespace's quota; None when nothing limits the namespace."""
+    quota = _quota_of(tables, namespace)
+    if quota is None or not quota.enforced:
+        return None
+    return QuotaView(name=quota.name, limits=quota.enforced, used=_stored_usage(tables, quota.name).amounts)
+
+
+class QuotaLedger:
+    """The usage of quotas during one entry."""
+
+    __slots__ = ("_tables", "_used")
+
+    def __init__(self, tables: Tables) -> None:
+        self._tables = tables
+        #: by quota, for those that the entry has touched.
+        self._used: dict[str, Amounts] = {}
+
+    def _of(self, name: str) -> Amounts:
+        used = self._used.get(name)
+        if used is None:
+            used = self._used[name] = dict(_stored_usage(self._tables, name).amounts)
+        return used
+
+    def budget(self, namespace: str) -> Budget | None:
+        """For a plan of the namespace; None when nothing limits it."""
+        quota = _quota_of(self._tables, namespace)
+        if quota is None or not quota.enforced:
+            return None
+        return Budget(quota.name, quota.enforced, self._of(quota.name))
+
+    def count(self, namespace: str, resources: AllocatedResources, count: int) -> None:
+        """Add allocations to the usage of their namespace's quota; a negative count removes them."""
+        space = self._tables.namespaces.get(namespace)
+        if space is not None and space.quota:
+            used = self._of(space.quota)
+            for dimension, amount in charge_of(resources).items():
+                used[dimension] = used.get(dimension, 0) + amount * count
+
+    def write(self, draft: PlainDraft) -> None:
+        """Store the usage that has changed, and report where it has fallen."""
+        for name, used in self._used.items():
+            before = _stored_usage(self._tables, name)
+            amounts = {dimension: amount for dimension, amount in sorted(used.items()) if amount}
+            if amounts == before.amounts:
+                continue
+            row = QuotaUsed(
+                name=name, amounts=amounts, create_index=before.create_index, modify_index=draft.index
+            )
+            draft.put(self._tables.quota_usage, row)
+            if any(used[dimension] < amount for dimension, amount in before.amounts.items()):
+                draft.changes.quota_room += (name,)
