@@ -14,6 +14,7 @@ from tests.meta.mutations import (
     evaluation,
     leading,
     lives,
+    quotas,
     reconciling,
     scheduling,
     serving,
@@ -33,6 +34,7 @@ ALL = [
     *serving.MUTATIONS,
     *artifacts.MUTATIONS,
     *access.MUTATIONS,
+    *quotas.MUTATIONS,
 ]
 QUICK = ALL[3::50]
 
