@@ -26,13 +26,12 @@ from daemon.agent.logs import MonitorHandler, set_level
 from daemon.agent.metrics.telemetry import Telemetry
 from daemon.agent.notify import Notifier
 from daemon.agent.redact import redact_plugins
+from daemon.agent.relay import relay_to
 from daemon.agent.reload import accept, pending
-from daemon.agent.remote_acl import RemoteAcl
 from daemon.agent.roles import node_config, server_config
 from daemon.agent.socket_claim import WellKnownName, socket_path
 from daemon.api import catalog as api
-from daemon.api.access import Caller, OwnNode, Role
-from daemon.api.catalog import OPERATIONS
+from daemon.api.access import Caller, Role
 from daemon.api.operation import Operation
 from daemon.config.settings import AgentConfig
 from daemon.jobspec import driverconfig
@@ -180,11 +179,7 @@ class Agent:
                 places.configured, credentials=self._keys.operator, discover=places.discover
             )
             await self._operator.start()
-        server = self._operator or self._client
-        self._dispatcher.acl = RemoteAcl(server)
-        for operation in OPERATIONS.values():
-            if operation.served_by != "agent" and not isinstance(operation.needs, OwnNode):
-                self._dispatcher.serve(operation, lambda request, call: call.forward(server, request))
+        relay_to(self._operator or self._client, self._dispatcher)
 
     def _hear_of_servers(self, addresses: Sequence[str]) -> None:
         """Without keys, nobody has proved to be a server."""

@@ -74,6 +74,8 @@ def _granted_by(rule: Rule) -> Iterable[str]:
 def _matches(parts: list[str], name: str) -> bool:
     """Whether a name matches a pattern that was split at its stars. A regular expression could take exponential
     time."""
+    if len(parts) == 1:
+        return name == parts[0]
     at, end = len(parts[0]), len(name) - len(parts[-1])
     if at > end or not name.startswith(parts[0]) or not name.endswith(parts[-1]):
         return False
@@ -164,6 +166,15 @@ class Rights:
             capability in self.everywhere
             or (rules is not None and any(capability in each.capabilities for each in rules.exact.values()))
             or (self.workload is not None and capability in (*_OF_OWN_VARIABLES, "read-services"))
+        )
+
+    def lists_variables_in(self, namespace: str) -> bool:
+        """Whether the caller may list some variables of a namespace."""
+        rules = self._kinds.get("variables")
+        return (self.workload is not None and self.workload.namespace == namespace) or any(
+            "list-variables" in grant.capabilities
+            and _matches(label.partition(_JOINT)[0].split("*"), namespace)
+            for label, grant in (rules.exact.items() if rules is not None else ())
         )
 
     def has_any(self, namespace: str) -> bool:

@@ -125,7 +125,7 @@ class Router(Protocol):
 
 
 class Acl(Protocol):
-    """Judges tokens: daemon/server/auth/acl.py, or daemon/agent/remote_acl.py."""
+    """Judges tokens: daemon/server/auth/acl.py, or daemon/agent/relay.py."""
 
     def decides(self, request: Any, call: Call) -> bool:
         """Whether the ACLs decide about a request, and not the caller's role."""

@@ -78,7 +78,7 @@ class Leader:
         add(Revocations(context, regions))
         if config.acl.enabled:
             add(ExpiredTokens(context, config.acl))
-        if regions.authoritative != regions.own:
+        if regions.authoritative not in ("", regions.own):
             add(Replication(context, regions, tokens))
         add(WallTimeController(context))
         self.evaluation = EvaluationService(

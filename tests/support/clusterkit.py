@@ -16,12 +16,15 @@ from daemon.consensus.memory_store import MemoryStore
 from daemon.consensus.raft.messages import decode_message, encode_message
 from daemon.model.base import decode, encode
 from daemon.model.errors import DeadlineExceeded, EncampError, Unavailable
+from daemon.rpc.cluster_key import derive, new_cluster_key
 from daemon.rpc.dispatch import Dispatcher
 from daemon.rpc.stream import Stream
-from daemon.server.config import ClusterConfig, ServerConfig
+from daemon.server.cluster.member import MemberInfo
+from daemon.server.config import AclConfig, ClusterConfig, ServerConfig
 from daemon.server.server import Server
 from daemon.server.variables.sealing import KEY_BYTES, WrappingKeys
 from daemon.state.commands.base import SCHEMA
+from gossip import Status
 from tests.support.local_workers import LocalWorkers
 from tests.support.serverkit import server_ports
 from tests.support.virtual_time import monotonic
@@ -40,6 +43,7 @@ class Host:
         data_dir: Path | None = None,
         level: int = SCHEMA,
         region: str = "global",
+        acl: AclConfig | None = None,
         **cluster: Any,
     ) -> None:
         self.network = network
@@ -51,6 +55,7 @@ class Host:
             data_dir=data_dir,
             region=region,
             feature_level=level,
+            acl=acl or AclConfig(),
             cluster=ClusterConfig(name=name, rpc_address=name, raft_address=name, **cluster),
         )
         self.server = self._server()
@@ -111,7 +116,10 @@ class Network:
 
     def __init__(self) -> None:
         self.wrapping_keys = WrappingKeys((b"w" * KEY_BYTES,))
+        self.secrets = derive((new_cluster_key(),))
         self.hosts: dict[str, Host] = {}
+        #: agents that are no servers; they need only `name`, `dispatcher` and `is_cut`.
+        self.others: dict[str, Any] = {}
         self.workers: Any = LocalWorkers
         #: links that let nothing through: (from, to).
         self.cut: set[tuple[str, str]] = set()
@@ -119,6 +127,16 @@ class Network:
     async def host(self, name: str, **cluster: Any) -> Host:
         host = self.hosts[name] = Host(self, name, **cluster)
         return await host.start()
+
+    async def in_region(self, name: str, region: str, **cluster: Any) -> Host:
+        """A host that knows the hosts of other regions, and the cluster key."""
+        return self.join(await self.host(name, region=region, **cluster))
+
+    def join(self, host: Host) -> Host:
+        """The same for a host that has restarted."""
+        host.server.regions._wan = Gossip(self, host)  # type: ignore[assignment]
+        host.server.keyring.use(self.secrets, lambda keys: None)
+        return host
 
     async def three(self, directory: Path | None = None) -> list[Host]:
         """Three that found a cluster together; with a directory on real disks."""
@@ -140,7 +158,7 @@ class Network:
         return await until("a leader", leading)
 
     def way(self, sender: Host, address: str) -> Host | None:
-        found = self.hosts.get(address)
+        found = self.hosts.get(address) or self.others.get(address)
         if (sender.name, address) in self.cut:
             return None
         return found if found is sender or not (found is None or found.is_cut or sender.is_cut) else None
@@ -148,6 +166,29 @@ class Network:
     async def close(self) -> None:
         for host in self.hosts.values():
             await host.server.close()
+
+
+class Gossip:
+    """What the pool of all regions tells one server: who is there, and who is not."""
+
+    def __init__(self, network: Network, own: Host) -> None:
+        self._network = network
+        self._own = own
+
+    @property
+    def others(self) -> tuple[MemberInfo, ...]:
+        return tuple(
+            MemberInfo(
+                each.server.directory.record(each.log),
+                each.log.cluster_id,
+                Status.FAILED if each.is_cut else Status.ALIVE,
+                False,
+                each.config.region,
+            )
+            for each in self._network.hosts.values()
+            # a server that is still starting has not joined yet
+            if each is not self._own and each.server._log is not None
+        )
 
 
 class MemoryWire:
@@ -174,6 +215,8 @@ class MemoryWire:
 
 
 class MemoryConnection:
+    connected = True
+
     def __init__(self, host: Host, address: str, caller: Caller | None = None) -> None:
         self._host = host
         self._address = address

@@ -14,6 +14,11 @@ def least_request(operation: Operation[Any, Any], text: str, **fields: Any) -> A
     return _least(inspect.type_info(operation.request), text, fields)
 
 
+def least_answer(operation: Operation[Any, Any]) -> Any:
+    """The same for its answer."""
+    return _least(inspect.type_info(operation.response), "", {})
+
+
 def _least(kind: inspect.Type, text: str, given: dict[str, Any]) -> Any:
     if isinstance(kind, inspect.StructType):
         required = {each.name: _least(each.type, text, {}) for each in kind.fields if each.required}

@@ -55,9 +55,12 @@ def authorize(state: State, request: Any, call: Call) -> None:
             call.require(capability, variable_name(namespace, path))
     else:
         namespace = _namespace(request, call)
-        is_wide = isinstance(needs, Filtered) and (namespace == "*" or capability == "list-variables")
-        if not (is_wide and rights.has_somewhere(capability)):
+        if isinstance(needs, Filtered) and namespace == "*" and rights.has_somewhere(capability):
+            return
+        if capability != "list-variables":
             call.require(capability, namespace)
+        elif not rights.lists_variables_in(namespace):
+            call.require(capability, variable_name(namespace, ""))
         if capability == "alloc-exec" and not _is_isolated(state, request, call):
             call.require("alloc-node-exec", namespace)
 

@@ -51,8 +51,8 @@ class RegionRouter:
         self._new_id = new_id
         #: region -> the server there that answered last; it is asked first.
         self._last_used: dict[str, str] = {}
-        #: the region in which shared objects are written, and which requests write them.
-        self.authoritative = own
+        #: the region in which shared objects are written, and which requests write them; "": each region has its own.
+        self.authoritative = ""
         self.is_shared_write: Callable[[Any, Call], bool] = lambda request, call: False
 
     # ---- reading ----
@@ -77,8 +77,8 @@ class RegionRouter:
 
     async def route(self, request: Any, call: Call) -> bytes | None:
         """The answer of another region; None when the request is for this one."""
-        if self.authoritative != self.own and self.is_shared_write(request, call):
-            return await self._to_authoritative(request, call)
+        if self.authoritative and self.is_shared_write(request, call):
+            return await self._to_authoritative(request, call) if self.authoritative != self.own else None
         region = self._region_of(request, call.caller)
         return await self._forward(region, request, call) if region else None
 

@@ -20,6 +20,8 @@ def plain_environment(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
         "ENCAMP_NAMESPACE",
         "NOMAD_REGION",
         "NOMAD_NAMESPACE",
+        "ENCAMP_TOKEN",
+        "NOMAD_TOKEN",
         "NO_COLOR",
     ):
         monkeypatch.delenv(name, raising=False)

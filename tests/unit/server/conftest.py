@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
+from tests.support.aclkit import WITH_ACLS
 from tests.support.serverkit import Kit
 from tests.support.virtual_time import loop_factories
 
@@ -17,5 +18,14 @@ def pytest_asyncio_loop_factories(item):
 @pytest.fixture
 async def kit() -> AsyncIterator[Kit]:
     kit = await Kit().start()
+    yield kit
+    await kit.close()
+
+
+@pytest.fixture
+async def guarded() -> AsyncIterator[Kit]:
+    """The same with ACLs."""
+    kit = await Kit(WITH_ACLS).start()
+    await kit.until("the feature level", lambda: kit.server.context.state.feature_level > 1)
     yield kit
     await kit.close()

@@ -13,59 +13,26 @@ from msgspec.structs import replace
 from daemon.api import catalog as api
 from daemon.api.access import Caller, Role
 from daemon.model.errors import Conflict, NotFound, PermissionDenied, Unavailable
-from daemon.rpc.cluster_key import derive, new_cluster_key
 from daemon.rpc.dispatch import Call
 from daemon.rpc.timeouts import LOST_S
 from daemon.rpc.transport.curve import public_key
 from daemon.server.cluster.bootstrap_rules import Wait, next_step
-from daemon.server.cluster.member import MemberInfo
 from gossip import Status
 from tests.support.clusterkit import Host, Network, until
 from tests.support.serverkit import make_job
-
-
-class Gossip:
-    """What the pool of all regions tells one server: who is there, and who is not."""
-
-    def __init__(self, network: Network, own: Host) -> None:
-        self._network = network
-        self._own = own
-
-    @property
-    def others(self) -> tuple[MemberInfo, ...]:
-        return tuple(
-            MemberInfo(
-                each.server.directory.record(each.log),
-                each.log.cluster_id,
-                Status.FAILED if each.is_cut else Status.ALIVE,
-                False,
-                each.config.region,
-            )
-            for each in self._network.hosts.values()
-            # a server that is still starting has not joined yet
-            if each is not self._own and each.server._log is not None
-        )
 
 
 @pytest.fixture
 async def network() -> AsyncIterator[Network]:
     """One server of region global, and one of region west."""
     network = Network()
-    network.secrets = derive((new_cluster_key(),))  # type: ignore[attr-defined]
     try:
-        await add(network, "g1", "global")
-        await add(network, "w1", "west")
+        await network.in_region("g1", "global")
+        await network.in_region("w1", "west")
         await until("two leaders", lambda: all(host.leads for host in network.hosts.values()))
         yield network
     finally:
         await network.close()
-
-
-async def add(network: Network, name: str, region: str, **cluster: Any) -> Host:
-    host = await network.host(name, region=region, **cluster)
-    host.server.regions._wan = Gossip(network, host)  # type: ignore[assignment]
-    host.server.keyring.use(network.secrets, lambda keys: None)  # type: ignore[attr-defined]
-    return host
 
 
 def jobs(host: Host) -> set[str]:
@@ -119,7 +86,7 @@ async def test_the_default_region_is_any_region() -> None:
 
 
 async def test_a_region_goes_on_when_another_is_gone(network: Network) -> None:
-    await add(network, "w2", "west", retry_join=("w1",), bootstrap_expect=0)
+    await network.in_region("w2", "west", retry_join=("w1",), bootstrap_expect=0)
     here, *there = network.hosts.values()
     await until("the second server", lambda: there[1].log.leader)
     there[0].is_cut = True
@@ -152,7 +119,7 @@ async def test_a_server_that_has_left_is_not_missed(network: Network) -> None:
 
 
 async def test_two_clusters_of_one_name_are_not_mixed_up(network: Network) -> None:
-    twin = await add(network, "w2", "west")
+    twin = await network.in_region("w2", "west")
     await until("the twin", lambda: twin.leads)
     with pytest.raises(
         Conflict, match=r"two clusters are named region 'west', with the servers w1 \(w1\) and w2 \(w2\)"
@@ -164,7 +131,7 @@ async def test_members_of_all_regions_are_listed(network: Network) -> None:
     here = network.hosts["g1"]
     own = await here.call(api.SERVER_MEMBERS, api.MembersRequest())
     assert [server.name for server in own.servers] == ["g1"]
-    (await add(network, "w2", "west", retry_join=("w1",), bootstrap_expect=0)).is_cut = True
+    (await network.in_region("w2", "west", retry_join=("w1",), bootstrap_expect=0)).is_cut = True
     found = await here.call(api.SERVER_MEMBERS, api.MembersRequest(wan=True))
     assert [(each.name, each.region, each.status) for each in found.servers] == [
         ("g1", "", "alive"),

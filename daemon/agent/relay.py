@@ -1,7 +1,7 @@
-"""RemoteAcl: an agent without the server role asks its server about a token before it answers about itself.
+"""An agent without the server role: it forwards requests to its server, and lets that server judge tokens.
 
-Theory: only a user of the agent's own socket gets here, and could leave the token out. So when no server can judge the
-token, the request is answered: `encamp monitor` is needed most when the servers are unreachable.
+Theory: only a user of the agent's own socket can ask about the agent, and could leave the token out. So when no server
+can judge the token, the request is answered: `encamp monitor` is needed most when the servers are unreachable.
 """
 
 from __future__ import annotations
@@ -12,18 +12,27 @@ from contextlib import asynccontextmanager
 from typing import Any
 
 from daemon.aio.scope import Scope
-from daemon.api.access import RIGHTS, Role, refuse
+from daemon.api.access import RIGHTS, OwnNode, Role, refuse
 from daemon.api.acl import ACL_CHECK, CheckRequest
+from daemon.api.catalog import OPERATIONS
 from daemon.model.errors import EncampError, PermissionDenied
 from daemon.rpc.client import Client
-from daemon.rpc.dispatch import Call
+from daemon.rpc.dispatch import Call, Dispatcher
 
 #: interval at which the token of a stream is checked again.
 POLL_S = 2.0
 
 
+def relay_to(server: Client, dispatcher: Dispatcher) -> None:
+    """Forward what only servers and other nodes can answer."""
+    dispatcher.acl = RemoteAcl(server)
+    for operation in OPERATIONS.values():
+        if operation.served_by != "agent" and not isinstance(operation.needs, OwnNode):
+            dispatcher.serve(operation, lambda request, call: call.forward(server, request))
+
+
 class RemoteAcl:
-    """All other requests are forwarded to the server with their token."""
+    """Asks the server about the tokens of requests that this agent answers."""
 
     def __init__(self, server: Client) -> None:
         self._server = server

@@ -1,0 +1,225 @@
+"""Every operation, with every kind of token, on every way to its handler. The table is written by hand."""
+
+import asyncio
+import json
+from types import SimpleNamespace
+
+import pytest
+
+from daemon.agent.relay import relay_to
+from daemon.api import catalog as api
+from daemon.api.access import Caller, Role
+from daemon.model.base import encode
+from daemon.model.errors import NotFound, PermissionDenied
+from daemon.rpc.dispatch import Dispatcher
+from daemon.server.config import AclConfig
+from tests.support.aclkit import add_node, everything_in, new_token, populate, request_about, token_for
+from tests.support.clusterkit import MemoryConnection, Network, until
+from tests.support.requests import least_answer
+
+#: the least that suffices -> its operations. A plain word is a capability in the namespace of the request's object.
+LEAST = {
+    "nothing": """ACL.Check ACL.GetOwnToken ACL.GetPolicy ACL.GetRole ACL.GetRoleByName ACL.GetToken ACL.ListOwnPolicies
+        ACL.ListPolicies ACL.ListRoles Agent.Health Region.List Status.Leader View.Stream""",
+    "management": """ACL.Bootstrap ACL.DeletePolicy ACL.DeleteRole ACL.DeleteToken ACL.ListTokens ACL.UpsertPolicy
+        ACL.UpsertRole ACL.UpsertToken Key.Add Key.Revoke Operator.RaftRemovePeerByID Operator.Recover
+        Operator.SnapshotRestore Operator.TransferLeadershipToPeer System.GarbageCollect""",
+    "no token": """Alloc.GetAllocs Allocations.ReadDisk Key.Enrol Key.Revoked Node.FetchDisk Node.GetClientAllocs
+        Node.Left Node.ReadSources Node.Register Node.ReportVolume Node.SignIdentities Node.TakeTurn Node.UpdateAlloc
+        Node.UpdateStatus Node.UpdateStatuses Raft.Snapshot Region.Ask Region.ReadShared Region.Stream Server.Pledge
+        Server.Register Server.Relay Server.Status Worker.Lend""",
+    "list-jobs": "Job.List",
+    "read-job": """Alloc.GetAlloc Alloc.List Allocations.Checks Allocations.Stats Deployment.Allocations
+        Deployment.GetDeployment Deployment.List Eval.GetEval Eval.List Event.Stream Job.Deployments Job.GetJob
+        Job.GetJobSubmission Job.GetJobVersions Job.LatestDeployment Job.Validate Job.Why Service.Get Service.List""",
+    "read-job-scaling": "Job.ScaleStatus",
+    "read-logs": "FileSystem.Logs",
+    "read-fs": "FileSystem.List FileSystem.Stat FileSystem.Stream",
+    "plan-job": "Job.Plan",
+    "register-job": "Job.Register",
+    "deregister-job": "Job.Deregister",
+    "revert-job": "Job.Revert",
+    "evaluate-job": "Job.Evaluate",
+    "stable-job": "Job.Stable",
+    "tag-job-version": "Job.TagVersion",
+    "scale-job": "Job.Scale",
+    "dispatch-job": "Job.Dispatch",
+    "force-periodic-job": "Periodic.Force",
+    "fail-deployment": "Deployment.Fail",
+    "pause-deployment": "Deployment.Pause",
+    "promote-deployment": "Deployment.Promote",
+    "set-alloc-health-deployment": "Deployment.SetAllocHealth",
+    "delete-service-registration": "Service.Delete",
+    "alloc-lifecycle": "Alloc.Stop Allocations.Restart Allocations.Signal",
+    "alloc-exec alloc-node-exec": "Allocations.Exec",
+    "host-volume-read": "HostVolume.Get HostVolume.List",
+    "host-volume-create": "HostVolume.Put",
+    "host-volume-delete": "HostVolume.Delete",
+    "variables: list": "Variables.List",
+    "variables: read": "Variables.Read",
+    "variables: write": "Variables.AcquireLock Variables.Apply Variables.ReleaseLock Variables.RenewLock",
+    "variables: destroy": "Variables.Delete",
+    "node: read": "ClientStats.Stats Node.GetNode Node.List Status.Members",
+    "node: write": "Node.UpdateDrain Node.UpdateEligibility",
+    "agent: read": "Agent.Metrics Agent.Monitor Agent.Self Agent.Stacks",
+    "agent: write": "Gossip.Keyring Server.ForceLeave Server.Join",
+    "operator: read": """Key.List Operator.AutopilotGetConfiguration Operator.SchedulerGetConfiguration
+        Operator.ServerHealth""",
+    "operator: write": "Operator.AutopilotSetConfiguration Operator.SchedulerSetConfiguration",
+    "operator: snapshot-save": "Operator.SnapshotSave",
+    "operator: keyring-read": "Keyring.List",
+    "operator: keyring-rotate": "Keyring.Rotate",
+    "operator: keyring-delete": "Keyring.Delete",
+}
+NEEDS = {name: least for least, names in LEAST.items() for name in names.split()}
+#: what only a node's own role calls: the agent of a node does not forward it.
+OF_NODES = """Alloc.GetAllocs Node.FetchDisk Node.GetClientAllocs Node.ReadSources Node.Register Node.ReportVolume
+    Node.SignIdentities Node.TakeTurn Node.UpdateAlloc Node.UpdateStatus""".split()
+ACL = AclConfig(enabled=True, authoritative_region="global", token_min_expiration_ttl_s=1)
+
+
+def rules_for(least):
+    kind, colon, word = least.partition(": ")
+    if least == "nothing":
+        return 'plugin { policy = "list" }'
+    if not colon:
+        return f'namespace "ours" {{ capabilities = {json.dumps(least.split())} }}'
+    if kind == "variables":
+        return f'namespace "ours" {{\nvariables {{\npath "ours" {{ capabilities = ["{word}"] }}\n}}\n}}'
+    if kind == "node_pool":
+        return f'node_pool "ours" {{ capabilities = ["{word}"] }}'
+    return f'{kind} {{ capabilities = ["{word}"] }}' if "-" in word else f'{kind} {{ policy = "{word}" }}'
+
+
+async def answer_without_effect(request, call):
+    return None if call.operation.is_stream else least_answer(call.operation)
+
+
+def disarm(dispatcher):
+    """Replace the handlers that tokens can reach, so that the walk changes nothing. All before a handler is real."""
+    for name, operation in api.OPERATIONS.items():
+        real = dispatcher._handlers.get(name)
+
+        async def handler(request, call, real=real):
+            return await (answer_without_effect if call.bearer or not real else real)(request, call)
+
+        if NEEDS[name] != "no token" and name != "ACL.Check" and operation.served_by != "node":
+            dispatcher._handlers[name] = handler
+
+
+def node_agent(network, name, server=None):
+    """The agent of a node: its node role, or, with a server, its socket for commands."""
+    dispatcher = Dispatcher()
+
+    async def on_the_node(request, call):
+        assert server is not None or not request.token, "a node must not learn tokens"
+        return await answer_without_effect(request, call)
+
+    for operation in api.OPERATIONS.values():
+        if (
+            operation.served_by == ("node" if server is None else "agent")
+            and NEEDS[operation.name] != "no token"
+        ):
+            dispatcher.serve(operation, on_the_node)
+    host = SimpleNamespace(network=network, name=name, dispatcher=dispatcher, is_cut=False)
+    network.others[name] = host
+    if server is not None:
+        relay_to(
+            MemoryConnection(host, server.name, Caller(Role.NODE, "another node", "cd" * 32)), dispatcher
+        )
+    return host
+
+
+@pytest.fixture
+async def cluster():
+    network = Network()
+    for name in "abc":
+        await network.in_region(name, "global", acl=ACL, retry_join=tuple("abc"), bootstrap_expect=3)
+    leader = await network.leader()
+    west = await network.in_region("w", "west", acl=ACL)
+    await until("two regions", lambda: west.leads and len(leader.log.state.servers()) == 3)
+    node = node_agent(network, "node")
+    for host in (leader, west):
+        host.server.connections.use(lambda caller, host=host: MemoryConnection(host, node.name))
+        await populate(host, await add_node(host), "ours")
+        await until("the copy", lambda: west.log.state.scopes.namespace("ours"))
+    tokens = {
+        "expired": await new_token(leader, type="management", global_=True, ttl_s=1),
+        "theirs": await token_for(leader, "theirs", everything_in("theirs"), global_=True),
+        "management": await new_token(leader, type="management", global_=True),
+    }
+    for number, least in enumerate(each for each in LEAST if each not in ("management", "no token")):
+        tokens[least] = await token_for(leader, f"p{number}", rules_for(least), global_=True)
+    await asyncio.sleep(1.5)
+    for host in network.hosts.values():
+        disarm(host.dispatcher)
+    follower = next(host for host in network.hosts.values() if host not in (leader, west))
+    secrets = {name: token.secret_id for name, token in tokens.items()}
+    secrets |= {
+        "none": "",
+        "wrong": "0b7c2a44-0000-4000-8000-000000000000",
+        "no token": secrets["management"],
+    }
+    yield SimpleNamespace(network=network, leader=leader, follower=follower, west=west, secrets=secrets)
+    await network.close()
+
+
+async def outcome(connection, operation, request):
+    try:
+        if operation.is_stream:
+            async with connection.stream(operation, request) as stream:
+                await stream.recv()
+        else:
+            await connection.call_raw(operation.name, encode(request))
+    except PermissionDenied:
+        return "refused"
+    except NotFound as error:
+        return "not served" if "does not serve" in str(error) else "not found"
+    return "allowed"
+
+
+def expected(name, token, way):
+    least, operation = NEEDS[name], api.OPERATIONS[name]
+    if way == "node" and least == "no token" and (name in OF_NODES or operation.served_by == "agent"):
+        return "not served"
+    if least == "no token" or token in ("wrong", "expired"):
+        return "refused"
+    if way == "node" and token == "none":
+        # the agent's own socket may ask all about that agent; the rest has the rights of the node's key
+        return "allowed" if operation.served_by == "agent" else "refused"
+    if way == "region" and token == "none" and operation.served_by != "agent":
+        # that region does not know the key, and so does not even apply the anonymous policy
+        return "refused"
+    if token == least or least == "nothing":
+        return "allowed"
+    # an id in another namespace is not even confirmed
+    kind = getattr(operation.needs.of, "kind", "")
+    return "not found" if kind in ("allocation", "evaluation", "deployment") else "refused"
+
+
+def test_the_table_has_every_operation():
+    assert sorted(" ".join(LEAST.values()).split()) == sorted(api.OPERATIONS), "add it to LEAST"
+
+
+@pytest.mark.parametrize("way", ["leader", "follower", "node", "region"])
+async def test_every_operation_with_every_token(cluster, way):
+    state = (cluster.west if way == "region" else cluster.leader).log.state
+    first = {"leader": cluster.leader, "node": node_agent(cluster.network, "agent", cluster.follower)}.get(
+        way, cluster.follower
+    )
+    caller = Caller(Role.LOCAL) if way == "node" else Caller(Role.GUEST, key="ab" * 32)
+    connection = MemoryConnection(first, first.name, caller)
+    cases = [(name, token) for name in NEEDS for token in ("none", "wrong", "expired", "theirs", NEEDS[name])]
+
+    def attempt(name, token):
+        operation = api.OPERATIONS[name]
+        region = "west" if way == "region" else ""
+        return outcome(
+            connection,
+            operation,
+            request_about(state, operation, "ours", token=cluster.secrets[token], region=region),
+        )
+
+    seen = await asyncio.gather(*(attempt(*case) for case in cases))
+    wrong = {case: got for case, got in zip(cases, seen, strict=True) if got != expected(*case, way)}
+    assert not wrong
