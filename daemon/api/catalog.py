@@ -17,6 +17,8 @@ from daemon.api.gossip import *
 from daemon.api.job_list import *
 from daemon.api.jobs import *
 from daemon.api.keys import *
+from daemon.api.namespaces import *
+from daemon.api.node_pools import *
 from daemon.api.nodes import *
 from daemon.api.operation import OPERATIONS as OPERATIONS
 from daemon.api.operator import *

@@ -10,6 +10,7 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, NamedTuple
 
 from daemon.model.capabilities import ALL, DENY, KIND_OF, KINDS, words_for
+from daemon.model.patterns import matches_parts
 
 if TYPE_CHECKING:
     from daemon.model.acl import ParsedPolicy, Rule, Workload
@@ -55,7 +56,7 @@ class _Labels:
         if found is None:
             if len(self._matched) >= _REMEMBERED_MAX:
                 self._matched.clear()
-            matching = (grant for parts, grant in self._patterns if _matches(parts, name))
+            matching = (grant for parts, grant in self._patterns if matches_parts(parts, name))
             found = self._matched[name] = next(matching, _NOTHING)
         return found
 
@@ -69,22 +70,6 @@ def _merged(rules: list[tuple[str, Rule]]) -> Grant:
 
 def _granted_by(rule: Rule) -> Iterable[str]:
     return (each for word in rule.words for each in KINDS[rule.kind].words.get(word, ()))
-
-
-def _matches(parts: list[str], name: str) -> bool:
-    """Whether a name matches a pattern that was split at its stars. A regular expression could take exponential
-    time."""
-    if len(parts) == 1:
-        return name == parts[0]
-    at, end = len(parts[0]), len(name) - len(parts[-1])
-    if at > end or not name.startswith(parts[0]) or not name.endswith(parts[-1]):
-        return False
-    for part in parts[1:-1]:
-        at = name.find(part, at, end)
-        if at < 0:
-            return False
-        at += len(part)
-    return True
 
 
 def variable_name(namespace: str, path: str) -> str:
@@ -173,7 +158,7 @@ class Rights:
         rules = self._kinds.get("variables")
         return (self.workload is not None and self.workload.namespace == namespace) or any(
             "list-variables" in grant.capabilities
-            and _matches(label.partition(_JOINT)[0].split("*"), namespace)
+            and matches_parts(label.partition(_JOINT)[0].split("*"), namespace)
             for label, grant in (rules.exact.items() if rules is not None else ())
         )
 

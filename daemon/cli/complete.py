@@ -94,6 +94,20 @@ def quotas(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[
     return _ids(ctx, QUOTA_LIST, "quotas", incomplete, key="name")
 
 
+def namespaces(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
+    """Names of namespaces."""
+    from daemon.api.namespaces import NAMESPACE_LIST
+
+    return _ids(ctx, NAMESPACE_LIST, "namespaces", incomplete, key="name")
+
+
+def node_pools(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
+    """Names of node pools."""
+    from daemon.api.node_pools import NODE_POOL_LIST
+
+    return _ids(ctx, NODE_POOL_LIST, "node_pools", incomplete, key="name")
+
+
 def servers(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
     """Names and ids of servers."""
     from daemon.api.autopilot import SERVER_MEMBERS

@@ -19,18 +19,48 @@ ALL = "all"
 BUILT_IN_POOLS = (ALL, DEFAULT)
 
 
+class Capabilities(Wire, frozen=True, kw_only=True):
+    """What the jobs of a namespace may use. An empty `enabled` list enables everything; `disabled` wins."""
+
+    enabled_task_drivers: tuple[str, ...] = ()
+    disabled_task_drivers: tuple[str, ...] = ()
+    enabled_network_modes: tuple[str, ...] = ()
+    disabled_network_modes: tuple[str, ...] = ()
+
+
+class PoolLimits(Wire, frozen=True, kw_only=True):
+    """The node pools of a namespace. In the lists, `*` matches any text."""
+
+    #: for jobs that name none; it is always allowed. "": the pool `default`.
+    default: str = ""
+    #: None: all that are not denied.
+    allowed: tuple[str, ...] | None = None
+    denied: tuple[str, ...] = ()
+
+
 class Namespace(Wire, frozen=True, kw_only=True):
     """A namespace: job ids are unique within it."""
 
-    newer: ClassVar[dict[str, int]] = {"quota": 3}
+    newer: ClassVar[dict[str, int]] = dict.fromkeys(
+        ("quota", "capabilities", "node_pool_configuration", "restricted"), 3
+    )
 
     name: str
     description: str = ""
     #: name of the quota that limits its allocations; "": none.
     quota: str = ""
     meta: dict[str, str] = {}
+    capabilities: Capabilities | None = None
+    node_pool_configuration: PoolLimits | None = None
+    #: its jobs may use only what cannot reach the host.
+    restricted: bool = False
     create_index: int = 0
     modify_index: int = 0
+
+    @property
+    def default_pool(self) -> str:
+        """The node pool of jobs that name none."""
+        return (self.node_pool_configuration and self.node_pool_configuration.default) or DEFAULT
 
 
 class PoolSchedulerConfig(Wire, frozen=True, kw_only=True):
@@ -54,9 +84,13 @@ class PoolSchedulerConfig(Wire, frozen=True, kw_only=True):
 class NodePool(Wire, frozen=True, kw_only=True):
     """A set of nodes that jobs select by name."""
 
+    newer: ClassVar[dict[str, int]] = {"require_join_key": 3}
+
     name: str
     description: str = ""
     meta: dict[str, str] = {}
     scheduler_configuration: PoolSchedulerConfig | None = None
+    #: only nodes that have enrolled with the join key of this pool may be in it.
+    require_join_key: bool = False
     create_index: int = 0
     modify_index: int = 0

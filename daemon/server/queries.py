@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from daemon.api.base import Answer, Query
 from daemon.model.errors import InvalidInput, NotFound
 from daemon.model.job import Job
+from daemon.model.scopes import NodePool
 from daemon.rpc.dispatch import Call, require
 from daemon.server.context import ServerContext
 from daemon.server.waiters import Topic
@@ -83,6 +84,14 @@ def find_job(state: State, namespace: str, job_id: str) -> Job:
     if job is None:
         raise NotFound(f"job not found: {job_id!r} in namespace {namespace!r}")
     return job
+
+
+def find_pool(state: State, name: str) -> NodePool:
+    """Raises: NotFound."""
+    pool = state.scopes.node_pool(name)
+    if pool is None:
+        raise NotFound(f"node pool not found: {name[:140]!r}; `encamp node pool list` lists them")
+    return pool
 
 
 def page(items: Iterable[T], key: Callable[[T], str], query: Query) -> tuple[Sequence[T], str]:

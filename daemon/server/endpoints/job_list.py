@@ -8,6 +8,7 @@ the entries is most of the cost of a page, and clients read lists again and agai
 from __future__ import annotations
 
 from collections.abc import Iterator
+from functools import partial
 from typing import cast
 
 import msgspec
@@ -23,7 +24,7 @@ from daemon.rpc.dispatch import Call, handles
 from daemon.server.context import ServerContext, is_parent
 from daemon.server.job_health import counts_of, health_of, revert_notice
 from daemon.server.launches.periodic import next_ns
-from daemon.server.queries import PAGE_MAX, blocking, check_namespace, find_job, namespace_of
+from daemon.server.queries import PAGE_MAX, blocking, check_namespace, find_job, find_pool, namespace_of
 from daemon.state.job_index import JobKey
 
 #: separates namespace and id in a page's token; neither can contain it.
@@ -45,14 +46,28 @@ class JobListEndpoints:
     @handles(api.JOB_LIST)
     async def list(self, request: api.JobListRequest, call: Call) -> api.JobListResponse:
         """Jobs whose id begins with the prefix, with the counts of their groups."""
+        check_namespace(self._context.state, request, call)
+        return await self._page(request, call)
+
+    @handles(api.NODE_POOL_JOBS)
+    async def of_pool(self, request: api.PoolJobsRequest, call: Call) -> api.JobListResponse:
+        """The jobs that ask for a node pool, in the namespaces whose jobs the caller may list."""
+        find_pool(self._context.state, request.name)
+        if request.namespace != "*":
+            call.require("list-jobs", namespace_of(request.namespace))
+        check_namespace(self._context.state, request, call)
+        return await self._page(request, call, request.name)
+
+    async def _page(self, request: api.JobListRequest, call: Call, pool: str = "") -> api.JobListResponse:
         state = self._context.state
-        check_namespace(state, request, call)
 
         def read() -> api.JobListResponse:
             size = request.per_page if 0 < request.per_page <= PAGE_MAX else PAGE_MAX
             taken: list[msgspec.Raw] = []
             token, now_ns = "", self._context.clock.now_ns()
             for key, job, summary in self._found(request, call):
+                if pool and job.node_pool != pool:
+                    continue
                 if len(taken) == size:
                     token = _JOINT.join(key)
                     break
@@ -65,7 +80,7 @@ class JobListEndpoints:
     def _found(self, request: api.JobListRequest, call: Call) -> Iterator[tuple[JobKey, Job, JobSummary]]:
         """The jobs asked for, in order, from the page's token on."""
         namespace = None if request.namespace == "*" else namespace_of(request.namespace)
-        parent = request.parent
+        parent, may_list = request.parent, partial(call.rights.has, "list-jobs")
         prefix = f"{parent}/" if parent and not request.prefix else request.prefix
         start = (namespace, prefix) if namespace is not None else ("", "")
         at, joint, id_ = request.next_token.partition(_JOINT)
@@ -75,7 +90,7 @@ class JobListEndpoints:
             key, job, _ = found
             if namespace is not None and (key[0] != namespace or key[1][: len(prefix)] > prefix):
                 return
-            if namespace is None and not call.may_see(key[0]):
+            if namespace is None and not may_list(key[0]):
                 continue
             if (not prefix or key[1].startswith(prefix)) and (not parent or parent == job.parent_id):
                 yield found

@@ -51,7 +51,7 @@ class NodeEndpoints:
             found = (node for node in state.nodes() if node.id.startswith(request.prefix))
             nodes, token = page(sorted(found, key=lambda node: node.id), lambda node: node.id, request)
             return api.NodeListResponse(
-                index=state.table_index("nodes"), nodes=tuple(_stub(node) for node in nodes), next_token=token
+                index=state.table_index("nodes"), nodes=tuple(map(node_stub, nodes)), next_token=token
             )
 
         return await blocking(self._context, request, read, "nodes")
@@ -265,7 +265,8 @@ def _client_update(update: Allocation, services: tuple[ServiceInstance, ...] | N
     )
 
 
-def _stub(node: Node) -> api.NodeStub:
+def node_stub(node: Node) -> api.NodeStub:
+    """A node as lists show it."""
     return api.NodeStub(
         id=node.id,
         name=node.name,

@@ -22,6 +22,8 @@ from daemon.server.endpoints.job_list import JobListEndpoints
 from daemon.server.endpoints.jobs import JobEndpoints
 from daemon.server.endpoints.keys import KeyEndpoints
 from daemon.server.endpoints.launches import LaunchEndpoints
+from daemon.server.endpoints.namespaces import NamespaceEndpoints
+from daemon.server.endpoints.node_pools import NodePoolEndpoints
 from daemon.server.endpoints.nodes import NodeEndpoints
 from daemon.server.endpoints.operator import OperatorEndpoints
 from daemon.server.endpoints.quotas import QuotaEndpoints
@@ -69,7 +71,9 @@ def endpoints(parts: Parts) -> list[object]:
         JobListEndpoints(context),
         KeyEndpoints(context, parts.keyring),
         LaunchEndpoints(context, leader),
+        NamespaceEndpoints(context, leader),
         NodeEndpoints(context, parts.watch, parts.handover),
+        NodePoolEndpoints(context, leader),
         OperatorEndpoints(context, leader),
         PolicyEndpoints(context, leader),
         QuotaEndpoints(context, leader),

@@ -141,6 +141,10 @@ class AllocTable:
         """Live count and versions in use of a job."""
         return self._jobs.get(key)
 
+    def job_ids_in(self, namespace: str) -> list[str]:
+        """The jobs of a namespace that have allocations."""
+        return [key[1] for key, counts in self._jobs.items() if key[0] == namespace and counts.versions]
+
     def with_prefix(self, prefix: str) -> list[str]:
         """Ids that begin with the prefix, sorted."""
         found: set[str] = set()

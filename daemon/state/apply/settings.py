@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from daemon.model.enums import JobStatus
 from daemon.model.errors import Conflict, EncampError, InvalidInput
 from daemon.model.scheduler_config import ALGORITHMS, QUARANTINE_MODES, QuarantineConfig
 from daemon.model.scopes import BUILT_IN_POOLS, DEFAULT
@@ -50,15 +51,29 @@ def apply_namespace(draft: Draft, command: NamespaceUpsert) -> None:
 
 @applies(NamespaceDelete)
 def apply_namespace_delete(draft: Draft, command: NamespaceDelete) -> None:
-    """Remove a namespace that has no jobs."""
-    name = command.name
+    """Remove a namespace that nothing is in. Whoever gets the name next would inherit what was left."""
+    name, tables = command.name, draft.tables
     if name == DEFAULT:
-        draft.changes.result = InvalidInput(f"the namespace {name!r} is always there", namespace=name)
+        # programs match on these words, and on "non-terminal jobs"
+        draft.changes.result = InvalidInput(
+            "can not delete default namespace: it always exists", namespace=name
+        )
         return
-    holds = min((job.id for job in draft.tables.jobs.values() if job.namespace == name), default=None)
-    if holds is not None:
+    jobs = [job for job in tables.jobs.values() if job.namespace == name]
+    contents = {
+        "non-terminal jobs": [job.id for job in jobs if job.status != JobStatus.DEAD],
+        "ended jobs": [job.id for job in jobs if job.status == JobStatus.DEAD],
+        "allocations of jobs": [] if jobs else tables.allocs.job_ids_in(name),
+        "variables": [each.path for each in tables.variables.values() if each.namespace == name],
+        "volumes": [each.name for each in tables.volumes.values() if each.namespace == name],
+    }
+    if left := [
+        f"{what} ({len(names)}, such as {min(names)!r})" for what, names in contents.items() if names
+    ]:
         draft.changes.result = Conflict(
-            f"namespace {name!r} still holds jobs, as {holds!r}; purge them first", namespace=name
+            f"namespace {name!r} is in use: it has {', '.join(left)}; remove them first with `encamp job stop "
+            "-purge`, `encamp var purge` and `encamp volume delete`",
+            namespace=name,
         )
     elif not draft.remove(draft.tables.namespaces, name):
         draft.drop(name, "there is no such namespace")
@@ -81,13 +96,23 @@ def apply_node_pool_delete(draft: Draft, command: NodePoolDelete) -> None:
     """Remove a pool that no node is in and no live job asks for."""
     name = command.name
     if name in BUILT_IN_POOLS:
-        draft.changes.result = InvalidInput(f"the node pool {name!r} is always there", node_pool=name)
+        draft.changes.result = InvalidInput(
+            f"the node pool {name!r} is built in, and cannot be deleted", node_pool=name
+        )
         return
-    node = min((node.id for node in draft.tables.nodes.values() if node.node_pool == name), default=None)
-    job = min((j.id for j in draft.tables.jobs.values() if j.node_pool == name and not j.stop), default=None)
-    if node is not None or job is not None:
-        what = f"node {node} is in it" if node is not None else f"job {job!r} asks for it"
-        draft.changes.result = Conflict(f"node pool {name!r} is in use: {what}", node_pool=name)
+    # the caller may be unable to read the nodes, jobs and namespaces, so none is named
+    tables = draft.tables
+    uses = {
+        f"nodes are in it (`encamp node pool nodes {name}`)": (
+            each.node_pool for each in tables.nodes.values()
+        ),
+        f"jobs ask for it (`encamp node pool jobs -namespace '*' {name}`)": (
+            job.node_pool for job in tables.jobs.values() if not job.stop
+        ),
+        "it is the default pool of a namespace": (each.default_pool for each in tables.namespaces.values()),
+    }
+    if found := [what for what, pools in uses.items() if name in pools]:
+        draft.changes.result = Conflict(f"node pool {name!r} is in use: {'; '.join(found)}", node_pool=name)
     elif not draft.remove(draft.tables.node_pools, name):
         draft.drop(name, "there is no such node pool")
 

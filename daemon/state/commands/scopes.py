@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import ClassVar
+
 from daemon.model.scheduler_config import SchedulerConfig
 from daemon.model.scopes import Namespace, NodePool
 from daemon.state.commands.base import Command
@@ -10,11 +12,15 @@ from daemon.state.commands.base import Command
 class NamespaceUpsert(Command, frozen=True, kw_only=True):
     """Create or change a namespace."""
 
+    since: ClassVar[int] = 3
+
     namespace: Namespace
 
 
 class NamespaceDelete(Command, frozen=True, kw_only=True):
     """Remove an empty namespace."""
+
+    since: ClassVar[int] = 3
 
     name: str
 
@@ -22,11 +28,15 @@ class NamespaceDelete(Command, frozen=True, kw_only=True):
 class NodePoolUpsert(Command, frozen=True, kw_only=True):
     """Create or change a node pool."""
 
+    since: ClassVar[int] = 3
+
     pool: NodePool
 
 
 class NodePoolDelete(Command, frozen=True, kw_only=True):
     """Remove a node pool that nothing uses."""
+
+    since: ClassVar[int] = 3
 
     name: str
 

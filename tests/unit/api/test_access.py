@@ -98,6 +98,10 @@ Key.Revoked                         -
 Keyring.Delete                      keyring:delete               operator
 Keyring.List                        keyring:read                 operator reader http
 Keyring.Rotate                      keyring:rotate               operator
+Namespace.DeleteNamespace           cluster:manage               operator
+Namespace.GetNamespace              self:read                    operator reader
+Namespace.ListNamespaces            self:read                    operator reader
+Namespace.UpsertNamespace           cluster:manage               operator
 Node.FetchDisk                      -                            node
 Node.GetClientAllocs                -                            node
 Node.GetNode                        node:read                    operator reader node
@@ -113,6 +117,12 @@ Node.UpdateDrain                    node:write                   operator node
 Node.UpdateEligibility              node:write                   operator
 Node.UpdateStatus                   -                            node
 Node.UpdateStatuses                 -
+NodePool.DeleteNodePool             delete-node-pool             operator
+NodePool.GetNodePool                read-node-pool               operator reader
+NodePool.List                       self:read                    operator reader
+NodePool.ListJobs                   read-node-pool               operator reader
+NodePool.ListNodes                  read-node-pool               operator reader
+NodePool.UpsertNodePool             write-node-pool              operator
 Operator.AutopilotGetConfiguration  operator:read                operator reader
 Operator.AutopilotSetConfiguration  operator:write               operator
 Operator.RaftRemovePeerByID         cluster:manage               operator

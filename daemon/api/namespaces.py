@@ -1,0 +1,42 @@
+"""Messages about namespaces. Pure."""
+
+from __future__ import annotations
+
+from daemon.api.access import InCluster
+from daemon.api.acl import NameQuery, NameWrite
+from daemon.api.base import Answer, Empty, Query, Write
+from daemon.api.operation import Kind, Operation
+from daemon.model.scopes import Namespace
+
+
+class NamespacePutRequest(Write, frozen=True, kw_only=True):
+    """Create or replace a namespace."""
+
+    spec: Namespace
+
+
+class NamespaceResponse(Answer, frozen=True, kw_only=True):
+    """One namespace."""
+
+    namespace: Namespace
+
+
+class NamespaceListResponse(Answer, frozen=True, kw_only=True):
+    """The namespaces in which the caller has some right, by name."""
+
+    namespaces: tuple[Namespace, ...] = ()
+
+
+# fmt: off
+NAMESPACE_PUT = Operation(
+    "Namespace.UpsertNamespace", NamespacePutRequest, Empty, Kind.WRITE, is_shared=True,
+    needs=InCluster("cluster:manage"), http="PUT /v1/namespace/{spec.name}")
+NAMESPACE_DELETE = Operation(
+    "Namespace.DeleteNamespace", NameWrite, Empty, Kind.WRITE, is_shared=True,
+    needs=InCluster("cluster:manage"), http="DELETE /v1/namespace/{name}")
+NAMESPACE_LIST = Operation(
+    "Namespace.ListNamespaces", Query, NamespaceListResponse, Kind.READ,
+    needs=InCluster("self:read"), http="GET /v1/namespaces")
+NAMESPACE_GET = Operation(
+    "Namespace.GetNamespace", NameQuery, NamespaceResponse, Kind.READ,
+    needs=InCluster("self:read"), http="GET /v1/namespace/{name}")

@@ -1,0 +1,142 @@
+"""`encamp namespace ...`: creates, shows and deletes namespaces."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import click
+from msgspec.structs import replace
+
+from daemon.api.namespaces import NAMESPACE_DELETE, NAMESPACE_GET, NAMESPACE_LIST, NAMESPACE_PUT
+from daemon.cli import complete, resolve, spec_file
+from daemon.cli.framework import command, json_option, option
+from daemon.cli.session import Session
+from daemon.cli.views import scopes as view
+from daemon.cli.with_session import with_session
+from daemon.model.base import to_json
+from daemon.model.errors import NotFound
+from daemon.model.scopes import Namespace
+
+_HCL = """\
+name        = "example"
+description = "The jobs of one team"
+
+# Allow only drivers and settings that cannot reach the host: see `encamp help namespaces`.
+restricted = true
+
+meta {
+  owner = "team@example.com"
+}
+
+# capabilities {
+#   enabled_task_drivers   = ["docker", "exec"]
+#   disabled_network_modes = ["none"]
+# }
+
+# Jobs that name no node pool use the default one. Give either `allowed` or `denied`.
+# node_pool_config {
+#   default = "example"
+#   allowed = ["shared-*"]
+# }
+"""
+_JSON = """\
+{
+  "Name": "example",
+  "Description": "The jobs of one team",
+  "Restricted": true,
+  "Meta": {
+    "owner": "team@example.com"
+  }
+}
+"""
+_name_argument = click.argument("name", shell_complete=complete.namespaces)
+
+
+@command(
+    "apply",
+    example='encamp namespace apply -description "The web team" web\nencamp namespace apply namespace.hcl',
+)
+@click.argument("source", metavar="NAME|FILE", shell_complete=complete.namespaces)
+@option("-description", metavar="TEXT", help="What the namespace is for.")
+@option("-quota", metavar="NAME", help="The quota that limits it; `-quota=` removes it.")
+@spec_file.json_input_option
+@with_session
+def apply(session: Session, source: str, description: str | None, quota: str | None, is_json: bool) -> None:
+    """Create or update a namespace.
+
+    A file (`-` is stdin) replaces all settings of the namespace. With a name, only the given options change.
+    """
+    # no name has a dot or a slash, so a misspelt path is reported as a missing file
+    if is_json or source == "-" or "." in source or "/" in source or Path(source).is_file():
+        from daemon.jobspec.scope_file import read_namespace
+
+        spec = spec_file.load(session.console, source, read_namespace, is_json=is_json)
+    else:
+        try:
+            spec = session.call(NAMESPACE_GET, name=source, allow_stale=False).namespace
+        except NotFound:
+            spec = Namespace(name=source)
+    given = {"description": description, "quota": quota}
+    spec = replace(spec, **{key: value for key, value in given.items() if value is not None})
+    session.call(NAMESPACE_PUT, spec=spec)
+    session.console.line(f'Applied namespace "{spec.name}".')
+
+
+@command("list", example="encamp namespace list")
+@json_option
+@with_session
+def list_(session: Session, as_json: bool) -> None:
+    """List the namespaces in which you have some right."""
+    rows = [row for page in session.pages(NAMESPACE_LIST) for row in page.namespaces]
+    if as_json:
+        session.console.json(to_json(rows, indent=2))
+    else:
+        session.console.lines(view.listed(rows, "namespaces", color=session.console.color))
+
+
+def _find(session: Session, typed: str) -> Namespace:
+    rows = [row for page in session.pages(NAMESPACE_LIST, prefix=typed) for row in page.namespaces]
+    names = [(row.name, row.description) for row in rows]
+    return rows[resolve.pick(typed, names, ("Name", "Description"), "namespace", "encamp namespace list")]
+
+
+@command("status", example="encamp namespace status web")
+@_name_argument
+@json_option
+@with_session
+def status(session: Session, name: str, as_json: bool) -> None:
+    """Show a namespace with its limits. A unique prefix of the name is enough."""
+    found = _find(session, name)
+    if as_json:
+        session.console.json(to_json(found, indent=2))
+    else:
+        session.console.lines(view.namespace(found, color=session.console.color))
+
+
+@command("inspect", example="encamp namespace inspect web")
+@_name_argument
+@option("-json", is_flag=True, expose_value=False, help="Print JSON, as without this option.")
+@with_session
+def inspect(session: Session, name: str) -> None:
+    """Print a namespace as JSON, which `namespace apply` can read."""
+    session.console.json(to_json(_find(session, name), indent=2))
+
+
+@command("delete", example="encamp namespace delete web")
+@_name_argument
+@with_session
+def delete(session: Session, name: str) -> None:
+    """Delete a namespace that has no jobs, allocations, variables or volumes."""
+    session.call(NAMESPACE_DELETE, name=name)
+    session.console.line(f'Deleted namespace "{name}".')
+
+
+@command("init", example="encamp namespace init\nencamp namespace apply namespace.hcl")
+@click.argument("file", default="")
+@spec_file.out_option
+@spec_file.quiet_option
+def init(file: str, out: str, quiet: bool) -> None:
+    """Write an example of a namespace to a file, namespace.hcl by default."""
+    spec_file.write_example(
+        file or f"namespace.{out}", _HCL if out == "hcl" else _JSON, "namespace", quiet=quiet
+    )

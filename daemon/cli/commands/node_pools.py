@@ -1,0 +1,153 @@
+"""`encamp node pool ...`: creates, shows and deletes node pools."""
+
+from __future__ import annotations
+
+import click
+
+from daemon.api import node_pools as api
+from daemon.cli import complete, resolve, spec_file
+from daemon.cli.framework import command, json_option, option, verbose_option
+from daemon.cli.session import Session
+from daemon.cli.views import scopes as view
+from daemon.cli.with_session import with_session
+from daemon.model.base import to_json
+from daemon.model.scopes import NodePool
+
+_HCL = """\
+node_pool "example" {
+  description = "The nodes of one team"
+
+  # Accept only nodes with the key of `encamp operator keygen -from cluster.key -node-pool example`.
+  # require_join_key = true
+
+  meta {
+    owner = "team@example.com"
+  }
+
+  # Without this block, the settings of `encamp operator scheduler` apply.
+  # scheduler_config {
+  #   scheduler_algorithm             = "spread"
+  #   memory_oversubscription_enabled = false
+  # }
+}
+"""
+_JSON = """\
+{
+  "Name": "example",
+  "Description": "The nodes of one team",
+  "Meta": {
+    "owner": "team@example.com"
+  }
+}
+"""
+_name_argument = click.argument("name", shell_complete=complete.node_pools)
+
+
+@command("apply", example="encamp node pool apply pool.nomad.hcl")
+@click.argument("file", type=click.Path(allow_dash=True))
+@spec_file.json_input_option
+@option("-force", is_flag=True, help="Set require_join_key although it disconnects nodes that lack the key.")
+@with_session
+def apply(session: Session, file: str, is_json: bool, force: bool) -> None:
+    """Create a node pool, or replace all its settings. `-` is stdin."""
+    from daemon.jobspec.scope_file import read_pool
+
+    pool = spec_file.load(session.console, file, read_pool, is_json=is_json)
+    session.call(api.NODE_POOL_PUT, pool=pool, force=force)
+    session.console.line(f'Applied node pool "{pool.name}".')
+
+
+def _pools(session: Session, prefix: str = "") -> list[NodePool]:
+    return [row for page in session.pages(api.NODE_POOL_LIST, prefix=prefix) for row in page.node_pools]
+
+
+def _find(session: Session, typed: str) -> NodePool:
+    rows = _pools(session, typed)
+    if not rows:
+        # the servers say whether the pool or the right to read it is missing
+        return session.call(api.NODE_POOL_GET, name=typed).node_pool
+    names = [(row.name, row.description) for row in rows]
+    return rows[resolve.pick(typed, names, ("Name", "Description"), "node pool", "encamp node pool list")]
+
+
+@command("list", example="encamp node pool list")
+@json_option
+@with_session
+def list_(session: Session, as_json: bool) -> None:
+    """List the node pools that you may read."""
+    rows = _pools(session)
+    if as_json:
+        session.console.json(to_json(rows, indent=2))
+    else:
+        session.console.lines(view.listed(rows, "node pools", color=session.console.color))
+
+
+@command("info", example="encamp node pool info gpu")
+@_name_argument
+@json_option
+@with_session
+def info(session: Session, name: str, as_json: bool) -> None:
+    """Show a node pool with its settings. A unique prefix of the name is enough."""
+    found = _find(session, name)
+    if as_json:
+        session.console.json(to_json(found, indent=2))
+    else:
+        session.console.lines(view.node_pool(found, color=session.console.color))
+
+
+@command("jobs", example="encamp node pool jobs gpu\nencamp node pool jobs -namespace '*' gpu")
+@_name_argument
+@json_option
+@with_session
+def jobs(session: Session, name: str, as_json: bool) -> None:
+    """List the jobs that ask for a node pool."""
+    from daemon.cli.views.jobs import job_list
+
+    rows = [
+        row for page in session.pages(api.NODE_POOL_JOBS, name=_find(session, name).name) for row in page.jobs
+    ]
+    if as_json:
+        session.console.json(to_json(rows, indent=2))
+    else:
+        everywhere = session.settings.namespace == "*"
+        session.console.lines(job_list(rows, all_namespaces=everywhere, color=session.console.color))
+
+
+@command("nodes", example="encamp node pool nodes gpu")
+@_name_argument
+@verbose_option
+@json_option
+@with_session
+def nodes(session: Session, name: str, verbose: bool, as_json: bool) -> None:
+    """List the nodes of a node pool."""
+    from daemon.cli.views.nodes import node_list
+
+    rows = [
+        row
+        for page in session.pages(api.NODE_POOL_NODES, name=_find(session, name).name)
+        for row in page.nodes
+    ]
+    if as_json:
+        session.console.json(to_json(rows, indent=2))
+    else:
+        session.console.lines(node_list(rows, verbose=verbose, color=session.console.color))
+
+
+@command("delete", example="encamp node pool delete gpu")
+@_name_argument
+@with_session
+def delete(session: Session, name: str) -> None:
+    """Delete a node pool that has no nodes, and that no job asks for."""
+    session.call(api.NODE_POOL_DELETE, name=name)
+    session.console.line(f'Deleted node pool "{name}".')
+
+
+@command("init", example="encamp node pool init\nencamp node pool apply pool.nomad.hcl")
+@click.argument("file", default="")
+@spec_file.out_option
+@spec_file.quiet_option
+def init(file: str, out: str, quiet: bool) -> None:
+    """Write an example of a node pool to a file, pool.nomad.hcl by default."""
+    spec_file.write_example(
+        file or f"pool.nomad.{out}", _HCL if out == "hcl" else _JSON, "node pool", quiet=quiet
+    )

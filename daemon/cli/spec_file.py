@@ -1,0 +1,53 @@
+"""What the commands for namespaces and node pools share: they read a specification, and write an example of one."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import Path
+from typing import TYPE_CHECKING, TypeVar
+
+import click
+
+from daemon.cli.console import Console
+from daemon.cli.framework import option, settings_of
+from daemon.model.errors import Conflict, InvalidInput
+
+if TYPE_CHECKING:
+    from daemon.jobspec.diagnostics import Diagnostic
+
+T = TypeVar("T")
+
+json_input_option = option("-json", "is_json", is_flag=True, help="Parse the file as JSON.")
+out_option = option("-out", type=click.Choice(["hcl", "json"]), default="hcl", help="The format of the file.")
+quiet_option = option("-quiet", is_flag=True, help="Print nothing.")
+
+
+def load(
+    console: Console,
+    file: str,
+    read: Callable[[bytes, str], tuple[T, tuple[Diagnostic, ...]]],
+    *,
+    is_json: bool,
+) -> T:
+    """The specification in a file; `-` is stdin. Prints its warnings. Raises: InvalidInput, OSError."""
+    from daemon.cli.job_file import read_file
+
+    name, data = read_file(file)
+    if is_json and b"{" not in data.lstrip()[:4]:
+        raise InvalidInput(f"{name} is not a JSON object; leave out -json for a file in HCL")
+    spec, warnings = read(data, name)
+    for each in warnings:
+        console.note(each.summary)
+    return spec
+
+
+def write_example(file: str, text: str, group: str, *, quiet: bool) -> None:
+    """Write a new file for `encamp GROUP apply`. Raises: Conflict, OSError."""
+    try:
+        with Path(file).open("x") as opened:
+            opened.write(text)
+    except FileExistsError:
+        raise Conflict(f"{file} already exists; choose another name") from None
+    if not quiet:
+        console = Console(settings_of(click.get_current_context()).color)
+        console.line(f"Wrote {file}. Submit it with `encamp {group} apply {file}`.")

@@ -1,0 +1,53 @@
+"""Views of namespaces and node pools. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from daemon.cli.text import pairs, table, title
+from daemon.model.scopes import Capabilities, Namespace, NodePool, PoolLimits, PoolSchedulerConfig
+
+_OF_CLUSTER = "as in the cluster"
+
+
+def listed(rows: Sequence[Namespace | NodePool], noun: str, *, color: bool) -> list[str]:
+    """The table of namespaces or node pools."""
+    cells = [(row.name, row.description) for row in rows]
+    return table(("Name", "Description"), cells, color=color) if rows else [f"No {noun} that you may read"]
+
+
+def namespace(space: Namespace, *, color: bool) -> list[str]:
+    """One namespace with its limits."""
+    may, pools = space.capabilities or Capabilities(), space.node_pool_configuration or PoolLimits()
+    items = [
+        ("Name", space.name),
+        ("Description", space.description),
+        ("Quota", space.quota),
+        ("Restricted", str(space.restricted).lower()),
+        ("Enabled Drivers", ", ".join(may.enabled_task_drivers) or "*"),
+        ("Disabled Drivers", ", ".join(may.disabled_task_drivers)),
+        ("Enabled Network Modes", ", ".join(may.enabled_network_modes) or "*"),
+        ("Disabled Network Modes", ", ".join(may.disabled_network_modes)),
+        ("Default Node Pool", space.default_pool),
+        ("Allowed Node Pools", "*" if pools.allowed is None else ", ".join(pools.allowed)),
+        ("Denied Node Pools", ", ".join(pools.denied)),
+    ]
+    return pairs(items, color=color) + _meta(space.meta, color)
+
+
+def node_pool(pool: NodePool, *, color: bool) -> list[str]:
+    """One node pool with its settings."""
+    own = pool.scheduler_configuration or PoolSchedulerConfig()
+    memory = own.memory_oversubscription_enabled
+    items = [
+        ("Name", pool.name),
+        ("Description", pool.description),
+        ("Requires Join Key", str(pool.require_join_key).lower()),
+        ("Scheduler Algorithm", own.scheduler_algorithm or _OF_CLUSTER),
+        ("Memory Oversubscription", _OF_CLUSTER if memory is None else str(memory).lower()),
+    ]
+    return pairs(items, color=color) + _meta(pool.meta, color)
+
+
+def _meta(meta: dict[str, str], color: bool) -> list[str]:
+    return ["", title("Metadata", color=color), *pairs(sorted(meta.items()), color=color)] if meta else []

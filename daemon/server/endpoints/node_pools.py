@@ -1,0 +1,80 @@
+"""NodePool.*: create, read and delete node pools.
+
+Not here: the jobs of a pool (job_list.py).
+"""
+
+from __future__ import annotations
+
+from functools import partial
+
+from daemon.api import catalog as api
+from daemon.jobspec.rules.scopes import check_pool_spec
+from daemon.jobspec.validate import errors
+from daemon.model.errors import InvalidInput
+from daemon.model.scopes import ALL
+from daemon.rpc.dispatch import Call, handles
+from daemon.server.endpoints.base import Endpoints
+from daemon.server.endpoints.nodes import node_stub
+from daemon.server.queries import blocking, find_pool, page
+from daemon.state.commands import NodePoolDelete, NodePoolUpsert
+
+
+class NodePoolEndpoints(Endpoints):
+    """Handlers of NodePool.*."""
+
+    @handles(api.NODE_POOL_PUT)
+    async def put(self, request: api.NodePoolPutRequest, call: Call) -> api.Empty:
+        """Create or replace a pool. Raises: InvalidInput."""
+        if problems := errors(check_pool_spec(request.pool)):
+            raise InvalidInput(f"the node pool is not valid: {'; '.join(map(str, problems))}")
+        command = NodePoolUpsert(time_ns=self._context.clock.now_ns(), pool=request.pool)
+        return api.Empty(index=(await self._context.propose(command)).index)
+
+    @handles(api.NODE_POOL_DELETE)
+    async def delete(self, request: api.NameWrite, call: Call) -> api.Empty:
+        """Delete a pool that nothing uses. Raises: NotFound, Conflict, InvalidInput."""
+        pool = find_pool(self._context.state, request.name)
+        command = NodePoolDelete(time_ns=self._context.clock.now_ns(), name=pool.name)
+        return api.Empty(index=(await self._context.propose(command)).index)
+
+    @handles(api.NODE_POOL_LIST)
+    async def list(self, request: api.Query, call: Call) -> api.NodePoolListResponse:
+        """The pools that the caller may read."""
+        state = self._context.state
+
+        def read() -> api.NodePoolListResponse:
+            names = (each for each in state.scopes.node_pools() if each.startswith(request.prefix))
+            taken, token = page(filter(partial(call.rights.has, "read-node-pool"), names), str, request)
+            return api.NodePoolListResponse(
+                index=max(1, state.table_index("settings")),
+                node_pools=tuple(find_pool(state, name) for name in taken),
+                next_token=token,
+            )
+
+        return await blocking(self._context, request, read, "settings")
+
+    @handles(api.NODE_POOL_GET)
+    async def get(self, request: api.NameQuery, call: Call) -> api.NodePoolResponse:
+        """One pool."""
+
+        def read() -> api.NodePoolResponse:
+            pool = find_pool(self._context.state, request.name)
+            return api.NodePoolResponse(index=max(1, pool.modify_index), node_pool=pool)
+
+        return await blocking(self._context, request, read, "settings")
+
+    @handles(api.NODE_POOL_NODES)
+    async def nodes(self, request: api.NameQuery, call: Call) -> api.NodeListResponse:
+        """The nodes of a pool, in the order of their ids."""
+        call.require("node:read")
+        state = self._context.state
+        name = find_pool(state, request.name).name
+
+        def read() -> api.NodeListResponse:
+            found = (node for node in state.nodes() if name in (ALL, node.node_pool))
+            nodes, token = page(sorted(found, key=lambda node: node.id), lambda node: node.id, request)
+            return api.NodeListResponse(
+                index=max(1, state.table_index("nodes")), nodes=tuple(map(node_stub, nodes)), next_token=token
+            )
+
+        return await blocking(self._context, request, read, "nodes")
