@@ -18,6 +18,7 @@ from daemon.api.job_list import *
 from daemon.api.jobs import *
 from daemon.api.keys import *
 from daemon.api.namespaces import *
+from daemon.api.node_meta import *
 from daemon.api.node_pools import *
 from daemon.api.nodes import *
 from daemon.api.operation import OPERATIONS as OPERATIONS

@@ -15,6 +15,12 @@ class NamespacePutRequest(Write, frozen=True, kw_only=True):
     spec: Namespace
 
 
+class NamespacePutResponse(Answer, frozen=True, kw_only=True):
+    """`warnings`: about jobs that keep running, although the new limits do not allow them."""
+
+    warnings: tuple[str, ...] = ()
+
+
 class NamespaceResponse(Answer, frozen=True, kw_only=True):
     """One namespace."""
 
@@ -29,7 +35,7 @@ class NamespaceListResponse(Answer, frozen=True, kw_only=True):
 
 # fmt: off
 NAMESPACE_PUT = Operation(
-    "Namespace.UpsertNamespace", NamespacePutRequest, Empty, Kind.WRITE, is_shared=True,
+    "Namespace.UpsertNamespace", NamespacePutRequest, NamespacePutResponse, Kind.WRITE, is_shared=True,
     needs=InCluster("cluster:manage"), http="PUT /v1/namespace/{spec.name}")
 NAMESPACE_DELETE = Operation(
     "Namespace.DeleteNamespace", NameWrite, Empty, Kind.WRITE, is_shared=True,

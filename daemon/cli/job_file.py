@@ -137,7 +137,8 @@ def load(
 ) -> tuple[Job, JobSource]:
     """The job of a file, with region and namespace from the flags. Prints the warnings.
 
-    If the file names a region, the whole command goes there, unless a flag names another one.
+    If the file names a region, the whole command goes there, unless a flag names another one. If it names no
+    node pool, the job has none, and the servers choose that of its namespace.
     Raises: BadJobFile after it has printed the errors.
     """
     result = parse(file, variables, var_files, json_input, hcl1)
@@ -146,7 +147,7 @@ def load(
     if result.job is None or any(each.is_error for each in result.diagnostics):
         count = sum(each.is_error for each in result.diagnostics)
         raise BadJobFile(f"{file} was refused: {many(count, 'error')}; nothing was submitted")
-    job = placed_by_flags(result.job, settings)
+    job = msgspec.structs.replace(placed_by_flags(result.job, settings), node_pool=result.node_pool)
     settings.region = settings.region or result.region
     return job, result.source
 

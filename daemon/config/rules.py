@@ -21,6 +21,7 @@ from daemon.config.settings import (
 from daemon.fetch.addresses import networks_of
 from daemon.jobspec.diagnostics import Diagnostic, error, nearest
 from daemon.jobspec.driverconfig import check_plugin_config, goes_by_record
+from daemon.model.scopes import POOL_NAME
 
 #: problems of a plugin's settings as (path, message).
 PluginCheck = Callable[[str, dict[str, Any]], list[tuple[str, str]]]
@@ -28,7 +29,6 @@ PluginCheck = Callable[[str, dict[str, Any]], list[tuple[str, str]]]
 _LEVELS = ("TRACE", "DEBUG", "INFO", "WARN", "ERROR", "OFF")
 _WORD = re.compile(r"[A-Za-z0-9_-]+")
 _BRIDGE = re.compile(r"[a-z][a-z0-9-]{0,10}")
-_POOL = re.compile(r"[A-Za-z0-9_-]{1,128}")
 
 
 class _Judge:
@@ -246,7 +246,7 @@ def _check_client(client: ClientSettings, need: Need) -> None:
     for key, path in (*folders, *(("host_volume_roots", each) for each in client.host_volume_roots)):
         need(path.startswith("/"), f"client.{key}", f'"{path}" in {key} is not an absolute path')
     message = f'node_pool "{client.node_pool}" may contain only letters, digits, - and _'
-    need(bool(_POOL.fullmatch(client.node_pool)), "client.node_pool", message)
+    need(bool(POOL_NAME.fullmatch(client.node_pool)), "client.node_pool", message)
     low, high = client.min_dynamic_port, client.max_dynamic_port
     need(1 <= low <= 65535, "client.min_dynamic_port", f"a port must be between 1 and 65535, not {low}")
     need(1 <= high <= 65535, "client.max_dynamic_port", f"a port must be between 1 and 65535, not {high}")

@@ -183,8 +183,11 @@ BLOCKS: dict[str, ApiBlock] = {
         {"VaultGrace": "vault_grace"},
     ),
     "secret": ApiBlock(
-        {"Provider": "provider", "Path": "path"}, {}, {"Config": "config", "Env": "env", "Name": ""}
+        {"Provider": "provider", "Path": "path"},
+        {"Config": ("config", "secret_config", "")},
+        {"Env": "env", "Name": ""},
     ),
+    "secret_config": ApiBlock({"Namespace": "namespace"}),
     "identity": ApiBlock(
         {
             "Name": "name",

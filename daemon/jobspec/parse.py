@@ -34,6 +34,8 @@ class ParseResult:
     source: JobSource
     #: the region that the file names; "" when it names none, and the job gets the default.
     region: str = ""
+    #: the same for the node pool, whose default depends on the namespace.
+    node_pool: str = ""
 
     @property
     def errors(self) -> tuple[Diagnostic, ...]:
@@ -72,19 +74,19 @@ def parse_job(
         return ParseResult(None, tuple(found), JobSource(variables=given))
     inputs = Inputs(given, list(var_files), environment or {}, strict)
     document = read_job_document(source, inputs, json=json, hcl1=hcl1, allow_files=allow_files)
-    job, region = _job_of(document, check_config)
+    job, region, node_pool = _job_of(document, check_config)
     diagnostics = ordered(document.found)
     kept = JobSource(source=source.text, format=document.format, variables=given)
     if any(each.is_error for each in diagnostics):
         return ParseResult(None, diagnostics, kept)
-    return ParseResult(job, diagnostics, kept, region)
+    return ParseResult(job, diagnostics, kept, region, node_pool)
 
 
-def _job_of(document: Document, check_config: ConfigCheck | None) -> tuple[Job | None, str]:
-    """The job, and the region that the file names."""
+def _job_of(document: Document, check_config: ConfigCheck | None) -> tuple[Job | None, str, str]:
+    """The job, and the region and node pool that the file names."""
     block = find_job(document)
     if block is None:
-        return None, ""
+        return None, "", ""
     reader = Reader(api=document.is_api)
     fields = reader.block(JOB, block, ())
     job = canonicalize(build_job(fields, reader))
@@ -93,7 +95,7 @@ def _job_of(document: Document, check_config: ConfigCheck | None) -> tuple[Job |
         if placed is not None:
             reader.found.append(placed)
     document.found += reader.found
-    return job, str(fields.values.get("region") or "")
+    return job, str(fields.values.get("region") or ""), str(fields.values.get("node_pool") or "")
 
 
 def place_problem(problem: Problem, reader: Reader) -> Diagnostic | None:

@@ -29,7 +29,6 @@ UNSUPPORTED: dict[tuple[str, str], tuple[Any, ...]] = {
     ("group", "prevent_reschedule_on_lost"): (False,),
     ("identity", "service_name"): ("",),
     ("identity", "extra_claims"): (),
-    ("secret", "config"): (),
     ("secret", "env"): (),
     ("task", "csi_plugin"): (),
     ("task", "schedule"): (),

@@ -6,6 +6,7 @@ an operator has changed them. A pool may have its own scheduler settings; for th
 
 from __future__ import annotations
 
+import re
 from typing import ClassVar
 
 from msgspec.structs import replace
@@ -17,6 +18,7 @@ DEFAULT = "default"
 #: the pool that includes every node, in addition to the node's own pool.
 ALL = "all"
 BUILT_IN_POOLS = (ALL, DEFAULT)
+POOL_NAME = re.compile(r"[A-Za-z0-9_-]{1,128}")
 
 
 class Capabilities(Wire, frozen=True, kw_only=True):

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import ClassVar
+
 from daemon.model.base import NS_PER_S, Wire
 
 
@@ -25,12 +27,25 @@ class TemplateWait(Wire, frozen=True, kw_only=True):
     max_ns: int = 0
 
 
+class SecretConfig(Wire, frozen=True, kw_only=True):
+    """Where a secret is read. "": in the namespace of the job."""
+
+    namespace: str = ""
+
+
 class Secret(Wire, frozen=True, kw_only=True):
     """A variable whose items the task's configuration can name: `${secret.NAME.KEY}`."""
+
+    newer: ClassVar[dict[str, int]] = {"config": 3}
 
     name: str
     provider: str = "nomad"
     path: str = ""
+    config: SecretConfig | None = None
+
+    def namespace(self, own: str) -> str:
+        """The namespace of the variable. `own`: that of the job."""
+        return (self.config and self.config.namespace) or own
 
 
 class Identity(Wire, frozen=True, kw_only=True):

@@ -18,6 +18,8 @@ import random
 from collections.abc import Callable, Mapping, Sequence
 from types import MappingProxyType
 
+from msgspec.structs import replace
+
 from daemon.aio.scope import Scope
 from daemon.aio.threads import in_thread
 from daemon.api.nodes import NodeHeartbeatResponse
@@ -37,6 +39,7 @@ from daemon.node.fingerprint import Fingerprints, make_node
 from daemon.node.heartbeat import DuplicateAgent, Heartbeat
 from daemon.node.identity import Identity
 from daemon.node.machine import Machine
+from daemon.node.meta import NodeMeta
 from daemon.node.migration import Migration
 from daemon.node.ports import ServerPort
 from daemon.node.report import Reporter
@@ -89,6 +92,7 @@ class NodeAgent:
         self._store = self._machine.store
         self._servers = KnownServers(self._store, on_servers)
         self._devices = DeviceManager(config, devices, self._machine, lambda: self._heartbeat.changed())
+        self._meta = NodeMeta(config.meta, self._store, lambda: self._heartbeat.changed())
         self._loops = Scope("node", on_failure=self._loop_failed)
         self._failure: asyncio.Future[None] | None = None
         self._stopped = False
@@ -102,6 +106,7 @@ class NodeAgent:
             core_mhz=lambda: self._probes.resources(config).core_mhz,
             devices=self._devices,
             read_disk=lambda request: self._migration.read(request),
+            meta=self._meta,
             exec_disabled=config.disable_remote_exec,
         )
 
@@ -118,6 +123,7 @@ class NodeAgent:
         node = make_node(
             self.config, self.identity, self._probes, drivers.infos, drivers.attributes, devices, problems
         )
+        node = replace(node, meta=self._meta.current)
         return self._machine.networks.advertise(self._volumes.advertise(node))
 
     # start
@@ -138,6 +144,7 @@ class NodeAgent:
     async def _start(self) -> None:
         self.identity = await in_thread(self._machine.open)
         await self._servers.load()
+        await self._meta.load()
         self._make_parts()
         self._has_parts = True
         self._loops.spawn(self._probes.start(), "first probes")

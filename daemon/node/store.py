@@ -188,6 +188,14 @@ class NodeStore:
         """Store when a server was last heard. Raises sqlite3.Error; Unavailable when too many writes wait."""
         await self._write([_put("servers", "contact", contact)])
 
+    async def load_meta(self) -> dict[str, str | None]:
+        """The node's dynamic metadata; None: the key is unset."""
+        return await asyncio.to_thread(self._known, "meta", dict[str, str | None]) or {}
+
+    async def put_meta(self, meta: dict[str, str | None]) -> None:
+        """Store the dynamic metadata. Raises sqlite3.Error; Unavailable when too many writes wait."""
+        await self._write([_put("servers", "meta", meta)])
+
     async def load_volumes(self) -> list[DynamicVolume]:
         """The dynamic volumes that this node has made; none when they cannot be read: the servers know them, too."""
         return list((await asyncio.to_thread(self._dispensable, "volumes", DynamicVolume)).values())

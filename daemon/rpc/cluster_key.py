@@ -7,6 +7,7 @@ as well.
 
 from __future__ import annotations
 
+import hmac
 import secrets
 
 import msgspec
@@ -31,6 +32,8 @@ class ClusterSecrets(msgspec.Struct, frozen=True, kw_only=True):
     gossip: tuple[bytes, ...]
     #: keys with which nodes prove that they may enrol.
     joins: tuple[bytes, ...]
+    #: the join keys of node pools follow from these; see `pool_joins`.
+    pools: tuple[bytes, ...]
     #: keys that encrypt the keys of variables.
     wrapping: tuple[bytes, ...]
     #: public half -> secret half of the operators' key.
@@ -50,6 +53,7 @@ def derive(cluster_keys: tuple[bytes, ...]) -> ClusterSecrets:
         credentials=Credentials(secret=servers[0], public=accepted[0], servers=accepted),
         gossip=tuple(_derived(key, "gossip") for key in cluster_keys),
         joins=tuple(_derived(key, "node join") for key in cluster_keys),
+        pools=tuple(_derived(key, "node pool join") for key in cluster_keys),
         wrapping=tuple(_derived(key, "variables") for key in cluster_keys),
         operators={public_key(secret): secret for secret in operators},
     )
@@ -57,6 +61,11 @@ def derive(cluster_keys: tuple[bytes, ...]) -> ClusterSecrets:
 
 def _derived(key: bytes, label: str) -> bytes:
     return HKDF(SHA256(), KEY_BYTES, salt=None, info=f"encamp 1 {label}".encode()).derive(key)
+
+
+def pool_joins(cluster: ClusterSecrets, pool: str) -> tuple[bytes, ...]:
+    """The join keys of a node pool. They have the form of any join key, so nodes of every version can use them."""
+    return tuple(hmac.digest(key, pool.encode(), "sha256") for key in cluster.pools)
 
 
 def operator_keys(cluster: ClusterSecrets) -> Keys:

@@ -181,17 +181,6 @@ class ServerContext:
                 "`encamp operator scheduler set-config -reject-job-registration false`"
             )
 
-    def check_places(self, job: Job) -> list[str]:
-        """Problems of a job whose namespace or node pool is unknown."""
-        problems = []
-        if self.state.scopes.namespace(job.namespace) is None:
-            known = ", ".join(self.state.scopes.namespaces())
-            problems.append(f"namespace: there is no namespace {job.namespace!r}; there are: {known}")
-        if self.state.scopes.node_pool(job.node_pool) is None:
-            known = ", ".join(self.state.scopes.node_pools())
-            problems.append(f"node_pool: there is no node pool {job.node_pool!r}; there are: {known}")
-        return problems
-
     def observe(self, changes: Changes) -> None:
         """Consumer of changes: wake the blocking queries, and follow the time in the log."""
         self.clock.hear(changes.time_ns, leads=self.is_leader())

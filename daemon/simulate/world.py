@@ -89,7 +89,9 @@ class World:
         there = self.state.job(job.namespace, job.id)
         if there is not None and (there.periodic is not None or there.parameterized_job is not None):
             job = msgspec.structs.replace(job, id=f"{job.id}/launch")
-        job = msgspec.structs.replace(canonicalize(job), periodic=None, parameterized_job=None)
+        job = msgspec.structs.replace(
+            canonicalize(self.state.scopes.with_pool(job)), periodic=None, parameterized_job=None
+        )
         changes = self._apply(JobRegister(time_ns=self.now_ns, job=job))
         if isinstance(changes.result, EncampError):
             raise changes.result

@@ -2,7 +2,12 @@
 
 from __future__ import annotations
 
+from msgspec.structs import replace
+
 from daemon.model.budget import QuotaView
+from daemon.model.job import Job
+from daemon.model.key import EnrolledKey
+from daemon.model.node import Node
 from daemon.model.scheduler_config import SchedulerConfig
 from daemon.model.scopes import BUILT_IN_POOLS, DEFAULT, Namespace, NodePool
 from daemon.state.quotas import quota_view
@@ -42,3 +47,39 @@ class Scopes:
     def node_pools(self) -> list[str]:
         """Names of all pools, sorted."""
         return sorted({*BUILT_IN_POOLS, *(pool.name for pool in self._tables.node_pools.values())})
+
+    def with_pool(self, job: Job) -> Job:
+        """The job with its namespace's default pool, if it names none."""
+        space = None if job.node_pool else self.namespace(job.namespace or DEFAULT)
+        return job if space is None else replace(job, node_pool=space.default_pool)
+
+    def node_refusal(self, node_id: str, pool: str) -> str:
+        """Why a node may not be in a pool; "" when it may. Only a node inside a server's agent has no key."""
+        key = self._tables.keys.of_node(node_id)
+        return self.key_refusal(key, pool) if key is not None else ""
+
+    def key_refusal(self, key: EnrolledKey, pool: str) -> str:
+        """The same for the node with this key."""
+        if key.node_pool == pool:
+            return ""
+        if key.node_pool:
+            return (
+                f"node {key.node_id} has the join key of node pool {key.node_pool!r}, and may not be in {pool!r}; "
+                "change its node_pool, or its key_file"
+            )
+        found = self._tables.node_pools.get(pool)
+        if found is None or not found.require_join_key:
+            return ""
+        return (
+            f"node pool {pool!r} requires its own join key, which node {key.node_id} has not proved; restart the node "
+            f"with the key_file of `encamp operator keygen -from cluster.key -node-pool {pool}`"
+        )
+
+    def without_key(self, pool: str) -> list[Node]:
+        """The nodes in a pool that have not proved its join key."""
+        keys = (
+            (node, self._tables.keys.of_node(node.id))
+            for node in self._tables.nodes.values()
+            if node.node_pool == pool
+        )
+        return sorted((node for node, key in keys if key and key.node_pool != pool), key=lambda node: node.id)

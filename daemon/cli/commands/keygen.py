@@ -10,6 +10,7 @@ import msgspec
 from daemon.cli.console import Console
 from daemon.cli.framework import command, json_option, option, settings_of
 from daemon.model.errors import Conflict, InvalidInput
+from daemon.model.scopes import BUILT_IN_POOLS, POOL_NAME
 from daemon.rpc.keys import Kind, key_text, read_keys, write_private
 
 CLUSTER, NODE, OPERATOR = "cluster.key", "node.key", "operator.key"
@@ -22,14 +23,23 @@ _FOR = {
 
 @command(
     "keygen",
-    example="encamp operator keygen keys\nencamp operator keygen -from keys/cluster.key -add next-keys",
+    example="encamp operator keygen keys\nencamp operator keygen -from keys/cluster.key -add next-keys\n"
+    "encamp operator keygen -from keys/cluster.key -node-pool gpu keys",
 )
 @click.argument("directory", metavar="[DIR]", default=".", type=click.Path(path_type=Path))
 @option("-from", "source", metavar="FILE", help="Use the cluster keys in this file instead of a new one.")
 @option("-add", "add", is_flag=True, help="With -from: add a new cluster key after them, to rotate the keys.")
+@option(
+    "-node-pool",
+    "pool",
+    metavar="POOL",
+    help="With -from: write only node-POOL.key, which lets nodes join only this pool.",
+)
 @json_option
 @click.pass_context
-def keygen(ctx: click.Context, directory: Path, source: str | None, add: bool, as_json: bool) -> None:
+def keygen(
+    ctx: click.Context, directory: Path, source: str | None, add: bool, pool: str | None, as_json: bool
+) -> None:
     """Create the keys with which the agents of a cluster authenticate each other.
 
     Writes cluster.key, node.key and operator.key to DIR (by default the current directory). Only you can read them.
@@ -38,7 +48,11 @@ def keygen(ctx: click.Context, directory: Path, source: str | None, add: bool, a
     console = Console(settings_of(ctx).color)
     if add and not source:
         raise click.UsageError("-add needs -from FILE: the cluster key that is in use", ctx=ctx)
-    texts = key_files(Path(source) if source else None, add=add)
+    if pool is not None and (add or not source):
+        raise click.UsageError(
+            "-node-pool needs -from FILE, the cluster key, and cannot be used with -add", ctx=ctx
+        )
+    texts = key_files(Path(source) if source else None, add=add, pool=pool)
     if as_json:
         console.json(msgspec.json.encode(texts))
         return
@@ -50,15 +64,15 @@ def keygen(ctx: click.Context, directory: Path, source: str | None, add: bool, a
         )
     for name, text in texts.items():
         write_private(directory / name, text)
-        console.line(f"{directory / name}  {_FOR[name]}")
+        console.line(f"{directory / name}  {_FOR.get(name) or f'for the nodes of pool {pool}'}")
 
 
-def key_files(source: Path | None, *, add: bool) -> dict[str, str]:
-    """Name -> text of the key files, one key a line.
+def key_files(source: Path | None, *, add: bool, pool: str | None = None) -> dict[str, str]:
+    """Name -> text of the key files, one key a line. `pool`: only the file for the nodes of this pool.
 
     Raises: InvalidInput when `source` holds no cluster key; OSError.
     """
-    from daemon.rpc.cluster_key import derive, new_cluster_key
+    from daemon.rpc.cluster_key import derive, new_cluster_key, pool_joins
 
     cluster = read_keys(source).cluster if source is not None else ()
     if source is not None and not cluster:
@@ -72,4 +86,8 @@ def key_files(source: Path | None, *, add: bool) -> dict[str, str]:
         NODE: [*servers, *((Kind.JOIN, key) for key in made.joins)],
         OPERATOR: [*servers, *((Kind.OPERATOR, key) for key in made.operators.values())],
     }
+    if pool is not None:
+        if pool in BUILT_IN_POOLS or not POOL_NAME.fullmatch(pool):
+            raise InvalidInput(f"{pool!r} cannot have a join key: name a pool of `encamp node pool apply`")
+        files = {f"node-{pool}.key": [*servers, *((Kind.JOIN, key) for key in pool_joins(made, pool))]}
     return {name: "".join(f"{key_text(*key)}\n" for key in keys) for name, keys in files.items()}

@@ -11,6 +11,7 @@ from daemon.api.namespaces import NAMESPACE_DELETE, NAMESPACE_GET, NAMESPACE_LIS
 from daemon.cli import complete, resolve, spec_file
 from daemon.cli.framework import command, json_option, option
 from daemon.cli.session import Session
+from daemon.cli.text import clean
 from daemon.cli.views import scopes as view
 from daemon.cli.with_session import with_session
 from daemon.model.base import to_json
@@ -78,7 +79,8 @@ def apply(session: Session, source: str, description: str | None, quota: str | N
             spec = Namespace(name=source)
     given = {"description": description, "quota": quota}
     spec = replace(spec, **{key: value for key, value in given.items() if value is not None})
-    session.call(NAMESPACE_PUT, spec=spec)
+    for warning in session.call(NAMESPACE_PUT, spec=spec).warnings:
+        session.console.note(f"Warning: {clean(warning)}")
     session.console.line(f'Applied namespace "{spec.name}".')
 
 

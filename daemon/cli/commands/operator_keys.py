@@ -42,7 +42,7 @@ def key_list(
     rows: list[list[Cell]] = [
         [
             short(key.id, verbose),
-            "tokens" if key.token_only else "reader" if key.read_only else key.role.value,
+            _purpose(key),
             clean(key.name),
             short(key.node_id, verbose),
             age(key.enrolled_at_ns, now_ns),
@@ -51,6 +51,12 @@ def key_list(
         for key in keys
     ]
     return table(["Key", "For", "Name", "Node ID", "Enrolled", "Status"], rows, color=color)
+
+
+def _purpose(key: EnrolledKey) -> str:
+    if key.node_pool:
+        return f"node in {key.node_pool}"
+    return "tokens" if key.token_only else "reader" if key.read_only else key.role.value
 
 
 @command("revoke", example="encamp operator keys revoke 3fa85f64")

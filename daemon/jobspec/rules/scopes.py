@@ -8,12 +8,19 @@ from daemon.jobspec.rules.problem import Problem, Report
 from daemon.model.acl import TEXT_MAX
 from daemon.model.patterns import matches
 from daemon.model.scheduler_config import ALGORITHMS
-from daemon.model.scopes import BUILT_IN_POOLS, DEFAULT, Capabilities, Namespace, NodePool, PoolLimits
+from daemon.model.scopes import (
+    BUILT_IN_POOLS,
+    DEFAULT,
+    POOL_NAME,
+    Capabilities,
+    Namespace,
+    NodePool,
+    PoolLimits,
+)
 
 LIST_MAX = 256
 META_CHARS_MAX = 64 * 1024
 _NAME = re.compile(r"[A-Za-z0-9-]{1,128}")
-_POOL = re.compile(r"[A-Za-z0-9_-]{1,128}")
 _POOL_PATTERN = re.compile(r"[A-Za-z0-9_*-]{1,128}")
 _DRIVER = re.compile(r"[A-Za-z0-9_.-]{1,128}")
 _MODE = re.compile(r"host|bridge|none|cni/[A-Za-z0-9_.-]{1,128}")
@@ -34,7 +41,7 @@ def check_namespace_spec(space: Namespace) -> list[Problem]:
 def check_pool_spec(pool: NodePool) -> list[Problem]:
     """All that is wrong with a node pool."""
     report = Report()
-    _check_common(pool, _POOL, _POOL_ADVICE, report)
+    _check_common(pool, POOL_NAME, _POOL_ADVICE, report)
     message = f'the node pool "{pool.name}" is built in, and cannot be changed'
     report.need(pool.name not in BUILT_IN_POOLS, "name", message, "create a pool with another name")
     algorithm = pool.scheduler_configuration.scheduler_algorithm if pool.scheduler_configuration else ""
@@ -71,7 +78,7 @@ def _check_pool_limits(found: PoolLimits, report: Report) -> None:
         report.error("denied", "allowed and denied cannot be used together", "keep one of them")
     if found.default:
         message = f"{found.default[:140]!r} is not the name of a node pool"
-        report.need(bool(_POOL.fullmatch(found.default)), "default", message, _POOL_ADVICE)
+        report.need(bool(POOL_NAME.fullmatch(found.default)), "default", message, _POOL_ADVICE)
     elif any(matches(pattern, DEFAULT) for pattern in found.denied):
         message = f'the pool "{DEFAULT}" is denied, but jobs that name no pool use it'
         report.error("denied", message, 'set default = "POOL" in this block')

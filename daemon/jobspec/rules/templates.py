@@ -51,6 +51,8 @@ def check_secrets_and_actions(task: Task, report: Report) -> None:
             message = f'secrets are read from variables, not from "{each.provider}"'
             inner.need(each.provider == "nomad", "provider", message, 'provider = "nomad"')
             inner.need(bool(each.path.strip("/")), "path", "a secret needs the path of a variable")
+            is_name = each.config is None or _NAME.fullmatch(each.config.namespace) is not None
+            inner.below("config").need(is_name, "namespace", "this is not the name of a namespace")
 
 
 def _check_template(task: Task, template: Template, report: Report) -> None:

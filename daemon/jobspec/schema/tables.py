@@ -254,11 +254,16 @@ ARTIFACT = block("artifact", "A file, archive or git repository that the node do
         "`checksum`, `archive`, `filename` and `external_links`; for git also `ref`, `depth` and `sshkey`."),
     Child("headers", None, doc="HTTP headers of the request."),
 )
+SECRET_CONFIG = block("config", "Where a secret is read.",
+    Key("namespace", "string", "that of the job",
+        "The namespace of the variable. For another one, a policy attached to the job must allow reading it."),
+)
 SECRET = block("secret",
     "Reads a variable, whose items `config` and `env` can use as `${secret.NAME.KEY}`. In a job or group it "
     "applies to all tasks.",
     Key("provider", "string", '`"nomad"`', "Only `nomad` is supported, which means encamp's own variables."),
     Key("path", "string", "required", "The path of the variable."),
+    Child("config", SECRET_CONFIG),
 )
 IDENTITY = block("identity", "A signed token (JWT) with which the task proves its identity to other programs.",
     Key("name", "string", '`"default"`', "Distinguishes the identities of a task."),
@@ -376,7 +381,8 @@ JOB = block("job", "The outermost block. Its label is the job's id.",
         "10."),
     Key("all_at_once", "bool", "`false`", "Apply a plan completely or not at all when it conflicts with another one."),
     Key("datacenters", "strings", '`["*"]`', "The datacenters whose nodes may be used; `*` is a wildcard."),
-    Key("node_pool", "string", '`"default"`', "The pool whose nodes may be used; `all` means every node."),
+    Key("node_pool", "string", '`"default"`',
+        "The pool whose nodes may be used; `all` means every node. A namespace can have another default."),
     Key("max_running", "int", "`0`",
         "In a periodic or parameterized job, how many launches run at a time; 0 means no limit."),
     Child("ui", UI), Child("secret", SECRET, many=True, labels=1), Child("periodic", PERIODIC),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from daemon.jobspec.schema.reader import Fields, Reader
 from daemon.model.artifact import Artifact
-from daemon.model.template import Action, ChangeScript, Identity, Secret, Template, TemplateWait
+from daemon.model.template import Action, ChangeScript, Identity, Secret, SecretConfig, Template, TemplateWait
 
 
 def artifacts(fields: Fields, reader: Reader) -> tuple[Artifact, ...]:
@@ -31,7 +31,14 @@ def secrets(task: Fields, *outer: Fields) -> tuple[Secret, ...]:
         if inherited := layer.blocks.get("secret"):
             names = {each.label for each in found}
             found = [*found, *(each for each in inherited if each.label not in names)]
-    return tuple(Secret(name=each.label, **each.pick("provider", "path")) for each in found)
+    return tuple(map(_secret, found))
+
+
+def _secret(fields: Fields) -> Secret:
+    config = fields.one("config")
+    # without an empty config, which older nodes and servers could not be given
+    given = SecretConfig(**config.values) if config is not None and config.values.get("namespace") else None
+    return Secret(name=fields.label, config=given, **fields.pick("provider", "path"))
 
 
 def identities(fields: Fields) -> tuple[Identity, ...]:

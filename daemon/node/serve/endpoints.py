@@ -15,6 +15,7 @@ from daemon.api import catalog as api
 from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
 from daemon.node.devices.manager import DeviceManager
 from daemon.node.disk.contain import list_directory, stat_path
+from daemon.node.meta import NodeMeta
 from daemon.node.runner.alloc_runner import AllocRunner
 from daemon.node.serve.checks import results
 from daemon.node.serve.command import run_command
@@ -25,7 +26,7 @@ from daemon.rpc.dispatch import Call, handles
 
 
 class NodeEndpoints:
-    """Handlers of Allocations.*, FileSystem.* and ClientStats.*."""
+    """Handlers of Allocations.*, FileSystem.*, ClientStats.* and NodeMeta.*."""
 
     def __init__(
         self,
@@ -35,6 +36,7 @@ class NodeEndpoints:
         core_mhz: Callable[[], int],
         devices: DeviceManager,
         read_disk: Callable[[api.ReadDiskRequest], Awaitable[api.DiskPage]],
+        meta: NodeMeta,
         exec_disabled: bool = False,
     ) -> None:
         self._runners = runners
@@ -43,6 +45,7 @@ class NodeEndpoints:
         self._devices = devices
         self._exec_disabled = exec_disabled
         self._read_disk = read_disk
+        self._meta = meta
 
     def _runner(self, alloc_id: str) -> AllocRunner:
         """The runner of an allocation, by id or unique prefix. Raises NotFound, InvalidInput."""
@@ -92,6 +95,16 @@ class NodeEndpoints:
         """ClientStats.Stats."""
         host, devices = await asyncio.gather(host_usage(self._data_dir), self._devices.usage())
         return msgspec.structs.replace(host, devices=devices)
+
+    @handles(api.NODE_META_APPLY)
+    async def apply_meta(self, request: api.NodeMetaRequest, call: Call) -> api.NodeMetaResponse:
+        """NodeMeta.Apply."""
+        return await self._meta.apply(request.meta)
+
+    @handles(api.NODE_META_READ)
+    async def read_meta(self, request: api.IdQuery, call: Call) -> api.NodeMetaResponse:
+        """NodeMeta.Read."""
+        return self._meta.read()
 
     @handles(api.FS_LIST)
     async def list(self, request: api.FsRequest, call: Call) -> api.FsListResponse:

@@ -253,9 +253,10 @@ def _render_pass(
 def _items(secret: Secret, data: Data) -> Mapping[str, str]:
     """The items of a secret. Raises: Waits."""
     path = secret.path.strip("/")
-    found = data.variable(path, data.namespace, data.region)
+    namespace = secret.namespace(data.namespace)
+    found = data.variable(path, namespace, data.region)
     if found is None:
-        raise Waits([f"nomad.var.block({path})"])
+        raise Waits([f"nomad.var.block({path if namespace == data.namespace else f'{path}@{namespace}'})"])
     return found
 
 

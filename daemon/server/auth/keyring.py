@@ -59,13 +59,27 @@ class Keyring:
             return Principal(Role.READER if known.read_only else Role(known.role.value), known.node_id)
         return Principal(Role.OPERATOR if key in self._secrets.operators else Role.STRANGER)
 
-    def may_join(self, key: str, node_id: str, proofs: tuple[bytes, ...]) -> bool:
-        """True when one of the proofs was made with one of our join keys, for exactly this key and node."""
+    def proved_pool(self, key: str, node_id: str, proofs: tuple[bytes, ...]) -> str | None:
+        """The node pool with whose join key a proof was made, for exactly this key and node.
+
+        "": only the general join key was proved; None: no join key was. Among several pools, the first proof counts.
+        """
+        from daemon.rpc.cluster_key import pool_joins
+
         if self._secrets is None:
-            return False
-        expected = [join_proof(join, key, node_id) for join in self._secrets.joins]
-        pairs = [(proof, right) for proof in proofs[:_PROOFS_MAX] for right in expected]
-        return any(hmac.compare_digest(proof, right) for proof, right in pairs)
+            return None
+        proofs = proofs[:_PROOFS_MAX]
+
+        def is_proved(proof: bytes, joins: tuple[bytes, ...]) -> bool:
+            return any(hmac.compare_digest(proof, join_proof(join, key, node_id)) for join in joins)
+
+        others = [proof for proof in proofs if not is_proved(proof, self._secrets.joins)]
+        # a released node does not say which pool its join key is for
+        for proof in others:
+            for pool in self._state.scopes.node_pools():
+                if is_proved(proof, pool_joins(self._secrets, pool)):
+                    return pool
+        return "" if len(others) < len(proofs) else None
 
     def servers(self) -> tuple[str, ...]:
         """Public keys of the servers. Raises Unavailable where there are none."""

@@ -13,6 +13,14 @@ from daemon.state.state import State
 
 
 def authenticate(state: State, node_id: str, secret_id: str) -> Node:
+    """The node, if this is its secret and its key allows its pool. Raises: NotFound, PermissionDenied."""
+    node = check_secret(state, node_id, secret_id)
+    if why := state.scopes.node_refusal(node.id, node.node_pool):
+        raise PermissionDenied(why)
+    return node
+
+
+def check_secret(state: State, node_id: str, secret_id: str) -> Node:
     """The node, if this is its secret. The comparison takes the same time for every secret.
 
     Raises: NotFound, PermissionDenied.

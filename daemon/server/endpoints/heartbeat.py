@@ -11,13 +11,13 @@ from daemon.api import catalog as api
 from daemon.api.access import Caller
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import NodeStatus
-from daemon.model.errors import Conflict, InvalidInput
+from daemon.model.errors import Conflict, InvalidInput, PermissionDenied
 from daemon.model.levels import ATTRIBUTE
 from daemon.model.node import Node, NodeEvent
 from daemon.model.scopes import ALL
 from daemon.rpc.dispatch import Call, handles, require
 from daemon.rpc.timeouts import BEAT_S, report_interval_s
-from daemon.server.auth.node_secret import authenticate
+from daemon.server.auth.node_secret import authenticate, check_secret
 from daemon.server.context import ServerContext
 from daemon.server.leader import Leader
 from daemon.server.nodes import evals
@@ -54,7 +54,8 @@ class HeartbeatEndpoints:
             )
         before = self._context.state.node(node.id)
         if before is not None:
-            authenticate(self._context.state, node.id, node.secret_id)
+            check_secret(self._context.state, node.id, node.secret_id)
+        self._check_pool(node, before)
         self._record_heartbeat(node.id, request, call.caller)
         now = self._context.clock.now_ns()
         new = before is None or before.status != NodeStatus.READY
@@ -67,6 +68,25 @@ class HeartbeatEndpoints:
         if before is not None and new:
             status = await self._come_back(before)
         return self._answer(changes.index, node, status)
+
+    def _check_pool(self, node: Node, before: Node | None) -> None:
+        """Raises PermissionDenied, unless the node's key allows the pool that it asks for."""
+        state = self._context.state
+        if why := state.scopes.node_refusal(node.id, node.node_pool):
+            raise PermissionDenied(why)
+        if before is None or not state.scopes.node_refusal(node.id, before.node_pool):
+            return
+        # otherwise it would get the jobs and secrets of these allocations as a member of the other pool
+        left = state.scopes.node_pool(before.node_pool)
+        if (
+            left
+            and left.require_join_key
+            and not all(each.terminal for each in state.allocs_by_node(node.id))
+        ):
+            raise PermissionDenied(
+                f"node {node.id} still has allocations of node pool {left.name!r}, whose join key it lacks; it can "
+                "join another pool when they have been replaced"
+            )
 
     def _record_heartbeat(self, node_id: str, request: api.Write, caller: Caller) -> None:
         """Note a heartbeat. Raises: Conflict, when another agent speaks for this node."""

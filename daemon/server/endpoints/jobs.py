@@ -25,6 +25,7 @@ from daemon.server.auth.authorize import require_volumes
 from daemon.server.context import ServerContext, is_parent
 from daemon.server.endpoints.dry_run import DryRunner
 from daemon.server.launches.periodic import next_ns
+from daemon.server.places import check_places
 from daemon.server.queries import namespace_of
 from daemon.server.variables.access import access_warnings
 from daemon.server.why.job import why
@@ -106,7 +107,7 @@ class JobEndpoints:
         """The job with defaults filled in. Raises InvalidInput with all that is wrong with it."""
         if namespace and namespace != job.namespace:
             job = msgspec.structs.replace(job, namespace=namespace)
-        job = canonicalize(job)
+        job = canonicalize(self._context.state.scopes.with_pool(job))
         # only the servers launch children: a job file that names a parent makes an independent job
         job = msgspec.structs.replace(
             job,
@@ -125,7 +126,7 @@ class JobEndpoints:
             )
         if sum(group.count for group in job.task_groups) > JOB_COUNT_MAX:
             problems.append(f"group: the counts of all groups exceed {JOB_COUNT_MAX}")
-        problems += self._context.check_places(job)
+        problems += check_places(self._context.state, job, call.rights)
         if before is not None and (refused := changed_kind(before, job)) is not None:
             problems.append(refused.message)
         if problems:

@@ -26,18 +26,35 @@ class KeyEndpoints:
 
     @handles(api.KEY_ENROL)
     async def enrol(self, request: api.KeyEnrolRequest, call: Call) -> api.Empty:
-        """Enrol a node's key, if the node has proved a join key. Nothing happens when the key is known already."""
-        node_id = require(request.node_id, "a node id")
-        known = self._context.state.keys.get(request.key)
-        if known is not None and not known.revoked and known.node_id == node_id:
-            return api.Empty(index=self._context.state.index)
-        if not self._keyring.may_join(request.key, node_id, request.proofs):
+        """Enrol a node's key, if the node has proved a join key. A known key only follows a change of the pool."""
+        state, node_id = self._context.state, require(request.node_id, "a node id")
+        known = state.keys.get(request.key)
+        pool = self._keyring.proved_pool(request.key, node_id, request.proofs)
+        if (
+            known is not None
+            and not known.revoked
+            and known.node_id == node_id
+            and pool in (None, known.node_pool)
+        ):
+            return api.Empty(index=state.index)
+        if pool is None:
             raise PermissionDenied(
                 f"node {node_id} does not have the join key of this cluster: its key_file belongs to another "
-                "cluster, or was derived from a cluster key that is no longer accepted; give it the node.key of "
-                "`encamp operator keygen`"
+                "cluster, to a node pool that does not exist yet, or was derived from a cluster key that is no longer "
+                "accepted; give it the node.key of `encamp operator keygen`"
             )
-        key = EnrolledKey(id=_key(request.key), role=KeyRole.NODE, node_id=node_id, name=_name(request.name))
+        key = EnrolledKey(
+            id=_key(request.key), role=KeyRole.NODE, node_id=node_id, node_pool=pool, name=_name(request.name)
+        )
+        node = state.node(node_id)
+        # a server's own node has no key, and one that a stranger enrols for it would lock it out
+        if (
+            known is None
+            and node
+            and not node.lost
+            and (why := state.scopes.key_refusal(key, node.node_pool))
+        ):
+            raise PermissionDenied(why)
         return await self._enrol(key)
 
     @handles(api.KEY_ADD)

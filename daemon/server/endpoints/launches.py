@@ -12,6 +12,7 @@ from daemon.rpc.dispatch import Call, handles
 from daemon.server.endpoints.base import Endpoints
 from daemon.server.launches.parameterized import check_dispatch, dispatched_child
 from daemon.server.launches.periodic import Due
+from daemon.server.places import require_places
 from daemon.state.changes import Launched
 from daemon.state.commands import JobDispatch
 
@@ -26,6 +27,7 @@ class LaunchEndpoints(Endpoints):
         self._context.check_open("the dispatch")
         parent: Job = call.target
         check_dispatch(parent, request)
+        require_places(self._context.state, parent, call.rights, "dispatched")
         now = self._context.clock.now_ns()
         child = dispatched_child(
             parent, request, now, self._context.clock.wall_ns(), self._context.ids.new()[:8]
@@ -55,6 +57,7 @@ class LaunchEndpoints(Endpoints):
             raise InvalidInput(f"job {parent.id!r} is not periodic: there is nothing to force")
         if parent.stop:
             raise InvalidInput(f"job {parent.id!r} is stopped; run it again first")
+        require_places(self._context.state, parent, call.rights, "launched")
         due = Due(self._context.clock.wall_ns(), 0)
         changes = await self._leader().launches.propose(parent, due, forced=True)
         launched = changes.result_as(Launched)

@@ -2,27 +2,46 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from itertools import islice
+
 from daemon.api import catalog as api
 from daemon.jobspec.rules.scopes import check_namespace_spec
 from daemon.jobspec.validate import errors
+from daemon.model.enums import JobStatus
 from daemon.model.errors import InvalidInput, NotFound
 from daemon.model.scopes import Namespace
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.endpoints.base import Endpoints
+from daemon.server.places import beyond_limits
 from daemon.server.queries import blocking, page
 from daemon.state.commands import NamespaceDelete, NamespaceUpsert
+
+_WARNINGS_MAX = 20
 
 
 class NamespaceEndpoints(Endpoints):
     """Handlers of Namespace.*."""
 
     @handles(api.NAMESPACE_PUT)
-    async def put(self, request: api.NamespacePutRequest, call: Call) -> api.Empty:
+    async def put(self, request: api.NamespacePutRequest, call: Call) -> api.NamespacePutResponse:
         """Create or replace a namespace. Raises: InvalidInput."""
         if problems := errors(check_namespace_spec(request.spec)):
             raise InvalidInput(f"the namespace is not valid: {'; '.join(map(str, problems))}")
         command = NamespaceUpsert(time_ns=self._context.clock.now_ns(), namespace=request.spec)
-        return api.Empty(index=(await self._context.propose(command)).index)
+        changes = await self._context.propose(command)
+        warnings = tuple(islice(self._warnings(request.spec), _WARNINGS_MAX))
+        return api.NamespacePutResponse(index=changes.index, warnings=warnings)
+
+    def _warnings(self, space: Namespace) -> Iterator[str]:
+        state = self._context.state
+        if state.scopes.node_pool(space.default_pool) is None:
+            yield f"the default node pool {space.default_pool!r} does not exist; `encamp node pool apply` creates it"
+        for key, job, _ in state.jobs_from((space.name, ""), children=False):
+            if key[0] != space.name:
+                return
+            if job.status != JobStatus.DEAD and (problems := beyond_limits(state, job, space)):
+                yield f"job {job.id!r} keeps running until it is stopped or changed, although: {problems[0]}"
 
     @handles(api.NAMESPACE_DELETE)
     async def delete(self, request: api.NameWrite, call: Call) -> api.Empty:

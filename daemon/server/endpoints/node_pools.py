@@ -10,7 +10,8 @@ from functools import partial
 from daemon.api import catalog as api
 from daemon.jobspec.rules.scopes import check_pool_spec
 from daemon.jobspec.validate import errors
-from daemon.model.errors import InvalidInput
+from daemon.model.enums import NodeStatus
+from daemon.model.errors import Conflict, InvalidInput
 from daemon.model.scopes import ALL
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.endpoints.base import Endpoints
@@ -24,11 +25,27 @@ class NodePoolEndpoints(Endpoints):
 
     @handles(api.NODE_POOL_PUT)
     async def put(self, request: api.NodePoolPutRequest, call: Call) -> api.Empty:
-        """Create or replace a pool. Raises: InvalidInput."""
+        """Create or replace a pool. Raises: InvalidInput, Conflict."""
         if problems := errors(check_pool_spec(request.pool)):
             raise InvalidInput(f"the node pool is not valid: {'; '.join(map(str, problems))}")
+        if request.pool.require_join_key and not request.force:
+            self._check_keys(request.pool.name, call)
         command = NodePoolUpsert(time_ns=self._context.clock.now_ns(), pool=request.pool)
         return api.Empty(index=(await self._context.propose(command)).index)
+
+    def _check_keys(self, pool: str, call: Call) -> None:
+        """Raises Conflict, if requiring the pool's join key would lock out working nodes."""
+        nodes = [
+            each for each in self._context.state.scopes.without_key(pool) if each.status == NodeStatus.READY
+        ]
+        if nodes:
+            named = ", ".join(f"{each.id[:8]} ({each.name})" for each in nodes[:5])
+            raise Conflict(
+                f"not all nodes in pool {pool!r} have its join key"
+                + (f"; {len(nodes)} lack it, such as {named}" if call.rights.has("node:read") else "")
+                + f". Restart them with the key_file of `encamp operator keygen -from cluster.key -node-pool {pool}`, "
+                "or use -force, which disconnects them and replaces their allocations"
+            )
 
     @handles(api.NODE_POOL_DELETE)
     async def delete(self, request: api.NameWrite, call: Call) -> api.Empty:

@@ -11,6 +11,7 @@ from daemon.rpc.dispatch import Call, handles
 from daemon.server.context import is_parent
 from daemon.server.endpoints.base import Endpoints
 from daemon.server.launches.periodic import next_ns
+from daemon.server.places import require_places
 from daemon.server.queries import blocking, find_job
 from daemon.state.changes import JobRegistered
 from daemon.state.commands import JobScale
@@ -31,6 +32,8 @@ class ScalingEndpoints(Endpoints):
             others = sum(group.count for group in job.task_groups if group.name != name)
             if others + request.count > JOB_COUNT_MAX:
                 raise InvalidInput(f"the counts of all groups of job {job.id!r} would exceed {JOB_COUNT_MAX}")
+            if (group := job.group(name)) is not None and request.count > group.count and not job.stop:
+                require_places(self._context.state, job, call.rights, "scaled up")
             if not is_parent(job):
                 evaluation = self._context.evaluation(job, Trigger.JOB_SCALING)
         changes = await self._context.propose(

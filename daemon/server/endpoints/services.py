@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections import Counter
 
 from daemon.api import catalog as api
+from daemon.api.access import Role
 from daemon.api.base import Empty, Query
 from daemon.model.errors import InvalidInput
 from daemon.model.service import rank
 from daemon.rpc.dispatch import Call, handles, require
 from daemon.server.endpoints.base import Endpoints
-from daemon.server.queries import blocking, listed, namespace_of, page
+from daemon.server.queries import blocking, check_namespace, listed, namespace_of, page
 from daemon.state.commands import ServiceDelete
 
 _DIGITS_MAX = 18
@@ -23,6 +24,9 @@ class ServiceEndpoints(Endpoints):
     async def list(self, request: Query, call: Call) -> api.ServiceListResponse:
         """All services of a namespace, or of all of them (`*`)."""
         state, is_listed = self._context.state, listed(request, call)
+        if call.caller.role is not Role.HTTP:
+            # programs such as Traefik get an empty list there
+            check_namespace(state, request, call)
 
         def read() -> api.ServiceListResponse:
             keys = (

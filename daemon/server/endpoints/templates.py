@@ -153,7 +153,9 @@ class TemplateEndpoints:
         may = [
             each for each in sealed if alloc is not None and self._may_read(alloc, node_id, want.task, each)
         ]
-        is_refused = want.kind == SourceKind.VARIABLE and len(may) < len(sealed)
+        # a task must not learn which variables exist in another namespace
+        is_own = alloc is None or alloc.namespace == want.namespace
+        is_refused = want.kind == SourceKind.VARIABLE and len(may) < len(sealed) and is_own
         return Found(
             at=at, index=index, variables=tuple(map(self._encrypter.open, may)), is_refused=is_refused
         )

@@ -8,6 +8,7 @@ from collections.abc import Callable
 
 from daemon.api import catalog as api
 from daemon.api.base import Empty, Query
+from daemon.api.rights import variable_name
 from daemon.model.errors import Unavailable
 from daemon.model.variable import (
     Variable,
@@ -18,7 +19,7 @@ from daemon.model.variable import (
 from daemon.rpc.dispatch import Call, handles, require
 from daemon.server.context import ServerContext
 from daemon.server.leader import Leader
-from daemon.server.queries import blocking, namespace_of, page
+from daemon.server.queries import blocking, check_namespace, namespace_of, page
 from daemon.server.variables.encrypter import Encrypter
 from daemon.server.variables.key_rotation import shown
 from daemon.state.commands.variables import (
@@ -41,6 +42,11 @@ class VariableEndpoints:
     async def list(self, request: Query, call: Call) -> api.VariableListResponse:
         """The variables of a namespace, or of all of them (`*`), without their items."""
         state, wanted = self._context.state, namespace_of(request.namespace)
+        if call.rights.has_any(wanted) or call.rights.has(
+            "list-variables", variable_name(wanted, request.prefix)
+        ):
+            # to any other caller, the list is empty whether or not the namespace exists
+            check_namespace(state, request, call)
 
         def read() -> api.VariableListResponse:
             found = state.variables.below(request.prefix.lstrip("/"), None if wanted == "*" else wanted)

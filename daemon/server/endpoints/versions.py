@@ -13,6 +13,7 @@ from daemon.server.auth.authorize import require_volumes
 from daemon.server.context import is_parent
 from daemon.server.endpoints.base import Endpoints
 from daemon.server.launches.periodic import next_ns
+from daemon.server.places import require_places
 from daemon.state.changes import JobRegistered
 from daemon.state.commands import JobRegister, JobStable, JobTag
 from daemon.state.job_versions import repeated
@@ -43,6 +44,7 @@ class VersionEndpoints(Endpoints):
                 f"job version not found: job {job.id!r} has no version {request.job_version}; kept are {known}"
             )
         require_volumes(version, call)
+        require_places(state, version, call.rights, f"set to version {version.version}")
         now = self._context.clock.now_ns()
         again = msgspec.structs.replace(repeated(version, now, self._context.submitter(call)), stop=False)
         evaluation = None if is_parent(again) else self._context.evaluation(again, Trigger.JOB_REGISTER)

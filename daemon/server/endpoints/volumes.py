@@ -17,6 +17,7 @@ from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import authenticate
 from daemon.server.context import ServerContext
 from daemon.server.nodes import evals
+from daemon.server.places import limited_volume
 from daemon.server.queries import blocking, check_namespace, find, listed, namespace_of, page
 from daemon.server.volumes import changed, out_of_reach, placed
 from daemon.state.commands import VolumesForget, VolumesPut
@@ -42,7 +43,8 @@ class VolumeEndpoints:
             call.require("host-volume-register", wanted.namespace)
         if problems := errors(check_volume(wanted)):
             raise InvalidInput(f'volume "{wanted.name}" is not valid: {"; ".join(map(str, problems))}')
-        if state.scopes.namespace(wanted.namespace) is None:
+        space = state.scopes.namespace(wanted.namespace)
+        if space is None:
             raise InvalidInput(f"there is no namespace {wanted.namespace!r}")
         if wanted.node_id:
             wanted = replace(wanted, node_id=find(state, "node", wanted.node_id).id)
@@ -54,7 +56,7 @@ class VolumeEndpoints:
         async with self._placing:
             if state.volumes.find(wanted.id):
                 return Empty(index=state.index)  # a copy of this request was here first
-            return await self._write(placed(state, wanted))
+            return await self._write(placed(state, limited_volume(state, space, wanted)))
 
     @handles(api.VOLUME_DELETE)
     async def delete(self, request: api.VolumeDeleteRequest, call: Call) -> Empty:

@@ -12,8 +12,9 @@ from typing import Any
 from msgspec.structs import replace
 
 from daemon.api.access import Role
-from daemon.api.catalog import OPERATIONS
-from daemon.model.errors import NotFound, Unavailable
+from daemon.api.catalog import NODE_META_APPLY, NODE_META_READ, NODE_META_SINCE, OPERATIONS
+from daemon.model.errors import InvalidInput, NotFound, Unavailable
+from daemon.model.levels import ATTRIBUTE
 from daemon.model.node import Node
 from daemon.rpc.dispatch import Call, Connection, Dispatcher, Handler, handlers_of
 from daemon.rpc.timeouts import TO_NODE_CALL_S
@@ -49,6 +50,12 @@ class NodeRouter:
         node_id = target.id if isinstance(target, Node) else target.node_id
         if self._state.node(node_id) is None:
             raise NotFound(f"node {node_id} of allocation {target.id} is gone, and its files with it")
+        is_meta = call.operation in (NODE_META_APPLY, NODE_META_READ)
+        if is_meta and target.attributes.get(ATTRIBUTE, "1") in map(str, range(NODE_META_SINCE)):
+            raise InvalidInput(
+                f"node {node_id} runs encamp {target.attributes.get('nomad.version') or 'of an older version'}, "
+                "which has no dynamic metadata; upgrade it, or set `meta` in its configuration"
+            )
         request = replace(request, id=target.id, token="")
         if call.bearer is not None:
             # only this server has judged the token, so the next agent is asked in the server's name

@@ -14,15 +14,16 @@ from daemon.state.allocs.table import JobKey
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.apply.launches import plan_launches
 from daemon.state.changes import JobRegistered
-from daemon.state.commands import JobDeregister, JobRegister
+from daemon.state.commands import JobDeregister, JobRegister, NamespaceDelete
 from daemon.state.job_versions import as_launched, same_spec
+from daemon.state.scopes import Scopes
 
 
 @applies(JobRegister)
 def apply_register(draft: Draft, command: JobRegister) -> None:
     """Create a job or a new version; an equal spec makes none. The evaluation is stored in any case."""
     stored = draft.tables.jobs.get(command.job.key)
-    refused = _refusal(stored, command)
+    refused = _refusal(stored, command) or _deleted_place(draft, command.job)
     if refused is not None:
         draft.changes.result = refused
         return
@@ -145,6 +146,18 @@ def _refusal(stored: Job | None, command: JobRegister) -> EncampError | None:
             job_modify_index=current,
         )
     return None if stored is None else changed_kind(stored, job)
+
+
+def _deleted_place(draft: Draft, job: Job) -> InvalidInput | None:
+    """The handler has found the namespace and the pool, but an earlier entry may have deleted one since."""
+    if draft.tables.feature_level < NamespaceDelete.since:
+        return None
+    scopes = Scopes(draft.tables)
+    if scopes.namespace(job.namespace) is None:
+        return InvalidInput(f"job {job.id}: nonexistent namespace {job.namespace!r}; it was just deleted")
+    if scopes.node_pool(job.node_pool) is None:
+        return InvalidInput(f"job {job.id}: nonexistent node pool {job.node_pool!r}; it was just deleted")
+    return None
 
 
 def changed_kind(stored: Job, job: Job) -> InvalidInput | None:

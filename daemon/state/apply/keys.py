@@ -10,12 +10,14 @@ from msgspec.structs import replace
 
 from daemon.model.errors import Conflict, NotFound, PermissionDenied
 from daemon.state.apply.draft import Draft, applies
+from daemon.state.apply.nodes import lock_out
 from daemon.state.commands.keys import KeyEnrol, KeysRevoke
+from daemon.state.scopes import Scopes
 
 
 @applies(KeyEnrol)
 def apply_enrol(draft: Draft, command: KeyEnrol) -> None:
-    """Enrol a key. One that is already enrolled for the same role and node stays as it is."""
+    """Enrol a key. One that is already enrolled for the same role and node changes only its pool."""
     key = command.key
     stored = draft.tables.keys.get(key.id)
     if stored is not None and stored.revoked:
@@ -27,6 +29,11 @@ def apply_enrol(draft: Draft, command: KeyEnrol) -> None:
                 f"the key {key.id[:8]} is known already, as that of {stored.role} {stored.node_id or stored.name}",
                 key=key.id,
             )
+        elif stored.node_pool != key.node_pool:
+            draft.put_key(replace(stored, node_pool=key.node_pool))
+            node = draft.tables.nodes.get(key.node_id)
+            if node is not None and Scopes(draft.tables).key_refusal(key, node.node_pool):
+                lock_out(draft, node, "Node has a join key that is not valid for its pool")
         return
     other = draft.tables.keys.of_node(key.node_id) if key.node_id else None
     if other is not None:

@@ -8,14 +8,15 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from daemon.model.enums import Eligibility
-from daemon.model.errors import Conflict, NotFound
+from daemon.model.enums import Eligibility, NodeStatus
+from daemon.model.errors import Conflict, NotFound, PermissionDenied
 from daemon.model.node import Node, NodeEvent
 from daemon.model.node_class import computed_class
 from daemon.model.scopes import BUILT_IN_POOLS, NodePool
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.commands import NodeEligibility, NodeRegister, NodeStatusUpdate
 from daemon.state.commands.nodes import NodesRelease
+from daemon.state.scopes import Scopes
 
 EVENTS_KEPT = 10
 
@@ -25,6 +26,10 @@ def apply_node_register(draft: Draft, command: NodeRegister) -> None:
     """Create or refresh a node; its status (if known), eligibility and drain stay as they are stored."""
     stored = draft.tables.nodes.get(command.node.id)
     pool = command.node.node_pool
+    if why := Scopes(draft.tables).node_refusal(command.node.id, pool):
+        # the pool or the key has changed since the handler checked them
+        draft.changes.result = PermissionDenied(why)
+        return
     if pool not in BUILT_IN_POOLS and draft.tables.node_pools.get(pool) is None:
         draft.put(
             draft.tables.node_pools, NodePool(name=pool, create_index=draft.index, modify_index=draft.index)
@@ -159,6 +164,14 @@ def apply_node_eligibility(draft: Draft, command: NodeEligibility) -> None:
         store_node(draft, stored, node)
     for evaluation in command.evaluations:
         draft.put_eval(evaluation)
+
+
+def lock_out(draft: Draft, node: Node, why: str) -> None:
+    """Place nothing more on a node whose heartbeats are refused from now on. An accepted one makes it ready again."""
+    if node.status == NodeStatus.READY:
+        event = NodeEvent(message=why, subsystem="Cluster", timestamp_ns=draft.time_ns)
+        events = (*node.events, event)[-EVENTS_KEPT:]
+        store_node(draft, node, replace(node, status=NodeStatus.INITIALIZING, events=events))
 
 
 def store_node(draft: Draft, before: Node, after: Node) -> None:

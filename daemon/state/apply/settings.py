@@ -9,6 +9,7 @@ from daemon.model.errors import Conflict, EncampError, InvalidInput
 from daemon.model.scheduler_config import ALGORITHMS, QUARANTINE_MODES, QuarantineConfig
 from daemon.model.scopes import BUILT_IN_POOLS, DEFAULT
 from daemon.state.apply.draft import Draft, applies
+from daemon.state.apply.nodes import lock_out
 from daemon.state.apply.quotas import put_namespace
 from daemon.state.commands import (
     NamespaceDelete,
@@ -17,6 +18,7 @@ from daemon.state.commands import (
     NodePoolUpsert,
     SchedulerConfigSet,
 )
+from daemon.state.scopes import Scopes
 
 
 @applies(SchedulerConfigSet)
@@ -89,6 +91,8 @@ def apply_node_pool(draft: Draft, command: NodePoolUpsert) -> None:
         draft.changes.result = refused
         return
     draft.upsert(draft.tables.node_pools, pool)
+    for node in Scopes(draft.tables).without_key(pool.name) if pool.require_join_key else ():
+        lock_out(draft, node, "Node lacks the join key that its pool requires")
 
 
 @applies(NodePoolDelete)

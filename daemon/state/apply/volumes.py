@@ -22,7 +22,8 @@ from daemon.model.volume import (
     shut_out,
 )
 from daemon.state.apply.draft import Draft, applies
-from daemon.state.commands import VolumesForget, VolumesPut
+from daemon.state.commands import NamespaceDelete, VolumesForget, VolumesPut
+from daemon.state.scopes import Scopes
 from daemon.state.volumes import Volumes
 
 
@@ -138,6 +139,10 @@ def _fault(draft: Draft, volume: DynamicVolume) -> str:
         return "a volume has an id and a name"
     if draft.tables.nodes.get(volume.node_id) is None:
         return f"there is no node {volume.node_id!r}"
+    if draft.tables.feature_level >= NamespaceDelete.since and not Scopes(draft.tables).namespace(
+        volume.namespace
+    ):
+        return f"there is no namespace {volume.namespace!r}"
     if volume.state not in VOLUME_STATES:
         return f"its state {volume.state!r} is none of {', '.join(VOLUME_STATES)}"
     for access, attachment in volume.capabilities:

@@ -117,6 +117,8 @@ Node.UpdateDrain                    node:write                   operator node
 Node.UpdateEligibility              node:write                   operator
 Node.UpdateStatus                   -                            node
 Node.UpdateStatuses                 -
+NodeMeta.Apply                      node:write                   operator
+NodeMeta.Read                       node:read                    operator reader
 NodePool.DeleteNodePool             delete-node-pool             operator
 NodePool.GetNodePool                read-node-pool               operator reader
 NodePool.List                       self:read                    operator reader

@@ -135,9 +135,9 @@ async def test_memory_max_is_granted_only_with_oversubscription(
 
 async def test_unknown_namespaces_and_pools_are_refused_with_the_known_ones(kit: Kit) -> None:
     await kit.node("n1", node_pool="gpu")
-    with pytest.raises(InvalidInput, match=r"no node pool 'gpv'; there are: all, default, gpu"):
+    with pytest.raises(InvalidInput, match=r"nonexistent node pool 'gpv'; there are: all, default, gpu"):
         await kit.run(make_job(node_pool="gpv"))
-    with pytest.raises(InvalidInput, match=r"no namespace 'blue'; there are: default"):
+    with pytest.raises(InvalidInput, match=r"nonexistent namespace 'blue'; there are: default"):
         await kit.run(make_job(namespace="blue"))
     assert (await kit.run_and_settle(make_job(node_pool="gpu"))).placed
     assert (await kit.run_and_settle(make_job("other", node_pool="all"))).placed

@@ -1,0 +1,87 @@
+"""`encamp node meta ...`: reads and changes the metadata of a running node."""
+
+from __future__ import annotations
+
+import click
+
+from daemon.api.agent import AGENT_SELF
+from daemon.api.node_meta import NODE_META_APPLY, NODE_META_READ
+from daemon.cli import complete, resolve
+from daemon.cli.framework import command, json_option, option
+from daemon.cli.session import Session
+from daemon.cli.text import clean, pairs, short, title
+from daemon.cli.with_session import with_session
+from daemon.model.base import to_json
+from daemon.model.errors import InvalidInput
+
+_node_option = option(
+    "-node-id",
+    "node",
+    default="",
+    metavar="NODE",
+    help="The node's id, a prefix of it, or its name. Default: the node of the agent that the command connects to.",
+    shell_complete=complete.nodes,
+)
+
+
+def _node_id(session: Session, typed: str) -> str:
+    found = resolve.node(session, typed).id if typed else session.call(AGENT_SELF).node_id
+    if not found:
+        raise InvalidInput("this agent runs no node; specify one with -node-id")
+    return found
+
+
+@command(
+    "apply", example="encamp node meta apply rack=r2\nencamp node meta apply -node-id 3c9e -unset rack,row"
+)
+@click.argument("items", metavar="[KEY=VALUE]...", nargs=-1)
+@_node_option
+@option(
+    "-unset",
+    multiple=True,
+    metavar="KEY,...",
+    help="Remove these keys, also those of the agent's configuration.",
+)
+@json_option
+@with_session
+def apply(session: Session, items: tuple[str, ...], node: str, unset: tuple[str, ...], as_json: bool) -> None:
+    """Set or remove metadata of a node. The change survives a restart of the agent, and affects new placements."""
+    meta: dict[str, str | None] = {
+        key.strip(): None for keys in unset for key in keys.split(",") if key.strip()
+    }
+    for item in items:
+        key, equals, value = item.partition("=")
+        if not equals or key in meta:
+            raise InvalidInput(f"{key!r} is given twice" if equals else f"write {item!r} as KEY=VALUE")
+        meta[key] = value
+    if not meta:
+        raise InvalidInput("specify KEY=VALUE, or -unset KEY")
+    node_id = _node_id(session, node)
+    answer = session.call(NODE_META_APPLY, id=node_id, meta=meta)
+    if as_json:
+        session.console.json(to_json(answer, indent=2))
+    else:
+        session.console.line(
+            f"Updated the metadata of node {short(node_id)}: {clean(', '.join(sorted(meta)))}"
+        )
+
+
+@command("read", example="encamp node meta read -node-id 3c9e")
+@_node_option
+@json_option
+@with_session
+def read(session: Session, node: str, as_json: bool) -> None:
+    """Show the metadata of a node: all of it, what was changed while it ran, and what its configuration says."""
+    found, color = session.call(NODE_META_READ, id=_node_id(session, node)), session.console.color
+    if as_json:
+        session.console.json(to_json(found, indent=2))
+        return
+    lines: list[str] = []
+    for heading, meta in (
+        ("All Meta", found.meta),
+        ("Dynamic Meta", found.dynamic),
+        ("Static Meta", found.static),
+    ):
+        rows = [(clean(key), "<unset>" if value is None else value) for key, value in sorted(meta.items())]
+        lines += ["", title(heading, color=color), *(pairs(rows, color=color) if rows else ["None"])]
+    session.console.lines(lines[1:])

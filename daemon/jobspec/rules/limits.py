@@ -1,0 +1,73 @@
+"""Checks a job against the limits of its namespace: drivers, network modes and node pools. Pure."""
+
+from __future__ import annotations
+
+from daemon.jobspec.rules.problem import Problem, Report, step
+from daemon.model.job import Job, TaskGroup
+from daemon.model.patterns import matches
+from daemon.model.scopes import ALL, Capabilities, Namespace, PoolLimits
+
+
+def check_limits(job: Job, space: Namespace) -> list[Problem]:
+    """All that the job uses, and the namespace does not allow."""
+    report = Report()
+    if why := pool_refusal(space, job.node_pool):
+        report.error("node_pool", why)
+    if space.capabilities is not None:
+        for group in job.task_groups:
+            _check_group(group, space.name, space.capabilities, report.below(step("group", group.name)))
+    if space.restricted:
+        from daemon.jobspec.rules.restricted import check_restricted
+
+        for group in job.task_groups:
+            check_restricted(group, report.below(step("group", group.name)))
+    return report.problems
+
+
+def pool_refusal(space: Namespace, pool: str) -> str:
+    """Why the namespace may not use a node pool; "" when it may."""
+    limits = space.node_pool_configuration
+    if limits is None or pool == space.default_pool or _allows(limits, pool):
+        return ""
+    rule = (
+        f"it allows {', '.join(dict.fromkeys((space.default_pool, *limits.allowed)))}"
+        if limits.allowed is not None
+        else f"it denies {', '.join(limits.denied)}"
+    )
+    everywhere = ", which has every node" if pool == ALL else ""
+    return f"namespace {space.name!r} may not use the node pool {pool!r}{everywhere}; {rule}"
+
+
+def _allows(limits: PoolLimits, pool: str) -> bool:
+    if pool == ALL:
+        # it has the nodes of the forbidden pools too, so a pattern such as `a*` must not allow it
+        return not limits.denied if limits.allowed is None else ALL in limits.allowed or "*" in limits.allowed
+    if limits.allowed is not None:
+        return any(matches(pattern, pool) for pattern in limits.allowed)
+    return not any(matches(pattern, pool) for pattern in limits.denied)
+
+
+def _check_group(group: TaskGroup, namespace: str, may: Capabilities, report: Report) -> None:
+    def need(
+        at: Report, key: str, what: str, name: str, lists: tuple[tuple[str, ...], tuple[str, ...]]
+    ) -> None:
+        enabled, disabled = lists
+        if name in disabled or (enabled and name not in enabled):
+            others = ", ".join(each for each in enabled if each not in disabled)
+            at.error(
+                key, f'namespace {namespace!r} does not allow the {what} "{name}"', others and f"use {others}"
+            )
+
+    modes = may.enabled_network_modes, may.disabled_network_modes
+    for mode in [network.mode for network in group.networks] or ["host"]:
+        need(report, "network", "network mode", mode, modes)
+    for task in group.tasks:
+        inner = report.below(step("task", task.name))
+        need(inner, "driver", "driver", task.driver, (may.enabled_task_drivers, may.disabled_task_drivers))
+        # a container's own setting overrides the mode of its group
+        own = task.config.get("network_mode")
+        if own in ("host", "bridge", "none"):
+            need(inner.below("config"), "network_mode", "network mode", own, modes)
+        elif own and any(modes) and not str(own).startswith("task:"):
+            message = f"namespace {namespace!r} limits network modes, so only host, bridge or none can be named here"
+            inner.below("config").error("network_mode", message)

@@ -1,0 +1,137 @@
+"""What a job in a restricted namespace may use: a fixed list of what cannot reach the host. Pure.
+
+Theory: the lists name what is allowed, so a new key or a driver of a third party is refused until somebody has judged
+it. Nodes expand `${...}` later, with values that the job controls. Therefore a key allows either every value, or only
+some literal ones. The rules do not depend on the plugin settings of any node.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Mapping
+from typing import Any
+
+from daemon.jobspec.rules.problem import Report, step
+from daemon.model.job import Task, TaskGroup
+from daemon.model.service import Service
+
+Test = Callable[[Any], bool]
+_WHERE = "in a restricted namespace"
+
+
+def _any(names: str) -> dict[str, Test]:
+    return dict.fromkeys(names.split(), lambda value: True)
+
+
+def _one_of(*values: Any) -> Test:
+    return lambda value: value in values
+
+
+def _each(test: Test) -> Test:
+    """A block is written as one object, or as a list of them."""
+    return lambda value: all(map(test, value if isinstance(value, list | tuple) else [value]))
+
+
+def _is_tmpfs(mount: Any) -> bool:
+    # even a relative source is no exception: the task can replace it by a link, which some nodes follow
+    known = {"type", "target", "readonly", "tmpfs_options"}
+    return isinstance(mount, Mapping) and mount.get("type") == "tmpfs" and mount.keys() <= known
+
+
+_ISOLATED = {
+    **_any("args work_dir cap_drop"),
+    **dict.fromkeys(("pid_mode", "ipc_mode"), _one_of("", "private")),
+}
+_CONTAINER = {
+    **_any(
+        "image command args entrypoint ports port_map hostname extra_hosts labels auth auth_soft_fail force_pull"
+    ),
+    **_any("image_pull_timeout tty init cap_drop readonly_rootfs cpu_hard_limit cpu_cfs_period shm_size"),
+    "network_mode": _one_of("", "bridge", "none"),
+    "privileged": _one_of(False),
+    "security_opt": _each(_one_of("no-new-privileges", "no-new-privileges=true")),
+}
+#: driver -> config key -> whether a value is allowed.
+ALLOWED: dict[str, dict[str, Test]] = {
+    "exec": _ISOLATED | _any("command"),
+    "java": _ISOLATED | _any("jar_path class class_path jvm_options"),
+    "docker": {
+        **_CONTAINER,
+        **_any("work_dir interactive group_add healthchecks dns_servers dns_search_domains dns_options"),
+        **dict.fromkeys(("mount", "mounts"), _each(_is_tmpfs)),
+    },
+    "podman": _CONTAINER | _any("working_dir tmpfs dns"),
+    "mock_driver": _any("run_for exit_code stdout_string stderr_string"),
+}
+#: these share the node's users, and with the network mode `host` its network. A container has its own in any case.
+_ON_HOST = ("exec", "java")
+_HTTPS = re.compile(r"(git::)?https://|(github|gitlab)\.com/")
+
+
+def check_restricted(group: TaskGroup, report: Report) -> None:
+    """Report all that a group may not use."""
+    modes = [network.mode for network in group.networks] or ["host"]
+    for mode in modes:
+        report.need(
+            mode in ("host", "bridge", "none"), "network", f'the mode "{mode}" is not allowed {_WHERE}'
+        )
+    for port in (port for network in group.networks for port in network.reserved_ports):
+        message = f'the static port "{port.label}" is not allowed {_WHERE}: it could be that of a service of the node'
+        report.error("network", message, "use a dynamic port")
+    labels = {
+        port.label for network in group.networks for port in (*network.dynamic_ports, *network.reserved_ports)
+    }
+    _check_services(group.services, labels, report)
+    for task in group.tasks:
+        inner = report.below(step("task", task.name))
+        _check_driver(task, inner)
+        _check_files(task, inner)
+        _check_services(task.services, labels, inner)
+        inner.need(not task.resources.devices, "resources", f"devices are not allowed {_WHERE}")
+        if task.driver in _ON_HOST:
+            message = f"{task.driver} may not use the node's network {_WHERE}"
+            inner.need("host" not in modes, "", message, 'add network { mode = "bridge" } to the group')
+            advice = "remove it: the allocation gets a user of its own"
+            inner.need(not task.user, "user", f"the node's users are not allowed {_WHERE}", advice)
+
+
+def _check_driver(task: Task, report: Report) -> None:
+    allowed = ALLOWED.get(task.driver)
+    if allowed is None:
+        report.error("driver", f'"{task.driver}" is not allowed {_WHERE}', "use exec, java, docker or podman")
+        return
+    for key, value in task.config.items():
+        if key not in allowed or not allowed[key](value):
+            what = "this value" if key in allowed else "this key"
+            report.below("config").error(
+                key, f"{what} is not allowed {_WHERE}", "see `encamp help namespaces`"
+            )
+
+
+def _check_files(task: Task, report: Report) -> None:
+    """Paths need no rule: in every namespace, nodes keep templates and artifacts inside the allocation."""
+    for mount in task.volume_mounts:
+        report.need(
+            mount.propagation_mode == "private",
+            "volume_mount",
+            f'propagation_mode must be "private" {_WHERE}',
+        )
+    for artifact in task.artifacts:
+        # the node downloads it, so any other URL could name a service that only the node can reach
+        is_verified = _HTTPS.match(artifact.source) is not None and not artifact.insecure
+        report.need(
+            is_verified, "artifact", f"the source must begin with https://, without `insecure`, {_WHERE}"
+        )
+    for template in task.templates:
+        is_plain = task.driver not in _ON_HOST or template.uid == template.gid == -1
+        report.need(is_plain, "template", f"uid and gid are not allowed with {task.driver} {_WHERE}")
+
+
+def _check_services(services: tuple[Service, ...], labels: set[str], report: Report) -> None:
+    """The agent sends the requests of checks from the node's network, and shows the responses."""
+    for service in services:
+        for check in service.checks:
+            is_own = check.address_mode == "alloc" or (check.port_label or service.port_label) in labels
+            message = f"a check may connect only to a port of its group {_WHERE}"
+            advice = "name the port by its label, and remove `address`"
+            report.need(is_own and not service.address, step("service", service.name), message, advice)
