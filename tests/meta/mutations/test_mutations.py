@@ -15,6 +15,7 @@ from tests.meta.mutations import (
     leading,
     lives,
     quotas,
+    namespaces,
     reconciling,
     scheduling,
     serving,
@@ -35,6 +36,7 @@ ALL = [
     *artifacts.MUTATIONS,
     *access.MUTATIONS,
     *quotas.MUTATIONS,
+    *namespaces.MUTATIONS,
 ]
 QUICK = ALL[3::50]
 

@@ -12,7 +12,7 @@ import pytest
 from daemon.model.policies import SECOND
 from daemon.model.service import Service, ServiceInstance
 from daemon.model.tasks import STDERR
-from daemon.model.template import Identity, Secret
+from daemon.model.template import Identity, Secret, SecretConfig
 from daemon.node.disk import memory
 from daemon.node.disk.layout import AllocLayout
 from daemon.node.runner import last_lines
@@ -269,3 +269,12 @@ async def test_a_key_at_the_top_is_read_from_the_variable_of_all_jobs(tmp_path):
     text = template('{{ key "domain" }}{{ range service "traefik.enable=true.web" }}{{ end }}')
     async with started(tmp_path, server, text) as (_, _alloc, folder):
         assert (folder / "local/file").read_text() == "example.org"
+
+
+async def test_a_secret_is_asked_for_in_the_namespace_that_it_names(tmp_path):
+    server = sources()
+    secret = Secret(name="s", path="other", config=SecretConfig(namespace="shared"))
+    async with started(tmp_path, server, secrets=(secret,)):
+        assert {(want.namespace, want.name) for wants in server.asked for want in wants} == {
+            ("shared", "other")
+        }
