@@ -18,6 +18,7 @@ from daemon.model.budget import Budget
 from daemon.model.job import Job, TaskGroup
 from daemon.model.metrics import AllocMetric
 from daemon.model.plan import EvalInput
+from daemon.model.resources import AllocatedResources
 from daemon.scheduler.context import PlanContext
 from daemon.scheduler.explain.nearest import explained, for_group
 from daemon.scheduler.explain.report import GroupView, build_metric
@@ -60,6 +61,8 @@ class Placer:
         self.volumes = GroupVolumes(input_, job, fleet)
         self._checks: dict[str, list[Check]] = {}
         self._preferences: dict[str, Preferences] = {}
+        #: of the groups that have a view.
+        self._resources: dict[str, AllocatedResources] = {}
         self._staying = Staying(job, working)
         #: the last group and its result, if all its placements were new and none found a node.
         self._in_vain: tuple[TaskGroup, Placed] | None = None
@@ -122,7 +125,7 @@ class Placer:
             if only is not None:
                 mask = mask & only
             rows = rows_of(fleet, mask)
-        resources = group_resources(group, self.plan.input.config)
+        resources = self._resources[group.name] = group_resources(group, self.plan.input.config)
         ranker = Ranker(
             working,
             group.name,
@@ -143,7 +146,7 @@ class Placer:
     ) -> GroupPlacer:
         """Create the placer of one group, with the ranker of one of its views."""
         budget = self.plan.working.budget
-        quota = budget and GroupQuota(budget, group_resources(group, self.plan.input.config), ranker)
+        quota = budget and GroupQuota(budget, self._resources[group.name], ranker)
         return GroupPlacer(self.plan, group, ranker, metric, placed or Placed(), self.preemption, quota)
 
     def place(self, group: TaskGroup, decision: GroupDecision) -> Placed:

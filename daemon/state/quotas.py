@@ -33,32 +33,49 @@ def quota_view(tables: Tables, namespace: str) -> QuotaView | None:
 class QuotaLedger:
     """The usage of quotas during one entry."""
 
-    __slots__ = ("_tables", "_used")
+    __slots__ = ("_accounts", "_last", "_tables", "_used")
 
     def __init__(self, tables: Tables) -> None:
         self._tables = tables
         #: by quota, for those that the entry has touched.
         self._used: dict[str, Amounts] = {}
+        #: namespace -> its quota and that usage, because one entry has many plans or allocations.
+        self._accounts: dict[str, tuple[StoredQuota, Amounts] | None] = {}
+        self._last: tuple[object, Amounts] = (None, {})
 
-    def _of(self, name: str) -> Amounts:
-        used = self._used.get(name)
-        if used is None:
-            used = self._used[name] = dict(_stored_usage(self._tables, name).amounts)
-        return used
+    def _account(self, namespace: str) -> tuple[StoredQuota, Amounts] | None:
+        if namespace in self._accounts:
+            return self._accounts[namespace]
+        quota, account = _quota_of(self._tables, namespace), None
+        if quota is not None:
+            stored = _stored_usage(self._tables, quota.name).amounts
+            account = quota, self._used.setdefault(quota.name, dict(stored))
+        self._accounts[namespace] = account
+        return account
+
+    def forget(self, namespace: str) -> None:
+        """The namespace has got another quota."""
+        self._accounts.pop(namespace, None)
+
+    def charge(self, resources: AllocatedResources) -> Amounts:
+        """What one allocation counts. A placement is checked and then counted, so the last result is kept."""
+        if resources is not self._last[0]:
+            self._last = resources, charge_of(resources)
+        return self._last[1]
 
     def budget(self, namespace: str) -> Budget | None:
         """For a plan of the namespace; None when nothing limits it."""
-        quota = _quota_of(self._tables, namespace)
-        if quota is None or not quota.enforced:
+        account = self._account(namespace)
+        if account is None or not account[0].enforced:
             return None
-        return Budget(quota.name, quota.enforced, self._of(quota.name))
+        return Budget(account[0].name, account[0].enforced, account[1])
 
     def count(self, namespace: str, resources: AllocatedResources, count: int) -> None:
         """Add allocations to the usage of their namespace's quota; a negative count removes them."""
-        space = self._tables.namespaces.get(namespace)
-        if space is not None and space.quota:
-            used = self._of(space.quota)
-            for dimension, amount in charge_of(resources).items():
+        account = self._account(namespace)
+        if account is not None:
+            used = account[1]
+            for dimension, amount in self.charge(resources).items():
                 used[dimension] = used.get(dimension, 0) + amount * count
 
     def write(self, draft: PlainDraft) -> None:

@@ -9,18 +9,19 @@ from __future__ import annotations
 from daemon.model.alloc import Allocation
 from daemon.model.budget import Budget
 from daemon.model.enums import DesiredStatus
-from daemon.model.quota import charge_of
 from daemon.model.resources import AllocatedResources
 from daemon.state.allocs.table import AllocTable
 from daemon.state.commands import PlanApply
+from daemon.state.quotas import QuotaLedger
 
 
 class QuotaGate:
     """The quota during one plan."""
 
-    __slots__ = ("_budget", "reason", "replaced")
+    __slots__ = ("_budget", "_ledger", "reason", "replaced")
 
-    def __init__(self, budget: Budget, allocs: AllocTable, command: PlanApply) -> None:
+    def __init__(self, ledger: QuotaLedger, budget: Budget, allocs: AllocTable, command: PlanApply) -> None:
+        self._ledger = ledger
         self._budget = budget
         #: id of a placement -> the allocation that stops if it is stored.
         self.replaced: dict[str, Allocation] = {}
@@ -41,8 +42,8 @@ class QuotaGate:
         self, resources: AllocatedResources, count: int = 1, instead_of: Allocation | None = None
     ) -> int:
         """Take room for as many of the allocations as fit, and return their number."""
-        budget, charge = self._budget, charge_of(resources)
-        budget.credit = budget.held_by(instead_of)
+        budget, charge = self._budget, self._ledger.charge(resources)
+        budget.credit = budget.held_by(instead_of) if instead_of is not None else {}
         fitting = budget.fitting(charge, count)
         if fitting:
             budget.take(charge, fitting, instead_of)

@@ -73,6 +73,7 @@ def _count_all(draft: Draft, namespace: str, sign: int) -> None:
     """Add the namespace's allocations to the quota that it has now, or remove them."""
     if draft.quotas is None or not any(job.namespace == namespace for job in draft.tables.jobs.values()):
         return
+    draft.quotas.forget(namespace)
     blocks, allocs = holdings(draft.tables.allocs)
     for block in blocks:
         if block.namespace == namespace:
