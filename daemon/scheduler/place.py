@@ -52,7 +52,8 @@ class Placer:
     ) -> None:
         if working is None:
             quota = input_.quota
-            working = Working(fleet, input_.allocs, quota and Budget(quota.name, quota.limits, quota.used))
+            budget = Budget(quota.name, quota.limits, quota.used) if quota is not None else None
+            working = Working(fleet, input_.allocs, budget)
         self.plan = PlanContext(input_, job, fleet, ids, working)
         if preemption is None and enabled(input_.config.preemption_config, job):
             preemption = Preemption(input_, working)
@@ -146,7 +147,7 @@ class Placer:
     ) -> GroupPlacer:
         """Create the placer of one group, with the ranker of one of its views."""
         budget = self.plan.working.budget
-        quota = budget and GroupQuota(budget, self._resources[group.name], ranker)
+        quota = GroupQuota(budget, self._resources[group.name], ranker) if budget is not None else None
         return GroupPlacer(self.plan, group, ranker, metric, placed or Placed(), self.preemption, quota)
 
     def place(self, group: TaskGroup, decision: GroupDecision) -> Placed:

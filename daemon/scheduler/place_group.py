@@ -110,7 +110,7 @@ class GroupPlacer(GroupContext):
         )
         is_placed = not quota.is_exhausted() and self._replace_at(request, row)
         quota.budget.credit = {}
-        if quota.lacks and quota.has_passed_over:
+        if self.is_over_quota and quota.has_passed_over:
             # the next placement has another credit, so the quota may allow the nodes that were closed for this one
             self.ranker.refresh()
         if is_placed:

@@ -47,7 +47,8 @@ class _Pass:
         self.quota: QuotaGate | None = None
         if draft.quotas is not None and (command.blocks or command.allocs or command.in_place):
             budget = draft.quotas.budget(command.namespace)
-            self.quota = budget and QuotaGate(draft.quotas, budget, draft.tables.allocs, command)
+            if budget is not None:
+                self.quota = QuotaGate(draft.quotas, budget, draft.tables.allocs, command)
 
     def refuse(self, what: str, reason: str) -> None:
         """Drop a placement."""
