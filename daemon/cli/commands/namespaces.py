@@ -59,7 +59,12 @@ _name_argument = click.argument("name", shell_complete=complete.namespaces)
 )
 @click.argument("source", metavar="NAME|FILE", shell_complete=complete.namespaces)
 @option("-description", metavar="TEXT", help="What the namespace is for.")
-@option("-quota", metavar="NAME", help="The quota that limits it; `-quota=` removes it.")
+@option(
+    "-quota",
+    metavar="NAME",
+    help="The quota that limits it; `-quota=` removes it.",
+    shell_complete=complete.quotas,
+)
 @spec_file.json_input_option
 @with_session
 def apply(session: Session, source: str, description: str | None, quota: str | None, is_json: bool) -> None:

@@ -79,7 +79,7 @@ def reached(desk: Desk) -> bool:
 @pytest.mark.root
 def test_the_page_from_top_to_bottom(places: tuple[Agent, Agent, Desk]) -> None:
     server, node, desk = places
-    make, ask, manage, *rotation = SHELL
+    make, ask, manage, bind, *rotation = SHELL
     desk.type(make)
 
     def deploy(cluster: str | None = None, nodes: str | None = None) -> None:
@@ -103,6 +103,8 @@ def test_the_page_from_top_to_bottom(places: tuple[Agent, Agent, Desk]) -> None:
     desk.type(revoke.replace("3fa85f64", key))
     refused = desk.type(f"ENCAMP_KEY_FILE=alice.key {listing}", code=1)
     assert "refuses our key" in refused
+
+    assert "keys/node-gpu.key" in desk.type(bind)
 
     learn, use, forget = rotation
     for commands, cluster, nodes in (

@@ -3,17 +3,20 @@
 from __future__ import annotations
 
 import json
+import re
 from contextlib import suppress
 
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from daemon.jobspec.rules.restricted import ALLOWED
 from daemon.jobspec.scope_file import read_namespace, read_pool
 from daemon.model.base import to_json, to_plain
 from daemon.model.errors import InvalidInput
 from daemon.model.scopes import Capabilities, Namespace, NodePool, PoolLimits, PoolSchedulerConfig
 from tests.support.banks import examples
+from tests.support.harness import ROOT
 
 NAMESPACE = b"""name = "web"
 quota = "small"
@@ -85,6 +88,19 @@ def test_hcl_and_the_printed_json_say_the_same(read, text, expected):
 def test_mistakes_are_named(read, text, said):
     with pytest.raises(InvalidInput, match=said):
         read(text.encode(), "f")
+
+
+def test_the_examples_of_the_manual_are_valid():
+    page = (ROOT / "docs/manual/namespaces.md").read_text()
+    files = dict(re.findall(r"^```hcl (\w+)\n(.*?)^```$", page, re.MULTILINE | re.DOTALL))
+    assert read_namespace(files["namespace"].encode(), "f")[0].restricted
+    assert read_pool(files["pool"].encode(), "f")[0].require_join_key
+    assert [
+        key
+        for driver in ("exec", "java", "docker", "podman")
+        for key in ALLOWED[driver]
+        if f"`{key}`" not in page
+    ] == ["mounts"]
 
 
 VALUES = st.recursive(

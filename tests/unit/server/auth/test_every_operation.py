@@ -20,10 +20,12 @@ from tests.support.requests import least_answer
 #: the least that suffices -> its operations. A plain word is a capability in the namespace of the request's object.
 LEAST = {
     "nothing": """ACL.Check ACL.GetOwnToken ACL.GetPolicy ACL.GetRole ACL.GetRoleByName ACL.GetToken ACL.ListOwnPolicies
-        ACL.ListPolicies ACL.ListRoles Agent.Health Region.List Status.Leader View.Stream""",
+        ACL.ListPolicies ACL.ListRoles Agent.Health Region.List Status.Leader View.Stream
+        Namespace.GetNamespace Namespace.ListNamespaces NodePool.List""",
     "management": """ACL.Bootstrap ACL.DeletePolicy ACL.DeleteRole ACL.DeleteToken ACL.ListTokens ACL.UpsertPolicy
         ACL.UpsertRole ACL.UpsertToken Key.Add Key.Revoke Operator.RaftRemovePeerByID Operator.Recover
-        Operator.SnapshotRestore Operator.TransferLeadershipToPeer System.GarbageCollect""",
+        Operator.SnapshotRestore Operator.TransferLeadershipToPeer System.GarbageCollect
+        Namespace.DeleteNamespace Namespace.UpsertNamespace""",
     "no token": """Alloc.GetAllocs Allocations.ReadDisk Key.Enrol Key.Revoked Node.FetchDisk Node.GetClientAllocs
         Node.Left Node.ReadSources Node.Register Node.ReportVolume Node.SignIdentities Node.TakeTurn Node.UpdateAlloc
         Node.UpdateStatus Node.UpdateStatuses Raft.Snapshot Region.Ask Region.ReadShared Region.Stream Server.Pledge
@@ -59,8 +61,11 @@ LEAST = {
     "variables: read": "Variables.Read",
     "variables: write": "Variables.AcquireLock Variables.Apply Variables.ReleaseLock Variables.RenewLock",
     "variables: destroy": "Variables.Delete",
-    "node: read": "ClientStats.Stats Node.GetNode Node.List Status.Members",
-    "node: write": "Node.UpdateDrain Node.UpdateEligibility",
+    "node: read": "ClientStats.Stats Node.GetNode Node.List NodeMeta.Read Status.Members",
+    "node: write": "Node.UpdateDrain Node.UpdateEligibility NodeMeta.Apply",
+    "node_pool: read": "NodePool.GetNodePool NodePool.ListJobs NodePool.ListNodes",
+    "node_pool: write": "NodePool.UpsertNodePool",
+    "node_pool: delete": "NodePool.DeleteNodePool",
     "agent: read": "Agent.Metrics Agent.Monitor Agent.Self Agent.Stacks",
     "agent: write": "Gossip.Keyring Server.ForceLeave Server.Join",
     "operator: read": """Key.List Operator.AutopilotGetConfiguration Operator.SchedulerGetConfiguration
