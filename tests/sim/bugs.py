@@ -30,6 +30,7 @@ from daemon.node.runner.hooks import services
 from daemon.node.store import NodeStore
 from daemon.node.volumes.manager import VolumeManager
 from daemon.rpc.failover import Failover
+from daemon.server.auth.acl import Acl
 from daemon.server.clock import Clock
 from daemon.server.cluster.gossip_pool import GossipPool
 from daemon.server.mass_loss.controller import MassLossController
@@ -214,6 +215,7 @@ BUGS = {
     "drop the report of a node that is ahead": Bug(
         Log, "read_barrier", lambda real: _read_at_once, "is pending", 10, "busy_leader"
     ),
+    "keep the rights of a changed policy": Bug(Acl, "observe", _drop, "was revoked", 1, "tokens_short"),
     "read without asking the others": Bug(
         Log, "read_barrier", lambda real: _read_at_once, "no order of the answers", 5, "forgotten_leaders"
     ),

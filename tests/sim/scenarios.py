@@ -22,6 +22,7 @@ from tests.sim.catalog import catalog
 from tests.sim.faults import DAY_S, HOUR_S
 from tests.sim.jobs import make_checked, make_job
 from tests.sim.quotas import quotas
+from tests.sim.tokens import tokens
 
 
 def one_way_links(cluster):
@@ -343,5 +344,6 @@ SCENARIOS = {
         servers_fall_silent,
         a_majority_returns,
         quotas,
+        tokens,
     )
 }

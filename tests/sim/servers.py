@@ -9,7 +9,7 @@ from daemon.consensus.raft.messages import decode_message, encode_message
 from daemon.rpc.address import parse_address
 from daemon.rpc.dispatch import Dispatcher
 from daemon.server.clock import Clock
-from daemon.server.config import ClusterConfig, ServerConfig
+from daemon.server.config import AclConfig, ClusterConfig, ServerConfig
 from daemon.server.context import Ids
 from daemon.server.ports import ServerPorts
 from daemon.server.server import Server
@@ -70,6 +70,7 @@ class SimServer:
         self.others = tuple(f"127.0.0.{other}:4647" for other in range(1, count + 1))
         #: servers of other regions; None: there are none.
         self.abroad = None
+        self.acl = AclConfig()
         self.server = None
 
     def boot(self):
@@ -100,7 +101,9 @@ class SimServer:
             if self.abroad is not None:
                 ports["gossip_wan"] = sim_gossip(self.world, host, self.region, is_wide=True)
             ports["connect"] = lambda address, back: sim_client(parse_address(address), back)
-        config = ServerConfig(data_dir=None, region=self.region, workers=2, hang_s=10.0, cluster=cluster)
+        config = ServerConfig(
+            data_dir=None, region=self.region, workers=2, hang_s=10.0, cluster=cluster, acl=self.acl
+        )
         dispatcher = Dispatcher()
         # the same everywhere, and from no randomness of its own
         ports |= {"wrapping_keys": WrappingKeys((b"w" * 32,)), "signing_key": lambda: (b"signs", "public")}

@@ -34,7 +34,7 @@ def test_a_cluster_keeps_its_promises(seed):
 
 
 @pytest.mark.parametrize(
-    "name", [*(f"{name}_light" for name in LIGHT), "mass_loss", "catalog", "quotas_short"]
+    "name", [*(f"{name}_light" for name in LIGHT), "mass_loss", "catalog", "quotas_short", "tokens_short"]
 )
 def test_a_cluster_survives(name):
     check(0, name)

@@ -79,21 +79,18 @@ class JobListEndpoints:
 
     def _found(self, request: api.JobListRequest, call: Call) -> Iterator[tuple[JobKey, Job, JobSummary]]:
         """The jobs asked for, in order, from the page's token on."""
-        namespace = None if request.namespace == "*" else namespace_of(request.namespace)
-        parent, may_list = request.parent, partial(call.rights.has, "list-jobs")
+        state, parent = self._context.state, request.parent
         prefix = f"{parent}/" if parent and not request.prefix else request.prefix
-        start = (namespace, prefix) if namespace is not None else ("", "")
         at, joint, id_ = request.next_token.partition(_JOINT)
-        if joint:
-            start = max(start, (at, id_))
-        for found in self._context.state.jobs_from(start, children=request.children or bool(parent)):
-            key, job, _ = found
-            if namespace is not None and (key[0] != namespace or key[1][: len(prefix)] > prefix):
-                return
-            if namespace is None and not may_list(key[0]):
-                continue
-            if (not prefix or key[1].startswith(prefix)) and (not parent or parent == job.parent_id):
-                yield found
+        asked = state.scopes.namespaces() if request.namespace == "*" else [namespace_of(request.namespace)]
+        for namespace in filter(partial(call.rights.has, "list-jobs"), asked):
+            start = max((namespace, prefix), (at, id_) if joint else ("", ""))
+            for found in state.jobs_from(start, children=request.children or bool(parent)):
+                key, job, _ = found
+                if key[0] != namespace or not key[1].startswith(prefix):
+                    break
+                if not parent or parent == job.parent_id:
+                    yield found
 
     def _stub(self, key: JobKey, job: Job, summary: JobSummary, now_ns: int) -> msgspec.Raw:
         """The kept stub, if neither the job, its counts nor its health have changed since."""

@@ -16,6 +16,7 @@ WORKLOADS = (
     "small",
     "c1m",
     "c1m-raft",
+    "acl",
     "grid",
     "gossip",
     "fleet",

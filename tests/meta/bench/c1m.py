@@ -60,12 +60,14 @@ async def measure(scale: float) -> list[Figure]:
     return [await placements("c1m", max(1, round(JOBS * scale)), 1, fleet_size(NODES, scale))]
 
 
-async def placements(name: str, jobs: int, servers: int, fleet: int = NODES) -> Figure:
+async def placements(
+    name: str, jobs: int, servers: int, fleet: int = NODES, *, has_teams: bool = False
+) -> Figure:
     """Register nodes, then measure the jobs; verify on disk at the end."""
     wanted = jobs * GROUPS * COUNT
     workers = default_workers()
     phases: dict[str, float] = {}
-    async with cluster(workers, servers) as running:
+    async with cluster(workers, servers, has_teams=has_teams) as running:
         client = running.client
         nodes = [
             make_node(n, classes=CLASSES, cpu=10_000, memory_mb=8_192, disk_mb=50_000) for n in range(fleet)
@@ -74,7 +76,7 @@ async def placements(name: str, jobs: int, servers: int, fleet: int = NODES) -> 
         await register_nodes(client, nodes)
         phases["register nodes (s)"] = time.monotonic() - start
         start = time.monotonic()
-        await register_jobs(client, [make_job(n) for n in range(jobs)])
+        await register_jobs(client, [make_job(n) for n in range(jobs)], running.token)
         phases["jobs accepted (s)"] = time.monotonic() - start
         got = await placed(client, wanted, 600)
         seconds = time.monotonic() - start

@@ -26,7 +26,7 @@ from daemon.rpc.client import Client
 from daemon.rpc.cluster_key import derive
 from daemon.rpc.dispatch import Dispatcher
 from daemon.rpc.transport.listener import Listener
-from daemon.server.config import ClusterConfig, ServerConfig
+from daemon.server.config import AclConfig, ClusterConfig, ServerConfig
 from daemon.server.ports import ServerPorts
 from daemon.server.server import Server
 
@@ -127,6 +127,7 @@ class Seat(msgspec.Struct, frozen=True):
     key: bytes = b""
     raft_port: int = 0
     join: tuple[int, ...] = ()
+    has_acls: bool = False
 
 
 async def serve(seat: Seat) -> None:
@@ -135,7 +136,11 @@ async def serve(seat: Seat) -> None:
     for number in (signal.SIGTERM, signal.SIGINT):
         asyncio.get_running_loop().add_signal_handler(number, stop.set)
     config = ServerConfig(
-        data_dir=Path(seat.directory), workers=seat.workers, hang_s=120.0, heartbeat_expiry_s=1e9
+        data_dir=Path(seat.directory),
+        workers=seat.workers,
+        hang_s=120.0,
+        heartbeat_expiry_s=1e9,
+        acl=AclConfig(enabled=seat.has_acls),
     )
     ports, sockets, credentials = ServerPorts(), None, None
     if seat.join:

@@ -76,7 +76,7 @@ async def measure(scale: float) -> list[Figure]:
         empty_mb = running.memory_mb()
         await register_jobs(running.client, [make_job(n) for n in range(jobs)])
         got = await placed(running.client, jobs * COUNT, 900)
-        await _quiet(running.client)
+        await running.quiet()
         placed_mb = running.memory_mb()
         phases = {"empty, with nodes (MB)": empty_mb}
         phases |= await _pages(running)
@@ -84,7 +84,7 @@ async def measure(scale: float) -> list[Figure]:
         await _report_running(running.client, nodes)
         reports_s = time.monotonic() - reporting
         stalled = await longest_stall(running.client, reporting)
-        await _quiet(running.client)
+        await running.quiet()
         running_mb = running.memory_mb()
         after = await _pages(running)
         restart = await _restart(running, got)
@@ -129,17 +129,7 @@ async def measure(scale: float) -> list[Figure]:
     ]
 
 
-async def _quiet(client: Client) -> None:
-    """Wait until no evaluation is ready or handed out."""
-    until = time.monotonic() + 60
-    while time.monotonic() < until:
-        broker = (await stats(client))["broker"]
-        if not broker["ready"] and not broker["outstanding"]:
-            return
-        await asyncio.sleep(0.05)
-
-
-async def _median_ms(call: Callable[[], Awaitable[object]], repeats: int = 15) -> float:
+async def median_ms(call: Callable[[], Awaitable[object]], repeats: int = 15) -> float:
     taken = []
     for _ in range(repeats):
         start = time.monotonic()
@@ -157,12 +147,12 @@ async def _pages(running: Cluster) -> dict[str, float]:
     of_job = api.AllocListRequest(job="job-00000", per_page=PAGE)
     one = api.IdQuery(id="job-00000")
     return {
-        "page of 1,000 jobs (ms)": await _median_ms(lambda: client.call(api.JOB_LIST, middle)),
+        "page of 1,000 jobs (ms)": await median_ms(lambda: client.call(api.JOB_LIST, middle)),
         "the same, server alone (ms)": await _server_ms(client, api.JOB_LIST, middle),
-        "page of 1,000 nodes (ms)": await _median_ms(lambda: client.call(api.NODE_LIST, nodes)),
-        "page of 1,000 allocs (ms)": await _median_ms(lambda: client.call(api.ALLOC_LIST, allocs), 3),
-        "one job (ms)": await _median_ms(lambda: client.call(api.JOB_GET, one)),
-        "allocations of one job (ms)": await _median_ms(lambda: client.call(api.ALLOC_LIST, of_job)),
+        "page of 1,000 nodes (ms)": await median_ms(lambda: client.call(api.NODE_LIST, nodes)),
+        "page of 1,000 allocs (ms)": await median_ms(lambda: client.call(api.ALLOC_LIST, allocs), 3),
+        "one job (ms)": await median_ms(lambda: client.call(api.JOB_GET, one)),
+        "allocations of one job (ms)": await median_ms(lambda: client.call(api.ALLOC_LIST, of_job)),
     }
 
 

@@ -20,11 +20,14 @@ from daemon.api import catalog as api
 from daemon.model.errors import EncampError
 from daemon.model.job import Job
 from daemon.model.node import Node
+from daemon.model.scopes import Namespace
 from daemon.rpc.address import parse_address
 from daemon.rpc.client import Client
 from daemon.rpc.cluster_key import derive
 from daemon.rpc.transport.curve import Credentials
 from tests.meta.bench.cluster import Seat
+from tests.support.aclkit import everything_in, token_for
+from tests.support.quotakit import put_quota
 
 #: requests that the loader keeps under way at once.
 WINDOW = 64
@@ -33,11 +36,13 @@ WINDOW = 64
 class Cluster:
     """Server processes on directories of their own, and a connection to one of them."""
 
-    def __init__(self, directory: Path, workers: int, servers: int = 1) -> None:
+    def __init__(self, directory: Path, workers: int, servers: int = 1, *, has_acls: bool = False) -> None:
         self.directory = directory
         self.client: Client
         self.processes: list[asyncio.subprocess.Process] = []
-        self.seats = [Seat(directory=str(directory), workers=workers)]
+        self.seats = [Seat(directory=str(directory), workers=workers, has_acls=has_acls)]
+        #: for the jobs.
+        self.token = ""
         self._key = os.urandom(32)
         if servers > 1:
             ports = free_ports(2 * servers)
@@ -92,6 +97,22 @@ class Cluster:
         for process in self.processes:
             await asyncio.wait_for(process.wait(), 120)
 
+    async def add_team(self) -> None:
+        """Give the default namespace a token, and a quota that is never reached."""
+        await put_quota(self.client, "team", cpu=10**9, memory_mb=10**9)
+        spec = Namespace(name="default", quota="team")
+        await self.client.call(api.NAMESPACE_PUT, api.NamespacePutRequest(spec=spec))
+        self.token = (await token_for(self.client, "team", everything_in("default"))).secret_id
+
+    async def quiet(self) -> None:
+        """Wait until no evaluation is ready or handed out."""
+        until = time.monotonic() + 60
+        while time.monotonic() < until:
+            broker = (await stats(self.client))["broker"]
+            if not broker["ready"] and not broker["outstanding"]:
+                return
+            await asyncio.sleep(0.05)
+
     def memory_mb(self) -> float:
         """Resident memory of the first server's process now."""
         for line in Path(f"/proc/{self.processes[0].pid}/status").read_text().splitlines():
@@ -117,12 +138,14 @@ async def has_leader(client: Client) -> bool:
 
 
 @asynccontextmanager
-async def cluster(workers: int, servers: int = 1) -> AsyncIterator[Cluster]:
+async def cluster(workers: int, servers: int = 1, *, has_teams: bool = False) -> AsyncIterator[Cluster]:
     """Start one; afterwards it is stopped and its directory removed."""
     with tempfile.TemporaryDirectory(prefix="encamp-bench-") as directory:
-        running = Cluster(Path(directory), workers, servers)
+        running = Cluster(Path(directory), workers, servers, has_acls=has_teams)
         try:
             await running.start()
+            if has_teams:
+                await running.add_team()
             yield running
             await running.stop()
         finally:
@@ -152,11 +175,11 @@ async def register_nodes(client: Client, nodes: Sequence[Node]) -> None:
     await windowed(nodes, send)
 
 
-async def register_jobs(client: Client, jobs: Sequence[Job]) -> None:
+async def register_jobs(client: Client, jobs: Sequence[Job], token: str = "") -> None:
     """Register all jobs."""
 
     async def send(job: Job) -> None:
-        await client.call(api.JOB_REGISTER, api.JobRegisterRequest(job=job), timeout_s=300)
+        await client.call(api.JOB_REGISTER, api.JobRegisterRequest(job=job, token=token), timeout_s=300)
 
     await windowed(jobs, send)
 

@@ -58,17 +58,17 @@ def make_job(number: int, source: random.Random) -> Job:
 
 def run(scale: float) -> list[Figure]:
     """Measure."""
-    return asyncio.run(measure(scale))
+    return [asyncio.run(evaluations(scale))]
 
 
-async def measure(scale: float) -> list[Figure]:
+async def evaluations(scale: float, *, has_teams: bool = False) -> Figure:
     """Register nodes, then measure the jobs."""
     source = random.Random(1)
     jobs = [make_job(number, source) for number in range(max(1, round(JOBS * scale)))]
     wanted = sum(group.count for job in jobs for group in job.task_groups)
     workers = default_workers()
     phases: dict[str, float] = {}
-    async with cluster(workers) as running:
+    async with cluster(workers, has_teams=has_teams) as running:
         client = running.client
         nodes = [
             make_node(n, classes=5, cpu=14_000, memory_mb=32_000, disk_mb=100_000)
@@ -80,7 +80,7 @@ async def measure(scale: float) -> list[Figure]:
         before = (await stats(client))["process"]
         mine = time.process_time()
         start = time.monotonic()
-        await register_jobs(client, jobs)
+        await register_jobs(client, jobs, running.token)
         phases["jobs accepted (s)"] = time.monotonic() - start
         got = await placed(client, wanted, 600)
         seconds = time.monotonic() - start
@@ -93,15 +93,13 @@ async def measure(scale: float) -> list[Figure]:
         phases["workers cpu (s)"] = used
         phases["loader cpu (s)"] = time.process_time() - mine
         phases["conflicts"] = float(figures["evaluation"]["conflicts"])  # type: ignore[arg-type]
-    return [
-        Figure(
-            name="small",
-            value=len(jobs) / seconds / workers,
-            unit="evaluations/s per worker",
-            better="higher",
-            includes=f"{len(jobs)} Job.Register over ZeroMQ, evaluation, re-check, log with fsync, apply; "
-            f"{got:,} of {wanted:,} placements; a third of the jobs with a constraint, an even spread or an affinity",
-            leaves_out="node agents, task starts",
-            phases=phases,
-        )
-    ]
+    return Figure(
+        name="small",
+        value=len(jobs) / seconds / workers,
+        unit="evaluations/s per worker",
+        better="higher",
+        includes=f"{len(jobs)} Job.Register over ZeroMQ, evaluation, re-check, log with fsync, apply; "
+        f"{got:,} of {wanted:,} placements; a third of the jobs with a constraint, an even spread or an affinity",
+        leaves_out="node agents, task starts",
+        phases=phases,
+    )

@@ -185,7 +185,7 @@ def test_one_by_one(upgrade: Upgrade) -> None:
 
 
 @pytest.mark.parametrize("level", [2])
-def test_services_and_templates_go_on_in_every_mixture(upgrade: Upgrade) -> None:
+def test_services_and_templates_go_on_in_every_mixture_and_with_acls(upgrade: Upgrade) -> None:
     cluster, old, new = upgrade.cluster, upgrade.old, upgrade.new
 
     def write(word: str, server: str, version: dict[str, str]) -> None:
@@ -216,4 +216,20 @@ def test_services_and_templates_go_on_in_every_mixture(upgrade: Upgrade) -> None
                 len(cluster.read("service", "info", "-json", "reader", server=server) or ()) == 2
             ),
         )
+    assert processes("98766") == before
+
+    # then ACLs are switched on, one server at a time; the script with the operator's key goes on
+    for server, member in cluster.servers.items():
+        config = member.place / "agent.hcl"
+        config.write_text(f"{config.read_text()}acl {{ enabled = true }}\n")
+        upgrade.upgrade(member)
+        write(f"acl-{server}", server, new)
+    write("guarded", "server1", old)
+    wait_for("the files", lambda: rendered() == ["guarded"] * 2, 60, lambda: logs(cluster))
+    path.write_text('namespace "default" { policy = "read" }')
+    assert cluster.run("acl", "policy", "apply", "read", str(path)).returncode == 0
+    reader = {"NOMAD_TOKEN": cluster.read("acl", "token", "create", "-policy", "read", "-json")["SecretID"]}
+    assert cluster.run("job", "status", "reader", server="server2", environment=reader).returncode == 0
+    refused = cluster.run("var", "get", "app/word", server="server3", environment=reader)
+    assert "the capability read for the variable 'app/word'" in refused.stderr
     assert processes("98766") == before

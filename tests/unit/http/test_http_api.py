@@ -30,7 +30,7 @@ from daemon.model.errors import InvalidInput, PermissionDenied
 from daemon.model.service import Health, Service, ServiceInstance
 from daemon.rpc.address import Address
 from daemon.rpc.client import Client
-from daemon.server.config import ServerConfig
+from tests.support.aclkit import WITH_ACLS, token_for
 from tests.support.serverkit import Kit, make_job
 from tests.support.servicekit import instance, new_node, offer
 
@@ -60,8 +60,8 @@ class Site:
 
 
 @pytest.fixture
-async def site(tmp_path):
-    kit = await Kit(ServerConfig(data_dir=None)).start()
+async def site(tmp_path, request):
+    kit = await Kit(getattr(request, "param", None)).start()
 
     async def figures():
         return [gather.figure("encamp_info", 1, "1", "global", "dc1")]
@@ -76,6 +76,23 @@ async def site(tmp_path):
     yield Site(kit, door)
     await door.close()
     await kit.close()
+
+
+@pytest.mark.parametrize("site", [WITH_ACLS], indirect=True)
+async def test_with_acls_services_need_a_token(site):
+    await site.kit.until("the feature level", lambda: site.kit.server.context.state.feature_level > 1)
+    secret = (
+        await token_for(site.kit, "proxy", 'namespace "default" { capabilities = ["read-job"] }')
+    ).secret_id
+    for path in ("/v1/services", "/v1/service/web", "/v1/event/stream?topic=Service"):
+        status, headers, body = await site.get(path)
+        assert (status, body) == (403, "Permission denied")
+        assert "read-job in namespace 'default'" in headers["X-Encamp-Reason"]
+    for header in ({"X-Nomad-Token": secret}, {"Authorization": f"Bearer {secret}"}):
+        assert (await site.get("/v1/services", **header))[0] == 200
+        assert (await site.get("/v1/services?namespace=%E2%82%AC%0A", **header))[0] == 403
+    for path in ("/v1/status/leader", "/v1/agent/health", "/v1/metrics", "/.well-known/jwks.json"):
+        assert (await site.get(path))[0] == 200, path
 
 
 async def test_programs_find_services_as_with_nomad(site):

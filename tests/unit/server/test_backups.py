@@ -21,6 +21,7 @@ from daemon.state.commands.base import SCHEMA
 from daemon.state.commands.cluster import RestorePart
 from daemon.state.snapshots.snapshot import FRAME
 from daemon.state.state import State
+from tests.support.aclkit import WITH_ACLS, ask, new_token, put_policy, token_for
 from tests.support.clusterkit import Host, Network, until
 from tests.support.serverkit import make_job, make_node
 
@@ -282,3 +283,21 @@ async def test_a_server_that_has_not_read_its_log_writes_no_backup(network: Netw
         host.is_cut = False
     await until("a backup", lambda: config.directory.exists() and list(config.directory.glob("*.snap")))
     assert State.restore(read_file(min(config.directory.glob("*.snap")))).job("default", "one")
+
+
+async def test_a_backup_brings_tokens_and_policies_back() -> None:
+    network = Network()
+    old, new = [await network.host(name, acl=WITH_ACLS.acl) for name in ("old", "new")]
+    try:
+        await until("two clusters", lambda: all(host.leads for host in (old, new)))
+        token = await token_for(old, "team", 'node { policy = "read" }')
+        await put_policy(new, "team", 'node { policy = "deny" }')
+        later = await new_token(new, "team")
+        await ask(new, api.STATUS_LEADER, later)
+        await restore(new, await save(old))
+        await ask(new, api.NODE_LIST, token)
+        assert (await ask(new, api.TOKEN_SELF, token)).token == token
+        with pytest.raises(EncampError, match="token not found"):
+            await ask(new, api.STATUS_LEADER, later)
+    finally:
+        await network.close()

@@ -9,12 +9,14 @@ from contextlib import asynccontextmanager
 import pytest
 from textual.widgets import TextArea
 
+from daemon.api import catalog as api
 from daemon.api.views import KnownServer
 from daemon.cli.settings import Settings
 from daemon.rpc.address import Address
 from daemon.rpc.transport.listener import Listener
 from daemon.server.config import ServerConfig
 from daemon.server.views.watching import Views
+from tests.support.aclkit import WITH_ACLS, add_node, populate, put_policy, token_for
 from tests.support.serverkit import Kit, make_job
 from tests.support.tuikit import seen
 from tui.app import Tui
@@ -23,8 +25,8 @@ pytestmark = pytest.mark.real_time
 
 
 @pytest.fixture
-async def kit(tmp_path):
-    kit = await Kit(ServerConfig(data_dir=None, name="first")).start()
+async def kit(tmp_path, request):
+    kit = await Kit(getattr(request, "param", ServerConfig(data_dir=None, name="first"))).start()
     listener = Listener(kit.dispatcher)
     kit.address = await listener.start(Address("ipc", str(tmp_path / "agent.sock")))
     yield kit
@@ -58,8 +60,8 @@ class Live:
 
 
 @asynccontextmanager
-async def watching(kit):
-    app = Tui(Settings(address=kit.address))
+async def watching(kit, token=""):
+    app = Tui(Settings(address=kit.address, token=token))
     async with app.run_test(size=(110, 30), notifications=True) as pilot:
         yield Live(app, pilot)
 
@@ -82,6 +84,26 @@ async def test_a_job_is_watched_explained_and_stopped(kit):
         await kit.until("its end", lambda: kit.server.context.state.job("default", "web").stop)
         await live.press("escape")
         await live.shows("stopped")
+
+
+@pytest.mark.parametrize("kit", [WITH_ACLS], indirect=True)
+async def test_a_token_is_offered_only_what_it_may_do(kit):
+    await kit.until("the feature level", lambda: kit.server.context.state.feature_level > 1)
+    node = await add_node(kit)
+    for name in ("ours", "theirs"):
+        await populate(kit, node, name)
+    token = await token_for(kit, "team", 'namespace "ours" { policy = "read" }')
+    async with watching(kit, token.secret_id) as live:
+        await live.shows("ours")
+        await live.press("4", "2")
+        screen = await live.shows("ours", "x why")
+        assert "theirs" not in screen and "K stop" not in screen and "l logs" not in screen
+        await put_policy(kit, "team", 'namespace "ours" { policy = "write" }')
+        await live.shows("K stop", "l logs")
+        await live.press("K", "y")
+        await kit.until("its end", lambda: kit.server.context.state.job("ours", "ours").stop)
+        await kit.call(api.TOKEN_DELETE, api.IdWrite(id=token.accessor_id))
+        await live.shows("token not found")
 
 
 def job_file(count):
