@@ -170,7 +170,7 @@ def main() -> None:
         demo.run("job", "status")
         print(f"\n{BOLD}That is all: a job file became a running, supervised, explained task.{PLAIN}")
         print(
-            "Next: docs/manual/getting-started.md, or `.venv/bin/encamp agent -dev` and a job file of your "
+            "Next: docs/manual/tutorial.md, or `.venv/bin/encamp agent -dev` and a job file of your "
             "own.\nWhile the agent runs, `.venv/bin/encamp tui` in another terminal shows everything at a "
             "glance."
         )

@@ -66,6 +66,9 @@ def check_config(config: AgentConfig, layers: Layers, check_plugin: PluginCheck 
     _check_log(config, need)
     _check_server(config.server, layers, need)
     _check_client(config.client, need)
+    low, high = config.acl.token_min_expiration_ttl_s, config.acl.token_max_expiration_ttl_s
+    message = "token_min_expiration_ttl must be positive, and at most token_max_expiration_ttl"
+    need(0 < low <= high, "acl", message)
     if config.client.enabled and not config.server.enabled:
         message = "a node needs the addresses of its servers, unless the agent is also a server"
         need(

@@ -21,7 +21,8 @@ from tests.support.requests import least_answer
 LEAST = {
     "nothing": """ACL.Check ACL.GetOwnToken ACL.GetPolicy ACL.GetRole ACL.GetRoleByName ACL.GetToken ACL.ListOwnPolicies
         ACL.ListPolicies ACL.ListRoles Agent.Health Region.List Status.Leader View.Stream
-        Namespace.GetNamespace Namespace.ListNamespaces NodePool.List""",
+        Namespace.GetNamespace Namespace.ListNamespaces NodePool.List
+        Quota.GetQuotaSpec Quota.GetQuotaUsage Quota.ListQuotaSpecs Quota.ListQuotaUsages""",
     "management": """ACL.Bootstrap ACL.DeletePolicy ACL.DeleteRole ACL.DeleteToken ACL.ListTokens ACL.UpsertPolicy
         ACL.UpsertRole ACL.UpsertToken Key.Add Key.Revoke Operator.RaftRemovePeerByID Operator.Recover
         Operator.SnapshotRestore Operator.TransferLeadershipToPeer System.GarbageCollect
@@ -66,6 +67,7 @@ LEAST = {
     "node_pool: read": "NodePool.GetNodePool NodePool.ListJobs NodePool.ListNodes",
     "node_pool: write": "NodePool.UpsertNodePool",
     "node_pool: delete": "NodePool.DeleteNodePool",
+    "quota: write": "Quota.DeleteQuotaSpec Quota.UpsertQuotaSpec",
     "agent: read": "Agent.Metrics Agent.Monitor Agent.Self Agent.Stacks",
     "agent: write": "Gossip.Keyring Server.ForceLeave Server.Join",
     "operator: read": """Key.List Operator.AutopilotGetConfiguration Operator.SchedulerGetConfiguration
