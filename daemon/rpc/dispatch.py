@@ -252,7 +252,8 @@ class Dispatcher:
         self.find_and_authorize(request, call)
         if self.audit is not None:
             self.audit.begin(request, call)
-        if acl is None or not (call.operation.is_stream or getattr(request, "min_query_index", 0)):
+        waits_for: int = getattr(request, "min_query_index", 0)
+        if acl is None or not (call.operation.is_stream or waits_for):
             return await self._handle(handler, request, call)
         async with acl.supervising(request, call):
             return await self._handle(handler, request, call)

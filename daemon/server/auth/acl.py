@@ -13,6 +13,7 @@ from typing import Any
 
 from daemon.api.access import MANAGER, NOBODY, PUBLIC, Bearer, Role, refuse
 from daemon.api.rights import Rights
+from daemon.api.snapshots import SNAPSHOT_RESTORE
 from daemon.model.acl import ANONYMOUS, MANAGEMENT, ParsedPolicy, Workload
 from daemon.model.capabilities import OF_EVERY_TOKEN
 from daemon.model.errors import EncampError, PermissionDenied, Unavailable
@@ -51,6 +52,13 @@ class Acl:
         if "policies" in changes.tables:
             self._compiled.clear()
             self._attached = None
+        if changes.reset:
+            # a restore usually removes the token that has asked for it, which must still learn that it has succeeded
+            self._running = {
+                limit: each
+                for limit, each in self._running.items()
+                if each[1].operation is not SNAPSHOT_RESTORE
+            }
         if self._running and ("policies" in changes.tables or "tokens" in changes.tables):
             self._recheck()
 

@@ -42,8 +42,8 @@ async def save(host: Host, **fields: bool) -> list[bytes]:
     return pieces
 
 
-async def restore(host: Host, pieces: Sequence[bytes]) -> int:
-    request = api.SnapshotRestoreRequest()
+async def restore(host: Host, pieces: Sequence[bytes], token: str = "") -> int:
+    request = api.SnapshotRestoreRequest(token=token)
     async with host.stream(api.SNAPSHOT_RESTORE, request) as stream:
         for piece in pieces:
             await stream.send(piece)
@@ -294,7 +294,7 @@ async def test_a_backup_brings_tokens_and_policies_back() -> None:
         await put_policy(new, "team", 'node { policy = "deny" }')
         later = await new_token(new, "team")
         await ask(new, api.STATUS_LEADER, later)
-        await restore(new, await save(old))
+        await restore(new, await save(old), (await new_token(new, type="management")).secret_id)
         await ask(new, api.NODE_LIST, token)
         assert (await ask(new, api.TOKEN_SELF, token)).token == token
         with pytest.raises(EncampError, match="token not found"):
