@@ -5,7 +5,7 @@ from __future__ import annotations
 import click
 
 from daemon.api.agent import AGENT_SELF
-from daemon.api.node_meta import NODE_META_APPLY, NODE_META_READ
+from daemon.api.node_meta import NODE_META_APPLY, NODE_META_READ, NodeMetaResponse
 from daemon.cli import complete, resolve
 from daemon.cli.framework import command, json_option, option
 from daemon.cli.session import Session
@@ -22,6 +22,10 @@ _node_option = option(
     help="The node's id, a prefix of it, or its name. Default: the node of the agent that the command connects to.",
     shell_complete=complete.nodes,
 )
+
+
+def _json(found: NodeMetaResponse) -> bytes:
+    return to_json({"Meta": found.meta, "Dynamic": found.dynamic, "Static": found.static}, indent=2)
 
 
 def _node_id(session: Session, typed: str) -> str:
@@ -59,7 +63,7 @@ def apply(session: Session, items: tuple[str, ...], node: str, unset: tuple[str,
     node_id = _node_id(session, node)
     answer = session.call(NODE_META_APPLY, id=node_id, meta=meta)
     if as_json:
-        session.console.json(to_json(answer, indent=2))
+        session.console.json(_json(answer))
     else:
         session.console.line(
             f"Updated the metadata of node {short(node_id)}: {clean(', '.join(sorted(meta)))}"
@@ -74,7 +78,7 @@ def read(session: Session, node: str, as_json: bool) -> None:
     """Show the metadata of a node: all of it, what was changed while it ran, and what its configuration says."""
     found, color = session.call(NODE_META_READ, id=_node_id(session, node)), session.console.color
     if as_json:
-        session.console.json(to_json(found, indent=2))
+        session.console.json(_json(found))
         return
     lines: list[str] = []
     for heading, meta in (

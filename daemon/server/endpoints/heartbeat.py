@@ -17,7 +17,7 @@ from daemon.model.node import Node, NodeEvent
 from daemon.model.scopes import ALL
 from daemon.rpc.dispatch import Call, handles, require
 from daemon.rpc.timeouts import BEAT_S, report_interval_s
-from daemon.server.auth.node_secret import authenticate, check_secret
+from daemon.server.auth.node_secret import authenticate, check_secret, runs_on
 from daemon.server.context import ServerContext
 from daemon.server.leader import Leader
 from daemon.server.nodes import evals
@@ -78,14 +78,11 @@ class HeartbeatEndpoints:
             return
         # otherwise it would get the jobs and secrets of these allocations as a member of the other pool
         left = state.scopes.node_pool(before.node_pool)
-        if (
-            left
-            and left.require_join_key
-            and not all(each.terminal for each in state.allocs_by_node(node.id))
-        ):
+        has_work = any(runs_on(each, node.id) for each in state.allocs_by_node(node.id))
+        if left is not None and left.require_join_key and has_work:
             raise PermissionDenied(
-                f"node {node.id} still has allocations of node pool {left.name!r}, whose join key it lacks; it can "
-                "join another pool when they have been replaced"
+                f"node {node.id} still has allocations of node pool {left.name!r}, whose join key it lacks; drain it "
+                "with that key, or stop its tasks and give it an empty data_dir, so that it joins as a new node"
             )
 
     def _record_heartbeat(self, node_id: str, request: api.Write, caller: Caller) -> None:

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.api.access import Caller, Role
-from daemon.model.enums import NodeStatus
+from daemon.model.enums import ClientStatus, NodeStatus
 from daemon.model.errors import Conflict, PermissionDenied
 from daemon.model.scopes import NodePool
 from daemon.rpc.cluster_key import derive, pool_joins
@@ -90,13 +90,17 @@ async def test_a_node_that_is_in_the_pool_without_its_key_gets_no_work(kit):
     await kit.until("the waiting job", lambda: kit.allocs("after"))
 
 
-async def test_a_node_that_is_locked_out_goes_down_and_may_then_join_another_pool(kit):
+async def test_a_node_that_is_locked_out_goes_down_and_cannot_take_its_secrets_to_another_pool(kit):
     node = await join(kit, CLUSTER.joins)
     await kit.run_and_settle(make_job(node_pool="gpu"))
+    await kit.report(node, kit.allocs("web")[0], ClientStatus.RUNNING)
+    await join(kit, CLUSTER.joins, name="n2")
     await require(kit, force=True)
     await kit.until("the allocation to be lost", lambda: not kit.live("web"), 120)
     assert kit.server.context.state.node(node.id).status == NodeStatus.DOWN
-    await kit.beat(await join(kit, CLUSTER.joins, "default"))
+    with pytest.raises(PermissionDenied, match="still has allocations"):
+        await join(kit, CLUSTER.joins, "default")
+    await kit.beat(await join(kit, CLUSTER.joins, "default", "n2"))
 
 
 async def test_the_node_of_a_server_needs_no_key_and_cannot_be_given_a_wrong_one(kit):
