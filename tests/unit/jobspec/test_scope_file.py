@@ -100,7 +100,7 @@ def test_the_examples_of_the_manual_are_valid():
         for driver in ("exec", "java", "docker", "podman")
         for key in ALLOWED[driver]
         if f"`{key}`" not in page
-    ] == ["mounts"]
+    ] == []
 
 
 VALUES = st.recursive(
