@@ -17,6 +17,7 @@ from daemon.api.gossip import *
 from daemon.api.job_list import *
 from daemon.api.jobs import *
 from daemon.api.keys import *
+from daemon.api.login import *
 from daemon.api.namespaces import *
 from daemon.api.node_meta import *
 from daemon.api.node_pools import *

@@ -49,6 +49,12 @@ _ACRONYMS = {
     "dc": "DC",
     "oom": "OOM",
     "rss": "RSS",
+    "jwt": "JWT",
+    "jwks": "JWKS",
+    "oidc": "OIDC",
+    "pkce": "PKCE",
+    "uri": "URI",
+    "uris": "URIs",
 }
 
 

@@ -12,11 +12,12 @@ from daemon.state.tables import Tables
 class AclTables:
     """A view of the tables. Do not keep it, and do not change them."""
 
-    __slots__ = ("_tables", "policies", "roles", "tokens")
+    __slots__ = ("_tables", "auth_methods", "binding_rules", "policies", "roles", "tokens")
 
     def __init__(self, tables: Tables) -> None:
         self._tables = tables
         self.policies, self.roles, self.tokens = tables.policies, tables.roles, tables.tokens
+        self.auth_methods, self.binding_rules = tables.auth_methods, tables.binding_rules
 
     @property
     def reset_index(self) -> int:

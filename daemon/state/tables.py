@@ -18,6 +18,7 @@ from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job, JobSource
 from daemon.model.key import EnrolledKey
 from daemon.model.launch import Launches
+from daemon.model.login import BindingRule, SealedAuthMethod
 from daemon.model.node import Node
 from daemon.model.quota import QuotaUsed, StoredQuota
 from daemon.model.scaling import JobScaling
@@ -164,8 +165,10 @@ class Tables:
         indexed("acl_tokens", SealedToken, self.tokens, "tokens",
                 lambda tables, row: tables.tokens.put(row.accessor_id, row))
         self.bootstrapped = table("acl_bootstrap", Bootstrapped, lambda row: "", "tokens", _FEW)
+        self.auth_methods = table("acl_auth_methods", SealedAuthMethod, lambda row: row.name, "policies", _FEW)
+        self.binding_rules = table("acl_binding_rules", BindingRule, lambda row: row.id, "policies", _FEW)
         #: tables whose rows have a `secret` that a root key has encrypted.
-        self.with_secrets: list[Table[str, Any]] = [self.tokens]
+        self.with_secrets: list[Table[str, Any]] = [self.tokens, self.auth_methods]
         self.root_keys = table("root_keys", RootKey, lambda row: row.id, "variables", _FEW)
         self.variables = table("variables", SealedVariable, lambda row: row.key, "variables")
         self.jobs = table("jobs", Job, lambda row: row.key, "jobs", load=Tables.put_job)

@@ -19,9 +19,11 @@ from daemon.api import catalog as api
 from daemon.model.acl import AclRole, ParsedPolicy, Token, as_kind
 from daemon.model.base import NS_PER_S, decode, encode
 from daemon.model.errors import Conflict, InvalidInput
+from daemon.model.login import AuthMethod, BindingRule
 from daemon.model.quota import QuotaSpec
 from daemon.model.scopes import Namespace, NodePool
 from daemon.rpc.dispatch import Call
+from daemon.server.auth.methods import MethodStore
 from daemon.server.auth.tokens import TokenStore
 from daemon.server.context import ServerContext
 from daemon.server.controller import Controller
@@ -61,6 +63,7 @@ def shared_tables(context: ServerContext, tokens: TokenStore) -> dict[str, Share
             c.AclDelete(time_ns=context.clock.now_ns(), table=table, keys=(key,))
         )
 
+    methods = MethodStore(context, tokens)
     return {
         "node_pools": Shared(NodePool, by(c.NodePoolUpsert, "pool"), by(c.NodePoolDelete, "name")),
         "quotas": Shared(
@@ -72,6 +75,8 @@ def shared_tables(context: ServerContext, tokens: TokenStore) -> dict[str, Share
         "namespaces": Shared(Namespace, by(c.NamespaceUpsert, "namespace"), by(c.NamespaceDelete, "name")),
         "acl_policies": Shared(ParsedPolicy, by(c.PolicyPut, "policy"), delete("acl_policies")),
         "acl_roles": Shared(AclRole, by(c.RolePut, "role"), delete("acl_roles")),
+        "acl_auth_methods": Shared(AuthMethod, methods.put, by(c.AuthMethodDelete, "name"), methods.open),
+        "acl_binding_rules": Shared(BindingRule, by(c.BindingRulePut, "rule"), delete("acl_binding_rules")),
         "acl_tokens": Shared(Token, tokens.put, delete("acl_tokens"), tokens.open, lambda row: row.global_),
     }
 
@@ -82,6 +87,9 @@ def is_shared_write(state: State, request: Any, call: Call) -> bool:
         return bool((state.acl.tokens.get(request.acl_token.accessor_id) or request.acl_token).global_)
     if call.operation is api.TOKEN_DELETE:
         return (token := state.acl.tokens.get(request.id)) is not None and token.global_
+    if isinstance(request, api.LoginRequest | api.AuthUrlRequest | api.CompleteAuthRequest):
+        method = state.acl.auth_methods.get(request.auth_method_name)
+        return method is not None and method.token_locality == "global"
     return call.operation.is_shared
 
 

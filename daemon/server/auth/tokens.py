@@ -28,7 +28,7 @@ class TokenStore:
     ) -> None:
         """`ensure_key`: creates the first root key; only the leader can."""
         self._context = context
-        self._encrypter = encrypter
+        self.encrypter = encrypter
         self._ensure_key = ensure_key
 
     async def need_key(self) -> None:
@@ -51,7 +51,7 @@ class TokenStore:
     async def put(self, token: Token, *, is_update: bool = False, reset_index: int | None = None) -> Token:
         """Store a token as it is. Returns it with its indexes."""
         await self.need_key()
-        secret = self._encrypter.seal_secret("acl_tokens", token.accessor_id, token.secret_id)
+        secret = self.encrypter.seal_secret("acl_tokens", token.accessor_id, token.secret_id)
         sealed = as_kind(SealedToken, token, hash=hash_of(token.secret_id), secret=secret)
         now_ns = self._context.clock.now_ns()
         command = TokenPut(time_ns=now_ns, token=sealed, is_update=is_update, reset_index=reset_index)
@@ -70,7 +70,7 @@ class TokenStore:
 
     def open(self, sealed: SealedToken) -> Token:
         """The token with its secret."""
-        secret = self._encrypter.open_secret("acl_tokens", sealed.accessor_id, sealed.secret)
+        secret = self.encrypter.open_secret("acl_tokens", sealed.accessor_id, sealed.secret)
         return as_kind(Token, sealed, secret_id=secret)
 
     def links(self, token: TokenStub) -> tuple[Link, ...]:

@@ -13,6 +13,7 @@ from daemon.server.context import ServerContext
 from daemon.server.endpoints.acl_policies import PolicyEndpoints
 from daemon.server.endpoints.acl_tokens import TokenEndpoints
 from daemon.server.endpoints.allocs import AllocEndpoints
+from daemon.server.endpoints.auth_methods import AuthMethodEndpoints
 from daemon.server.endpoints.deployments import DeploymentEndpoints
 from daemon.server.endpoints.disks import DiskEndpoints
 from daemon.server.endpoints.dry_run import DryRunner
@@ -22,6 +23,7 @@ from daemon.server.endpoints.job_list import JobListEndpoints
 from daemon.server.endpoints.jobs import JobEndpoints
 from daemon.server.endpoints.keys import KeyEndpoints
 from daemon.server.endpoints.launches import LaunchEndpoints
+from daemon.server.endpoints.login import LoginEndpoints
 from daemon.server.endpoints.namespaces import NamespaceEndpoints
 from daemon.server.endpoints.node_pools import NodePoolEndpoints
 from daemon.server.endpoints.nodes import NodeEndpoints
@@ -63,6 +65,7 @@ def endpoints(parts: Parts) -> list[object]:
     context, leader = parts.context, parts.leader
     return [
         AllocEndpoints(context, leader),
+        AuthMethodEndpoints(context, parts.config.acl, parts.tokens),
         DeploymentEndpoints(context, leader),
         DiskEndpoints(context, parts.to_node),
         EvalEndpoints(context, leader),
@@ -71,6 +74,7 @@ def endpoints(parts: Parts) -> list[object]:
         JobListEndpoints(context),
         KeyEndpoints(context, parts.keyring),
         LaunchEndpoints(context, leader),
+        LoginEndpoints(context, parts.tokens),
         NamespaceEndpoints(context, leader),
         NodeEndpoints(context, parts.watch, parts.handover),
         NodePoolEndpoints(context, leader),

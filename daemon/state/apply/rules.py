@@ -12,6 +12,7 @@ from daemon.state.apply import (  # noqa: F401
     jobs,
     keys,
     launches,
+    login,
     nodes,
     plan,
     quarantine,

@@ -20,6 +20,7 @@ from daemon.state.commands.cluster import *
 from daemon.state.commands.deployments import *
 from daemon.state.commands.jobs import *
 from daemon.state.commands.keys import *
+from daemon.state.commands.login import *
 from daemon.state.commands.nodes import *
 from daemon.state.commands.plans import *
 from daemon.state.commands.quotas import *

@@ -1,0 +1,196 @@
+"""Selectors: Boolean expressions over nested data, such as `value.team == "web" and admins in list.groups`. Pure.
+
+Theory: the text is parsed once into a function. A comparison is `FIELD == VALUE`, `FIELD != VALUE`, `VALUE [not] in
+FIELD`, `FIELD [not] contains VALUE`, `FIELD [not] matches VALUE` or `FIELD is [not] empty`. `not` binds tightest, then
+`and`, then `or`. A field is `a.b`, `a["b"]` or the JSON pointer `"/a/b"`. A value is a word, a number, a string as in
+JSON, or a raw string in backquotes. Time and memory are linear in the text, which has at most CHARS_MAX characters and
+DEPTH_MAX levels; patterns are RE2's, so matching is linear too.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Callable, Mapping, Sized
+from typing import Any, NamedTuple, NoReturn
+
+from daemon.model.errors import InvalidInput
+
+CHARS_MAX = 4096
+DEPTH_MAX = 32
+_PATTERN_BYTES_MAX = 1 << 20
+_TOKEN = re.compile(r'"(?:[^"\\]|\\.)*"|`[^`]*`|==|!=|[\w./-]+|\S')
+_WORD = re.compile(r"[\w/-]+(\.[\w/-]+)*")
+_KEYWORDS = frozenset(("and", "or", "not", "in", "is", "contains", "matches"))
+
+Path = tuple[str, ...]
+_Test = Callable[[Any], bool]
+
+
+class Selector(NamedTuple):
+    """A parsed expression."""
+
+    #: whether the data, made of mappings and lists, satisfies it. A missing field is empty, and equals nothing.
+    matches: _Test
+    #: the fields that it reads.
+    fields: tuple[Path, ...]
+
+
+def parse(text: str) -> Selector:
+    """An empty text matches everything. Raises: InvalidInput, with the column of the mistake."""
+    if len(text) > CHARS_MAX:
+        raise InvalidInput(f"the expression has {len(text)} characters; at most {CHARS_MAX} are allowed")
+    if not text.strip():
+        return Selector(lambda data: True, ())
+    parser = _Parser(text)
+    test = parser.either(0)
+    if parser.next:
+        parser.fail("`and`, `or` or the end")
+    return Selector(test, tuple(parser.fields))
+
+
+def pointer(text: str) -> Path:
+    """The steps of a JSON pointer (RFC 6901)."""
+    return tuple(step.replace("~1", "/").replace("~0", "~") for step in text.split("/")[1:])
+
+
+def lookup(data: Any, path: Path) -> Any:
+    """The value at a path; None if there is none."""
+    for step in path:
+        if isinstance(data, list | tuple) and step.isdecimal() and len(step) < 10:
+            data = data[int(step)] if int(step) < len(data) else None
+        else:
+            data = data.get(step) if isinstance(data, Mapping) else None
+    return data
+
+
+def as_text(value: Any) -> str | None:
+    """A string, number or Boolean as expressions compare it; None for any other value."""
+    if isinstance(value, float) and value.is_integer():
+        return str(int(value))
+    return json.dumps(value) if isinstance(value, int | float) else value if isinstance(value, str) else None
+
+
+def _contains(found: Any, value: str) -> bool:
+    if isinstance(found, list | tuple):
+        return value in map(as_text, found)
+    return isinstance(found, str | Mapping) and value in found
+
+
+def _is_empty(found: Any) -> bool:
+    return found is None or (isinstance(found, Sized) and not len(found))
+
+
+class _Parser:
+    def __init__(self, text: str) -> None:
+        self._tokens = [(each.group(), each.start()) for each in _TOKEN.finditer(text)] + [("", len(text))]
+        self._at = 0
+        self.fields: list[Path] = []
+
+    @property
+    def next(self) -> str:
+        return self._tokens[self._at][0]
+
+    def fail(self, expected: str) -> NoReturn:
+        found, column = self._tokens[self._at]
+        said = repr(found[:40]) if found else "the end"
+        raise InvalidInput(f"the expression has {said} at column {column + 1}; expected {expected}")
+
+    def _take(self, word: str) -> bool:
+        is_there = self.next == word
+        self._at += is_there
+        return is_there
+
+    def _need(self, word: str) -> None:
+        if not self._take(word):
+            self.fail(f"`{word}`")
+
+    def either(self, depth: int) -> _Test:
+        options = [self._both(depth)]
+        while self._take("or"):
+            options.append(self._both(depth))
+        return lambda data: any(each(data) for each in options)
+
+    def _both(self, depth: int) -> _Test:
+        parts = [self._one(depth)]
+        while self._take("and"):
+            parts.append(self._one(depth))
+        return lambda data: all(each(data) for each in parts)
+
+    def _one(self, depth: int) -> _Test:
+        if depth > DEPTH_MAX:
+            self.fail(f"at most {DEPTH_MAX} levels of `not` and parentheses")
+        if self._take("not"):
+            inner = self._one(depth + 1)
+            return lambda data: not inner(data)
+        if self._take("("):
+            inner = self.either(depth + 1)
+            self._need(")")
+            return inner
+        path, test, is_negated = self._comparison()
+        self.fields.append(path)
+        return lambda data: test(lookup(data, path)) != is_negated
+
+    def _comparison(self) -> tuple[Path, _Test, bool]:
+        after = [word for word, _ in self._tokens[self._at + 1 : self._at + 3]]
+        if after[:1] == ["in"] or after == ["not", "in"]:
+            value, is_negated = self._value(), self._take("not")
+            self._need("in")
+            return self._field(), lambda found: _contains(found, value), is_negated
+        path = self._field()
+        if (is_negated := self._take("!=")) or self._take("=="):
+            value = self._value()
+            return path, lambda found: as_text(found) == value, is_negated
+        if self._take("is"):
+            is_negated = self._take("not")
+            self._need("empty")
+            return path, _is_empty, is_negated
+        is_negated = self._take("not")
+        if self._take("contains"):
+            value = self._value()
+            return path, lambda found: _contains(found, value), is_negated
+        if not self._take("matches"):
+            self.fail("==, !=, `in`, `contains`, `matches` or `is empty`")
+        return path, self._pattern(), is_negated
+
+    def _field(self) -> Path:
+        if self.next.startswith('"/'):
+            return pointer(self._value())
+        if not _WORD.fullmatch(self.next) or self.next in _KEYWORDS:
+            self.fail("the name of a field")
+        steps = self._value().split(".")
+        while True:
+            if self._take("["):
+                steps.append(self._value())
+                self._need("]")
+            elif self.next.startswith(".") and _WORD.fullmatch(self.next[1:]):
+                steps += self.next[1:].split(".")
+                self._at += 1
+            else:
+                return tuple(steps)
+
+    def _value(self) -> str:
+        text = self.next
+        if len(text) > 1 and text[0] == '"':
+            try:
+                text = json.loads(text)
+            except ValueError:
+                self.fail("a string with JSON's escapes; in `backquotes`, a backslash needs none")
+        elif len(text) > 1 and text[0] == "`":
+            text = text[1:-1]
+        elif not _WORD.fullmatch(text) or text in _KEYWORDS:
+            self.fail('a value, such as "web"')
+        self._at += 1
+        return text
+
+    def _pattern(self) -> _Test:
+        import re2
+
+        options = re2.Options()
+        options.log_errors, options.max_mem = False, _PATTERN_BYTES_MAX
+        try:
+            pattern = re2.compile(self._value().encode(errors="replace"), options)
+        except re2.error:
+            self._at -= 1
+            self.fail("a regular expression in RE2's syntax")
+        return lambda found: isinstance(found, str) and bool(pattern.search(found.encode(errors="replace")))
