@@ -6,7 +6,8 @@ import ssl
 
 
 def client_context(*, verify: bool = True, ca_file: str = "", ca_pem: str = "") -> ssl.SSLContext:
-    """Return a new context that trusts `ca_file` and `ca_pem`, or else the CAs of the machine. Reading those is slow."""
+    """Return a new context that trusts `ca_file` and `ca_pem`, or else the CAs of the machine. Reading those is
+    slow."""
     context = ssl.create_default_context(cafile=ca_file or None, cadata=ca_pem or None)
     # Python 3.13 made strict checks the default. They reject the CA that a plain `openssl req -x509` creates, because
     # it has no key usage extension; curl, git and Go programs accept it.

@@ -39,6 +39,10 @@ def server_config(config: AgentConfig, data_dir: Path) -> ServerConfig:
             authoritative_region=server.authoritative_region,
             token_gc_threshold_s=server.acl_token_gc_threshold_s,
         ),
+        audit=msgspec.structs.replace(
+            config.audit, path=config.audit.path or str(data_dir / "audit/audit.log")
+        ),
+        oidc_issuer=server.oidc_issuer,
         backups=BackupConfig(
             directory=Path(server.snapshot.directory),
             interval_s=server.snapshot.interval_s,

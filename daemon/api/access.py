@@ -207,7 +207,9 @@ def authenticate(peer: Caller, request: Any) -> Caller:
     if origin is None:
         return peer
     if peer.role not in _TRUSTED:
-        return replace(peer, role=Role.HTTP) if origin.role is Role.HTTP else peer
+        # the HTTP process knows the address of its client
+        address = origin.address if peer.role is Role.HTTP else peer.address
+        return replace(peer, role=Role.HTTP, address=address) if origin.role is Role.HTTP else peer
     return replace(
         peer,
         role=origin.role,

@@ -7,6 +7,7 @@ from daemon.api.acl import *
 from daemon.api.agent import *
 from daemon.api.alloc_files import *
 from daemon.api.allocs import *
+from daemon.api.audit import *
 from daemon.api.autopilot import *
 from daemon.api.base import *
 from daemon.api.cluster import *

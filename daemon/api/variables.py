@@ -79,6 +79,12 @@ class RootKeyListResponse(Answer, frozen=True, kw_only=True):
     variables: dict[str, int] = {}
 
 
+class IssuerResponse(Answer, frozen=True, kw_only=True):
+    """The servers' `oidc_issuer`; "" if they have none."""
+
+    issuer: str = ""
+
+
 class RootKeyRotateRequest(Write, frozen=True, kw_only=True):
     """Encrypt all variables with a new key."""
 
@@ -113,6 +119,9 @@ VARIABLE_RENEW = Operation(
 ROOT_KEY_LIST = Operation(
     "Keyring.List", Query, RootKeyListResponse, Kind.READ,
     needs=InCluster("keyring:read"), http="GET /v1/operator/keyring/keys")
+ISSUER_GET = Operation(
+    "Keyring.GetConfig", Query, IssuerResponse, Kind.READ,
+    needs=InCluster("status:read"), http="GET /.well-known/openid-configuration")
 ROOT_KEY_REMOVE = Operation(
     "Keyring.Delete", RootKeyRemoveRequest, Empty, Kind.WRITE,
     needs=InCluster("keyring:delete"), http="DELETE /v1/operator/keyring/key/{id}")

@@ -29,7 +29,9 @@ class _Handler(BaseHTTPRequestHandler):
         path, _, query = self.path.partition("?")
         said = dict(parse_qsl(query))
         is_ours = path == PATH and said.get("state") == self.server.state
-        text = b"You can close this page, and return to the terminal." if is_ours else b"This is not the login."
+        text = (
+            b"You can close this page, and return to the terminal." if is_ours else b"This is not the login."
+        )
         try:
             self.send_response(200 if is_ours else 404)
             self.send_header("Content-Type", "text/plain")
@@ -57,7 +59,9 @@ class Callback(ThreadingTCPServer):
         except ValueError:
             host = port = None
         if not host or not port:
-            raise InvalidInput(f"-oidc-callback-addr is a host and a port, such as localhost:4649, not {address!r}")
+            raise InvalidInput(
+                f"-oidc-callback-addr is a host and a port, such as localhost:4649, not {address!r}"
+            )
         self.address_family = socket.AF_INET6 if ":" in host else socket.AF_INET
         self.uri = f"http://{address}{PATH}"
         self.state = ""
@@ -79,7 +83,9 @@ class Callback(ThreadingTCPServer):
         try:
             return self.answers.get(timeout=WAIT_S)
         except queue.Empty:
-            raise DeadlineExceeded(f"the browser did not finish the login within {WAIT_S // 60} minutes") from None
+            raise DeadlineExceeded(
+                f"the browser did not finish the login within {WAIT_S // 60} minutes"
+            ) from None
         finally:
             self.shutdown()
 

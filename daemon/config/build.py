@@ -10,6 +10,7 @@ import os
 import socket
 from typing import Any
 
+from daemon.config.audit import audit_settings
 from daemon.config.merge import Layers, Path
 from daemon.config.ranges import parse_ranges
 from daemon.config.settings import (
@@ -91,6 +92,7 @@ def build_config(layers: Layers, *, dev: bool) -> tuple[AgentConfig, list[Diagno
         client=_client(layers, found),
         http=HttpSettings(**_group(layers, ("http",), HTTP)),
         acl=AclSettings(**_seconds(_group(layers, ("acl",), ACL), ACL)),
+        audit=audit_settings(layers, found),
         telemetry=TelemetrySettings(**_group(layers, ("telemetry",), TELEMETRY)),
         plugins={name: _plugin(layers, name) for name in layers.names("plugin")},
         **kept,

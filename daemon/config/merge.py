@@ -69,6 +69,8 @@ def add_fields(layers: Layers, fields: Fields, reader: Reader) -> None:
             _put_values(layers, ("server",), join, reader)
         if name == "client":
             _put_client(layers, inner, reader)
+        if name == "audit":
+            _put_labelled(layers, name, ("sink", "filter"), inner, reader)
     addresses = fields.one("addresses")
     for key, value in addresses.values.items() if addresses else ():
         # addresses.http is Nomad's name for http.address
@@ -102,8 +104,12 @@ def _put_client(layers: Layers, client: Fields, reader: Reader) -> None:
     artifact = client.one("artifact")
     if artifact is not None:
         _put_values(layers, ("client", "artifact"), artifact, reader)
-    for name in ("host_volume", "host_network"):
-        for each in client.blocks.get(name, []):
-            path = ("client", name, each.label)
+    _put_labelled(layers, "client", ("host_volume", "host_network"), client, reader)
+
+
+def _put_labelled(layers: Layers, outer: str, names: tuple[str, ...], fields: Fields, reader: Reader) -> None:
+    for name in names:
+        for each in fields.blocks.get(name, []):
+            path = (outer, name, each.label)
             layers.put((*path, "is_set"), True, each.range)
             _put_values(layers, path, each, reader)

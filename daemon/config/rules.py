@@ -21,6 +21,7 @@ from daemon.config.settings import (
 from daemon.fetch.addresses import networks_of
 from daemon.jobspec.diagnostics import Diagnostic, error, nearest
 from daemon.jobspec.driverconfig import check_plugin_config, goes_by_record
+from daemon.model.login import is_web_url
 from daemon.model.scopes import POOL_NAME
 
 #: problems of a plugin's settings as (path, message).
@@ -196,6 +197,9 @@ def _check_server(server: ServerSettings, layers: Layers, need: Need) -> None:
     need(expect <= 1 or bool(joins), "server.bootstrap_expect", message, advice)
     for address in joins:
         need(reachable(address), "server.retry_join", f'"{address}" is not an address such as 10.0.0.6:4647')
+    issuer, message = server.oidc_issuer, "oidc_issuer must be an https or http URL without a query"
+    is_valid = not issuer or (is_web_url(issuer) and "?" not in issuer)
+    need(is_valid, "server.oidc_issuer", message, 'oidc_issuer = "https://encamp.example.com"')
     snapshot = server.snapshot
     if layers.get("server", "snapshot", "interval") or layers.get("server", "snapshot", "retain"):
         message = "backups need a directory"

@@ -112,6 +112,8 @@ class ServerSettings(Settings, frozen=True, kw_only=True):
     acl_token_gc_threshold_s: float = 3600.0
     #: the region whose namespaces, pools and ACL objects all others copy; empty: each has its own.
     authoritative_region: str = ""
+    #: the URL at which others reach the HTTP API, for `iss` in the identities of tasks; empty: no such claim.
+    oidc_issuer: str = ""
 
 
 class AclSettings(Settings, frozen=True, kw_only=True):
@@ -121,6 +123,31 @@ class AclSettings(Settings, frozen=True, kw_only=True):
     #: limits for the lifetime of tokens that expire.
     token_min_expiration_ttl_s: float = 60.0
     token_max_expiration_ttl_s: float = 24 * 3600.0
+
+
+class AuditFilter(Settings, frozen=True, kw_only=True):
+    """Patterns for lines that the audit log leaves out."""
+
+    endpoints: tuple[str, ...] = ()
+    stages: tuple[str, ...] = ()
+    operations: tuple[str, ...] = ()
+
+
+class AuditSettings(Settings, frozen=True, kw_only=True):
+    """The audit log, with the keys of its only sink."""
+
+    enabled: bool = False
+    #: default: `audit/audit.log` in data_dir.
+    path: str = ""
+    #: `enforced` or `best-effort`.
+    delivery_guarantee: str = "enforced"
+    #: octal.
+    mode: str = "0600"
+    #: these three are as in `LogSettings`.
+    rotate_bytes: int = 0
+    rotate_duration_s: float = 24 * 3600.0
+    rotate_max_files: int = 0
+    filters: tuple[AuditFilter, ...] = ()
 
 
 class Reserved(Settings, frozen=True, kw_only=True):
@@ -301,6 +328,7 @@ class AgentConfig(Settings, frozen=True, kw_only=True):
     client: ClientSettings = ClientSettings()
     http: HttpSettings = HttpSettings()
     acl: AclSettings = AclSettings()
+    audit: AuditSettings = AuditSettings()
     telemetry: TelemetrySettings = TelemetrySettings()
     #: plugin name -> its `config` block, which the plugin checks.
     plugins: dict[str, dict[str, Any]] = {}

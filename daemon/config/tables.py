@@ -6,6 +6,7 @@ behaviour, but has no effect here, is an error. So is every block about security
 
 from __future__ import annotations
 
+from daemon.config.audit import AUDIT
 from daemon.jobspec.schema.blocks import Child, Key, block
 from daemon.jobspec.support import Support
 
@@ -61,6 +62,9 @@ SERVER = block("server", "The server role, which stores the cluster's state and 
     Key("authoritative_region", "string", "none",
         "The region in which namespaces, node pools, quotas, ACL objects and global tokens are written; all other "
         "regions copy them from there. Set it on the servers of all regions. Without it, each region has its own."),
+    Key("oidc_issuer", "string", "none",
+        "The URL at which other programs reach `/.well-known/` of an agent's HTTP port. It becomes the claim `iss` "
+        "in the identities of tasks. Set it on all servers of the region."),
     Key("jobs_read_all_variables", "bool", "false; `-dev`: true",
         "Let every job read all variables of its namespace, as Nomad does without ACLs. Set it on all servers."),
     Child("server_join", SERVER_JOIN), Child("snapshot", SNAPSHOT),
@@ -190,7 +194,7 @@ AGENT = block("configuration", "The keys at the top level of an agent's configur
     Key("log_rotate_max_files", "int", "`0`", "How many rotated files are kept; 0 keeps all."),
     Child("ports", PORTS), Child("addresses", ADDRESSES), Child("advertise", ADVERTISE), Child("server", SERVER),
     Child("client", CLIENT), Child("http", HTTP), Child("acl", ACL), Child("telemetry", TELEMETRY),
-    Child("plugin", PLUGIN, many=True, labels=1),
+    Child("audit", AUDIT), Child("plugin", PLUGIN, many=True, labels=1),
 )
 # fmt: on
 
@@ -199,14 +203,14 @@ _KEYS = (
     "key_file to their path"
 )
 
-_TOP = """autopilot audit consul eventlog http_api_response_headers keyring keyrings
+_TOP = """autopilot consul eventlog http_api_response_headers keyring keyrings
 limits log_include_location plugin_dir reporting retry_interval retry_join retry_max rpc sentinel start_join
 syslog_facility ui vault enable_debug"""
 _SERVER = """client_introduction csi_plugin_gc_threshold
 csi_volume_claim_gc_interval csi_volume_claim_gc_threshold data_dir default_scheduler_config
 deploy_query_rate_limit enable_event_broker enabled_schedulers event_buffer_size failover_heartbeat_ttl
 heartbeat_grace job_default_priority job_max_count job_max_priority job_max_source_size job_tracked_versions
-license_path max_heartbeats_per_second min_heartbeat_ttl non_voting_server oidc_issuer plan_apply_pipeline
+license_path max_heartbeats_per_second min_heartbeat_ttl non_voting_server plan_apply_pipeline
 plan_rejection_tracker protocol_version raft_boltdb raft_logstore raft_multiplier raft_protocol
 raft_snapshot_interval raft_snapshot_threshold raft_trailing_logs redundancy_zone rejoin_after_leave
 retry_interval retry_max root_key_gc_interval root_key_gc_threshold root_key_rotation_threshold

@@ -18,11 +18,12 @@ from starlette.routing import Route
 
 from daemon.agent.http_setup import HttpSetup, is_plain_host
 from daemon.agent.metrics.exporter import text_of
+from daemon.api.access import Principal, Role
 from daemon.api.agent import AGENT_HEALTH, AGENT_METRICS, EVENT_STREAM, STATUS_LEADER
 from daemon.api.base import Answer, Query
 from daemon.api.operation import Operation
 from daemon.api.services import SERVICE_GET, SERVICE_LIST, ServiceGetRequest
-from daemon.api.variables import ROOT_KEY_LIST
+from daemon.api.variables import ISSUER_GET, ROOT_KEY_LIST
 from daemon.http import shape
 from daemon.model.errors import EncampError, InvalidInput, NotFound, PermissionDenied, Unavailable
 from daemon.rpc.client import Client
@@ -61,6 +62,7 @@ class Api:
             _path(AGENT_HEALTH): self.health,
             _path(AGENT_METRICS): self.metrics,
             JWKS: self.jwks,
+            _path(ISSUER_GET): self.discovery,
         }
 
         async def unknown(request: Request) -> Response:
@@ -100,8 +102,8 @@ class Api:
             return "only metrics are served at this address"
         if not self._setup.may_ask(client):
             return f"{client} is not allowed: http.networks in the agent's configuration lists the allowed networks"
-        if request.url.path == JWKS:
-            # these keys are public, and a reverse proxy is the usual way to offer them over TLS
+        if request.url.path in (JWKS, _path(ISSUER_GET)):
+            # these documents are public, and a reverse proxy is the usual way to offer them over TLS
             return ""
         # a proxy must not open the API to more clients than the configuration does
         behind = ",".join(request.headers.getlist("x-forwarded-for")) if _is_local(client) else ""
@@ -120,9 +122,10 @@ class Api:
         )
 
     def _fields(self, request: Request) -> dict[str, Any]:
-        """The fields of a Query, with the request's token."""
+        """The fields of a Query, with the request's token and its client's address."""
+        client = Principal(Role.HTTP, address=":".join(map(str, request.client or ())))
         token = shape.token_of(request.headers)
-        return {**shape.query_fields(request.query_params), "token": token}
+        return {**shape.query_fields(request.query_params), "token": token, "on_behalf_of": client}
 
     async def _ask(self, request: Request, method: Operation[Q, A], query: Q, wait_ns: int = 0) -> A:
         """Call the agent, until the client has gone."""
@@ -204,6 +207,20 @@ class Api:
         """GET /.well-known/jwks.json: the keys that check tokens of tasks."""
         answer = await self._ask(request, ROOT_KEY_LIST, Query(allow_stale=True))
         return JSONResponse(jwks(answer.keys), headers={"Cache-Control": f"max-age={JWKS_S}"})
+
+    async def discovery(self, request: Request) -> Response:
+        """GET /.well-known/openid-configuration: where programs find the keys of the issuer."""
+        issuer = (await self._ask(request, ISSUER_GET, Query(allow_stale=True))).issuer
+        if not issuer:
+            raise NotFound("OIDC discovery is off; `server { oidc_issuer = URL }` on the servers turns it on")
+        document = {
+            "issuer": issuer,
+            "jwks_uri": issuer.rstrip("/") + JWKS,
+            "id_token_signing_alg_values_supported": ["RS256"],
+            "response_types_supported": ["id_token"],
+            "subject_types_supported": ["public"],
+        }
+        return JSONResponse(document, headers={"Cache-Control": f"max-age={JWKS_S}"})
 
     async def metrics(self, request: Request) -> Response:
         """GET /v1/metrics, in the text format of Prometheus."""

@@ -32,7 +32,9 @@ def read_config(text: str) -> AuthConfig:
                 continue
             if (field := _FIELDS.get(key.lower())) is None:
                 advice = nearest(key, [each.encode_name for each in _FIELDS.values()])
-                raise ValueError(f"the key {key[:60]!r} is not supported; {advice or 'see `encamp help login`'}")
+                raise ValueError(
+                    f"the key {key[:60]!r} is not supported; {advice or 'see `encamp help login`'}"
+                )
             if isinstance(value, str) and field.name.endswith("_ns"):
                 value = parse_duration(value or "0s")
             elif isinstance(value, str) and field.default == ():

@@ -62,12 +62,17 @@ class AuthMethodStub(Wire, frozen=True, kw_only=True):
 class AuthMethod(AuthMethodStub, frozen=True, kw_only=True):
     """An identity provider that the cluster trusts. Its times are times of day."""
 
-    token_locality: Literal["local", "global"] = "local"
+    token_locality: Literal["local", "global"] = "local"  # noqa: S105
     token_name_format: str = NAME_FORMAT
     max_token_ttl_ns: int = 0
     config: AuthConfig = AuthConfig()
     create_time_ns: int = 0
     modify_time_ns: int = 0
+
+    @property
+    def is_global(self) -> bool:
+        """Whether its tokens are valid in all regions."""
+        return self.token_locality == "global"  # noqa: S105
 
 
 class SealedAuthMethod(AuthMethod, frozen=True, kw_only=True):

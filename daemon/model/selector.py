@@ -3,8 +3,8 @@
 Theory: the text is parsed once into a function. A comparison is `FIELD == VALUE`, `FIELD != VALUE`, `VALUE [not] in
 FIELD`, `FIELD [not] contains VALUE`, `FIELD [not] matches VALUE` or `FIELD is [not] empty`. `not` binds tightest, then
 `and`, then `or`. A field is `a.b`, `a["b"]` or the JSON pointer `"/a/b"`. A value is a word, a number, a string as in
-JSON, or a raw string in backquotes. Time and memory are linear in the text, which has at most CHARS_MAX characters and
-DEPTH_MAX levels; patterns are RE2's, so matching is linear too.
+JSON, or a raw string in backquotes. The text has at most CHARS_MAX characters and
+DEPTH_MAX levels; patterns are RE2's, so matching takes linear time.
 """
 
 from __future__ import annotations

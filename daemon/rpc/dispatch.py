@@ -143,7 +143,7 @@ class Audit(Protocol):
     def begin(self, request: Any, call: Call) -> None:
         """An authorized request is about to be handled. Raises: Unavailable, if it could not be recorded."""
 
-    def end(self, request: Any, call: Call, error: BaseException | None) -> None:
+    def end(self, request: Any, call: Call, error: BaseException | None, answer: bytes = b"") -> None:
         """This agent has answered or refused a request. `request`: None if it was refused before it was decoded."""
 
 
@@ -228,7 +228,7 @@ class Dispatcher:
                 self.audit.end(request, call, error)
             raise
         if self.audit is not None:
-            self.audit.end(request, call, None)
+            self.audit.end(request, call, None, answer)
         return answer
 
     @staticmethod

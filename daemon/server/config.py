@@ -6,6 +6,7 @@ from pathlib import Path
 
 import msgspec
 
+from daemon.config.settings import AuditSettings
 from daemon.rpc.timeouts import EXPIRY_S
 from daemon.server.admission import Limits
 from daemon.server.gc.rules import Ages
@@ -65,6 +66,10 @@ class ServerConfig(msgspec.Struct, frozen=True, kw_only=True):
     jobs_read_all_variables: bool = False
     limits: Limits = Limits()
     acl: AclConfig = AclConfig()
+    #: with its path filled in.
+    audit: AuditSettings = AuditSettings()
+    #: "": the identities of tasks have no issuer.
+    oidc_issuer: str = ""
     #: seconds after which a worker that does not answer is replaced.
     hang_s: float = 30.0
     #: silence after which a node counts as gone.

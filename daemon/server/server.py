@@ -12,6 +12,7 @@ import gc
 import logging
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
+from typing import TYPE_CHECKING
 
 from daemon.aio.scope import Scope
 from daemon.aio.signal import Signal
@@ -37,6 +38,7 @@ from daemon.server.cluster.removal_check import RemovalCheck
 from daemon.server.cluster.transport import ServerTransport
 from daemon.server.config import ServerConfig
 from daemon.server.context import ServerContext
+from daemon.server.endpoints.audit import AuditEndpoints
 from daemon.server.endpoints.cluster import ClusterEndpoints
 from daemon.server.endpoints.departures import Departures
 from daemon.server.endpoints.gossip import GossipEndpoints
@@ -62,6 +64,9 @@ from daemon.server.variables.sealing import WrappingKeys
 from daemon.server.views.watching import Views
 from daemon.state.changes import Changes
 from daemon.state.commands import Command
+
+if TYPE_CHECKING:
+    from daemon.server.audit.auditor import Auditor
 
 log = logging.getLogger("encamp.server")
 
@@ -98,6 +103,7 @@ class Server:
         self._transport: ServerTransport | None = None
         self._log: Log | None = None
         self._leader: Leader | None = None
+        self._auditor: Auditor | None = None
         self._served_term = Signal()
         #: held while the leader's services start or stop.
         self._transition = asyncio.Lock()
@@ -126,6 +132,7 @@ class Server:
         self.context = ServerContext(log_.state, log_.propose, clock, ids, region=self.config.region)
         self.context.jobs_read_all_variables = self.config.jobs_read_all_variables
         self.context.has_acls = self.config.acl.enabled
+        self.context.oidc_issuer = self.config.oidc_issuer
         resume(clock, log_.state)
         self.context.is_leader = lambda: log_.is_leader
         self.context.read_barrier = log_.read_barrier
@@ -181,6 +188,12 @@ class Server:
             *(self.connections, self.to_node, self.watch, self._handover),
         )
         dispatcher.acl = self.acl if self.config.acl.enabled else None
+        if self.config.audit.enabled:
+            from daemon.server.audit.auditor import Auditor
+
+            dispatcher.audit = self._auditor = Auditor(
+                context, self.config.audit, self.directory.record(log_)
+            )
         dispatcher.add(
             *endpoints(parts),
             SnapshotEndpoints(context, log_, self.without_services, self.encrypter.check_backup),
@@ -213,6 +226,7 @@ class Server:
         heartbeats = self._heartbeats = HeartbeatBatcher(dispatcher)
         me = partial(self.directory.record, log_)
         dispatcher.add(
+            AuditEndpoints(context, self.config.audit, self.peers, me),
             GossipEndpoints(self.pool, self.wan),
             RegionEndpoints(context, self.regions, self.keyring, dispatcher, self.tokens),
             ServerEndpoints(context, log_, self.get_leader, me, self.regions.servers, self._in_pool),
@@ -378,3 +392,5 @@ class Server:
             await self._log.close()
             self._log = self.directory.log = None
         await self.peers.close()
+        if self._auditor is not None:
+            self._auditor.close()

@@ -82,7 +82,9 @@ def _put_method(session: Session, before: AuthMethod, fields: dict[str, Any], as
         fields["config"] = read_config(given_text(fields["config"]))
     method = session.call(api.AUTH_METHOD_PUT, auth_method=replace(before, **fields)).auth_method
     if method.type == "JWT" and not method.config.bound_audiences:
-        session.console.warn("without BoundAudiences, a token that was issued for any other program can log in")
+        session.console.warn(
+            "without BoundAudiences, a token that was issued for any other program can log in"
+        )
     _show_method(session, method, as_json)
 
 
@@ -199,7 +201,9 @@ def _put_rule(session: Session, before: BindingRule, fields: dict[str, Any], as_
         fields.setdefault("bind_name", "")
     rule = session.call(api.BINDING_RULE_PUT, binding_rule=replace(before, **fields)).binding_rule
     if not rule.selector.strip() and "${value." not in rule.bind_name:
-        session.console.warn("without a selector, the rule applies to everybody whom the identity provider knows")
+        session.console.warn(
+            "without a selector, the rule applies to everybody whom the identity provider knows"
+        )
     _show_rule(session, rule, as_json)
 
 
@@ -260,7 +264,13 @@ def rule_list(session: Session, as_json: bool) -> None:
     """List the binding rules."""
     rules = [each for page in session.pages(api.BINDING_RULE_LIST) for each in page.binding_rules]
     rows = [
-        (each.id, each.description, each.auth_method, f"{each.bind_type} {each.bind_name}".strip(), each.selector)
+        (
+            each.id,
+            each.description,
+            each.auth_method,
+            f"{each.bind_type} {each.bind_name}".strip(),
+            each.selector,
+        )
         for each in rules
     ]
     if as_json:

@@ -24,7 +24,9 @@ _CALL_S = 30.0
 
 
 @command("login", example="encamp login -method sso\nencamp login -method ci -login-token @job.jwt -json")
-@option("-method", "name", metavar="NAME", default="", help="The auth method. Default: the one marked as default.")
+@option(
+    "-method", "name", metavar="NAME", default="", help="The auth method. Default: the one marked as default."
+)
 @option(
     "-login-token",
     "login_token",
@@ -51,10 +53,14 @@ def login(session: Session, name: str, login_token: str, callback: str, as_json:
     method = _method(session, name)
     if (method.type == "JWT") != bool(login_token):
         needs = "needs" if method.type == "JWT" else "uses a browser instead of"
-        raise click.UsageError(f"The auth method {method.name} has the type {method.type}, and {needs} -login-token.")
+        raise click.UsageError(
+            f"The auth method {method.name} has the type {method.type}, and {needs} -login-token."
+        )
     if login_token:
         jwt = given_text(login_token).strip()
-        token = session.call(api.LOGIN, auth_method_name=method.name, login_token=jwt, timeout_s=_CALL_S).token
+        token = session.call(
+            api.LOGIN, auth_method_name=method.name, login_token=jwt, timeout_s=_CALL_S
+        ).token
     else:
         token = _with_browser(session, method.name, callback)
     if as_json:
@@ -79,14 +85,20 @@ def _with_browser(session: Session, name: str, address: str) -> Token:
     from daemon.cli.oidc_callback import Callback, open_browser
 
     with Callback(address) as callback:
-        same = {"auth_method_name": name, "redirect_uri": callback.uri, "client_nonce": secrets.token_urlsafe()}
+        same = {
+            "auth_method_name": name,
+            "redirect_uri": callback.uri,
+            "client_nonce": secrets.token_urlsafe(),
+        }
         url = session.call(api.OIDC_AUTH_URL, timeout_s=_CALL_S, **same).auth_url
         session.console.note(f"Log in with your browser. If it does not open, visit:\n\n  {clean(url)}\n")
         state = dict(parse_qsl(urlsplit(url).query))["state"]
         said = callback.wait(state, lambda: open_browser(url))
     if "code" not in said:
         why = ": ".join(said[key] for key in ("error", "error_description") if key in said)
-        raise PermissionDenied(f"the identity provider has refused the login: {clean(why) or 'it sent no code'}")
+        raise PermissionDenied(
+            f"the identity provider has refused the login: {clean(why) or 'it sent no code'}"
+        )
     return session.call(
         api.OIDC_COMPLETE, state=state, code=said["code"], iss=said.get("iss", ""), timeout_s=_CALL_S, **same
     ).token

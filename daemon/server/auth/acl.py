@@ -113,6 +113,7 @@ class Acl:
                 self.of_task(task.workload),
             )
         else:
+            call.bearer = call.bearer or _ANONYMOUS
             return False
         call.rights = rights
         return True

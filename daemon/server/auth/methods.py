@@ -36,7 +36,9 @@ class MethodStore:
         self._context.need_acls()
         found = self._context.state.acl.auth_methods.get(name)
         if found is None:
-            raise NotFound(f"ACL auth method not found: {name[:130]!r}; `encamp acl auth-method list` lists them")
+            raise NotFound(
+                f"ACL auth method not found: {name[:130]!r}; `encamp acl auth-method list` lists them"
+            )
         return found
 
     def open(self, sealed: SealedAuthMethod) -> AuthMethod:

@@ -89,7 +89,7 @@ def is_shared_write(state: State, request: Any, call: Call) -> bool:
         return (token := state.acl.tokens.get(request.id)) is not None and token.global_
     if isinstance(request, api.LoginRequest | api.AuthUrlRequest | api.CompleteAuthRequest):
         method = state.acl.auth_methods.get(request.auth_method_name)
-        return method is not None and method.token_locality == "global"
+        return method is not None and method.is_global
     return call.operation.is_shared
 
 

@@ -37,7 +37,9 @@ class AuthMethodEndpoints:
         before, config = self._context.state.acl.auth_methods.get(method.name), method.config
         if config.oidc_client_secret == REDACTED:
             if before is None or before.secret is None:
-                raise InvalidInput(f"OIDCClientSecret is {REDACTED!r}, but no secret is stored; give the real one")
+                raise InvalidInput(
+                    f"OIDCClientSecret is {REDACTED!r}, but no secret is stored; give the real one"
+                )
             config = replace(config, oidc_client_secret=self._methods.open(before).config.oidc_client_secret)
         await self._methods.put(
             replace(
@@ -53,7 +55,9 @@ class AuthMethodEndpoints:
     @handles(api.AUTH_METHOD_DELETE)
     async def delete(self, request: api.NameWrite, call: Call) -> api.Empty:
         """Delete an auth method with its rules. Its tokens stay valid until they expire."""
-        command = AuthMethodDelete(time_ns=self._context.clock.now_ns(), name=self._methods.find(request.name).name)
+        command = AuthMethodDelete(
+            time_ns=self._context.clock.now_ns(), name=self._methods.find(request.name).name
+        )
         return api.Empty(index=(await self._context.propose(command)).index)
 
     @handles(api.AUTH_METHOD_GET)
@@ -68,7 +72,9 @@ class AuthMethodEndpoints:
 
         def read() -> api.AuthMethodListResponse:
             methods = self._context.state.acl.auth_methods.values()
-            found = sorted((each for each in methods if each.name.startswith(request.prefix)), key=lambda m: m.name)
+            found = sorted(
+                (each for each in methods if each.name.startswith(request.prefix)), key=lambda m: m.name
+            )
             taken, token = page(found, lambda each: each.name, request)
             stubs = tuple(as_kind(AuthMethodStub, each) for each in taken)
             return api.AuthMethodListResponse(index=self._index, auth_methods=stubs, next_token=token)
@@ -119,9 +125,13 @@ class AuthMethodEndpoints:
 
         def read() -> api.BindingRuleListResponse:
             rules = self._context.state.acl.binding_rules.values()
-            found = sorted((each for each in rules if each.id.startswith(request.prefix)), key=lambda each: each.id)
+            found = sorted(
+                (each for each in rules if each.id.startswith(request.prefix)), key=lambda each: each.id
+            )
             taken, token = page(found, lambda each: each.id, request)
-            return api.BindingRuleListResponse(index=self._index, binding_rules=tuple(taken), next_token=token)
+            return api.BindingRuleListResponse(
+                index=self._index, binding_rules=tuple(taken), next_token=token
+            )
 
         return await blocking(self._context, request, read, "policies")
 
@@ -129,7 +139,9 @@ class AuthMethodEndpoints:
         self._context.need_acls()
         found: BindingRule | None = self._context.state.acl.binding_rules.get(id_)
         if found is None:
-            raise NotFound(f"ACL binding rule not found: {id_[:130]!r}; `encamp acl binding-rule list` lists them")
+            raise NotFound(
+                f"ACL binding rule not found: {id_[:130]!r}; `encamp acl binding-rule list` lists them"
+            )
         return api.BindingRuleResponse(index=found.modify_index, binding_rule=found)
 
     @property
@@ -142,7 +154,10 @@ def _check_method(method: AuthMethod, acl: AclConfig) -> None:
     from daemon.server.login.verify import check_config
 
     check_name("auth method", method.name)
-    low, high = round(acl.token_min_expiration_ttl_s * NS_PER_S), round(acl.token_max_expiration_ttl_s * NS_PER_S)
+    low, high = (
+        round(acl.token_min_expiration_ttl_s * NS_PER_S),
+        round(acl.token_max_expiration_ttl_s * NS_PER_S),
+    )
     if not max(low, 1) <= method.max_token_ttl_ns <= high:
         raise InvalidInput(
             f"the max token TTL must be between {format_duration(low)} and {format_duration(high)}; the servers' "

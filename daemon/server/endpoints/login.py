@@ -70,7 +70,9 @@ class LoginEndpoints:
         if method.type != type_:
             raise InvalidInput(f"the auth method {method.name!r} has the type {method.type}, not {type_}")
         if self._running[method.name] >= AT_ONCE:
-            raise Unavailable(f"{AT_ONCE} logins with {method.name!r} are in progress", busy=True, retry_after_s=1)
+            raise Unavailable(
+                f"{AT_ONCE} logins with {method.name!r} are in progress", busy=True, retry_after_s=1
+            )
         self._running[method.name] += 1
         try:
             yield self._parts or await self._load()
@@ -94,10 +96,14 @@ class LoginEndpoints:
         if self._methods.find(method.name).modify_index != method.modify_index:
             raise Unavailable(f"the auth method {method.name!r} has changed during the login; try again")
         if len(acl.tokens) >= TOKENS_MAX:
-            raise Unavailable(f"this region has {TOKENS_MAX} tokens; logins work again when some have been deleted")
+            raise Unavailable(
+                f"this region has {TOKENS_MAX} tokens; logins work again when some have been deleted"
+            )
         if method.config.verbose_logging:
             log.info("the auth method %s has verified these claims: %.8000r", method.name, claims)
         token = token_for(method, acl.binding_rules.values(), identity_of(method.config, claims), acl)
         expires_ns = self._context.clock.wall_ns() + method.max_token_ttl_ns
         token = await self._tokens.create(replace(token, expiration_time_ns=expires_ns))
-        return api.TokenResponse(index=token.modify_index, token=replace(token, roles=self._tokens.links(token)))
+        return api.TokenResponse(
+            index=token.modify_index, token=replace(token, roles=self._tokens.links(token))
+        )

@@ -43,15 +43,25 @@ class RegionEndpoints:
     @handles(api.REGION_ASK)
     async def ask(self, request: api.RegionRequest, call: Call) -> api.RegionResponse:
         """Answer a request from another region, with the rights that its caller has here."""
-        asking = self._caller(request, call.caller)
+        asking = self._admit(request, call.caller)
         body = await self._dispatcher.call(request.method, request.body, asking, request.timeout_s)
         return api.RegionResponse(body=body)
 
     @handles(api.REGION_STREAM)
     async def stream(self, request: api.RegionRequest, call: Call) -> None:
         """The same for a stream."""
-        asking = self._caller(request, call.caller)
+        asking = self._admit(request, call.caller)
         await self._dispatcher.call(request.method, request.body, asking, stream=call.stream)
+
+    def _admit(self, request: api.RegionRequest, caller: Caller) -> Caller:
+        """As `_caller`. The dispatcher never sees a request that is refused here, so the audit log is told."""
+        try:
+            return self._caller(request, caller)
+        except PermissionDenied as error:
+            if self._dispatcher.audit is not None and (operation := api.OPERATIONS.get(request.method)):
+                stranger = Caller(Role.STRANGER, key=request.key, address=request.address)
+                self._dispatcher.audit.end(None, Call(operation, stranger), error)
+            raise
 
     def _caller(self, request: api.RegionRequest, caller: Caller) -> Caller:
         """What the caller in the other region may do here. Raises: PermissionDenied, NotFound."""

@@ -80,6 +80,8 @@ class TemplateEndpoints:
                 now_ns=now_ns,
                 token_id=self._context.ids.new(),
             )
+            if self._context.oidc_issuer:
+                said["iss"] = self._context.oidc_issuer
             tokens[each.name] = self._encrypter.sign(said, self._context.clock.now_ns())
         return TokensResponse(index=state.index, tokens=tokens)
 

@@ -158,6 +158,11 @@ class VariableEndpoints:
             variables=dict(Counter(each.key_id for each in variables.below("") if each.data)),
         )
 
+    @handles(api.ISSUER_GET)
+    async def issuer(self, request: Query, call: Call) -> api.IssuerResponse:
+        """The issuer of the identities of tasks."""
+        return api.IssuerResponse(index=1, issuer=self._context.oidc_issuer)
+
     @handles(api.ROOT_KEY_REMOVE)
     async def remove(self, request: api.RootKeyRemoveRequest, call: Call) -> Empty:
         """Forget an old key. Raises: NotFound; Conflict, when it is in use."""

@@ -44,11 +44,12 @@ def identity_of(config: AuthConfig, claims: Mapping[str, Any]) -> Identity:
 def token_for(method: AuthMethod, rules: Iterable[BindingRule], identity: Identity, acl: AclTables) -> Token:
     """The token without its ids and times. Raises: PermissionDenied, when no rule grants anything that exists."""
     values = _values(method, identity)
-    name = _PLACEHOLDER.sub(lambda found: values.get(found[1].strip(), ""), method.token_name_format)[:TEXT_MAX]
-    is_global = method.token_locality == "global"
+    name = _PLACEHOLDER.sub(lambda found: values.get(found[1].strip(), ""), method.token_name_format)[
+        :TEXT_MAX
+    ]
     matching = [rule for rule in rules if rule.auth_method == method.name and _applies(rule, identity)]
     if any(rule.bind_type == MANAGEMENT for rule in matching):
-        return Token(name=name, type=MANAGEMENT, global_=is_global)
+        return Token(name=name, type=MANAGEMENT, global_=method.is_global)
     bound = sorted({(rule.bind_type, _bound_name(rule, values)) for rule in matching})
     policies = tuple(each for kind, each in bound if kind == "policy" and each in acl.policies)
     roles = [role for kind, each in bound if kind == "role" and (role := acl.role_named(each))]
@@ -59,7 +60,12 @@ def token_for(method: AuthMethod, rules: Iterable[BindingRule], identity: Identi
             f"the auth method {method.name!r} has verified the identity, but {why}; an administrator can check "
             "`encamp acl binding-rule list`"
         )
-    return Token(name=name, policies=policies, roles=tuple(Link(id=each.id) for each in roles), global_=is_global)
+    return Token(
+        name=name,
+        policies=policies,
+        roles=tuple(Link(id=each.id) for each in roles),
+        global_=method.is_global,
+    )
 
 
 def _applies(rule: BindingRule, identity: Identity) -> bool:
@@ -73,7 +79,7 @@ def _is_mapped(path: selector.Path, identity: Identity) -> bool:
 
 
 def _bound_name(rule: BindingRule, values: dict[str, str]) -> str:
-    """ "" if one of its claims is missing: `web${value.suffix}` must not become `web`."""
+    """Empty if one of its claims is missing: `web${value.suffix}` must not become `web`."""
     if not all(values.get(each.strip()) for each in _PLACEHOLDER.findall(rule.bind_name)):
         return ""
     return _PLACEHOLDER.sub(lambda found: values[found[1].strip()], rule.bind_name)
@@ -87,7 +93,9 @@ def _values(method: AuthMethod, identity: Identity) -> dict[str, str]:
 def check_format(what: str, text: str, method: AuthMethod) -> str:
     """A name with an `x` for each placeholder. Raises: InvalidInput, when one of them is not known."""
     known = _values(method, identity_of(method.config, {}))
-    filled = _PLACEHOLDER.sub(lambda found: "x" if found[1].strip() in known else found[0], check_text(what, text))
+    filled = _PLACEHOLDER.sub(
+        lambda found: "x" if found[1].strip() in known else found[0], check_text(what, text)
+    )
     if "${" in filled:
         usable = ", ".join(f"${{{each}}}" for each in known)
         raise InvalidInput(

@@ -1,9 +1,9 @@
 """The authorization code flow of OpenID Connect, with state, nonce and PKCE.
 
 Theory: the servers remember nothing between the two steps, so unfinished logins use no memory and survive an election.
-The `state` is a random seed and a deadline, encrypted with a root key and bound to the auth method, the redirect URI and
-the caller's own nonce. The ID token's nonce and the PKCE verifier follow from the seed. So whoever sees the browser's
-URLs cannot finish the login, and the provider accepts each code only once.
+The `state` is a random seed and a deadline, encrypted with a root key and bound to the auth method, the redirect URI
+and the caller's own nonce. The ID token's nonce and the PKCE verifier follow from the seed. So whoever sees the
+browser's URLs cannot finish the login, and the provider accepts each code only once.
 Source: OpenID Connect Core 1.0, section 3.1; RFC 7636.
 """
 
@@ -76,7 +76,9 @@ class Oidc:
         expected = replace(config, bound_audiences=(client,), bound_issuer=(provider.issuer,))
         claims = await self._providers.claims(tokens["id_token"], expected)
         audiences = claims["aud"] if isinstance(claims["aud"], list) else [claims["aud"]]
-        if claims.get("azp", client) != client or not set(config.bound_audiences or audiences) & set(audiences):
+        if claims.get("azp", client) != client or not set(config.bound_audiences or audiences) & set(
+            audiences
+        ):
             refuse("the ID token's audience (aud, azp) is not one that the auth method accepts")
         if config.bound_issuer and provider.issuer not in config.bound_issuer:
             refuse("the ID token's issuer (iss) is not one that the auth method accepts")
@@ -87,9 +89,13 @@ class Oidc:
         if config.oidc_disable_user_info or not provider.userinfo_endpoint:
             return claims
         bearer = f"Bearer {tokens.get('access_token')}"
-        status, more = await web.fetch("user info", provider.userinfo_endpoint, ca_of(config), authorization=bearer)
+        status, more = await web.fetch(
+            "user info", provider.userinfo_endpoint, ca_of(config), authorization=bearer
+        )
         if status != 200:
-            raise web.failure("user info", f"the answer has the status {status}; OIDCDisableUserInfo skips it")
+            raise web.failure(
+                "user info", f"the answer has the status {status}; OIDCDisableUserInfo skips it"
+            )
         if more.get("sub") != claims["sub"]:
             refuse("the provider's user info is about another user (sub)")
         return more | claims
@@ -97,7 +103,9 @@ class Oidc:
     async def _discover(self, config: AuthConfig) -> Discovery:
         provider = await self._providers.discover(config)
         if not provider.authorization_endpoint or not provider.token_endpoint:
-            raise web.failure("discovery document", "it has no endpoints for logins; use a method of the type JWT")
+            raise web.failure(
+                "discovery document", "it has no endpoints for logins; use a method of the type JWT"
+            )
         return provider
 
     def _seed(self, bound_to: str, state: str) -> str:
@@ -112,7 +120,9 @@ class Oidc:
         return seed
 
 
-async def _redeem(config: AuthConfig, provider: Discovery, request: CompleteAuthRequest, seed: str) -> dict[str, Any]:
+async def _redeem(
+    config: AuthConfig, provider: Discovery, request: CompleteAuthRequest, seed: str
+) -> dict[str, Any]:
     """The provider's tokens for a code."""
     client, secret, basic = config.oidc_client_id, config.oidc_client_secret, ""
     form = {"grant_type": "authorization_code", "code": request.code, "redirect_uri": request.redirect_uri}

@@ -104,7 +104,9 @@ class Providers:
                     try:
                         status, found = await web.fetch(what, url, ca_pem)
                         if status != 200:
-                            raise web.failure(what, f"the answer has the status {status}; check the auth method's URL")
+                            raise web.failure(
+                                what, f"the answer has the status {status}; check the auth method's URL"
+                            )
                         cached.value, cached.fetched_s = await in_thread(read, found), now_s()
                     except Unavailable as error:
                         cached.problem = error.message
@@ -124,7 +126,9 @@ def _discovery(base: str, document: dict[str, Any]) -> Discovery:
         if not is_valid and (url or name in ("issuer", "jwks_uri")):
             raise web.failure("discovery document", f"its {name} is not an {least.rstrip(':')} URL")
     if urls["issuer"].rstrip("/") != base:
-        raise web.failure("discovery document", "its issuer differs from the OIDCDiscoveryURL of the auth method")
+        raise web.failure(
+            "discovery document", "its issuer differs from the OIDCDiscoveryURL of the auth method"
+        )
     ways = document.get("token_endpoint_auth_methods_supported")
     posts = isinstance(ways, list) and "client_secret_basic" not in ways and "client_secret_post" in ways
     return Discovery(**urls, posts_secret=posts)

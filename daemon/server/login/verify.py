@@ -111,14 +111,18 @@ def _check_times(claims: dict[str, Any], config: AuthConfig, now_s: float) -> No
     if now_s >= end_s + skew_s + max(0, config.expiration_leeway_ns) / NS_PER_S:
         refuse(f"the token expired {now_s - end_s:.0f} s ago; get a new one from its issuer")
     if now_s < begin_s - skew_s - max(0, config.not_before_leeway_ns) / NS_PER_S:
-        refuse(f"the token becomes valid in {begin_s - now_s:.0f} s; compare the clocks of its issuer and the servers")
+        refuse(
+            f"the token becomes valid in {begin_s - now_s:.0f} s; compare the clocks of its issuer and the servers"
+        )
 
 
 def check_config(method: AuthMethod) -> None:
     """Raises InvalidInput with all mistakes in the method's configuration."""
     config = method.config
     if len(encode(config)) > _CONFIG_BYTES_MAX or len(config.jwt_validation_pub_keys) > KEYS_MAX:
-        raise InvalidInput(f"the configuration may have at most {_CONFIG_BYTES_MAX} bytes and {KEYS_MAX} keys")
+        raise InvalidInput(
+            f"the configuration may have at most {_CONFIG_BYTES_MAX} bytes and {KEYS_MAX} keys"
+        )
     problems = []
     sources = sum(map(bool, (config.jwt_validation_pub_keys, config.jwks_url, config.oidc_discovery_url)))
     if method.type == "OIDC":
@@ -127,12 +131,16 @@ def check_config(method: AuthMethod) -> None:
         elif sources > 1:
             problems.append("an OIDC method discovers its keys; remove JWTValidationPubKeys and JWKSURL")
     elif sources != 1:
-        problems.append("a JWT method needs exactly one of JWTValidationPubKeys, JWKSURL and OIDCDiscoveryURL")
+        problems.append(
+            "a JWT method needs exactly one of JWTValidationPubKeys, JWKSURL and OIDCDiscoveryURL"
+        )
     for name, url in (("JWKSURL", config.jwks_url), ("OIDCDiscoveryURL", config.oidc_discovery_url)):
         if url and not is_web_url(url):
             problems.append(f"{name} must be an https or http URL without a password")
     if "/.well-known/openid-configuration" in config.oidc_discovery_url:
-        problems.append("OIDCDiscoveryURL is the URL of the issuer, without /.well-known/openid-configuration")
+        problems.append(
+            "OIDCDiscoveryURL is the URL of the issuer, without /.well-known/openid-configuration"
+        )
     if not set(config.signing_algs) <= set(ALGORITHMS):
         problems.append(f"SigningAlgs may contain {', '.join(ALGORITHMS)}")
     for mappings in (config.claim_mappings, config.list_claim_mappings):

@@ -42,7 +42,9 @@ async def fetch(
     except TimeoutError:
         why = f"there was no complete answer within {FETCH_S:g} s"
     except ssl.SSLCertVerificationError:
-        why = "its certificate is not trusted; DiscoveryCaPem and JWKSCACert of the auth method can name its CA"
+        why = (
+            "its certificate is not trusted; DiscoveryCaPem and JWKSCACert of the auth method can name its CA"
+        )
     except OSError as error:
         why = f"the connection failed ({type(error).__name__})"
     except OverflowError:
@@ -66,7 +68,9 @@ def _tls(ca_pem: str) -> ssl.SSLContext:
     return client_context(ca_pem=ca_pem)
 
 
-async def _exchange(url: str, ca_pem: str, authorization: str, form: dict[str, str] | None) -> tuple[int, bytes]:
+async def _exchange(
+    url: str, ca_pem: str, authorization: str, form: dict[str, str] | None
+) -> tuple[int, bytes]:
     parts, body = urlsplit(url), urlencode(form or {}).encode()
     headers = {
         "Host": parts.netloc,
@@ -83,7 +87,9 @@ async def _exchange(url: str, ca_pem: str, authorization: str, form: dict[str, s
         headers=[each for each in headers.items() if each[1]],
     )
     tls = await in_thread(_tls, ca_pem) if parts.scheme == "https" else None
-    reader, writer = await asyncio.open_connection(parts.hostname, parts.port or (443 if tls else 80), ssl=tls)
+    reader, writer = await asyncio.open_connection(
+        parts.hostname, parts.port or (443 if tls else 80), ssl=tls
+    )
     try:
         connection = h11.Connection(h11.CLIENT)
         for sent in (request, h11.Data(data=body), h11.EndOfMessage()):

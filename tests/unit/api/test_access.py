@@ -22,18 +22,29 @@ from tests.support.requests import least_request
 TABLE = """
 ACL.Bootstrap                       cluster:manage               operator
 ACL.Check                           self:read                    operator reader
+ACL.DeleteAuthMethod                cluster:manage               operator
+ACL.DeleteBindingRule               cluster:manage               operator
 ACL.DeletePolicy                    cluster:manage               operator
 ACL.DeleteRole                      cluster:manage               operator
 ACL.DeleteToken                     cluster:manage               operator
+ACL.GetAuthMethod                   cluster:manage               operator
+ACL.GetBindingRule                  cluster:manage               operator
 ACL.GetOwnToken                     self:read                    operator reader
 ACL.GetPolicy                       self:read                    operator reader
 ACL.GetRole                         self:read                    operator reader
 ACL.GetRoleByName                   self:read                    operator reader
 ACL.GetToken                        self:read                    operator reader
+ACL.ListAuthMethods                 status:read                  operator reader http
+ACL.ListBindingRules                cluster:manage               operator
 ACL.ListOwnPolicies                 self:read                    operator reader
 ACL.ListPolicies                    self:read                    operator reader
 ACL.ListRoles                       self:read                    operator reader
 ACL.ListTokens                      cluster:manage               operator
+ACL.Login                           status:read                  operator reader http
+ACL.OIDCAuthURL                     status:read                  operator reader http
+ACL.OIDCCompleteAuth                status:read                  operator reader http
+ACL.UpsertAuthMethod                cluster:manage               operator
+ACL.UpsertBindingRule               cluster:manage               operator
 ACL.UpsertPolicy                    cluster:manage               operator
 ACL.UpsertRole                      cluster:manage               operator
 ACL.UpsertToken                     cluster:manage               operator
@@ -96,6 +107,7 @@ Key.List                            operator:read                operator reader
 Key.Revoke                          cluster:manage               operator
 Key.Revoked                         -
 Keyring.Delete                      keyring:delete               operator
+Keyring.GetConfig                   status:read                  operator reader http
 Keyring.List                        keyring:read                 operator reader http
 Keyring.Rotate                      keyring:rotate               operator
 Namespace.DeleteNamespace           cluster:manage               operator
@@ -128,6 +140,7 @@ NodePool.UpsertNodePool             write-node-pool              operator
 Operator.AutopilotGetConfiguration  operator:read                operator reader
 Operator.AutopilotSetConfiguration  operator:write               operator
 Operator.RaftRemovePeerByID         cluster:manage               operator
+Operator.ReadAudit                  cluster:manage               operator
 Operator.Recover                    cluster:manage               operator
 Operator.SchedulerGetConfiguration  operator:read                operator reader
 Operator.SchedulerSetConfiguration  operator:write               operator
@@ -150,6 +163,7 @@ Region.Stream                       -
 Server.ForceLeave                   agent:write                  operator
 Server.Join                         agent:write                  operator
 Server.Pledge                       -
+Server.ReadAudit                    -
 Server.Register                     -
 Server.Relay                        -
 Server.Status                       -

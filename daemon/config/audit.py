@@ -1,0 +1,87 @@
+"""The `audit` block of the agent's configuration: its keys, and the settings that they make. Pure."""
+
+from __future__ import annotations
+
+import re
+from typing import Any
+
+from daemon.config.merge import Layers
+from daemon.config.settings import AuditFilter, AuditSettings
+from daemon.jobspec.diagnostics import Diagnostic, error
+from daemon.jobspec.schema.blocks import Child, Key, block
+from daemon.model.base import NS_PER_S
+
+# fmt: off
+SINK = block("sink", "The file of the audit log. There is one sink, and its label is only a name.",
+    Key("type", "string", '`"file"`', "Only `file`."),
+    Key("format", "string", '`"json"`', "Only `json`."),
+    Key("path", "string", "`audit/audit.log` in `data_dir`", "The absolute path of the file."),
+    Key("delivery_guarantee", "string", '`"enforced"`',
+        "With `enforced`, changes are refused while the file cannot be written; with `best-effort`, they are not."),
+    Key("mode", "string", '`"0600"`', "The permissions of the file."),
+    Key("rotate_bytes", "int", "`0`", "Rotate the file at this size; with 0, size does not matter."),
+    Key("rotate_duration", "duration", '`"24h"`', "Rotate the file at this age."),
+    Key("rotate_max_files", "int", "`0`", "How many rotated files are kept; 0 keeps all."),
+)
+FILTER = block("filter", "Leaves out the lines that match all three lists. In their patterns, `*` matches any text.",
+    Key("type", "string", '`"HTTPEvent"`', "Only `HTTPEvent`."),
+    Key("endpoints", "strings", "required", 'HTTP routes, such as `"/v1/var/*"`.'),
+    Key("stages", "strings", "required", "`OperationComplete`, or `OperationReceived` for the start of a stream."),
+    Key("operations", "strings", "required", "HTTP methods such as `PUT`, or operations such as `Job.Dispatch`."),
+)
+AUDIT = block("audit", "The audit log, which records changes and refusals. Only servers use it.",
+    Key("enabled", "bool", "`false`", "Write the audit log. Set it on all servers."),
+    Child("sink", SINK, many=True, labels=1), Child("filter", FILTER, many=True, labels=1),
+)
+# fmt: on
+
+_LISTS = ("endpoints", "stages", "operations")
+#: (block, key) -> the values that it may have, as a pattern and in words.
+_ALLOWED = {
+    ("sink", "type"): ("file", '"file"'),
+    ("sink", "format"): ("json", '"json"'),
+    ("sink", "path"): (r"/[^\0]*[^/\0]", "the absolute path of a file"),
+    ("sink", "delivery_guarantee"): ("enforced|best-effort", '"enforced" or "best-effort"'),
+    ("sink", "mode"): (
+        "0?[67][0-7][0-7]",
+        'an octal mode that lets the agent read and write, such as "0640"',
+    ),
+    **{("sink", f"rotate_{name}"): (r"\d+", "0 or more") for name in ("bytes", "duration", "max_files")},
+    ("filter", "type"): ("HTTPEvent", '"HTTPEvent"'),
+}
+
+
+def audit_settings(layers: Layers, found: list[Diagnostic]) -> AuditSettings:
+    """The settings; their mistakes are added to `found`."""
+
+    def need(holds: bool, message: str, *path: str) -> None:
+        if not holds:
+            found.append(error(message, layers.place("audit", *path)))
+
+    for (kind, key), (pattern, expected) in _ALLOWED.items():
+        for name in layers.names("audit", kind):
+            value = layers.get("audit", kind, name, key)
+            need(
+                value is None or bool(re.fullmatch(pattern, str(value))),
+                f"{key} must be {expected}",
+                kind,
+                name,
+                key,
+            )
+    sink: dict[str, Any] = {}
+    for at, name in enumerate(layers.names("audit", "sink")):
+        need(at == 0, "the audit log can have only one sink", "sink", name)
+        sink = {key: value for (key,), value in layers.below("audit", "sink", name)}
+    if "rotate_duration" in sink:
+        sink["rotate_duration_s"] = sink["rotate_duration"] / NS_PER_S
+    filters = []
+    for name in layers.names("audit", "filter"):
+        lists = {key: tuple(layers.get("audit", "filter", name, key) or ()) for key in _LISTS}
+        message = 'a filter needs endpoints, stages and operations; ["*"] matches all'
+        need(all(lists.values()), message, "filter", name)
+        filters.append(AuditFilter(**lists))
+    return AuditSettings(
+        enabled=bool(layers.get("audit", "enabled")),
+        filters=tuple(filters),
+        **{key: value for key, value in sink.items() if key in AuditSettings.__struct_fields__},
+    )

@@ -1,0 +1,1 @@
+"""The audit log: which requests are recorded, their lines, and the files."""

@@ -1,0 +1,71 @@
+"""Reads the audit logs of all servers of the region. Each has only the requests that it has answered itself."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from daemon.aio.threads import in_thread
+from daemon.api import catalog as api
+from daemon.config.settings import AuditSettings
+from daemon.model.errors import EncampError, NotFound
+from daemon.model.server import ServerRecord
+from daemon.rpc.dispatch import Call, handles
+from daemon.server.cluster.peers import Peers
+from daemon.server.context import ServerContext
+
+#: how long another server may take.
+READ_S = 3.0
+
+
+class AuditEndpoints:
+    """Handlers about the audit log."""
+
+    def __init__(
+        self, context: ServerContext, settings: AuditSettings, peers: Peers, me: Callable[[], ServerRecord]
+    ) -> None:
+        self._context = context
+        self._settings = settings
+        self._peers = peers
+        self._me = me
+
+    @handles(api.AUDIT_READ)
+    async def read(self, request: api.AuditRequest, call: Call) -> api.AuditResponse:
+        """The lines of each server, or why they are missing."""
+        me, asked = self._me(), api.AuditRequest(count=request.count, after=request.after)
+
+        async def of(server: ServerRecord) -> api.AuditLines:
+            try:
+                if server is me:
+                    found = await self.own(asked, call)
+                else:
+                    connection = await self._peers.at(server.rpc_address)
+                    found = await connection.call(api.AUDIT_READ_OWN, asked, timeout_s=READ_S)
+            except NotFound:
+                found = api.AuditLines(problem="its version has no audit log")
+            except EncampError as error:
+                found = api.AuditLines(problem=f"it cannot be reached: {error}")
+            return replace(found, server_id=server.id, name=server.name or server.id[:8])
+
+        others = [each for each in self._context.state.servers() if each.id != me.id]
+        found = await asyncio.gather(*map(of, [me, *others]))
+        return api.AuditResponse(index=self._context.state.index, servers=tuple(found))
+
+    @handles(api.AUDIT_READ_OWN)
+    async def own(self, request: api.AuditRequest, call: Call) -> api.AuditLines:
+        """The lines of this server."""
+        if not self._settings.enabled:
+            return api.AuditLines(
+                problem="its audit log is off; set `audit { enabled = true }`, and restart it"
+            )
+        from daemon.server.audit.files import read
+
+        try:
+            return await in_thread(
+                read, Path(self._settings.path), request.count, request.after.get(self._me().id)
+            )
+        except OSError as error:
+            return api.AuditLines(problem=f"it cannot read {self._settings.path}: {error.strerror}")
