@@ -59,7 +59,7 @@ def start(tmp_path):
                 # without this user's environment and configuration files
                 process = subprocess.Popen(
                     [executable, *arguments],
-                    env={"HOME": str(tmp_path)}, cwd=tmp_path, stdout=output, stderr=output,
+                    env={"HOME": str(tmp_path), "CHECKPOINT_DISABLE": "1"}, cwd=tmp_path, stdout=output, stderr=output,
                 )  # fmt: skip
             cleaning.enter_context(process)
             cleaning.callback(process.kill)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import heapq
 import json
-import time
+from time import sleep
 from typing import Any
 
 import click
@@ -71,7 +71,7 @@ def audit(session: Session, follow: bool, count: int, as_json: bool) -> int:
             return 1 if now or any(each.is_cut for each in servers) else 0
         cursors |= {each.server_id: each.cursor for each in servers if not each.problem}
         problems, is_first = now, False
-        time.sleep(POLL_S)
+        sleep(POLL_S)
 
 
 def entry_line(entry: dict[str, Any], *, color: bool = False) -> str:

@@ -14,6 +14,7 @@ from tests.meta.mutations import (
     evaluation,
     leading,
     lives,
+    login,
     namespaces,
     quotas,
     reconciling,
@@ -37,6 +38,7 @@ ALL = [
     *access.MUTATIONS,
     *quotas.MUTATIONS,
     *namespaces.MUTATIONS,
+    *login.MUTATIONS,
 ]
 QUICK = ALL[3::50]
 

@@ -12,6 +12,7 @@ import socket
 import time
 from contextlib import closing
 
+import jwt
 import pytest
 import uvicorn
 from starlette.responses import PlainTextResponse
@@ -28,6 +29,7 @@ from daemon.http import shape
 from daemon.http.__main__ import Connection
 from daemon.model.errors import InvalidInput, PermissionDenied
 from daemon.model.service import Health, Service, ServiceInstance
+from daemon.model.template import Identity
 from daemon.rpc.address import Address
 from daemon.rpc.client import Client
 from tests.support.aclkit import WITH_ACLS, token_for
@@ -155,6 +157,23 @@ async def test_programs_find_the_keys_that_check_tokens(site):
     (key,) = (await site.read("/.well-known/jwks.json"))["keys"]
     assert (key["kty"], key["alg"], key["use"], key["e"]) == ("RSA", "RS256", "sig", "AQAB")
     assert key["kid"] == site.kit.server.context.state.variables.root_keys[0].id
+
+
+async def test_the_discovery_document_names_the_issuer_of_the_tasks(site):
+    kit, path = site.kit, "/.well-known/openid-configuration"
+    status, _, body = await site.get(path)
+    assert status == 404 and "oidc_issuer" in body
+    kit.server.context.oidc_issuer = "https://e.test/"
+    document = json.loads((await site.get(path, Host="e.test"))[2])
+    assert document["jwks_uri"] == "https://e.test/.well-known/jwks.json"
+    node = await new_node(kit)
+    await kit.run_and_settle(make_job(task={"identities": (Identity(name="api", aud=("x",)),)}))
+    asked = api.TokensRequest(
+        node_id=node.id, secret_id=node.secret_id, alloc_id=kit.allocs("web")[0].id, task="t"
+    )
+    token = (await kit.call(api.NODE_TOKENS, asked)).tokens["api"]
+    (key,) = (await site.read("/.well-known/jwks.json"))["keys"]
+    jwt.decode(token, jwt.PyJWK(key), audience="x", issuer=document["issuer"], leeway=60)
 
 
 async def test_what_it_does_not_answer(site):
