@@ -16,10 +16,9 @@ from daemon.rpc.timeouts import LOST_S
 from daemon.server.audit import auditor
 from daemon.server.audit.files import AuditFile
 from tests.support.aclkit import WITH_ACLS, ask, token_for
-from tests.support.clusterkit import Host, MemoryConnection, Network, until
+from tests.support.clusterkit import Gossip, Host, MemoryConnection, Network, until
 from tests.support.loginkit import Provider, put_method, put_rule
 from tests.support.serverkit import Kit, make_job, make_node
-from tests.unit.server.routing.test_to_region import Gossip
 
 READER = Caller(Role.READER, key="ab" * 32, address="192.0.2.1:5")
 

@@ -16,11 +16,10 @@ from daemon.server.endpoints.login import AT_ONCE
 from daemon.server.login import oidc, providers
 from daemon.server.variables.tokens import new_signing_key
 from tests.support.aclkit import WITH_ACLS, ask, put_policy
-from tests.support.clusterkit import Network, until
+from tests.support.clusterkit import Gossip, Network, until
 from tests.support.loginkit import ISSUER, OIDC, REDIRECT, Provider, put_method, put_rule
 from tests.support.serverkit import Kit
 from tests.support.virtual_time import time_ns
-from tests.unit.server.routing.test_to_region import Gossip
 
 one_signing_key = cache(new_signing_key)
 
