@@ -124,13 +124,13 @@ def _text(value: Any) -> str:
 
 @command(
     "create",
-    example="encamp acl auth-method create -name ci -type JWT -max-token-ttl 15m -token-locality local "
-    "-config @ci.json",
+    example="encamp acl auth-method create -name ci -type JWT -max-token-ttl 15m \\\n"
+    "  -token-locality local -config @ci.json",
 )
 @option("-name", "name", metavar="NAME", required=True, help="Name of the auth method.")
 @_method_options(required=True)
 @with_session
-def method_create(session: Session, name: str, as_json: bool, **fields: Any) -> None:
+def method_create(session: Session, /, name: str, as_json: bool, **fields: Any) -> None:
     """Create an auth method, or replace the one with this name. `encamp help login` describes the configuration."""
     _put_method(session, AuthMethod(name=name), fields, as_json)
 
@@ -139,7 +139,7 @@ def method_create(session: Session, name: str, as_json: bool, **fields: Any) -> 
 @click.argument("name")
 @_method_options(required=False)
 @with_session
-def method_update(session: Session, name: str, as_json: bool, **fields: Any) -> None:
+def method_update(session: Session, /, name: str, as_json: bool, **fields: Any) -> None:
     """Change an auth method. -config replaces the whole configuration."""
     _put_method(session, session.call(api.AUTH_METHOD_GET, name=name).auth_method, fields, as_json)
 
@@ -228,13 +228,13 @@ def _show_rule(session: Session, rule: BindingRule, as_json: bool) -> None:
 
 @command(
     "create",
-    example="encamp acl binding-rule create -auth-method sso -selector 'web in list.groups' -bind-type role "
-    "-bind-name web",
+    example="encamp acl binding-rule create -auth-method sso -bind-type role \\\n"
+    "  -bind-name web -selector 'web in list.groups'",
 )
 @option("-auth-method", "auth_method", metavar="NAME", required=True, help="The auth method of the rule.")
 @_rule_options(required=True)
 @with_session
-def rule_create(session: Session, auth_method: str, as_json: bool, **fields: Any) -> None:
+def rule_create(session: Session, /, auth_method: str, as_json: bool, **fields: Any) -> None:
     """Create a binding rule. A login gets the roles and policies of all rules that match it."""
     _put_rule(session, BindingRule(auth_method=auth_method), fields, as_json)
 
@@ -243,7 +243,7 @@ def rule_create(session: Session, auth_method: str, as_json: bool, **fields: Any
 @click.argument("id_", metavar="ID")
 @_rule_options(required=False)
 @with_session
-def rule_update(session: Session, id_: str, as_json: bool, **fields: Any) -> None:
+def rule_update(session: Session, /, id_: str, as_json: bool, **fields: Any) -> None:
     """Change a binding rule. Existing tokens keep their roles and policies."""
     _put_rule(session, session.call(api.BINDING_RULE_GET, id=id_).binding_rule, fields, as_json)
 

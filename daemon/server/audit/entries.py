@@ -84,9 +84,9 @@ def request_of(state: State, call: Call, request: Any) -> dict[str, Any]:
     """What was asked, and from where. `request`: None if it was refused before it was decoded."""
 
     def shown(value: object) -> str:
-        text = str(value)
+        text = str(value)[:_CHARS_MAX]
         # people confuse the accessor of a token with its secret
-        return "(secret)" if state.acl.tokens.with_hash(hash_of(text)) is not None else text[:_CHARS_MAX]
+        return "(secret)" if state.acl.tokens.with_hash(hash_of(text)) is not None else text
 
     verb, _, route = (call.operation.http or f"RPC {call.operation.name}").partition(" ")
     found: dict[str, Any] = {

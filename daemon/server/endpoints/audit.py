@@ -38,6 +38,7 @@ class AuditEndpoints:
         me, asked = self._me(), api.AuditRequest(count=request.count, after=request.after)
 
         async def of(server: ServerRecord) -> api.AuditLines:
+            found: api.AuditLines
             try:
                 if server is me:
                     found = await self.own(asked, call)

@@ -95,7 +95,7 @@ class Providers:
         self, what: str, url: str, ca_pem: str, read: Callable[[dict[str, Any]], T], age_s: float
     ) -> T:
         key, now_s = (what, url, ca_pem), self._clock.mono_s
-        cached = self._cache[key] = self._cache.pop(key, None) or _Cached()
+        cached = self._cache[key] = self._cache.pop(key) if key in self._cache else _Cached()
         if len(self._cache) > DOCUMENTS_MAX:
             del self._cache[next(iter(self._cache))]
         if now_s() - cached.fetched_s >= age_s:

@@ -29,7 +29,7 @@ _SKEW_S = 60
 #: how long a token without `exp` is accepted after it was issued.
 _LIFETIME_S = 150
 #: times are checked here, with the server's clock.
-_OPTIONS: Any = dict.fromkeys(("verify_exp", "verify_nbf", "verify_iat", "verify_sub", "verify_jti"), False)
+_OPTIONS = dict.fromkeys(("verify_exp", "verify_nbf", "verify_iat", "verify_sub", "verify_jti"), False)
 
 
 class Key(NamedTuple):
@@ -71,6 +71,7 @@ def published_keys(document: dict[str, Any]) -> list[Key]:
 def verify(token: str, keys: Sequence[Key], config: AuthConfig, now_ns: int) -> dict[str, Any]:
     """The claims of a token that is valid now. Raises: PermissionDenied, of which UnknownKey is one."""
     allowed = config.signing_algs or ("RS256",)
+    options: Any = {**_OPTIONS, "verify_aud": bool(config.bound_audiences)}
     try:
         header = jwt.get_unverified_header(token)
     except (jwt.PyJWTError, ValueError, RecursionError):
@@ -86,7 +87,7 @@ def verify(token: str, keys: Sequence[Key], config: AuthConfig, now_ns: int) -> 
                 key.public,
                 algorithms=list(allowed),
                 audience=config.bound_audiences or None,
-                options={**_OPTIONS, "verify_aud": bool(config.bound_audiences)},
+                options=options,
             )
         except (jwt.InvalidSignatureError, jwt.InvalidKeyError, TypeError):
             continue

@@ -261,11 +261,14 @@ def test_declarations_fit_their_requests() -> None:
     for each in OPERATIONS.values():
         fields = {field.name for field in msgspec.structs.fields(each.request)}
         target = getattr(each.needs, "of", None)
-        assert each.http is None or re.fullmatch(r"(GET|PUT|DELETE) /v1/\S+", each.http), each.name
+        assert each.http is None or re.fullmatch(r"(GET|PUT|DELETE) /(v1|\.well-known)/\S+", each.http), (
+            each.name
+        )
         assert set(re.findall(r"\{(\w+)", each.http or "")) <= fields, each.name
         assert target.field in fields if target else each.served_by != "node", each.name
         if each.served_by == "server":
             assert {Kind.READ: "allow_stale", Kind.WRITE: "write_id"}.get(each.kind, "region") in fields, (
                 each.name
             )
-        assert not (each.is_write and Role.READER in EXPECTED[each.name][1]), each.name
+        is_login = each in (api.LOGIN, api.OIDC_COMPLETE)
+        assert is_login or not (each.is_write and Role.READER in EXPECTED[each.name][1]), each.name

@@ -151,8 +151,13 @@ def test_the_default_of_a_job_key_is_what_the_reference_says(path, line: str, mo
 def test_the_default_of_an_agent_key_is_what_the_reference_says(path, line: str, tmp_path) -> None:
     base = tmp_path / "base.hcl"
     base.write_text(f'data_dir = "{tmp_path}"\nserver {{\nenabled = true\n}}\n')
+    if path and path[-1].name == "filter":
+        # its lists are required
+        lists = 'endpoints = ["*"]\nstages = ["*"]\noperations = ["*"]'
+        base.write_text(f'{base.read_text()}audit {{\nfilter "a" {{\n{lists}\n}}\n}}\n')
     for child in reversed(path):
-        line = f"{child.name} {{\n{line}\n}}"
+        label = '"a" ' if child.labels else ""
+        line = f"{child.name} {label}{{\n{line}\n}}"
     (tmp_path / "more.hcl").write_text(line)
     assert load_config([base]) == load_config([base, tmp_path / "more.hcl"])
 

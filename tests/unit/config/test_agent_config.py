@@ -55,6 +55,7 @@ ports {
 server {
   enabled                 = true
   bootstrap_expect        = 3
+  oidc_issuer             = "https://e.test"
   server_join {
     retry_join     = ["10.0.0.6"]
     retry_join_wan = ["10.1.0.6"]
@@ -140,6 +141,22 @@ http {
   enabled  = false
   address  = "10.0.0.6"
   networks = ["10.0.0.0/8"]
+}
+audit {
+  enabled = true
+  sink "file" {
+    path               = "/var/log/audit.log"
+    delivery_guarantee = "best-effort"
+    mode               = "0640"
+    rotate_bytes       = 1000
+    rotate_duration    = "1h"
+    rotate_max_files   = 3
+  }
+  filter "all" {
+    endpoints  = ["*"]
+    stages     = ["*"]
+    operations = ["*"]
+  }
 }
 telemetry {
   prometheus_metrics         = true
