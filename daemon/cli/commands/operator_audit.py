@@ -86,6 +86,8 @@ def entry_line(entry: dict[str, Any], *, color: bool = False) -> str:
         response.get("status_code"), ("failed", "yellow")
     )
     what = "/".join(filter(None, (request.get("namespace", {}).get("id"), request.get("object"))))
+    if response.get("id") not in (None, request.get("object")):
+        what = f"{what} -> {response['id']}".strip()
     id_ = auth.get("accessor_id") or auth.get("allocation_id") or auth.get("key")
     named = () if id_ == "anonymous" else (auth.get("name") and f'"{auth["name"]}"', id_ and f"({id_[:8]})")
     address = request.get("request_meta", {}).get("remote_address")

@@ -39,7 +39,7 @@ class Auditor:
     """Owned by the server, if its audit log is enabled."""
 
     def __init__(self, context: ServerContext, settings: AuditSettings, me: ServerRecord) -> None:
-        """Raises: Unavailable, when the file cannot be written."""
+        """Raises: Unavailable, when delivery is enforced and the file cannot be written."""
         self._context = context
         self._settings = settings
         self._node_meta = {"name": me.name or me.id[:8], "ip": me.rpc_address, "region": context.region}
@@ -53,13 +53,12 @@ class Auditor:
         self._skipped: Counter[str] = Counter()
         self._window: asyncio.TimerHandle | None = None
         self._retry: asyncio.TimerHandle | None = None
-        try:
-            self._file.check(context.clock.wall_ns())
-        except OSError as error:
-            self._file.close()
+        self._flush(check=True)
+        if self._fault and settings.delivery_guarantee == "enforced":
+            self.close()
             raise Unavailable(
-                f"the audit log {settings.path} cannot be written: {error.strerror}; check the path of audit's sink"
-            ) from error
+                f"the audit log {settings.path} cannot be written: {self._fault}; check the path of audit's sink"
+            )
 
     def begin(self, request: Any, call: Call) -> None:
         """An authorized request is about to be handled. Raises: Unavailable, if it could not be recorded."""

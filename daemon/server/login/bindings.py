@@ -55,7 +55,7 @@ def token_for(method: AuthMethod, rules: Iterable[BindingRule], identity: Identi
     roles = [role for kind, each in bound if kind == "role" and (role := acl.role_named(each))]
     if not policies and not roles:
         missing = ", ".join(f"the {kind} {each[:130]!r}" for kind, each in bound[:5] if each)
-        why = f"its rules grant {missing}, which do not exist" if missing else "no binding rule matches"
+        why = f"what its rules grant does not exist: {missing}" if missing else "no binding rule matches"
         raise PermissionDenied(
             f"the auth method {method.name!r} has verified the identity, but {why}; an administrator can check "
             "`encamp acl binding-rule list`"

@@ -228,6 +228,18 @@ async def test_a_path_that_cannot_be_opened_is_noticed_before_the_change(tmp_pat
     assert summary(tmp_path) == [("Job.Register", "web", 200)]
 
 
+async def test_only_enforced_delivery_prevents_the_start(tmp_path):
+    (tmp_path / "audit.log").mkdir()
+    async with audited(tmp_path, delivery_guarantee="best-effort") as kit:
+        await kit.run(make_job())
+    kit = Kit(
+        replace(kit.server.config, audit=replace(kit.server.config.audit, delivery_guarantee="enforced"))
+    )
+    with pytest.raises(Unavailable, match="audit.log cannot be written: Is a directory"):
+        await kit.start()
+    await kit.close()
+
+
 async def test_filters(tmp_path):
     filters = (
         AuditFilter(endpoints=("/v1/var/tmp/*",), stages=("*",), operations=("PUT",)),
