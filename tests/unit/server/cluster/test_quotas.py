@@ -12,10 +12,9 @@ from daemon.model.enums import EvalStatus
 from daemon.model.resources import Resources
 from daemon.server.config import AclConfig
 from daemon.state.state import State
-from tests.support.clusterkit import Network, until
+from tests.support.clusterkit import Gossip, Network, until
 from tests.support.quotakit import attach, counted_usage, put_quota, quota, stored_usage
 from tests.support.serverkit import make_job, make_node
-from tests.unit.server.routing.test_to_region import Gossip
 
 
 @pytest.fixture
