@@ -108,7 +108,7 @@ _TEXTS: list[tuple[tuple[str, tuple[str, ...]], str, str]] = [
     (_STAYING, "                counts[at] -= 1\n", "                pass\n"),
     (_STAYING, "if job.type in (JobType.SYSTEM, JobType.SYSBATCH):", "if False:"),
     (_STICKY, "if disk.sticky or disk.migrate else -1", "if disk.sticky else -1"),
-    (_STICKY, "ranker.pick(self._penalised(request), preferred)", "ranker.pick(self._penalised(request))"),
+    (_STICKY, "self._best(self._penalised(request), preferred)", "self._best(self._penalised(request))"),
     (_SHARED_PORTS, "port, without=freed)", "port, without=9 * freed)"),
     (_SYSTEM_NODES, "missing & view.ranker.mask & ranker.mask", "missing & ranker.mask"),
     (_SYSTEM_NODES, "taken.update(true_rows(~rule.open_rows(placer.plan.working)).tolist())", "pass"),

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-
 import pytest
 from msgspec.structs import replace
 
@@ -32,15 +30,6 @@ async def run(host, id_, count):
 async def pause(host, is_paused):
     config = replace(host.server.context.state.scheduler_config, pause_eval_broker=is_paused)
     await host.call(api.SCHEDULER_SET_CONFIG, api.SchedulerConfigRequest(scheduler_config=config))
-
-
-async def keep_alive(network, node):
-    while True:
-        leader = await network.leader()
-        await leader.call(
-            api.NODE_HEARTBEAT, api.NodeHeartbeatRequest(node_id=node.id, secret_id=node.secret_id)
-        )
-        await asyncio.sleep(1)
 
 
 def live(host, id_):
@@ -74,7 +63,6 @@ async def test_two_jobs_race_for_the_last_of_a_quota_while_the_leader_changes(ne
     first, node = await network.leader(), make_node()
     await until("the feature level", lambda: first.server.context.state.feature_level >= 3)
     await first.call(api.NODE_REGISTER, api.NodeRegisterRequest(node=node))
-    beating = asyncio.create_task(keep_alive(network, node))
     await put_quota(first, memory_mb=500)
     await attach(first)
     await run(first, "base", 3)
@@ -102,8 +90,6 @@ async def test_two_jobs_race_for_the_last_of_a_quota_while_the_leader_changes(ne
     await until("the loss of the leader", lambda: second.is_cut)
     third = await network.leader()
     await until("the waiting job", lambda: live(third, waiting.job_id) == 2)
-    beating.cancel()
-    await asyncio.wait([beating])
     assert max(usages) == (500, 500) and usages[-1] == (400, 400)
     assert all(counted == stored for counted, stored in usages)
 

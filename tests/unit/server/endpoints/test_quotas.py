@@ -17,6 +17,7 @@ from daemon.model.resources import DeviceRequest, Resources
 from daemon.model.scheduler_config import PreemptionConfig
 from daemon.state.commands import QuotaUpsert, SchedulerConfigSet
 from tests.support.aclkit import WITH_ACLS, ask, token_for
+from tests.support.clusterkit import until
 from tests.support.quotakit import attach, counted_usage, put_quota, quota, stored_usage
 from tests.support.serverkit import Kit, make_job, make_node
 
@@ -41,10 +42,10 @@ async def limited(kit, nodes=1, **amounts):
 async def at_rest(kit):
     """Asserts that the server stops working, and that the usage is right."""
     state = kit.server.context.state
-    await asyncio.sleep(1)
-    before = kit.server._leader.evaluation.commits.plans
-    await asyncio.sleep(1)
-    assert kit.server._leader.evaluation.commits.plans == before
+    service = kit.server._leader.evaluation
+    await until(
+        "the end of all evaluations", lambda: not (service.broker.unfinished or service.commits.in_flight)
+    )
     assert stored_usage(state) == counted_usage(state)
 
 
@@ -142,6 +143,7 @@ async def test_a_system_job_waits_with_one_evaluation(kit):
     await kit.run_and_settle(sized(changes={"type": JobType.SYSTEM}))
     await kit.node("n5")
     await at_rest(kit)
+    await kit.until("the older evaluation to be canceled", lambda: len(blocked(kit)) == 1)
     [waiting] = blocked(kit)
     assert len(kit.live("web")) == 2 and (waiting.node_id, waiting.quota_limit_reached) == ("", "team")
     await kit.run_and_settle(sized(cpu=150, changes={"type": JobType.SYSTEM}))
