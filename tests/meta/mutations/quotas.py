@@ -15,7 +15,7 @@ MUTATIONS = [
         "daemon/evaluation/service.py",
         "if name := evaluation.quota_limit_reached:",
         'if name := "":',
-        _CLUSTER,
+        _SERVER,
     ),
     Mutation("daemon/state/apply/plan.py", " and before.namespace == run.command.namespace", "", _SERVER),
 ]

@@ -104,6 +104,17 @@ async def test_a_waiting_job_starts_when_there_is_room(kit, how):
     assert kit.live("web") and not blocked(kit)
 
 
+async def test_a_new_leader_uses_the_room_that_the_last_one_left(kit):
+    await limited(kit, cpu=100)
+    await kit.run_and_settle(sized(count=2, changes={"type": JobType.BATCH}))
+    await configure(kit, pause_eval_broker=True)
+    await put_quota(kit, cpu=200)
+    kit.server._leader.observe(kit.server.context.state.reset_changes())
+    await configure(kit, pause_eval_broker=False)
+    await at_rest(kit)
+    assert len(kit.live("web")) == 2
+
+
 async def test_full_nodes_are_named_when_the_quota_has_room(kit):
     await limited(kit, cpu=5000)
     await kit.run_and_settle(sized(count=7, cpu=1000))
