@@ -89,7 +89,7 @@ class Callback(ThreadingTCPServer):
         finally:
             self.shutdown()
 
-    def handle_error(self, request: Any, client_address: Any) -> None:
+    def handle_error(self, *_: Any) -> None:
         """A connection that breaks is no problem for the login."""
 
 

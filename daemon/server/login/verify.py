@@ -19,6 +19,7 @@ from cryptography.hazmat.primitives.serialization import load_pem_public_key
 from daemon.model.base import NS_PER_S, encode
 from daemon.model.errors import InvalidInput, PermissionDenied
 from daemon.model.login import AuthConfig, AuthMethod, is_web_url
+from plugins.tls import client_context
 
 #: only those with public keys: with HS256, anybody could sign with the published key.
 ALGORITHMS = (*(f"{kind}{bits}" for kind in ("RS", "PS", "ES") for bits in (256, 384, 512)), "EdDSA")
@@ -153,7 +154,7 @@ def check_config(method: AuthMethod) -> None:
         problems.append("each of JWTValidationPubKeys must be a public key or a certificate in PEM format")
     try:
         for pem in filter(None, (config.jwks_ca_cert, *config.discovery_ca_pem)):
-            ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cadata=pem)
+            client_context(ca_pem=pem)
     except (ssl.SSLError, ValueError, TypeError):
         problems.append("JWKSCACert and DiscoveryCaPem must be certificates in PEM format")
     if problems:
