@@ -95,6 +95,10 @@ class BlockedEvals:
         self._woken[f"quota {name}"] = (index, now_ns)
         return self._wake([self._blocked[eval_id] for eval_id in self._by_quota.get(name, ())])
 
+    def unblock_all(self) -> list[Evaluation]:
+        """Wake every evaluation, because earlier wake-ups are unknown."""
+        return self._wake(list(self._blocked.values()))
+
     def untrack(self, namespace: str, job_id: str, node_id: str = "") -> list[Evaluation]:
         """Forget the job's blocked evaluations, because a later one succeeded or the job is gone.
 

@@ -239,9 +239,8 @@ class EvaluationService:
             # they come in no order: one that has ended says nothing about others of its job that still wait
             if not evaluation.terminal:
                 self._observe_eval(None, evaluation)
-                if name := evaluation.quota_limit_reached:
-                    # the last leader may have seen room in the quota, and lost its leadership before it placed this
-                    self._again_from_blocked(self.blocked.unblock_quota(name, 0, self._now_ns()))
+        # the last leader may have seen room for them, and lost its leadership before it placed them
+        self._again_from_blocked(self.blocked.unblock_all())
         self._observe_launched([])
         self._wake()
 

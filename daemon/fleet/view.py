@@ -55,6 +55,7 @@ def eval_input(
         writers={row.id: found for row in volumes if (found := state.volumes.writers(row))},
         claims=state.volumes.claims(namespace, job_id),
         quota=scopes.quota_of(namespace),
+        forbidden_pools=scopes.forbidden_pools(namespace),
         config=scopes.config_for(job.node_pool) if job is not None else state.scheduler_config,
         index=state.index,
         now_ns=now_ns,

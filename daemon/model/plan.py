@@ -172,6 +172,8 @@ class EvalInput(Wire, frozen=True, kw_only=True):
     claims: tuple[VolumeClaim, ...] = ()
     #: the quota of the job's namespace, if it limits anything in this region.
     quota: QuotaView | None = None
+    #: node pools that the job's namespace may not use; an explanation names neither them nor their nodes.
+    forbidden_pools: tuple[str, ...] = ()
     #: the settings for the job's node pool.
     config: SchedulerConfig = SchedulerConfig()
     index: int = 0

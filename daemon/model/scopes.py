@@ -12,6 +12,7 @@ from typing import ClassVar
 from msgspec.structs import replace
 
 from daemon.model.base import Wire
+from daemon.model.patterns import matches
 from daemon.model.scheduler_config import SchedulerConfig
 
 DEFAULT = "default"
@@ -63,6 +64,18 @@ class Namespace(Wire, frozen=True, kw_only=True):
     def default_pool(self) -> str:
         """The node pool of jobs that name none."""
         return (self.node_pool_configuration and self.node_pool_configuration.default) or DEFAULT
+
+    def may_use(self, pool: str) -> bool:
+        """Whether its jobs and volumes may ask for the node pool."""
+        limits = self.node_pool_configuration
+        if limits is None or pool == self.default_pool:
+            return True
+        if pool == ALL:
+            # it has the nodes of the forbidden pools too, so a pattern such as `a*` must not allow it
+            return not limits.denied if limits.allowed is None else bool({ALL, "*"} & set(limits.allowed))
+        if limits.allowed is not None:
+            return any(matches(pattern, pool) for pattern in limits.allowed)
+        return not any(matches(pattern, pool) for pattern in limits.denied)
 
 
 class PoolSchedulerConfig(Wire, frozen=True, kw_only=True):

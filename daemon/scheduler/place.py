@@ -140,7 +140,8 @@ class Placer:
             one_a_row=one_a_row,
             units=unit_ask(group),
         )
-        return GroupView(job, group.name, fleet, self.location, checks, ranker, only, found)
+        forbidden = self.plan.input.forbidden_pools
+        return GroupView(job, group.name, fleet, self.location, checks, ranker, only, found, forbidden)
 
     def at(
         self, group: TaskGroup, ranker: Ranker, metric: AllocMetric, placed: Placed | None = None

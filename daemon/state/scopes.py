@@ -36,6 +36,13 @@ class Scopes:
         """The limits and the usage of a namespace's quota; None when nothing limits the namespace."""
         return quota_view(self._tables, namespace)
 
+    def forbidden_pools(self, namespace: str) -> tuple[str, ...]:
+        """The node pools that a namespace may not use."""
+        space = self._tables.namespaces.get(namespace)
+        if space is None or space.node_pool_configuration is None:
+            return ()
+        return tuple(pool for pool in self.node_pools() if not space.may_use(pool))
+
     def namespaces(self) -> list[str]:
         """Names of all namespaces, sorted."""
         return sorted({DEFAULT, *(space.name for space in self._tables.namespaces.values())})

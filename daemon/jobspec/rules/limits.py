@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from daemon.jobspec.rules.problem import Problem, Report, step
 from daemon.model.job import Job, TaskGroup
-from daemon.model.patterns import matches
-from daemon.model.scopes import ALL, Capabilities, Namespace, PoolLimits
+from daemon.model.scopes import ALL, Capabilities, Namespace
 
 
 def check_limits(job: Job, space: Namespace) -> list[Problem]:
@@ -27,7 +26,7 @@ def check_limits(job: Job, space: Namespace) -> list[Problem]:
 def pool_refusal(space: Namespace, pool: str) -> str:
     """Why the namespace may not use a node pool; "" when it may."""
     limits = space.node_pool_configuration
-    if limits is None or pool == space.default_pool or _allows(limits, pool):
+    if limits is None or space.may_use(pool):
         return ""
     rule = (
         f"it allows {', '.join(dict.fromkeys((space.default_pool, *limits.allowed)))}"
@@ -36,15 +35,6 @@ def pool_refusal(space: Namespace, pool: str) -> str:
     )
     everywhere = ", which has every node" if pool == ALL else ""
     return f"namespace {space.name!r} may not use the node pool {pool!r}{everywhere}; {rule}"
-
-
-def _allows(limits: PoolLimits, pool: str) -> bool:
-    if pool == ALL:
-        # it has the nodes of the forbidden pools too, so a pattern such as `a*` must not allow it
-        return not limits.denied if limits.allowed is None else ALL in limits.allowed or "*" in limits.allowed
-    if limits.allowed is not None:
-        return any(matches(pattern, pool) for pattern in limits.allowed)
-    return not any(matches(pattern, pool) for pattern in limits.denied)
 
 
 def _check_group(group: TaskGroup, namespace: str, may: Capabilities, report: Report) -> None:

@@ -43,6 +43,8 @@ class Shortfall:
         self.fleet = self.view.fleet
         only = self.view.only
         self.alive: Mask = self.fleet.alive if only is None else self.fleet.alive & only
+        for pool in set(self.view.forbidden_pools) - {self.view.job.node_pool}:
+            self.alive = self.alive & (self.fleet.pool.codes != self.fleet.pool.code(pool))
         self.checks = [
             *self.view.location,
             *self.view.feasibility,

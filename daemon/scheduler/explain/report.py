@@ -40,6 +40,7 @@ class GroupView(msgspec.Struct):
     only: Mask | None = None
     #: the kept result of `suited`, if the checks come from there.
     suited: Suited | None = None
+    forbidden_pools: tuple[str, ...] = ()
 
 
 def capacity_checks(ranker: Ranker) -> list[Check]:

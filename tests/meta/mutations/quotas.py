@@ -13,8 +13,8 @@ MUTATIONS = [
     Mutation("daemon/model/budget.py", " or alloc.id in self._stopped", "", _STATE),
     Mutation(
         "daemon/evaluation/service.py",
-        "if name := evaluation.quota_limit_reached:",
-        'if name := "":',
+        "self.blocked.unblock_all()",
+        "[]",
         _SERVER,
     ),
     Mutation("daemon/state/apply/plan.py", " and before.namespace == run.command.namespace", "", _SERVER),

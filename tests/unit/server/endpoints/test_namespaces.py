@@ -238,3 +238,13 @@ async def test_an_old_node_has_no_dynamic_metadata(kit):
     node = await kit.node(attributes={ATTRIBUTE: "2", "nomad.version": "0.2.0"})
     with pytest.raises(InvalidInput, match=r"runs encamp 0\.2\.0, which has no dynamic metadata"):
         await do(kit, api.NODE_META_APPLY, id=node.id, meta={"rack": "r2"})
+
+
+async def test_an_explanation_names_no_forbidden_pool_and_none_of_its_nodes(kit):
+    await kit.node("hidden-node", node_pool="hidden-pool")
+    await kit.node("other", node_pool="open")
+    await kit.node("another", node_pool="hidden-pool")
+    await namespace(kit, node_pool_configuration=PoolLimits(denied=("hidden-*",)))
+    planned = await do(kit, api.JOB_PLAN, job=make_job(namespace="web"), namespace="web")
+    assert 'change node_pool from "default" to "open"' in str(planned.explanations)
+    assert "hidden" not in str(planned)

@@ -104,11 +104,12 @@ async def test_a_waiting_job_starts_when_there_is_room(kit, how):
     assert kit.live("web") and not blocked(kit)
 
 
-async def test_a_new_leader_uses_the_room_that_the_last_one_left(kit):
-    await limited(kit, cpu=100)
+@pytest.mark.parametrize("lacking", ["quota", "node"])
+async def test_a_new_leader_uses_the_room_that_the_last_one_left(kit, lacking):
+    await limited(kit, nodes=1 if lacking == "quota" else 0, cpu=100 if lacking == "quota" else 200)
     await kit.run_and_settle(sized(count=2, changes={"type": JobType.BATCH}))
     await configure(kit, pause_eval_broker=True)
-    await put_quota(kit, cpu=200)
+    await (put_quota(kit, cpu=200) if lacking == "quota" else kit.node("n1"))
     kit.server._leader.observe(kit.server.context.state.reset_changes())
     await configure(kit, pause_eval_broker=False)
     await at_rest(kit)
