@@ -123,7 +123,7 @@ class Api:
 
     def _fields(self, request: Request) -> dict[str, Any]:
         """The fields of a Query, with the request's token and its client's address."""
-        client = Principal(Role.HTTP, address=":".join(map(str, request.client or ())))
+        client = Principal(Role.HTTP, address=request.client.host if request.client else "")
         token = shape.token_of(request.headers)
         return {**shape.query_fields(request.query_params), "token": token, "on_behalf_of": client}
 

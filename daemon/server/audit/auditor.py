@@ -124,10 +124,9 @@ class Auditor:
     def _admit(self, call: Call) -> bool:
         """Whether a failure gets a line."""
         caller = call.caller
-        host = caller.address.rpartition(":")[0] or caller.address
         who = (
             call.bearer.id if call.bearer else ""
-        ) or f"{caller.key[:8] or caller.role.value} at {host[:64]}"
+        ) or f"{caller.key[:8] or caller.role.value} at {caller.address[:64]}"
         self._window = self._window or asyncio.get_running_loop().call_later(WINDOW_S, self._summarize)
         if self._written[who] < OF_ONE_MAX and self._written.total() < OF_ALL_MAX:
             self._written[who] += 1

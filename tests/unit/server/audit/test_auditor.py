@@ -20,7 +20,7 @@ from tests.support.clusterkit import Gossip, Host, MemoryConnection, Network, un
 from tests.support.loginkit import Provider, put_method, put_rule
 from tests.support.serverkit import Kit, make_job, make_node
 
-READER = Caller(Role.READER, key="ab" * 32, address="192.0.2.1:5")
+READER = Caller(Role.READER, key="ab" * 32, address="192.0.2.1")
 
 
 @asynccontextmanager
@@ -48,7 +48,7 @@ async def test_changes_and_refusals_are_recorded_without_secrets(tmp_path):
     async with audited(tmp_path) as kit:
         token = await token_for(kit, "web", 'namespace "default" { policy = "write" }')
         await kit.beat(await kit.node())
-        caller = Caller(Role.GUEST, key="cd" * 32, address="192.0.2.7:99")
+        caller = Caller(Role.GUEST, key="cd" * 32, address="192.0.2.7")
         await ask(kit, api.JOB_REGISTER, token, caller, job=make_job(meta={"a": "SECRET"}))
         await ask(kit, api.JOB_LIST, token)
         await ask(kit, api.VARIABLE_PUT, caller=Caller(Role.LOCAL), path="db", items={"password": "SECRET"})
@@ -184,12 +184,12 @@ async def test_a_flood_of_refusals_is_counted_and_hides_no_other_line(tmp_path):
             await ask(kit, api.JOB_LIST, caller=caller)
 
     async with audited(tmp_path) as kit:
-        for port in range(auditor.OF_ONE_MAX + 40):
-            await refused(kit, Caller(Role.GUEST, address=f"192.0.2.1:{port}"))
-        await refused(kit, Caller(Role.GUEST, address="192.0.2.2:1"))
+        for _ in range(auditor.OF_ONE_MAX + 40):
+            await refused(kit, Caller(Role.GUEST, address="192.0.2.1"))
+        await refused(kit, Caller(Role.GUEST, address="192.0.2.2"))
         assert len(payloads(tmp_path)) == auditor.OF_ONE_MAX + 1
         for number in range(auditor.OF_ALL_MAX + 100):
-            await refused(kit, Caller(Role.GUEST, address=f"host{number}:1"))
+            await refused(kit, Caller(Role.GUEST, address=f"host{number}"))
         await kit.run(make_job())
         await asyncio.sleep(auditor.WINDOW_S)
         *lines, last = payloads(tmp_path)
