@@ -274,6 +274,10 @@ class StageRunner:
         #: what a plan of that text finds.
         self.diff = "None"
 
+    def environment(self) -> dict[str, str]:
+        """The environment of a command."""
+        return {}
+
     async def read(self, words: Sequence[str], namespace: str = "") -> str:
         """The text of a command."""
         self.ran.append(tuple(words))

@@ -24,7 +24,7 @@ _policies_option = option(
 @command(
     "apply",
     example="encamp acl policy apply shop shop.policy.hcl\n"
-    "encamp acl policy apply -namespace shop -job backup read-all read-all.policy.hcl",
+    "encamp acl policy apply -namespace shop -job backup reader reader.policy.hcl",
 )
 @click.argument("name", shell_complete=complete.policies)
 @click.argument("file", type=click.Path(allow_dash=True))

@@ -225,7 +225,7 @@ def test_queries_load_nothing_heavy(args: tuple[str, ...]) -> None:
 def test_the_list_of_jobs_loads_no_message_of_other_subjects() -> None:
     modules = imported("job", "status", "-address", "127.0.0.1:1")
     calls = {name for name in modules if name.startswith("daemon.api.")}
-    assert calls == {f"daemon.api.{name}" for name in ("access", "base", "job_list", "operation")}
+    assert calls == {f"daemon.api.{name}" for name in ("access", "base", "job_list", "operation", "rights")}
     assert "daemon.model.job" not in modules
 
 

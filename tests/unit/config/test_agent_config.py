@@ -52,10 +52,17 @@ ports {
   raft = 4
   dns = 53
 }
+acl {
+  enabled                  = true
+  token_min_expiration_ttl = "1s"
+  token_max_expiration_ttl = "1h"
+}
 server {
   enabled                 = true
   bootstrap_expect        = 3
   oidc_issuer             = "https://e.test"
+  authoritative_region    = "home"
+  acl_token_gc_threshold  = "9m"
   server_join {
     retry_join     = ["10.0.0.6"]
     retry_join_wan = ["10.1.0.6"]
@@ -360,7 +367,6 @@ def test_flags_are_converted_and_checked(tmp_path: Path) -> None:
         ('client { options { "driver.raw_exec.enable" = "1" } }', 'the block "options" is not supported'),
         ("client { cgroup_parent = 1 }", '"cgroup_parent" is not supported'),
         ("tls { http = true }", '"tls" cannot be used here'),
-        ("acl { enabled = true }", '"acl" cannot be used here'),
         ('server { encrypt = "abc" }', '"encrypt" cannot be used here'),
         ("leave_on_terminate = false", '"leave_on_terminate" is not supported'),
         ('plugin "nope" { config {} }', "no plugin 'nope' is installed"),

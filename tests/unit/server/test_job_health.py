@@ -8,6 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
+from daemon.api.access import MANAGER
 from daemon.api.views import ViewSpec
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import ClientStatus, JobType, TaskStateName
@@ -39,8 +40,8 @@ def result_of(steps):
 async def health(kit):
     state, now_ns = kit.server.context.state, kit.server.context.clock.now_ns()
     [stub] = (await kit.call(api.JOB_LIST, api.JobListRequest())).jobs
-    [row] = TABLES["jobs"].read(state, ViewSpec(), None, now_ns)
-    assert result_of(Counts(state).read(now_ns)).jobs == {stub.health: 1}
+    [row] = TABLES["jobs"].read(state, ViewSpec(), bool, None, now_ns)
+    assert result_of(Counts(state, MANAGER).read(now_ns)).jobs == {stub.health: 1}
     assert row[TABLES["jobs"].columns.index("status")] == stub.health
     assert (await kit.call(api.JOB_GET, api.IdQuery(id="web"))).health == stub.health
     assert (await kit.why("web")).health == stub.health

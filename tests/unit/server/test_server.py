@@ -424,7 +424,7 @@ async def test_a_new_leader_knows_all_work_that_waits(kit: Kit) -> None:
         return None
 
     await kit.server.without_services(nothing)
-    assert kit.server.leader.evaluation.blocked.stats() == waiting
+    await kit.until("their retry", lambda: kit.server.leader.evaluation.blocked.stats() == waiting)
 
 
 async def test_a_heartbeat_does_not_wait_behind_a_burst_of_requests(kit: Kit, monkeypatch) -> None:

@@ -114,7 +114,7 @@ async def test_read_only_hides_what_changes():
         await hands.press("m")
         assert "why it is not running" in "\n".join(hands.lines) and "stop" not in "\n".join(hands.lines)
         assert not [
-            action for action in possible({"job": "a", "node": "b"}, read_only=True) if action.changes
+            action for action in possible({"job": "a", "node": "b"}, None, read_only=True) if action.changes
         ]
 
 
@@ -251,7 +251,7 @@ async def test_one_output_or_both_and_the_load_of_nodes():
 
 
 async def test_a_shell_gets_the_terminal(monkeypatch):
-    def run(words, *, check):
+    def run(words, *, env, check):
         assert not check
         ran.append(words)
         return SimpleNamespace(returncode=3)

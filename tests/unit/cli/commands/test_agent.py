@@ -57,7 +57,7 @@ def test_every_error_is_shown_and_nothing_starts(
     started: list[AgentConfig], encamp: Encamp, tmp_path: Path
 ) -> None:
     file = tmp_path / "a.hcl"
-    file.write_text('data_dri = "/x"\nacl { enabled = true }\n')
+    file.write_text('data_dri = "/x"\nsentinel {}\n')
     result = encamp("agent", "-config", str(file))
     assert result.code == 1
     assert "a.hcl:1:1" in result.err and "a.hcl:2:1" in result.err

@@ -25,7 +25,7 @@ from tests.support.aclkit import (
     put_policy,
     token_for,
 )
-from tests.support.clusterkit import Network
+from tests.support.clusterkit import Network, until
 from tests.support.serverkit import Kit, make_job
 
 READ = 'namespace "default" { policy = "read" }'
@@ -68,7 +68,7 @@ async def test_without_acls_a_token_is_ignored(kit):
 async def test_a_token_is_refused_while_an_older_server_would_ignore_it():
     kit = await Network().host("old", level=2, acl=WITH_ACLS.acl)
     try:
-        await asyncio.sleep(1)
+        await until("a leader", lambda: kit.leads and kit.log.state.feature_level == 2)
         with pytest.raises(Unavailable, match="when all servers are upgraded"):
             await ask(kit, api.JOB_LIST, SECRET, Caller(Role.OPERATOR))
         await ask(kit, api.JOB_LIST, "", Caller(Role.OPERATOR))

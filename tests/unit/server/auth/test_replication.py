@@ -29,7 +29,7 @@ async def regions(network, first="home", second="home"):
     ]
     await until("two leaders", lambda: all(host.leads and host.log.state.feature_level > 1 for host in hosts))
     # the first attempt to copy came before the regions knew each other
-    await asyncio.sleep(3)
+    await asyncio.sleep(WAIT_S)
     return hosts
 
 

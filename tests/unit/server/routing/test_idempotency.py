@@ -13,18 +13,23 @@ from daemon.api import catalog as api
 from daemon.api.access import Caller, Role
 from daemon.api.operation import Kind
 from daemon.jobspec.volume_file import read_volume
+from daemon.model.acl import AclRole, Link, Policy
 from daemon.model.autopilot import AutopilotConfig
 from daemon.model.deployment import Deployment
 from daemon.model.errors import Unavailable
 from daemon.model.job import ParameterizedConfig
 from daemon.model.policies import PeriodicConfig, UpdateStrategy
 from daemon.model.scheduler_config import SchedulerConfig
+from daemon.model.scopes import Namespace, NodePool
 from daemon.model.service import ServiceInstance
 from daemon.model.variable import VariableLock
 from daemon.model.volume import MKDIR, plugin_attribute
 from daemon.model.write import WriteId
 from daemon.rpc.timeouts import NODE_BEAT_CALL_S
+from tests.support.aclkit import WITH_ACLS, token_for
 from tests.support.clusterkit import Host, Network, until
+from tests.support.loginkit import put_method, put_rule
+from tests.support.quotakit import quota
 from tests.support.serverkit import Kit, make_job, make_node
 
 
@@ -219,10 +224,33 @@ async def requests(kit: Kit) -> dict[str, api.Write]:
     }
 
 
+async def requests_of_teams(kit: Kit) -> dict[str, api.Write]:
+    rules = 'node { policy = "read" }'
+    token = await token_for(kit, "reader", rules)
+    role = await kit.call(
+        api.ROLE_PUT, api.RolePutRequest(role=AclRole(name="r", policies=(Link(name="reader"),)))
+    )
+    await put_method(kit, jwks_url="https://provider.test/keys")
+    return {
+        "ACL.UpsertPolicy": api.PolicyPutRequest(policy=Policy(name="team", rules=rules)),
+        "ACL.DeletePolicy": api.NameWrite(name="team"),
+        "ACL.DeleteRole": api.IdWrite(id=role.role.id),
+        "ACL.DeleteToken": api.IdWrite(id=token.accessor_id),
+        "ACL.DeleteBindingRule": api.IdWrite(id=(await put_rule(kit)).id),
+        "ACL.DeleteAuthMethod": api.NameWrite(name="ci"),
+        "Namespace.UpsertNamespace": api.NamespacePutRequest(spec=Namespace(name="team")),
+        "Namespace.DeleteNamespace": api.NameWrite(name="team"),
+        "NodePool.UpsertNodePool": api.NodePoolPutRequest(pool=NodePool(name="team")),
+        "NodePool.DeleteNodePool": api.NameWrite(name="team"),
+        "Quota.UpsertQuotaSpec": api.QuotaPutRequest(quota=quota(cpu=1)),
+        "Quota.DeleteQuotaSpec": api.NameWrite(name="team"),
+    }
+
+
 async def test_each_write_gets_its_first_answer_when_it_comes_twice() -> None:
-    kit = await Kit().start()
+    kit = await Kit(WITH_ACLS).start()
     try:
-        asked = await requests(kit)
+        asked = await requests(kit) | await requests_of_teams(kit)
         methods_ = {name: method for name, method in api.OPERATIONS.items() if method.kind is Kind.WRITE}
         methods_ = {name: method for name, method in methods_.items() if method.served_by == "server"}
         # a sign of life is written only when the node was away; a backup comes in parts that know each other
