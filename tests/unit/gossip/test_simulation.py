@@ -169,6 +169,7 @@ def test_nobody_waits_for_a_probe_longer_than_a_round_and_a_half() -> None:
     assert len(last) == 8
 
 
+@pytest.mark.long
 def test_news_reaches_everybody_by_gossip_alone_at_heavy_loss() -> None:
     """The floor of the transmit limit: without it some member misses more than 5% of broadcasts at 30% loss."""
     timing = without_repair(LAN)

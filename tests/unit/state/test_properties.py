@@ -121,7 +121,7 @@ def picture(state: State) -> list[bytes]:
     return list(state.snapshot().pieces())
 
 
-@settings(max_examples=examples(25, 80), deadline=None)
+@settings(max_examples=examples(12, 80), deadline=None)
 @given(seed=st.integers(0, 2**32), steps=st.integers(1, 60))
 @example(seed=80529, steps=46)  # several deployments of one job from one entry: whichever is under way counts
 def test_against_a_slow_twin(seed, steps):

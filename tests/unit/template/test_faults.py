@@ -45,8 +45,11 @@ def test_all_that_is_missing_is_named_at_once():
     "text",
     [
         "{{ range 9223372036854775807 }}{{ end }}",
-        '{{ define "a" }}{{ if lt . 50 }}{{ template "a" (add . 1) }}{{ template "a" (add . 1) }}{{ end }}{{ end }}'
-        '{{ template "a" 1 }}',
+        pytest.param(
+            '{{ define "a" }}{{ if lt . 50 }}{{ template "a" (add . 1) }}{{ template "a" (add . 1) }}{{ end }}'
+            '{{ end }}{{ template "a" 1 }}',
+            marks=pytest.mark.long,
+        ),
         '{{ sprig_repeat 2000000000 "abcdefgh" }}',
         '{{ $a := "0123456789" }}{{ range loop 60 }}{{ $a = print $a $a }}{{ end }}',
         "{{ range loop 100000 }}" + "0123456789" * 100 + "{{ end }}",
