@@ -61,7 +61,7 @@ async def serve(setup: HttpSetup) -> None:
     client = Client(Address("ipc", setup.agent))
     await client.start()
     config = uvicorn.Config(
-        Api(setup, client).app(),
+        Api(setup, client),
         http=Connection,
         proxy_headers=False,
         ws="none",

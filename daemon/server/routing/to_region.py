@@ -115,7 +115,8 @@ class RegionRouter:
             return ""
         raise NotFound(
             f"there is no region {asked!r}; this server knows: {', '.join(sorted([self.own, *known]))}. "
-            "`encamp server join -wan ADDRESS` joins regions"
+            "`encamp server join -wan ADDRESS` joins regions",
+            reason="no_region",
         )
 
     async def call(self, region: str, operation: Operation[Q, A], request: Q, *, timeout_s: float) -> A:

@@ -25,8 +25,8 @@ from daemon.agent.logs import MonitorHandler
 from daemon.agent.metrics import gather
 from daemon.api import catalog as api
 from daemon.config.settings import AgentConfig, HttpSettings, Ports, TelemetrySettings
-from daemon.http import shape
 from daemon.http.__main__ import Connection
+from daemon.http.routes import services as shape
 from daemon.model.errors import InvalidInput, PermissionDenied
 from daemon.model.service import Health, Service, ServiceInstance
 from daemon.model.template import Identity
@@ -178,8 +178,8 @@ async def test_the_discovery_document_names_the_issuer_of_the_tasks(site):
 
 async def test_what_it_does_not_answer(site):
     assert (await site.get("/v1/services", "POST"))[0] == 405
-    status, _, body = await site.get("/v1/jobs")
-    assert status == 404 and "/v1/services" in body
+    status, _, body = await site.get("/v1/nothing")
+    assert status == 404 and "/v1/openapi.json" in body
     for path in ("services?filter=x", "event/stream", "event/stream?topic=Job", f"services?index={10**20}"):
         assert (await site.get(f"/v1/{path}"))[0] == 400, path
     for path in ("index=x", "wait=x", "choose=2", "filter=Port+%3D%3D+1", "per_page=-1"):

@@ -1,0 +1,46 @@
+"""The status and the body of an answer that reports an error. Pure.
+
+Theory: programs match on some of Nomad's texts, so those are the body, and encamp's own explanation is in the header
+`X-Encamp-Reason`. An error names its cause in the detail `reason`; no code depends on the text of a message.
+"""
+
+from __future__ import annotations
+
+from daemon.model.errors import EncampError, NotFound, PermissionDenied
+
+_STATUS = {"not_found": 404, "denied": 403, "invalid": 400, "conflict": 409}
+#: `reason` of an error -> Nomad's status and text. The text may use the other details, and `{message}`.
+_REASONS = {
+    "no_region": (500, "No path to region"),
+}
+
+
+class HttpError(Exception):
+    """An answer that reports an error."""
+
+    def __init__(self, status: int, text: str, reason: str = "") -> None:
+        super().__init__(text)
+        self.status = status
+        self.text = text
+        self.reason = reason
+
+    @property
+    def headers(self) -> dict[str, str]:
+        """The explanation, if the body is not one."""
+        return {"X-Encamp-Reason": one_line(self.reason)} if self.reason else {}
+
+
+def http_error(error: EncampError, missing: str = "") -> HttpError:
+    """What a client gets for an error. `missing`: Nomad's text for an object that does not exist."""
+    if known := _REASONS.get(error.details.get("reason", "")):
+        return HttpError(known[0], known[1].format(message=error.message, **error.details), error.message)
+    if isinstance(error, PermissionDenied):
+        return HttpError(403, "Permission denied", error.message)
+    if isinstance(error, NotFound) and missing:
+        return HttpError(404, missing, error.message)
+    return HttpError(_STATUS.get(error.code, 500), error.message)
+
+
+def one_line(text: str) -> str:
+    """A message as the value of a header."""
+    return " ".join(text.encode("unicode_escape").decode()[:2000].split())

@@ -1,0 +1,197 @@
+"""One HTTP request as its handler sees it: its parameters and its body, and the calls that answer it."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from contextlib import AbstractAsyncContextManager
+from functools import cache
+from typing import Any, TypeVar
+
+import msgspec
+from starlette.requests import HTTPConnection
+from starlette.types import Receive
+
+from daemon.api.access import Principal, Role
+from daemon.api.base import Answer, Query, Request, Write
+from daemon.api.operation import Operation
+from daemon.http import parameters
+from daemon.http.errors import HttpError
+from daemon.http.route import Route
+from daemon.model.base import NS_PER_S
+from daemon.model.errors import Unavailable
+from daemon.nomad_json.read import from_nomad, member
+from daemon.nomad_json.write import keys_of
+from daemon.rpc.client import Client
+from daemon.rpc.stream import Stream
+
+Q = TypeVar("Q")
+A = TypeVar("A")
+T = TypeVar("T")
+
+#: time for an answer, besides the time for which the request waits for a change.
+CALL_S = 10.0
+#: the servers wait no longer for a change.
+_WAIT_MAX_NS = 300 * NS_PER_S
+#: fields that come from the URL and the headers. A body cannot set them: some say who is calling.
+_COMMON = frozenset(Query.__struct_fields__ + Write.__struct_fields__)
+#: Go clients put their options into the body of a write.
+_CLIENT_OPTIONS = (
+    "region",
+    "namespace",
+    "secretid",
+    "authtoken",
+    "idempotencytoken",
+    "headers",
+    "policyoverride",
+)
+
+
+class Exchange:
+    """A request, and the headers of its answer."""
+
+    def __init__(
+        self, client: Client, route: Route, connection: HTTPConnection, path: dict[str, str], receive: Receive
+    ) -> None:
+        self.client = client
+        self.route = route
+        #: a Request, or a WebSocket.
+        self.connection: Any = connection
+        self.path = path
+        self.query = connection.query_params
+        self.token = parameters.token_of(connection.headers)
+        #: the value of the JSON body; None if it is empty.
+        self.body: Any = None
+        #: about the request; they are sent with the answer.
+        self.warnings: list[str] = []
+        self.headers: dict[str, str] = {}
+        self._receive = receive
+
+    def flag(self, name: str, *, default: bool = False) -> bool:
+        """A query parameter that is true or false. Raises: HttpError."""
+        return parameters.flag(self.query, name, default=default)
+
+    def number(self, name: str) -> int:
+        """A query parameter that is a whole number; 0 if it is missing. Raises: HttpError."""
+        return parameters.number(self.query, name)
+
+    def member(self, key: str, kind: type[T]) -> T | None:
+        """A member of the body; None if it is missing. Raises: InvalidInput."""
+        value = member(self.body, key)
+        return None if value is None else from_nomad(value, kind, self.warnings, key)
+
+    def require_body(self) -> dict[str, Any]:
+        """The body. Raises HttpError unless it is an object."""
+        if not isinstance(self.body, dict):
+            raise HttpError(
+                400, "Request body is empty" if self.body is None else "the body must be a JSON object"
+            )
+        return self.body
+
+    def given(self, *known: str) -> dict[str, Any]:
+        """The fields of the route's request that the body and the query set; the query wins.
+
+        `known`: other keys of the body, which the handler reads itself. Raises: HttpError, InvalidInput.
+        """
+        assert self.route.operation is not None
+        request: Any = self.route.operation.request
+        fields = own_fields(request)
+        found: dict[str, Any] = {}
+        if name := self.route.body:
+            found[name] = from_nomad(self.require_body(), fields[name][1], self.warnings)
+        elif self.body is not None:
+            by_key = {key.lower(): name for name, (key, _) in fields.items()}
+            for key, value in self.require_body().items():
+                if value is None or key.lower() in map(str.lower, known):
+                    continue
+                if name := by_key.get(key.lower(), ""):
+                    found[name] = from_nomad(value, fields[name][1], self.warnings, key)
+                elif value and key.lower() not in _CLIENT_OPTIONS:
+                    self.warnings.append(f"the unknown field {key[:64]} was ignored")
+        for name, (_, kind) in fields.items():
+            if name in self.query and kind in _FROM_QUERY:
+                found[name] = _FROM_QUERY[kind](self, name)
+        for name, value in self.path.items():
+            outer, _, inner = name.partition(".")
+            if inner and outer in found and getattr(found[outer], inner) != value:
+                raise HttpError(400, f"the {inner} in the body does not match the one in the path")
+        return found | {name: value for name, value in self.path.items() if name in fields}
+
+    def request(self, operation: Operation[Q, Any], /, **fields: Any) -> Q:
+        """A request with these fields, the common parameters, the token and the client's address."""
+        kind: Any = operation.request
+        if issubclass(kind, Request):
+            address = self.connection.client.host if self.connection.client else ""
+            common = parameters.common(self.query, is_read=issubclass(kind, Query))
+            fields = {
+                **common,
+                **fields,
+                "token": self.token,
+                "on_behalf_of": Principal(Role.HTTP, address=address),
+            }
+        try:
+            request: Q = kind(**fields)
+        except TypeError:
+            lacking = [
+                own_fields(kind)[each.name][0]
+                for each in msgspec.structs.fields(kind)
+                if each.required and each.name not in fields
+            ]
+            if not lacking:
+                raise
+            raise HttpError(
+                400, "Request body is empty" if self.body is None else f"missing {', '.join(lacking)}"
+            ) from None
+        return request
+
+    async def ask(self, operation: Operation[Any, A], /, **fields: Any) -> A:
+        """Call the agent; see `request`. The answer sets the index headers."""
+        answer = await self.call(operation, self.request(operation, **fields))
+        if isinstance(answer, Answer):
+            self.headers = parameters.index_headers(answer, is_read=not operation.is_write)
+        return answer
+
+    async def look_up(self, operation: Operation[Any, A], /, **fields: Any) -> A:
+        """Read something else that the answer needs: at once, unpaged, and without changing the headers."""
+        plain = {"min_query_index": 0, "per_page": 0, "next_token": "", "prefix": ""}
+        return await self.call(operation, self.request(operation, **plain | fields))
+
+    async def call(self, operation: Operation[Q, A], request: Q) -> A:
+        """Send a request to the agent. One that waits for a change is cancelled when the client goes."""
+        if not (isinstance(request, Query) and request.min_query_index):
+            return await self.client.call(operation, request, timeout_s=CALL_S)
+        wait_s = min(request.max_query_time_ns or _WAIT_MAX_NS, _WAIT_MAX_NS) / NS_PER_S
+        asking = asyncio.ensure_future(self.client.call(operation, request, timeout_s=CALL_S + wait_s))
+        leaving = asyncio.ensure_future(self._gone())
+        try:
+            await asyncio.wait([asking, leaving], return_when=asyncio.FIRST_COMPLETED)
+            if not asking.done():
+                raise Unavailable("the client has gone")
+            return asking.result()
+        finally:
+            asking.cancel()
+            leaving.cancel()
+
+    def stream(self, operation: Operation[Any, Any], /, **fields: Any) -> AbstractAsyncContextManager[Stream]:
+        """Open a stream to the agent; see `request`."""
+        return self.client.stream(operation, self.request(operation, **fields))
+
+    async def _gone(self) -> None:
+        while (await self._receive())["type"] != "http.disconnect":
+            pass
+
+
+_FROM_QUERY: dict[Any, Callable[[Exchange, str], Any]] = {
+    bool: Exchange.flag,
+    int: Exchange.number,
+    int | None: Exchange.number,
+    str: lambda exchange, name: exchange.query[name],
+}
+
+
+@cache
+def own_fields(request: type[msgspec.Struct]) -> dict[str, tuple[str, Any]]:
+    """Field -> its key and its type, for the fields that a request adds to the common ones."""
+    keys = keys_of(request)
+    fields = msgspec.structs.fields(request)
+    return {each.name: (keys[each.name], each.type) for each in fields if each.name in keys.keys() - _COMMON}
