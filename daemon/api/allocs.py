@@ -33,6 +33,8 @@ class EvalResponse(Answer, frozen=True, kw_only=True):
     evaluation: Evaluation
     explanations: dict[str, tuple[str, ...]] = {}
     related: tuple[Evaluation, ...] = ()
+    #: that of its job.
+    node_pool: str = ""
 
 
 class AllocListRequest(Query, frozen=True, kw_only=True):
@@ -41,12 +43,15 @@ class AllocListRequest(Query, frozen=True, kw_only=True):
     job: str = ""
     node: str = ""
     eval: str = ""
+    #: also send the versions of the jobs that they run.
+    whole: bool = False
 
 
 class AllocListResponse(Answer, frozen=True, kw_only=True):
     """Whole allocations, without their metrics."""
 
     allocations: tuple[Allocation, ...] = ()
+    jobs: tuple[Job, ...] = ()
 
 
 class AllocResponse(Answer, frozen=True, kw_only=True):

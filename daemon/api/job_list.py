@@ -10,6 +10,7 @@ from daemon.api.access import Filtered
 from daemon.api.base import Answer, Query
 from daemon.api.operation import Kind, Operation
 from daemon.model.base import Wire
+from daemon.model.job import Job
 from daemon.model.summary import GroupSummary
 
 
@@ -19,6 +20,8 @@ class JobListRequest(Query, frozen=True, kw_only=True):
 
     children: bool = False
     parent: str = ""
+    #: also send each job itself; without the right to read it, it has no groups.
+    whole: bool = False
 
 
 class JobChildren(Wire, frozen=True, kw_only=True):
@@ -54,6 +57,7 @@ class JobStub(Wire, frozen=True, kw_only=True):
     children: JobChildren | None = None
     #: a value of JobHealth; "" from a server that does not know it. A string, so that later values can be read.
     health: str = ""
+    job: Job | None = None
 
 
 class JobListResponse(Answer, frozen=True, kw_only=True):

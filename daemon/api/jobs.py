@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 from daemon.api.access import InNamespace, Target
-from daemon.api.base import Answer, EvalIdResponse, IdQuery, Query, Write
+from daemon.api.base import Answer, Empty, EvalIdResponse, IdQuery, Query, Write
 from daemon.api.job_list import JobChildren
 from daemon.api.operation import Kind, Operation
 from daemon.jobspec.difftypes import JobDiff
@@ -16,16 +18,25 @@ from daemon.model.scaling import ScalingEvent
 from daemon.model.summary import GroupSummary
 
 
-class JobRegisterRequest(Write, frozen=True, kw_only=True):
-    """Create or change a job."""
+class JobRequest(Write, frozen=True, kw_only=True):
+    """Base of the requests that submit a job."""
 
     job: Job
+    #: the client does not know the fields that only encamp has, so those of the stored job remain.
+    keep_own_fields: bool = False
+
+
+class JobRegisterRequest(JobRequest, frozen=True, kw_only=True):
+    """Create or change a job."""
+
     submission: JobSource | None = None
     enforce_index: bool = False
     job_modify_index: int = 0
     eval_priority: int = 0
     #: keep the current counts of the groups.
     preserve_counts: bool = False
+    #: keep the current resources of the tasks.
+    preserve_resources: bool = False
 
 
 class JobRegisterResponse(Answer, frozen=True, kw_only=True):
@@ -38,10 +49,8 @@ class JobRegisterResponse(Answer, frozen=True, kw_only=True):
     warnings: tuple[str, ...] = ()
 
 
-class JobValidateRequest(Write, frozen=True, kw_only=True):
+class JobValidateRequest(JobRequest, frozen=True, kw_only=True):
     """Check a job in the same way as Register."""
-
-    job: Job
 
 
 class JobValidateResponse(Answer, frozen=True, kw_only=True):
@@ -51,10 +60,9 @@ class JobValidateResponse(Answer, frozen=True, kw_only=True):
     warnings: tuple[str, ...] = ()
 
 
-class JobPlanRequest(Write, frozen=True, kw_only=True):
+class JobPlanRequest(JobRequest, frozen=True, kw_only=True):
     """Dry run of Register."""
 
-    job: Job
     diff: bool = True
 
 
@@ -68,6 +76,7 @@ class JobPlanResponse(Answer, frozen=True, kw_only=True):
     job_modify_index: int = 0
     warnings: tuple[str, ...] = ()
     next_periodic_launch_ns: int = 0
+    node_pool: str = ""
 
 
 class JobResponse(Answer, frozen=True, kw_only=True):
@@ -130,6 +139,10 @@ class JobScaleRequest(Write, frozen=True, kw_only=True):
     message: str = ""
     error: bool = False
     meta: dict[str, str] = {}
+    #: further metadata, whose values are not text.
+    data: dict[str, Any] = {}
+    #: unless it is 0, the job must still have this index.
+    job_modify_index: int = 0
 
 
 class JobScaleResponse(Answer, frozen=True, kw_only=True):
@@ -141,6 +154,15 @@ class JobScaleResponse(Answer, frozen=True, kw_only=True):
     version: int = 0
 
 
+class GroupScale(Wire, frozen=True, kw_only=True):
+    """How many allocations of a group have not ended, and how many of those are in each state."""
+
+    placed: int = 0
+    running: int = 0
+    healthy: int = 0
+    unhealthy: int = 0
+
+
 class JobScaleStatusResponse(Answer, frozen=True, kw_only=True):
     """Counts of the groups, and their last scaling events, newest first."""
 
@@ -148,6 +170,10 @@ class JobScaleStatusResponse(Answer, frozen=True, kw_only=True):
     namespace: str
     counts: dict[str, int] = {}
     events: dict[str, tuple[ScalingEvent, ...]] = {}
+    groups: dict[str, GroupScale] = {}
+    job_stopped: bool = False
+    job_create_index: int = 0
+    job_modify_index: int = 0
 
 
 class JobDispatchRequest(Write, frozen=True, kw_only=True):
@@ -227,6 +253,12 @@ JOB_PLAN = Operation(
 JOB_GET = Operation(
     "Job.GetJob", IdQuery, JobResponse, Kind.READ,
     needs=InNamespace("read-job", of=Target("job")), http="GET /v1/job/{id}")
+JOB_SUMMARY = Operation(
+    "Job.GetJobSummary", IdQuery, JobResponse, Kind.READ,
+    needs=InNamespace("read-job", of=Target("job")), http="GET /v1/job/{id}/summary")
+#: only asks for the permission: the HTTP process parses the file.
+JOB_PARSE = Operation(
+    "Job.Parse", Query, Empty, Kind.LOCAL_READ, needs=InNamespace("parse-job"), http="PUT /v1/jobs/parse")
 JOB_VERSIONS = Operation(
     "Job.GetJobVersions", IdQuery, JobVersionsResponse, Kind.READ,
     needs=InNamespace("read-job", of=Target("job")), http="GET /v1/job/{id}/versions")
@@ -252,4 +284,5 @@ JOB_SCALE_STATUS = Operation(
     "Job.ScaleStatus", IdQuery, JobScaleStatusResponse, Kind.READ,
     needs=InNamespace("read-job-scaling", of=Target("job")), http="GET /v1/job/{id}/scale")
 JOB_WHY = Operation(
-    "Job.Why", IdQuery, JobWhyResponse, Kind.READ, needs=InNamespace("read-job", of=Target("job")), http=None)
+    "Job.Why", IdQuery, JobWhyResponse, Kind.READ, needs=InNamespace("read-job", of=Target("job")),
+    http="GET /v1/job/{id}/why")

@@ -12,6 +12,15 @@ _STATUS = {"not_found": 404, "denied": 403, "invalid": 400, "conflict": 409}
 #: `reason` of an error -> Nomad's status and text. The text may use the other details, and `{message}`.
 _REASONS = {
     "no_region": (500, "No path to region"),
+    "no_scaled_group": (400, 'task group "{group}" specified for scaling does not exist in job'),
+    "count_too_high": (400, "group count was greater than scaling policy maximum: {count} > {limit}"),
+    "count_too_low": (400, "group count was less than scaling policy minimum: {count} < {limit}"),
+    "scaled_in_deployment": (400, "job scaling blocked due to active deployment"),
+    "other_version": (500, "Current job has version {version}; enforcing version {enforced}"),
+    "current_version": (500, "can't revert to current version"),
+    "not_periodic": (500, "can't force launch non-periodic job"),
+    "meta_missing": (500, "Dispatch did not provide required meta keys: [{keys}]"),
+    "meta_unknown": (500, "Dispatch request included unpermitted metadata keys: [{keys}]"),
 }
 
 

@@ -9,7 +9,7 @@ from daemon.http.exchange import Exchange
 
 
 async def listed(
-    exchange: Exchange, operation: Operation[Any, Any], field: str, /, **fields: Any
+    exchange: Exchange, operation: Operation[Any, Any], field: str, /, view: Any = None, **fields: Any
 ) -> list[Any]:
     """The structs in this field of the operation's answer; the exchange gets the headers."""
     return list(getattr(await exchange.ask(operation, **fields), field))

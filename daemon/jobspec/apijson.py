@@ -8,11 +8,12 @@ job-file name and is refused there. Field names are not case-sensitive, as in Go
 
 from __future__ import annotations
 
+from functools import cache
 from typing import Any
 
 from daemon.jobspec.apinames import BLOCKS, DROPPED, NEUTRAL, ApiBlock
 from daemon.jobspec.body import Attribute, Block, Body, Value
-from daemon.jobspec.diagnostics import DiagnosticError, error, nearest
+from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, error, nearest, warning
 from daemon.jobspec.implied import is_implied
 from daemon.jobspec.source import Range
 
@@ -22,8 +23,8 @@ def is_api_job(value: Value) -> bool:
     return isinstance(value.data, dict) and any(key in value.data for key in ("Job", "ID", "TaskGroups"))
 
 
-def body_of_api_job(value: Value) -> Body:
-    """A top-level body with one block `job`.
+def body_of_api_job(value: Value, unknown: list[Diagnostic] | None = None) -> Body:
+    """A top-level body with one block `job`. With `unknown`, an unknown field is added to it, and is no error.
 
     Raises: DiagnosticError with all fields that have no translation.
     """
@@ -31,7 +32,7 @@ def body_of_api_job(value: Value) -> Body:
     held = value.data.get("Job", value)
     if not isinstance(held.data, dict):
         raise DiagnosticError(error(f'"Job" must be an object, not {held.kind}', held.range))
-    translator = _Translator()
+    translator = _Translator(unknown)
     body = translator.body("job", held)
     name = next((each for each in body.attributes if each.name == "id"), None)
     label = (str(name.value.data), name.value.range) if name else ("", place)
@@ -49,24 +50,28 @@ def _said(plain: Any) -> Any:
     return plain
 
 
+@cache
+def _by_lower_case(kind: str) -> dict[str, str]:
+    return {key.lower(): key for key in BLOCKS[kind].all_keys()}
+
+
 class _Translator:
-    def __init__(self) -> None:
-        self.found: list[Any] = []
+    def __init__(self, unknown: list[Diagnostic] | None) -> None:
+        self.found: list[Diagnostic] = []
+        self._unknown = unknown
 
     def body(self, kind: str, value: Value, skip: tuple[str, ...] = ()) -> Body:
         """A JSON object as the body of a block. `kind`: the kind of the block."""
-        names = BLOCKS[kind]
-        lower = {key.lower(): key for key in names.all_keys()}
+        names, lower = BLOCKS[kind], _by_lower_case(kind)
         body = Body(value.range)
         for written, inner in value.data.items():
             key = lower.get(written.lower(), written)
             if inner.data is None or key in skip or key in DROPPED.get(kind, ()):
                 continue
-            plain = inner.plain()
-            if plain in ("", []) or (key in names.may_be_zero and not _said(plain)):
+            if inner.data in ("", []) or (key in names.may_be_zero and not _said(inner.plain())):
                 continue
             if key in names.unused:
-                said = _said(plain)
+                said = _said(inner.plain())
                 if said and said != NEUTRAL.get((kind, key)):
                     self.unused(names, key, value.keys[written], inner, body)
             elif key in names.attributes:
@@ -75,10 +80,18 @@ class _Translator:
             elif key in names.blocks:
                 self.inner(names, key, value.keys[written], inner, body)
             else:
-                advice = nearest(written, lower.values())
-                summary = f'a {kind.replace("_", " ")} has no field "{written}"'
-                self.found.append(error(summary, value.keys[written], suggestion=advice))
+                self.unknown(kind, written, value.keys[written], inner)
         return body
+
+    def unknown(self, kind: str, written: str, place: Range, value: Value) -> None:
+        """Report a field that neither encamp nor a known version of Nomad has."""
+        summary = f'a {kind.replace("_", " ")} has no field "{written}"'
+        if self._unknown is None:
+            self.found.append(
+                error(summary, place, suggestion=nearest(written, _by_lower_case(kind).values()))
+            )
+        elif _said(value.plain()):
+            self._unknown.append(warning(f"{summary}; it was ignored", place))
 
     @staticmethod
     def unused(names: ApiBlock, key: str, place: Range, value: Value, body: Body) -> None:

@@ -17,7 +17,7 @@ from daemon.jobspec.driverconfig import check_task_config
 from daemon.jobspec.read import Document, decode_text
 from daemon.jobspec.rules.problem import Path, Problem
 from daemon.jobspec.schema.build import build_job
-from daemon.jobspec.schema.reader import Reader
+from daemon.jobspec.schema.reader import Fields, Reader
 from daemon.jobspec.schema.tables import JOB
 from daemon.jobspec.source import Range
 from daemon.jobspec.validate import ConfigCheck, validate_job
@@ -32,10 +32,18 @@ class ParseResult:
     job: Job | None
     diagnostics: tuple[Diagnostic, ...]
     source: JobSource
-    #: the region that the file names; "" when it names none, and the job gets the default.
-    region: str = ""
-    #: the same for the node pool, whose default depends on the namespace.
-    node_pool: str = ""
+    #: what the block of the job says, without defaults.
+    fields: Fields | None = None
+
+    @property
+    def region(self) -> str:
+        """The region that the file names; "" when it names none, and the job gets the default."""
+        return str(self.fields.values.get("region") or "") if self.fields else ""
+
+    @property
+    def node_pool(self) -> str:
+        """The same for the node pool, whose default depends on the namespace."""
+        return str(self.fields.values.get("node_pool") or "") if self.fields else ""
 
     @property
     def errors(self) -> tuple[Diagnostic, ...]:
@@ -74,19 +82,18 @@ def parse_job(
         return ParseResult(None, tuple(found), JobSource(variables=given))
     inputs = Inputs(given, list(var_files), environment or {}, strict)
     document = read_job_document(source, inputs, json=json, hcl1=hcl1, allow_files=allow_files)
-    job, region, node_pool = _job_of(document, check_config)
+    job, fields = _job_of(document, check_config)
     diagnostics = ordered(document.found)
     kept = JobSource(source=source.text, format=document.format, variables=given)
     if any(each.is_error for each in diagnostics):
         return ParseResult(None, diagnostics, kept)
-    return ParseResult(job, diagnostics, kept, region, node_pool)
+    return ParseResult(job, diagnostics, kept, fields)
 
 
-def _job_of(document: Document, check_config: ConfigCheck | None) -> tuple[Job | None, str, str]:
-    """The job, and the region and node pool that the file names."""
+def _job_of(document: Document, check_config: ConfigCheck | None) -> tuple[Job | None, Fields | None]:
     block = find_job(document)
     if block is None:
-        return None, "", ""
+        return None, None
     reader = Reader(api=document.is_api)
     fields = reader.block(JOB, block, ())
     job = canonicalize(build_job(fields, reader))
@@ -95,7 +102,7 @@ def _job_of(document: Document, check_config: ConfigCheck | None) -> tuple[Job |
         if placed is not None:
             reader.found.append(placed)
     document.found += reader.found
-    return job, str(fields.values.get("region") or ""), str(fields.values.get("node_pool") or "")
+    return job, fields
 
 
 def place_problem(problem: Problem, reader: Reader) -> Diagnostic | None:

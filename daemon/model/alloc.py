@@ -99,6 +99,8 @@ class Allocation(Wire, frozen=True, kw_only=True):
     alloc_modify_index: int = 0
     create_time_ns: int = 0
     modify_time_ns: int = 0
+    #: only in lists that a server sends; it is never stored.
+    job_type: str = ""
 
     @property
     def server_terminal(self) -> bool:

@@ -12,8 +12,8 @@ from typing import Literal, NamedTuple, get_args
 # fmt: off
 #: a read-only key has exactly these. Those with a colon concern the whole cluster.
 ReadCapability = Literal[
-    "list-jobs", "read-job", "plan-job", "read-job-scaling", "read-logs", "list-fs", "read-services", "list-variables",
-    "host-volume-read", "read-node-pool",
+    "list-jobs", "read-job", "parse-job", "plan-job", "read-job-scaling", "read-logs", "list-fs", "read-services",
+    "list-variables", "host-volume-read", "read-node-pool",
     "status:read", "self:read", "metrics:read", "keyring:read", "node:read", "agent:read", "agent:debug",
     "operator:read", "quota:read",
 ]

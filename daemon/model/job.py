@@ -287,11 +287,13 @@ class Job(Wire, frozen=True, kw_only=True):
 class JobSource(Wire, frozen=True, kw_only=True):
     """The text that a job version was created from. `job inspect -hcl` prints it."""
 
-    newer: ClassVar[dict[str, int]] = {"written_counts": 3}
+    newer: ClassVar[dict[str, int]] = {"written_counts": 3, "variables_text": 3}
 
     source: str = ""
     format: str = "hcl2"
     variables: dict[str, str] = {}
+    #: the text of a file with further variables; only clients of the HTTP API send it.
+    variables_text: str = ""
     #: group -> the count that the text says, for groups that have another one in this version.
     written_counts: dict[str, int] = {}
 

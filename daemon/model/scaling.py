@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, ClassVar
 
 from daemon.model.base import Wire
 
@@ -35,12 +35,16 @@ class ScalingEvent(Wire, frozen=True, kw_only=True):
     """One call of `job scale`. `count` None: the call only records a message. `error`: the message reports a
     failure."""
 
+    newer: ClassVar[dict[str, int]] = {"data": 3}
+
     time_ns: int
     count: int | None = None
     previous_count: int = 0
     message: str = ""
     error: bool = False
     meta: dict[str, str] = {}
+    #: further metadata, whose values are not text.
+    data: dict[str, Any] = {}
     eval_id: str = ""
     create_index: int = 0
 

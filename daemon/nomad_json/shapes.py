@@ -14,7 +14,7 @@ from importlib import import_module
 from typing import Any
 
 #: the modules of this package that declare shapes.
-_SUBJECTS = ("services",)
+_SUBJECTS = ("allocs", "jobs", "services")
 
 
 @dataclass(frozen=True)

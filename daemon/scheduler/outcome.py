@@ -131,6 +131,7 @@ class Outcome(msgspec.Struct):
             source,
             status=EvalStatus.COMPLETE,
             status_description="",
+            deployment_id=self._deployment_id(),
             failed_tg_allocs=self.failed,
             queued_allocations=self.queued,
             snapshot_index=self.input.index,
@@ -167,6 +168,12 @@ class Outcome(msgspec.Struct):
             for node in (["", *self.full_nodes] if quota else self.full_nodes or [""])
         ]
         return msgspec.structs.replace(done, blocked_eval=blocked[0].id), [*blocked, *following]
+
+    def _deployment_id(self) -> str:
+        """The deployment of the job's version. Clients wait for it before they report success."""
+        job, found = self.input.job, self.deployment or self.input.deployment
+        is_current = job is not None and found is not None and found.job_version == job.version
+        return found.id if found is not None and is_current else self.input.evaluation.deployment_id
 
     def _quota_reached(self) -> str:
         """The name of the quota, if it has refused a placement."""

@@ -8,6 +8,7 @@ from typing import Any, TypeVar
 from msgspec.structs import replace
 
 from daemon.api.base import Answer, Query
+from daemon.model.alloc import Allocation
 from daemon.model.errors import InvalidInput, NotFound
 from daemon.model.job import Job
 from daemon.model.scopes import NodePool
@@ -105,6 +106,16 @@ def page(items: Iterable[T], key: Callable[[T], str], query: Query) -> tuple[Seq
             return taken, key(item)
         taken.append(item)
     return taken, ""
+
+
+def in_list(state: State, allocs: Iterable[Allocation]) -> tuple[Allocation, ...]:
+    """Allocations as a list has them: with the type of their job, and without their metrics."""
+
+    def job_type(alloc: Allocation) -> str:
+        job = state.job(alloc.namespace, alloc.job_id)
+        return job.type.value if job is not None else ""
+
+    return tuple(replace(alloc, metrics=None, job_type=job_type(alloc)) for alloc in allocs)
 
 
 def check_namespace(state: State, query: Query, call: Call) -> None:

@@ -138,7 +138,7 @@ class EvalWatch:
         lines: list[Line] = []
         if not self._status:
             lines.append(Line(f"Evaluation triggered by {self._cause(each)}"))
-            if each.deployment_id:
+            if each.triggered_by == Trigger.DEPLOYMENT_WATCHER and each.deployment_id:
                 lines.append(
                     Line(f'Evaluation within deployment: "{short(each.deployment_id, self._verbose)}"')
                 )

@@ -13,7 +13,7 @@ from daemon.model.enums import Trigger
 from daemon.model.errors import NotFound
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.endpoints.base import Endpoints
-from daemon.server.queries import blocking, check_namespace, find, listed, page
+from daemon.server.queries import blocking, check_namespace, find, in_list, listed, page
 from daemon.state.allocs.newest import Found, Wanted, index_of_key
 from daemon.state.commands import AllocTransition
 
@@ -35,12 +35,12 @@ class AllocEndpoints(Endpoints):
                 found = state.allocs_newest(index_of_key(request.next_token), _wanted(request, call))
             chosen = (each for each in found if each.id.startswith(request.prefix))
             taken, token = page(chosen, lambda each: each.key, request)
-            rows = (each.make() for each in taken)
+            rows = in_list(state, filter(None, (each.make() for each in taken)))
+            versions = {(row.namespace, row.job_id, row.job_version) for row in rows if request.whole}
             return api.AllocListResponse(
                 index=state.table_index("allocs"),
-                allocations=tuple(
-                    msgspec.structs.replace(row, metrics=None) for row in rows if row is not None
-                ),
+                allocations=rows,
+                jobs=tuple(filter(None, (state.job_version(*each) for each in sorted(versions)))),
                 next_token=token,
             )
 

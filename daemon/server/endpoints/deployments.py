@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import msgspec
-
 from daemon.api import catalog as api
 from daemon.model.deployment import Deployment, DeploymentChange, words_of
 from daemon.model.enums import DeploymentStatus, Trigger
@@ -11,7 +9,7 @@ from daemon.model.errors import Conflict, InvalidInput
 from daemon.model.evaluation import Evaluation
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.endpoints.base import Endpoints
-from daemon.server.queries import blocking, check_namespace, find, listed, namespace_of, page
+from daemon.server.queries import blocking, check_namespace, find, in_list, listed, namespace_of, page
 from daemon.state.changes import DeploymentChanged
 from daemon.state.commands import (
     Command,
@@ -75,7 +73,7 @@ class DeploymentEndpoints(Endpoints):
             mine.sort(key=lambda alloc: (-alloc.create_index, alloc.id))
             return api.AllocListResponse(
                 index=state.table_index("allocs"),
-                allocations=tuple(msgspec.structs.replace(alloc, metrics=None) for alloc in mine),
+                allocations=in_list(state, mine),
             )
 
         return await blocking(self._context, request, read, "allocs")

@@ -52,11 +52,13 @@ class EvalEndpoints(Endpoints):
             evaluation = find(state, "evaluation", id_)
             links = (evaluation.previous_eval, evaluation.next_eval, evaluation.blocked_eval)
             related = [e for e in (state.eval(link) for link in links if link) if e is not None]
+            job = state.job(evaluation.namespace, evaluation.job_id)
             return api.EvalResponse(
                 index=evaluation.modify_index,
                 evaluation=evaluation,
                 explanations=explanations(state, evaluation),
                 related=tuple(related),
+                node_pool=job.node_pool if job is not None else "",
             )
 
         return await blocking(self._context, request, read, ("evals", id_))

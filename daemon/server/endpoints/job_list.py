@@ -71,7 +71,16 @@ class JobListEndpoints:
                 if len(taken) == size:
                     token = _JOINT.join(key)
                     break
-                taken.append(self._stub(key, job, summary, now_ns))
+                if request.whole:
+                    shown = (
+                        job
+                        if call.rights.has("read-job", key[0])
+                        else replace(job, task_groups=(), payload=b"")
+                    )
+                    stub = self._new_stub(job, summary, self._health(job, summary, now_ns))
+                    taken.append(msgspec.Raw(encode(replace(stub, job=shown))))
+                else:
+                    taken.append(self._stub(key, job, summary, now_ns))
             jobs = cast(tuple[api.JobStub, ...], tuple(taken))
             return api.JobListResponse(index=state.table_index("jobs"), jobs=jobs, next_token=token)
 
@@ -158,6 +167,23 @@ class JobListEndpoints:
 
         runs = tuple(replace(run, outcome="pending") if waits(run) else run for run in row.runs)
         return replace(row, runs=runs)
+
+    @handles(api.JOB_SUMMARY)
+    async def summary(self, request: api.IdQuery, call: Call) -> api.JobResponse:
+        """One job with its counts; the index rises when they change."""
+        state, key = self._context.state, call.target.key
+
+        def read() -> api.JobResponse:
+            job, summary = find_job(state, *key), state.summary(*key)
+            # the counts of children have no index of their own
+            index = (
+                state.table_index("jobs") if is_parent(job) else max(job.modify_index, summary.modify_index)
+            )
+            return api.JobResponse(
+                index=index, job=job, summary=summary.summary, children=self._children(job)
+            )
+
+        return await blocking(self._context, request, read, "jobs", "allocs", "evals")
 
     @handles(api.JOB_GET)
     async def get(self, request: api.IdQuery, call: Call) -> api.JobResponse:

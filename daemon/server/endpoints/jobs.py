@@ -5,19 +5,20 @@ from __future__ import annotations
 import asyncio
 from itertools import pairwise
 
-import msgspec
+from msgspec.structs import replace
 
 from daemon.aio.threads import in_thread
 from daemon.api import catalog as api
 from daemon.jobspec.diff import annotate, diff_jobs
 from daemon.jobspec.rules.problem import Problem
-from daemon.jobspec.validate import JOB_COUNT_MAX, SoundJobs, validate_job
+from daemon.jobspec.validate import JOB_COUNT_MAX, PRIORITY_MAX, SoundJobs, validate_job
 from daemon.model.alloc import DesiredTransition
 from daemon.model.defaults import canonicalize
 from daemon.model.enums import Trigger
 from daemon.model.errors import InvalidInput, NotFound
-from daemon.model.job import Job
+from daemon.model.job import Job, TaskGroup
 from daemon.model.metrics import AllocMetric
+from daemon.model.own_fields import with_job_update, with_own_fields
 from daemon.model.plan import GroupAnnotation
 from daemon.rpc.dispatch import Call, handles, require
 from daemon.server.auth.acl import Acl
@@ -52,9 +53,12 @@ class JobEndpoints:
         """Create or change a job, and ask for its evaluation."""
         self._context.admit("the job", False)
         self._context.check_open("the job")
-        job = self._admit(request.job, request.namespace, call)
+        _check_priority(request.eval_priority)
+        job = self._admit(request, call)
         require_volumes(job, call)
         source = request.submission
+        if request.preserve_resources:
+            job = _with_resources(job, self._context.state.job(*job.key))
         if request.preserve_counts:
             written, job = job, _with_counts(job, self._context.state.job(*job.key))
             if source is not None and self._context.state.feature_level >= source.newer["written_counts"]:
@@ -66,7 +70,7 @@ class JobEndpoints:
             else self._context.evaluation(job, Trigger.JOB_REGISTER, priority=request.eval_priority)
         )
         warnings = self._warnings(job)
-        if source is not None and len(source.source) > SOURCE_BYTES_MAX:
+        if source is not None and len(source.source) + len(source.variables_text) > SOURCE_BYTES_MAX:
             source, warnings = (
                 None,
                 (
@@ -103,13 +107,14 @@ class JobEndpoints:
             reads_all=self._context.jobs_read_all_variables,
         )
 
-    def _admit(self, job: Job, namespace: str, call: Call) -> Job:
+    def _admit(self, request: api.JobRequest, call: Call) -> Job:
         """The job with defaults filled in. Raises InvalidInput with all that is wrong with it."""
+        job, namespace = request.job, request.namespace
         if namespace and namespace != job.namespace:
-            job = msgspec.structs.replace(job, namespace=namespace)
+            job = replace(job, namespace=namespace)
         job = canonicalize(self._context.state.scopes.with_pool(job))
         # only the servers launch children: a job file that names a parent makes an independent job
-        job = msgspec.structs.replace(
+        job = replace(
             job,
             submit_time_ns=self._context.clock.now_ns(),
             submitted_by=self._context.submitter(call),
@@ -118,6 +123,8 @@ class JobEndpoints:
             dispatch_idempotency_token="",
         )
         before = self._context.state.job(job.namespace, job.id)
+        if before is not None:
+            job = with_job_update(with_own_fields(job, before) if request.keep_own_fields else job, before)
         found = validate_job(job, sound=self._sound)
         problems = [_words(problem) for problem in found if not problem.is_warning]
         if job.region not in ("global", self._context.region):
@@ -133,11 +140,16 @@ class JobEndpoints:
             raise InvalidInput(f"job {job.id!r} was refused: " + "; ".join(problems), problems=problems)
         return job
 
+    @handles(api.JOB_PARSE)
+    async def parse(self, request: api.Query, call: Call) -> api.Empty:
+        """The caller has the permission, which is all that it asks."""
+        return api.Empty()
+
     @handles(api.JOB_VALIDATE)
     async def validate(self, request: api.JobValidateRequest, call: Call) -> api.JobValidateResponse:
         """What Register would say, without writing."""
         try:
-            self._admit(request.job, request.namespace, call)
+            self._admit(request, call)
         except InvalidInput as error:
             return api.JobValidateResponse(
                 validation_errors=tuple(error.details.get("problems", [error.message]))
@@ -147,7 +159,7 @@ class JobEndpoints:
     @handles(api.JOB_PLAN)
     async def plan(self, request: api.JobPlanRequest, call: Call) -> api.JobPlanResponse:
         """What Register would do: the diff, and the scheduler's plan, nothing written."""
-        job = self._admit(request.job, request.namespace, call)
+        job = self._admit(request, call)
         state = self._context.state
         before = state.job(job.namespace, job.id)
         annotations: dict[str, GroupAnnotation] = {}
@@ -170,6 +182,7 @@ class JobEndpoints:
             failed_tg_allocs=failed,
             explanations=explanations,
             warnings=self._warnings(job),
+            node_pool=job.node_pool,
             job_modify_index=before.job_modify_index if before is not None else 0,
             next_periodic_launch_ns=next_ns(job, None, self._context.clock.wall_ns()),
         )
@@ -178,6 +191,7 @@ class JobEndpoints:
     async def deregister(self, request: api.JobDeregisterRequest, call: Call) -> api.EvalIdResponse:
         """Stop a job. An unknown job is no error."""
         self._context.admit("the stop", True)
+        _check_priority(request.eval_priority)
         namespace = namespace_of(request.namespace)
         if request.purge:
             call.require("purge-job", namespace)
@@ -261,13 +275,33 @@ class JobEndpoints:
         return why(self._context.state, call.target, self._context.clock.now_ns())
 
 
+def _check_priority(priority: int) -> None:
+    if not 0 <= priority <= PRIORITY_MAX:
+        raise InvalidInput(f"Eval priority must be between 1 and {PRIORITY_MAX} inclusively, not {priority}")
+
+
 def _with_counts(job: Job, stored: Job | None) -> Job:
     """The job with the counts that its groups have now; new groups keep theirs."""
     counts = {group.name: group.count for group in stored.task_groups} if stored is not None else {}
-    groups = tuple(
-        msgspec.structs.replace(group, count=counts.get(group.name, group.count)) for group in job.task_groups
-    )
-    return msgspec.structs.replace(job, task_groups=groups)
+    groups = tuple(replace(group, count=counts.get(group.name, group.count)) for group in job.task_groups)
+    return replace(job, task_groups=groups)
+
+
+def _with_resources(job: Job, stored: Job | None) -> Job:
+    """The job with the resources that its tasks have now; new tasks keep theirs."""
+    now = {
+        (group.name, task.name): task.resources
+        for group in (stored or job).task_groups
+        for task in group.tasks
+    }
+
+    def kept(group: TaskGroup) -> TaskGroup:
+        tasks = (
+            replace(each, resources=now.get((group.name, each.name), each.resources)) for each in group.tasks
+        )
+        return replace(group, tasks=tuple(tasks))
+
+    return replace(job, task_groups=tuple(map(kept, job.task_groups)))
 
 
 def _words(problem: Problem) -> str:

@@ -54,7 +54,9 @@ class LaunchEndpoints(Endpoints):
         self._context.check_open("the launch")
         parent: Job = call.target
         if parent.periodic is None or parent.parameterized_job is not None:
-            raise InvalidInput(f"job {parent.id!r} is not periodic: there is nothing to force")
+            raise InvalidInput(
+                f"job {parent.id!r} is not periodic: there is nothing to force", reason="not_periodic"
+            )
         if parent.stop:
             raise InvalidInput(f"job {parent.id!r} is stopped; run it again first")
         require_places(self._context.state, parent, call.rights, "launched")

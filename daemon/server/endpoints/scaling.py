@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from daemon.api import catalog as api
 from daemon.jobspec.validate import JOB_COUNT_MAX
-from daemon.model.enums import Trigger
+from daemon.model.alloc import Allocation
+from daemon.model.base import encode
+from daemon.model.enums import ClientStatus, Trigger
 from daemon.model.errors import InvalidInput
 from daemon.model.job import Job
 from daemon.rpc.dispatch import Call, handles
@@ -16,6 +18,9 @@ from daemon.server.queries import blocking, find_job
 from daemon.state.changes import JobRegistered
 from daemon.state.commands import JobScale
 
+#: the state keeps the last events of every group.
+EVENT_BYTES_MAX = 64 * 1024
+
 
 class ScalingEndpoints(Endpoints):
     """Handlers of Job.Scale and Job.ScaleStatus."""
@@ -25,6 +30,10 @@ class ScalingEndpoints(Endpoints):
         """Change the count of a group, or note something about its scaling."""
         job: Job = call.target
         name = request.group or _only_group(job)
+        if len(encode((request.message, request.meta, request.data))) > EVENT_BYTES_MAX:
+            raise InvalidInput(
+                f"the message and the metadata of a scaling event may have {EVENT_BYTES_MAX} bytes"
+            )
         evaluation = None
         if request.count is not None:
             self._context.admit("the change of count", False)
@@ -47,6 +56,8 @@ class ScalingEndpoints(Endpoints):
                 message=request.message,
                 error=request.error,
                 meta=request.meta,
+                data=request.data,
+                enforce_index=request.job_modify_index,
                 evaluation=evaluation,
                 next_launch_ns=next_ns(
                     job, self._context.state.launches(*job.key), self._context.clock.wall_ns()
@@ -70,15 +81,33 @@ class ScalingEndpoints(Endpoints):
         def read() -> api.JobScaleStatusResponse:
             job = find_job(state, *key)
             row = state.scaling(*job.key)
+            allocs = list(state.allocs_by_job(*key, brief=True))
             return api.JobScaleStatusResponse(
-                index=max(job.modify_index, row.modify_index if row else 0),
+                index=max(
+                    job.modify_index, row.modify_index if row else 0, *(each.modify_index for each in allocs)
+                ),
+                groups={group.name: _scale_of(group.name, allocs) for group in job.task_groups},
+                job_stopped=job.stop,
+                job_create_index=job.create_index,
+                job_modify_index=job.job_modify_index,
                 job_id=job.id,
                 namespace=job.namespace,
                 counts={group.name: group.count for group in job.task_groups},
                 events=row.groups if row else {},
             )
 
-        return await blocking(self._context, request, read, ("jobs", key), "scaling")
+        return await blocking(self._context, request, read, ("jobs", key), "scaling", "allocs")
+
+
+def _scale_of(group: str, allocs: list[Allocation]) -> api.GroupScale:
+    live = [each for each in allocs if each.task_group == group and not each.terminal]
+    health = [each.deployment_status.healthy for each in live if each.deployment_status is not None]
+    return api.GroupScale(
+        placed=len(live),
+        running=sum(each.client_status == ClientStatus.RUNNING for each in live),
+        healthy=health.count(True),
+        unhealthy=health.count(False),
+    )
 
 
 def _only_group(job: Job) -> str:

@@ -33,9 +33,16 @@ class VersionEndpoints(Endpoints):
         prior = request.enforce_prior_version
         if prior is not None and prior != job.version:
             # programs match on "enforcing version"
-            raise Conflict(f"enforcing version {prior}: job {job.id!r} is at version {job.version}")
+            raise Conflict(
+                f"enforcing version {prior}: job {job.id!r} is at version {job.version}",
+                reason="other_version",
+                version=job.version,
+                enforced=prior,
+            )
         if request.job_version == job.version:
-            raise InvalidInput(f"job {job.id!r} is at version {job.version} already")
+            raise InvalidInput(
+                f"job {job.id!r} is at version {job.version} already", reason="current_version"
+            )
         state = self._context.state
         version = state.job_version(job.namespace, job.id, request.job_version)
         if version is None:

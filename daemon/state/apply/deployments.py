@@ -212,7 +212,9 @@ def _refusal(row: Deployment | None, deployment_id: str) -> EncampError | None:
         return NotFound(f"deployment not found: {deployment_id!r}", deployment_id=deployment_id)
     if not row.active:
         return Conflict(
-            f"deployment {row.id} is already {row.status} and cannot be updated", deployment_id=row.id
+            f"deployment {row.id} is already {row.status} and cannot be updated",
+            deployment_id=row.id,
+            has_ended=True,
         )
     return None
 

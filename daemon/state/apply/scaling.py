@@ -10,7 +10,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from daemon.model.enums import JobType
-from daemon.model.errors import EncampError, InvalidInput, NotFound
+from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound
 from daemon.model.job import Job, TaskGroup
 from daemon.model.scaling import EVENTS_KEPT, JobScaling, ScalingEvent
 from daemon.state.apply.draft import Draft, applies
@@ -26,7 +26,8 @@ def apply_scale(draft: Draft, command: JobScale) -> None:
     group = job.group(command.group) if job is not None else None
     if job is None or group is None:
         what = f"job {command.job_id}" if job is None else f"group {command.group!r} in job {job.id}"
-        draft.changes.result = NotFound(f"there is no {what}", job_id=command.job_id)
+        details = {} if job is None else {"reason": "no_scaled_group", "group": command.group}
+        draft.changes.result = NotFound(f"there is no {what}", job_id=command.job_id, **details)
         return
     refused = _refusal(draft, job, group, command)
     if refused is not None:
@@ -58,12 +59,17 @@ def apply_scale(draft: Draft, command: JobScale) -> None:
 
 def _refusal(draft: Draft, job: Job, group: TaskGroup, command: JobScale) -> EncampError | None:
     count = command.count
+    if command.enforce_index not in (0, job.job_modify_index):
+        return Conflict(
+            f"Enforcing job modify index {command.enforce_index}: job exists with conflicting job modify index: "
+            f"{job.job_modify_index}"
+        )
     if count is None:
         return None
     where = f"group {group.name!r} of job {job.id}"
     deployment = draft.tables.deployments.active_of(job.key)
     limits = group.scaling
-    why = ""
+    why, details = "", dict[str, object]()
     if command.error:
         why = "an error is recorded only without a count"
     elif job.stop:
@@ -74,9 +80,18 @@ def _refusal(draft: Draft, job: Job, group: TaskGroup, command: JobScale) -> Enc
         why = f"a {job.type} job runs once on every node: its count is 0 or 1"
     elif limits is not None and not limits.min <= count <= limits.max:
         why = f"{count} is outside the range of its scaling block, {limits.min} to {limits.max}"
+        reason, limit = (
+            ("count_too_high", limits.max) if count > limits.max else ("count_too_low", limits.min)
+        )
+        details = {"reason": reason, "count": count, "limit": limit}
     elif deployment is not None:
         why = f"deployment {deployment.id} is in progress; wait until it has finished, or use `encamp deployment fail`"
-    return InvalidInput(f"{where} was not scaled: {why}", job_id=job.id, group=group.name) if why else None
+        details = {"reason": "scaled_in_deployment"}
+    return (
+        InvalidInput(f"{where} was not scaled: {why}", job_id=job.id, group=group.name, **details)
+        if why
+        else None
+    )
 
 
 def _note(draft: Draft, job: Job, group: TaskGroup, command: JobScale, eval_id: str) -> None:
@@ -87,6 +102,7 @@ def _note(draft: Draft, job: Job, group: TaskGroup, command: JobScale, eval_id: 
         message=command.message,
         error=command.error,
         meta=command.meta,
+        data=command.data,
         eval_id=eval_id,
         create_index=draft.index,
     )

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import ClassVar
+from typing import Any, ClassVar
 
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import SUBMITTER_SINCE, Job, JobSource
@@ -60,7 +60,12 @@ class JobDispatch(Command, frozen=True, kw_only=True):
 class JobScale(Command, frozen=True, kw_only=True):
     """Change the count of a group, which makes a new version. Without a count, only an event is stored."""
 
-    newer: ClassVar[dict[str, int]] = {**Command.newer, "submitted_by": SUBMITTER_SINCE}
+    newer: ClassVar[dict[str, int]] = {
+        **Command.newer,
+        "submitted_by": SUBMITTER_SINCE,
+        "data": 3,
+        "enforce_index": 3,
+    }
 
     namespace: str
     job_id: str
@@ -70,6 +75,9 @@ class JobScale(Command, frozen=True, kw_only=True):
     message: str = ""
     error: bool = False
     meta: dict[str, str] = {}
+    data: dict[str, Any] = {}
+    #: unless it is 0, the job must have this job_modify_index.
+    enforce_index: int = 0
     evaluation: Evaluation | None = None
     next_launch_ns: int = 0
 

@@ -89,9 +89,11 @@ Job.Dispatch                        dispatch-job                 operator
 Job.Evaluate                        evaluate-job                 operator
 Job.GetJob                          read-job                     operator reader
 Job.GetJobSubmission                read-job                     operator reader
+Job.GetJobSummary                   read-job                     operator reader
 Job.GetJobVersions                  read-job                     operator reader
 Job.LatestDeployment                read-job                     operator reader
 Job.List                            list-jobs                    operator reader
+Job.Parse                           parse-job                    operator reader
 Job.Plan                            plan-job                     operator reader
 Job.Register                        register-job                 operator
 Job.Revert                          revert-job                   operator

@@ -35,9 +35,11 @@ LEAST = {
         Node.UpdateStatus Node.UpdateStatuses Raft.Snapshot Region.Ask Region.ReadShared Region.Stream Server.Pledge
         Server.Register Server.Relay Server.Status Worker.Lend Server.ReadAudit""",
     "list-jobs": "Job.List",
+    "parse-job": "Job.Parse",
     "read-job": """Alloc.GetAlloc Alloc.List Allocations.Checks Allocations.Stats Deployment.Allocations
         Deployment.GetDeployment Deployment.List Eval.GetEval Eval.List Event.Stream Job.Deployments Job.GetJob
-        Job.GetJobSubmission Job.GetJobVersions Job.LatestDeployment Job.Validate Job.Why Service.Get Service.List""",
+        Job.GetJobSubmission Job.GetJobSummary Job.GetJobVersions
+        Job.LatestDeployment Job.Validate Job.Why Service.Get Service.List""",
     "read-job-scaling": "Job.ScaleStatus",
     "read-logs": "FileSystem.Logs",
     "read-fs": "FileSystem.List FileSystem.Stat FileSystem.Stream",

@@ -1,0 +1,106 @@
+"""Allocations and evaluations, as the servers know them."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from daemon.api.allocs import ALLOC_GET, ALLOC_LIST, ALLOC_STOP, EVAL_GET, EVAL_LIST
+from daemon.api.deployments import DEPLOYMENT_ALLOCS
+from daemon.http.errors import HttpError
+from daemon.http.exchange import Exchange
+from daemon.http.listing import listed
+from daemon.http.route import route, serve
+from daemon.model.alloc import Allocation
+from daemon.model.errors import NotFound
+from daemon.model.evaluation import Evaluation
+from daemon.nomad_json.allocs import alloc_json, alloc_stub, eval_stub
+from daemon.nomad_json.write import to_nomad
+
+
+@route(ALLOC_LIST)
+async def allocations(exchange: Exchange) -> list[dict[str, Any]]:
+    """The allocations; `resources=true` adds their resources, and `task_states=false` leaves out their tasks."""
+    resources, states = exchange.flag("resources"), exchange.flag("task_states", default=True)
+    found = await listed(exchange, ALLOC_LIST, "allocations")
+    return [alloc_stub(each, resources=resources, task_states=states) for each in found]
+
+
+@route(ALLOC_LIST, "GET /v1/job/{job}/allocations")
+@route(ALLOC_LIST, "GET /v1/evaluation/{eval}/allocations")
+@route(DEPLOYMENT_ALLOCS)
+async def allocations_of(exchange: Exchange) -> list[dict[str, Any]]:
+    """The allocations of one job, evaluation or deployment."""
+    assert exchange.route.operation is not None
+    # the id of an evaluation is enough to find it, in any namespace
+    scope = {"namespace": "*"} if "eval" in exchange.path else {}
+    try:
+        found: list[Allocation] = await _all(exchange, "allocations", **scope)
+    except NotFound as error:
+        if "reason" in error.details:
+            raise
+        return []
+    return [alloc_stub(each) for each in found]
+
+
+async def _all(exchange: Exchange, field: str, **fields: Any) -> list[Any]:
+    """All pages of the route's list, newest first."""
+    operation, fields = exchange.route.operation, fields | exchange.path
+    assert operation is not None
+    answer = await exchange.ask(operation, **fields, per_page=0, next_token="", prefix="")
+    exchange.headers.pop("X-Nomad-NextToken", None)
+    found = list(getattr(answer, field))
+    while answer.next_token:
+        answer = await exchange.look_up(operation, **fields, next_token=answer.next_token)
+        found += getattr(answer, field)
+    return found
+
+
+@route(ALLOC_GET, missing="alloc not found")
+async def allocation(exchange: Exchange) -> dict[str, Any]:
+    """One allocation, with its job."""
+    answer = await exchange.ask(ALLOC_GET, **exchange.given())
+    return alloc_json(answer.allocation, answer.job)
+
+
+serve(ALLOC_STOP, summary="Stop an allocation; the scheduler replaces it.", missing="allocation not found")
+
+
+@route(EVAL_LIST)
+async def evaluations(exchange: Exchange) -> list[Evaluation]:
+    """The evaluations; `job` and `status` select some."""
+    given = {name: value for name, value in exchange.given().items() if value}
+    if given and exchange.query.get("filter"):
+        raise HttpError(400, "Filter expression cannot be used with other filter parameters")
+    return await listed(exchange, EVAL_LIST, "evaluations", **given)
+
+
+@route(EVAL_LIST, "GET /v1/evaluations/count")
+async def count(exchange: Exchange) -> dict[str, int]:
+    """The number of evaluations that fit the `filter`."""
+    return {"Count": len(await listed(exchange, EVAL_LIST, "evaluations"))}
+
+
+@route(EVAL_LIST, "GET /v1/job/{job}/evaluations")
+async def evaluations_of(exchange: Exchange) -> list[Evaluation]:
+    """The evaluations of a job, newest first."""
+    return await _all(exchange, "evaluations")
+
+
+@route(None, "DELETE /v1/evaluations")
+async def delete_evaluations(_: Exchange) -> None:
+    """Not supported: status 501."""
+    raise HttpError(
+        501, "encamp cancels redundant evaluations by itself; PUT /v1/system/gc removes finished ones"
+    )
+
+
+@route(EVAL_GET, missing="eval not found")
+async def evaluation(exchange: Exchange) -> dict[str, Any]:
+    """One evaluation; `related=true` adds those before and after it."""
+    answer = await exchange.ask(EVAL_GET, **exchange.given())
+    found: dict[str, Any] = to_nomad(answer.evaluation)
+    for metric in found.get("FailedTGAllocs", {}).values():
+        metric["NodePool"] = answer.node_pool
+    return (
+        found | {"RelatedEvals": list(map(eval_stub, answer.related))} if exchange.flag("related") else found
+    )

@@ -1,0 +1,131 @@
+"""The shapes of allocations, evaluations and deployments. Pure."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from daemon.model.alloc import Allocation, AllocHealth, DesiredTransition, NetworkStatus
+from daemon.model.deployment import Deployment, GroupDeployment
+from daemon.model.evaluation import Evaluation
+from daemon.model.job import Job
+from daemon.model.metrics import AllocMetric
+from daemon.model.resources import AllocatedResources, AllocatedShared, AllocatedTask, Resources
+from daemon.model.tasks import TaskEvent, TaskState
+from daemon.nomad_json.shapes import shape
+from daemon.nomad_json.write import to_nomad
+
+_EVAL_STUB = [
+    "ID",
+    "Namespace",
+    "Priority",
+    "Type",
+    "TriggeredBy",
+    "JobID",
+    "NodeID",
+    "DeploymentID",
+    "Status",
+    "StatusDescription",
+    "NextEval",
+    "PreviousEval",
+    "BlockedEval",
+    "CreateIndex",
+    "ModifyIndex",
+    "CreateTime",
+    "ModifyTime",
+]
+
+
+def alloc_stub(alloc: Allocation, *, resources: bool = False, task_states: bool = True) -> dict[str, Any]:
+    """An allocation in a list."""
+    found: dict[str, Any] = to_nomad(alloc)
+    for key in (
+        ("Metrics", "NetworkStatus") if resources else ("Metrics", "NetworkStatus", "AllocatedResources")
+    ):
+        del found[key]
+    return found if task_states else found | {"TaskStates": None}
+
+
+def alloc_json(alloc: Allocation, job: Job | None) -> dict[str, Any]:
+    """A whole allocation, with the version of the job that it runs."""
+    found: dict[str, Any] = to_nomad(alloc)
+    given = found["AllocatedResources"]
+    tasks, disk_mb = alloc.allocated_resources.tasks, alloc.allocated_resources.shared.disk_mb
+    group = job.group(alloc.task_group) if job is not None else None
+    lifecycles = {task.name: to_nomad(task.lifecycle) for task in group.tasks} if group is not None else None
+    networks = given["Shared"]["Networks"]
+    for network in networks or ():
+        network["Mode"] = group.networks[0].mode if group is not None and group.networks else ""
+    total = _resources(
+        sum(each.cpu_shares for each in tasks.values()),
+        sum(each.memory_mb for each in tasks.values()),
+        sum(each.memory_max_mb or each.memory_mb for each in tasks.values()),
+    )
+    return found | {
+        "Job": to_nomad(job),
+        "JobType": job.type if job is not None else alloc.job_type,
+        "AllocatedResources": given | {"TaskLifecycles": lifecycles},
+        "Metrics": found["Metrics"] or to_nomad(AllocMetric()),
+        "NetworkStatus": found["NetworkStatus"] or to_nomad(NetworkStatus()),
+        "SigningKeyID": "",
+        # older forms of the same figures, without which Nomad's command crashes
+        "Resources": total | {"DiskMB": disk_mb, "Networks": networks},
+        "SharedResources": _resources(0, 0, 0) | {"DiskMB": disk_mb, "Networks": networks},
+        "TaskResources": {
+            name: _resources(t.cpu_shares, t.memory_mb, t.memory_max_mb) for name, t in tasks.items()
+        },
+    }
+
+
+def eval_stub(evaluation: Evaluation) -> dict[str, Any]:
+    """An evaluation that is related to another."""
+    found = to_nomad(evaluation)
+    stub = {
+        key: found.get(key, 0 if key.endswith(("Index", "Time", "Priority")) else "") for key in _EVAL_STUB
+    }
+    return stub | {"WaitUntil": found.get("WaitUntil")}
+
+
+def _resources(cpu: int, memory_mb: int, memory_max_mb: int) -> dict[str, Any]:
+    found: dict[str, Any] = to_nomad(Resources(cpu=cpu, memory_mb=memory_mb, memory_max_mb=memory_max_mb))
+    return found
+
+
+def _task(_: AllocatedTask, found: dict[str, Any]) -> None:
+    found["Cpu"] = {"CpuShares": found.pop("CPUShares"), "ReservedCores": found.pop("ReservedCores")}
+    found["Memory"] = {key: found.pop(key) for key in ("MemoryMB", "MemoryMaxMB")}
+
+
+def _shared(shared: AllocatedShared, found: dict[str, Any]) -> None:
+    """Clients show the ports only if there is a network."""
+
+    def ports(*, static: bool) -> list[dict[str, Any]] | None:
+        chosen = (each for each in shared.ports if each.static == static)
+        return [{"Label": each.label, "Value": each.value, "To": each.to} for each in chosen] or None
+
+    found["Networks"] = None
+    if shared.ports:
+        address = shared.ports[0].host_ip
+        found["Networks"] = [
+            {"IP": address, "ReservedPorts": ports(static=True), "DynamicPorts": ports(static=False)}
+        ]
+
+
+def _event(event: TaskEvent, found: dict[str, Any]) -> None:
+    found["DisplayMessage"] = event.display_message or event.message
+
+
+# fmt: off
+shape(Allocation, hidden=("job_spec_index", "away_since_ns"))
+shape(AllocatedResources, hidden=("usage",))
+shape(AllocatedTask, constants={"Networks": None}, finish=_task)
+shape(AllocatedShared, finish=_shared)
+shape(AllocHealth, times=("timestamp_ns",))
+shape(DesiredTransition, null_if_unset=DesiredTransition.__struct_fields__)
+shape(NetworkStatus, constants={"DNS": None})
+shape(TaskState, times=("last_restart_ns", "started_at_ns", "finished_at_ns"), constants={"Paused": ""})
+shape(TaskEvent, never_null=("details",), finish=_event)
+shape(AllocMetric, constants={"Scores": None, "ResourcesExhausted": None})
+shape(Evaluation, times=("wait_until_ns",), omit_empty=True)
+shape(Deployment, constants={"IsMultiregion": False})
+shape(GroupDeployment, times=("require_progress_by_ns",))
+# fmt: on

@@ -1,0 +1,122 @@
+"""The shapes of a job and its parts, as the servers store them. Pure."""
+
+from __future__ import annotations
+
+from base64 import b64encode
+from typing import Any
+
+from daemon.api.job_list import JobChildren, JobStub
+from daemon.model.artifact import Artifact
+from daemon.model.enums import JobType
+from daemon.model.job import Job, JobSource, Task, TaskGroup, VolumeMount
+from daemon.model.payload import unpack_payload
+from daemon.model.plan import GroupAnnotation
+from daemon.model.policies import MigrateStrategy, PeriodicConfig
+from daemon.model.resources import Network, Resources
+from daemon.model.scaling import ScalingEvent, ScalingPolicy
+from daemon.model.service import Check, CheckRestart, Service
+from daemon.model.summary import GroupSummary
+from daemon.model.template import Identity, Template
+from daemon.nomad_json.shapes import shape
+from daemon.nomad_json.write import to_nomad
+
+#: what Nomad shows as the `Update` of a job; the groups have the values that count.
+_NO_UPDATE = dict.fromkeys(
+    ("Stagger", "MaxParallel", "MinHealthyTime", "HealthyDeadline", "ProgressDeadline", "Canary"), 0
+)
+_NO_UPDATE_REST = {"HealthCheck": "", "AutoRevert": False, "AutoPromote": False}
+_DEFAULT_IDENTITY = Identity(aud=("nomadproject.io",), change_mode="")
+
+
+def _job(job: Job, found: dict[str, Any]) -> None:
+    found["Payload"] = b64encode(unpack_payload(job.payload)).decode() if job.payload else None
+    found["Update"] = _NO_UPDATE | _NO_UPDATE_REST
+    if update := job.update or next((group.update for group in job.task_groups if group.update), None):
+        found["Update"] |= {
+            "Stagger": update.stagger_ns,
+            "MaxParallel": job.update.max_parallel if job.update else 1,
+        }
+    for group, shown in zip(job.task_groups, found["TaskGroups"] or (), strict=True):
+        if job.type is JobType.SERVICE and group.migrate is None:
+            shown["Migrate"] = to_nomad(MigrateStrategy())
+        if group.scaling is not None:
+            shown["Scaling"]["Target"] = {"Namespace": job.namespace, "Job": job.id, "Group": group.name}
+
+
+def _group(_: TaskGroup, found: dict[str, Any]) -> None:
+    for task in found["Tasks"] or ():
+        task["RestartPolicy"] = task["RestartPolicy"] or dict(found["RestartPolicy"])
+
+
+def _task(task: Task, found: dict[str, Any]) -> None:
+    own = next((each for each in task.identities if each.name == _DEFAULT_IDENTITY.name), None)
+    found["Identity"] = to_nomad(own or _DEFAULT_IDENTITY)
+    found["Identities"] = [to_nomad(each) for each in task.identities if each is not own] or None
+
+
+def _periodic(periodic: PeriodicConfig, found: dict[str, Any]) -> None:
+    found |= {"Spec": periodic.specs[0], "Specs": []} if len(periodic.specs) == 1 else {"Spec": ""}
+
+
+def _scaling_event(event: ScalingEvent, found: dict[str, Any]) -> None:
+    found["Meta"] = event.meta | event.data or None
+
+
+def _stub(stub: JobStub, found: dict[str, Any]) -> None:
+    found["JobSummary"] = summary_json(stub, stub.job_summary, stub.children, stub.modify_index)
+    found["ParameterizedJob"] = stub.parameterized_job and not stub.parent_id
+    if stub.job is not None:
+        found["Meta"] = stub.job.meta or None
+
+
+def summary_json(
+    job: Job | JobStub, groups: dict[str, GroupSummary], children: JobChildren | None, index: int
+) -> dict[str, Any]:
+    """The counts of a job's allocations and children."""
+    return {
+        "JobID": job.id,
+        "Namespace": job.namespace,
+        "Summary": to_nomad(groups),
+        "Children": to_nomad(children) if children else {"Pending": 0, "Running": 0, "Dead": 0},
+        "CreateIndex": job.create_index,
+        "ModifyIndex": index,
+    }
+
+
+def _nulls(keys: str) -> dict[str, None]:
+    return dict.fromkeys(keys.split())
+
+
+def _texts(keys: str) -> dict[str, str]:
+    return dict.fromkeys(keys.split(), "")
+
+
+# fmt: off
+shape(Job, finish=_job,
+      constants=_texts("ConsulNamespace VaultNamespace NomadTokenID") | _nulls("Multiregion"))
+shape(TaskGroup, null_if_unset=("shutdown_delay_ns", "max_run_duration_ns"), finish=_group,
+      constants=_nulls("Consul MaxClientDisconnect StopAfterClientDisconnect") | {"PreventRescheduleOnLost": False})
+shape(Task, finish=_task, constants=_nulls("Consul Vault CSIPluginConfig Schedule") | _texts("Kind"))
+shape(Resources, constants=_nulls("NUMA Networks") | {"DiskMB": 0, "IOPS": 0})
+shape(Network, constants=_texts("CIDR Device IP"))
+shape(VolumeMount, constants=_texts("SELinuxLabel"))
+shape(Service, constants=_nulls("CheckRestart Connect Identity TaggedAddresses Weights") | _texts("Kind TaskName")
+      | {"EnableTagOverride": False, "Cluster": "default", "OnUpdate": "require_healthy"})
+shape(Check, constants=_texts("Advertise Command GRPCService InitialStatus Notes TLSServerName TaskName")
+      | _nulls("Args") | {"Expose": False, "GRPCUseTLS": False, "FailuresBeforeWarning": 0})
+shape(CheckRestart, constants={"IgnoreWarnings": False})
+shape(Template, constants={"VaultGrace": 0}, keys={
+    "data": "EmbeddedTmpl", "source": "SourcePath", "destination": "DestPath", "env": "Envvars", "uid": "Uid",
+    "gid": "Gid", "left_delimiter": "LeftDelim", "right_delimiter": "RightDelim",
+    "error_on_missing_key": "ErrMissingKey"})
+shape(Artifact, keys={
+    "source": "GetterSource", "destination": "RelativeDest", "mode": "GetterMode", "options": "GetterOptions",
+    "headers": "GetterHeaders", "insecure": "GetterInsecure"})
+shape(Identity, keys={"aud": "Audience"}, constants=_nulls("ExtraClaims") | _texts("ServiceName"))
+shape(PeriodicConfig, never_null=("specs",), constants={"SpecType": "cron"}, finish=_periodic)
+shape(ScalingPolicy, constants={"Type": "horizontal"})
+shape(ScalingEvent, hidden=("data",), null_if_unset=("eval_id",), finish=_scaling_event)
+shape(JobSource, keys={"variables": "VariableFlags", "variables_text": "Variables"}, hidden=("written_counts",))
+shape(JobStub, hidden=("job_summary", "children", "job"), constants=_nulls("Multiregion"), finish=_stub)
+shape(GroupAnnotation, constants={"Disconnect": 0, "Reconnect": 0})
+# fmt: on
