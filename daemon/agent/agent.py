@@ -179,7 +179,7 @@ class Agent:
                 places.configured, credentials=self._keys.operator, discover=places.discover
             )
             await self._operator.start()
-        relay_to(self._operator or self._client, self._dispatcher)
+        relay_to(self._client, self._dispatcher, self._operator)
 
     def _hear_of_servers(self, addresses: Sequence[str]) -> None:
         """Without keys, nobody has proved to be a server."""

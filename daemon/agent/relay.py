@@ -1,59 +1,117 @@
 """An agent without the server role: it forwards requests to its server, and lets that server judge tokens.
 
-Theory: only a user of the agent's own socket can ask about the agent, and could leave the token out. So when no server
-can judge the token, the request is answered: `encamp monitor` is needed most when the servers are unreachable.
+Theory: a user of the agent's own socket who asks about the agent could leave the token out. So when no server can
+judge the token, that request is answered: `encamp monitor` is needed most when the servers are unreachable. An HTTP
+request beyond the basic routes is never answered without a server's consent.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from typing import Any
 
 from daemon.aio.scope import Scope
-from daemon.api.access import RIGHTS, OwnNode, Role, refuse
+from daemon.api.access import MANAGER, Entry, OwnNode, Role, refuse
 from daemon.api.acl import ACL_CHECK, CheckRequest
 from daemon.api.catalog import OPERATIONS
-from daemon.model.errors import EncampError, PermissionDenied
+from daemon.model.errors import EncampError, NotFound, PermissionDenied, Unavailable
 from daemon.rpc.client import Client
 from daemon.rpc.dispatch import Call, Dispatcher
+from daemon.rpc.peer import CALLS_MAX
 
 #: interval at which the token of a stream is checked again.
 POLL_S = 2.0
+#: HTTP requests that are forwarded at once; the node's own calls need the rest of its connection.
+HTTP_CALLS_MAX = CALLS_MAX // 2
 
 
-def relay_to(server: Client, dispatcher: Dispatcher) -> None:
-    """Forward what only servers and other nodes can answer."""
-    dispatcher.acl = RemoteAcl(server)
+def relay_to(server: Client, dispatcher: Dispatcher, operator: Client | None = None) -> None:
+    """Forward what only servers and other nodes can answer. `operator`: a connection with an operator's key."""
+    relay = dispatcher.acl = Relay(server, operator or server)
     for operation in OPERATIONS.values():
         if operation.served_by != "agent" and not isinstance(operation.needs, OwnNode):
-            dispatcher.serve(operation, lambda request, call: call.forward(server, request))
+            dispatcher.serve(operation, relay.forward)
 
 
-class RemoteAcl:
-    """Asks the server about the tokens of requests that this agent answers."""
+def _is_beyond_basic(call: Call) -> bool:
+    return call.caller.role is Role.HTTP and call.caller.entry is not Entry.BASIC
 
-    def __init__(self, server: Client) -> None:
-        self._server = server
+
+class Relay:
+    """Forwards requests, and asks the server about those that this agent answers."""
+
+    def __init__(self, node: Client, operator: Client) -> None:
+        self._node = node
+        self._operator = operator
+        self._http_calls = 0
+        #: number of the last connection whose server is known to judge HTTP requests.
+        self._judging = -1
+
+    async def forward(self, request: Any, call: Call) -> Any:
+        """The server's answer."""
+        if call.caller.role is not Role.HTTP:
+            return await call.forward(self._operator, request)
+        if self._http_calls >= HTTP_CALLS_MAX:
+            raise Unavailable(
+                f"the agent of a node passes on at most {HTTP_CALLS_MAX} HTTP requests at once; ask a server",
+                reason="too_many",
+            )
+        self._http_calls += 1
+        try:
+            if not _is_beyond_basic(call):
+                return await call.forward(self._operator, request, call.timeout_s)
+            # nothing may wait between this check and the forwarding, or the server could be another one
+            while not (self._node.connected and self._judging == self._node.connections):
+                await self._need_judge(call)
+            return await call.forward(self._node, request, call.timeout_s)
+        finally:
+            self._http_calls -= 1
+
+    async def _need_judge(self, call: Call) -> None:
+        """Raises PermissionDenied for an older server, which would give the request the rights of this agent's key."""
+        number = self._node.connections
+        asked = call.on_behalf(CheckRequest(operation=ACL_CHECK.name, allow_stale=True))
+        try:
+            with suppress(PermissionDenied):
+                await self._node.call(ACL_CHECK, asked, timeout_s=call.timeout_s)
+        except NotFound:
+            refuse(
+                call.operation.name,
+                "it is available over HTTP when the servers are upgraded",
+                reason="http_closed",
+            )
+        self._judging = number
 
     def decides(self, request: Any, call: Call) -> bool:
-        """Whether the request is for this agent and has a token."""
-        return bool(request.token) and call.operation.served_by == "agent" and call.caller.role is Role.LOCAL
+        """Whether the server decides, and not the caller's role."""
+        is_local = call.caller.role is Role.LOCAL and call.operation.served_by == "agent"
+        return _is_beyond_basic(call) or (is_local and bool(request.token))
 
     async def identify(self, request: Any, call: Call) -> None:
-        """Raises PermissionDenied, if the server says that the token may not call the operation."""
-        call.rights, name = RIGHTS[call.caller.role], call.operation.name
-        if not self._server.connected:
+        """Raises PermissionDenied, if the server says that the caller may not ask this agent."""
+        call.rights = MANAGER
+        if call.operation.served_by != "agent":
             return
+        asked = CheckRequest(operation=call.operation.name, token=request.token, allow_stale=True)
+        if call.caller.role is Role.HTTP:
+            await self._check(self._node, call.on_behalf(asked))
+        elif self._operator.connected:
+            try:
+                await self._check(self._operator, asked)
+            except EncampError as error:
+                # a server without ACLs refuses the node's key by its role
+                if isinstance(error, PermissionDenied) and "role" not in error.details:
+                    raise
+
+    @staticmethod
+    async def _check(server: Client, asked: CheckRequest) -> None:
+        name = asked.operation
         try:
-            asked = CheckRequest(operation=name, token=request.token, allow_stale=True)
-            answer = await self._server.call(ACL_CHECK, asked, timeout_s=POLL_S)
-        except EncampError as error:
-            # a server without ACLs refuses the node's key by its role
-            if isinstance(error, PermissionDenied) and "role" not in error.details:
-                raise PermissionDenied(error.message.replace(ACL_CHECK.name, name, 1)) from None
-            return
+            answer = await server.call(ACL_CHECK, asked, timeout_s=POLL_S)
+        except PermissionDenied as error:
+            raise PermissionDenied(error.message.replace(ACL_CHECK.name, name, 1), **error.details) from None
         for verdict in answer.verdicts:
             if not verdict.allowed:
                 refuse(name, f"it needs {verdict.needs}; {answer.caller} lacks that: {verdict.reason}")
@@ -61,14 +119,17 @@ class RemoteAcl:
     @asynccontextmanager
     async def supervising(self, request: Any, call: Call) -> AsyncIterator[None]:
         """Surrounds a handler, and ends it when the server refuses its token."""
-        refusals: list[PermissionDenied] = []
+        if call.operation.served_by != "agent":
+            yield
+            return
+        refusals: list[EncampError] = []
 
         async def poll(limit: asyncio.Timeout) -> None:
             try:
                 while True:
                     await asyncio.sleep(POLL_S)
                     await self.identify(request, call)
-            except PermissionDenied as error:
+            except EncampError as error:
                 refusals.append(error)
                 limit.reschedule(0)
 

@@ -39,6 +39,7 @@ def server_config(config: AgentConfig, data_dir: Path) -> ServerConfig:
             authoritative_region=server.authoritative_region,
             token_gc_threshold_s=server.acl_token_gc_threshold_s,
         ),
+        is_http_open=config.http.access == "open",
         audit=msgspec.structs.replace(
             config.audit, path=config.audit.path or str(data_dir / "audit/audit.log")
         ),

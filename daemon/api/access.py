@@ -38,6 +38,17 @@ class Role(StrEnum):
     STRANGER = "stranger"
 
 
+class Entry(StrEnum):
+    """How a request with the role HTTP has come in."""
+
+    #: by one of the few reading routes that answer in every cluster.
+    BASIC = ""
+    #: by any other route; it needs open access or ACLs.
+    FULL = "full"
+    #: through the socket of a task; it always needs a token.
+    TASK = "task"
+
+
 class Principal(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """Who makes a request."""
 
@@ -48,6 +59,7 @@ class Principal(msgspec.Struct, frozen=True, array_like=True, gc=False):
     key: str = ""
     #: where it has connected from, for the audit log.
     address: str = ""
+    entry: Entry = Entry.BASIC
 
 
 class Caller(Principal, frozen=True, kw_only=True):
@@ -88,7 +100,7 @@ class Bearer(msgspec.Struct, frozen=True, gc=False):
 
 MANAGER = Rights(ALL)
 NOBODY = Rights()
-#: what HTTP answers without a token, also with ACLs: the leader, health, metrics and public keys.
+#: what the basic routes of HTTP answer without a token, also with ACLs: the leader, health, metrics and public keys.
 PUBLIC = frozenset({"status:read", "metrics:read", "keyring:read"})
 RIGHTS: dict[Role, Rights] = {
     Role.LOCAL: MANAGER,
@@ -102,6 +114,8 @@ RIGHTS: dict[Role, Rights] = {
 }
 #: roles that may call every operation, and may therefore do so on behalf of anybody.
 _TRUSTED = (Role.LOCAL, Role.SERVER)
+#: roles that receive or pass on HTTP requests. A read-only key must not gain rights by claiming to do so.
+PASSES_HTTP = (*_TRUSTED, Role.HTTP, Role.NODE)
 
 
 # ---- what an operation needs ----
@@ -171,7 +185,7 @@ Permission = Capable | OwnNode | OwnKey | Servers
 _ADVICE = {
     Role.OPERATOR: "an operator's key is for commands",
     Role.READER: "this key may only read; `encamp operator keys create` without -read-only creates one that may write",
-    Role.HTTP: "it is not available over HTTP",
+    Role.HTTP: "only agents call it, and it is not available over HTTP",
     Role.GUEST: "this key has no rights of its own; it needs a token, and servers with `acl { enabled = true }`",
     Role.NODE: "a node's key is valid only for its node; commands need an operator's key: use the operator.key of "
     "`encamp operator keygen` with -key-file, or add its operator key to this agent's key_file",
@@ -193,6 +207,8 @@ def admit(name: str, needs: Permission, role: Role) -> None:
             may = role in (Role.STRANGER, Role.NODE, Role.OPERATOR)
         case Servers():
             may = False
+    if not may and role is Role.HTTP and isinstance(needs, Capable):
+        refuse_closed(name)
     if not may:
         refuse(name, _ADVICE[role], role=role.value)
 
@@ -201,7 +217,7 @@ def authenticate(peer: Caller, request: Any) -> Caller:
     """The caller of a request that has come from `peer`, which may have forwarded it.
 
     Only a trusted peer can name the caller. Any other can say no more than that the request has come over HTTP, which
-    takes rights away.
+    takes the rights of its own key away.
     """
     origin: Principal | None = getattr(request, "on_behalf_of", None)
     if origin is None:
@@ -209,13 +225,15 @@ def authenticate(peer: Caller, request: Any) -> Caller:
     if peer.role not in _TRUSTED:
         # the HTTP process knows the address of its client
         address = origin.address if peer.role is Role.HTTP else peer.address
-        return replace(peer, role=Role.HTTP, address=address) if origin.role is Role.HTTP else peer
+        is_http = origin.role is Role.HTTP
+        return replace(peer, role=Role.HTTP, address=address, entry=origin.entry) if is_http else peer
     return replace(
         peer,
         role=origin.role,
         node_id=origin.node_id,
         key=origin.key,
         address=origin.address,
+        entry=origin.entry,
         is_forwarded=peer.is_from_server,
     )
 
@@ -234,6 +252,17 @@ def check_role(name: str, needs: Permission, peer: Caller, caller: Caller, reque
         if node_id != caller.node_id:
             why = f"this key belongs to node {caller.node_id}, and is not valid for {node_id!r}"
             refuse(name, f"{why}; was its data_dir copied?")
+
+
+def refuse_closed(name: str) -> NoReturn:
+    """Raises PermissionDenied for an HTTP request to a cluster that has neither ACLs nor open access."""
+    refuse(
+        name,
+        "it is not available over HTTP until the servers have `acl { enabled = true }`, or "
+        '`http { access = "open" }` for access without a token',
+        role=Role.HTTP.value,
+        reason="http_closed",
+    )
 
 
 def refuse(name: str, why: str, **details: str) -> NoReturn:

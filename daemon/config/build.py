@@ -76,6 +76,9 @@ def build_config(layers: Layers, *, dev: bool) -> tuple[AgentConfig, list[Diagno
     server.setdefault("jobs_read_all_variables", dev)
     if server.get("retry_join"):
         server.setdefault("bootstrap_expect", 0)
+    http = _group(layers, ("http",), HTTP)
+    if dev and not layers.get("acl", "enabled"):
+        http.setdefault("access", "open")
     names = ("data_dir", "bind_addr", "key_file", "region", "datacenter")
     kept = {key: top[key] for key in names if key in top}
     config = AgentConfig(
@@ -90,7 +93,7 @@ def build_config(layers: Layers, *, dev: bool) -> tuple[AgentConfig, list[Diagno
             snapshot=SnapshotSettings(**_seconds(_group(layers, ("server", "snapshot"), SNAPSHOT), SNAPSHOT)),
         ),
         client=_client(layers, found),
-        http=HttpSettings(**_group(layers, ("http",), HTTP)),
+        http=HttpSettings(**http),
         acl=AclSettings(**_seconds(_group(layers, ("acl",), ACL), ACL)),
         audit=audit_settings(layers, found),
         telemetry=TelemetrySettings(**_group(layers, ("telemetry",), TELEMETRY)),

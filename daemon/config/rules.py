@@ -30,6 +30,11 @@ PluginCheck = Callable[[str, dict[str, Any]], list[tuple[str, str]]]
 _LEVELS = ("TRACE", "DEBUG", "INFO", "WARN", "ERROR", "OFF")
 _WORD = re.compile(r"[A-Za-z0-9_-]+")
 _BRIDGE = re.compile(r"[a-z][a-z0-9-]{0,10}")
+_OPEN = (
+    'http.access is "open": every local user and task on the machines of this cluster, and everybody whom '
+    "http.networks allows, is an operator; `acl { enabled = true }` requires tokens instead"
+)
+_OPEN_ON_NODE = "http.access has no effect on a node: the setting of the servers decides"
 
 
 class _Judge:
@@ -120,6 +125,10 @@ def _check_bind(config: AgentConfig, need: Need) -> None:
         message = f'telemetry.address "{config.telemetry.address}" is not an IP address'
         need(False, "telemetry.address", message, 'address = "127.0.0.1"')
     _check_http(config.http, need)
+    access = config.http.access
+    need(access in ("basic", "open"), "http.access", f'http.access is "basic" or "open", and not "{access}"')
+    message = 'http.access = "open" contradicts acl.enabled: with ACLs, tokens decide'
+    need(access != "open" or not config.acl.enabled, "http.access", message, "remove one of the two")
     for key in ("http", "rpc", "serf", "serf_wan", "raft"):
         value = getattr(config.advertise, key)
         message = f'"{value}" is not an address at which other agents can reach this agent'
@@ -330,7 +339,8 @@ def check_plugins(name: str, settings: dict[str, Any]) -> list[tuple[str, str]]:
 
 def doubtful(config: AgentConfig) -> tuple[str, ...]:
     """Warnings about settings that are valid, but probably a mistake."""
-    return tuple(
+    is_open = config.http.access == "open" and not config.dev
+    return ((_OPEN if config.server.enabled else _OPEN_ON_NODE,) if is_open else ()) + tuple(
         f"client.{key} = {value:g} is {value:g} percent; for {100 * value:g} percent write {100 * value:g}"
         for key in ("gc_disk_usage_threshold", "gc_inode_usage_threshold")
         if (value := getattr(config.client, key)) < 1

@@ -283,9 +283,11 @@ class ClientSettings(Settings, frozen=True, kw_only=True):
 
 
 class HttpSettings(Settings, frozen=True, kw_only=True):
-    """The HTTP API, for programs that look for services. It answers calls that read, and no others."""
+    """The HTTP API."""
 
     enabled: bool = True
+    #: `basic`, or `open`: all routes without a token. Only that of servers counts. -dev without ACLs: `open`.
+    access: str = "basic"
     #: IP address to listen on, at `ports.http`. Default: bind_addr if that is of this machine only, else 127.0.0.1.
     address: str = ""
     #: networks from which requests are answered, such as `10.0.0.0/8`; this machine may always ask.

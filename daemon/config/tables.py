@@ -150,8 +150,11 @@ CLIENT = block("client", "The node role, which runs tasks.",
     Child("reserved", RESERVED), Child("artifact", ARTIFACT), Child("host_volume", HOST_VOLUME, many=True, labels=1),
     Child("host_network", HOST_NETWORK, many=True, labels=1),
 )
-HTTP = block("http", "The HTTP API, through which programs discover services. It serves reads only.",
+HTTP = block("http", "The HTTP API.",
     Key("enabled", "bool", "`true`", "Serve HTTP."),
+    Key("access", "string", "basic; `-dev`: open",
+        "What HTTP may do in a cluster without ACLs. `basic`: read services, health, metrics and public keys. "
+        "`open`: everything, without a token. Set it on all servers; that of a node has no effect."),
     Key("address", "string", "`bind_addr` if that is loopback, else 127.0.0.1",
         "The IP address to listen on, at `ports.http`."),
     Key("networks", "strings", "none",

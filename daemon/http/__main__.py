@@ -10,6 +10,7 @@ import contextlib
 import socket
 import sys
 
+import h11
 import msgspec
 import uvicorn
 from uvicorn.protocols.http.h11_impl import H11Protocol
@@ -46,6 +47,12 @@ class Connection(H11Protocol):
             self._deadline.cancel()
         super().connection_lost(exc)
 
+    def handle_websocket_upgrade(self, event: h11.Request) -> None:
+        """A WebSocket has no further requests, and so no deadline."""
+        if self._deadline is not None:
+            self._deadline.cancel()
+        super().handle_websocket_upgrade(event)
+
     def _expect_request(self) -> None:
         if self._deadline is not None:
             self._deadline.cancel()
@@ -64,7 +71,7 @@ async def serve(setup: HttpSetup) -> None:
         Api(setup, client),
         http=Connection,
         proxy_headers=False,
-        ws="none",
+        ws="websockets-sansio",
         lifespan="off",
         log_level="warning",
         access_log=False,

@@ -11,6 +11,8 @@ from daemon.model.errors import EncampError, NotFound, PermissionDenied
 _STATUS = {"not_found": 404, "denied": 403, "invalid": 400, "conflict": 409}
 #: `reason` of an error -> Nomad's status and text. The text may use the other details, and `{message}`.
 _REASONS = {
+    "http_closed": (403, "Permission denied: {message}"),
+    "too_many": (429, "{message}"),
     "no_region": (500, "No path to region"),
     "no_scaled_group": (400, 'task group "{group}" specified for scaling does not exist in job'),
     "count_too_high": (400, "group count was greater than scaling policy maximum: {count} > {limit}"),

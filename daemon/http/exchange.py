@@ -12,10 +12,9 @@ import msgspec
 from starlette.requests import HTTPConnection
 from starlette.types import Receive
 
-from daemon.api.access import Principal, Role
 from daemon.api.base import Answer, Query, Request, Write
 from daemon.api.operation import Operation
-from daemon.http import parameters
+from daemon.http import guard, parameters
 from daemon.http.errors import HttpError
 from daemon.http.route import Route
 from daemon.model.base import NS_PER_S
@@ -121,13 +120,12 @@ class Exchange:
         """A request with these fields, the common parameters, the token and the client's address."""
         kind: Any = operation.request
         if issubclass(kind, Request):
-            address = self.connection.client.host if self.connection.client else ""
             common = parameters.common(self.query, is_read=issubclass(kind, Query))
             fields = {
                 **common,
                 **fields,
                 "token": self.token,
-                "on_behalf_of": Principal(Role.HTTP, address=address),
+                "on_behalf_of": guard.principal(self.connection, self.route),
             }
         try:
             request: Q = kind(**fields)

@@ -5,8 +5,25 @@ from __future__ import annotations
 from starlette.requests import HTTPConnection
 
 from daemon.agent.http_setup import HttpSetup, is_plain_host
+from daemon.api.access import Entry, Principal, Role
+from daemon.http.route import PARAMETER, Route
 
 METRICS = "/v1/metrics"
+#: the routes that answer GET in every cluster, besides the events of services.
+_BASIC = frozenset(
+    {METRICS, "/v1/services", "/v1/service/{}", "/v1/status/leader", "/v1/agent/health"}
+    | {"/.well-known/jwks.json", "/.well-known/openid-configuration"}
+)
+
+
+def principal(request: HTTPConnection, route: Route) -> Principal:
+    """The caller of a request, for the agent."""
+    if route.path == "/v1/event/stream":
+        is_basic = {each.partition(":")[0] for each in request.query_params.getlist("topic")} == {"Service"}
+    else:
+        is_basic = PARAMETER.sub("{}", route.path) in _BASIC
+    entry = Entry.BASIC if is_basic and route.method == "GET" else Entry.FULL
+    return Principal(Role.HTTP, address=request.client.host if request.client else "", entry=entry)
 
 
 def refusal(setup: HttpSetup, request: HTTPConnection) -> str:

@@ -88,6 +88,8 @@ class Client:
         self._link_type = link
         self._link: Link | None = None
         self._changed = Signal()
+        #: how many connections it has had; the server may be another one whenever this changes.
+        self.connections = 0
         self._why = "no server has answered yet"
         #: the servers whose last handshake broke off.
         self._broken_off: set[Address] = set()
@@ -240,6 +242,7 @@ class Client:
 
     def _use(self, link: Link) -> None:
         self._link = link
+        self.connections += 1
         self._changed.notify()
         if self._on_connect is not None:
             self._on_connect()

@@ -16,17 +16,21 @@ from msgspec.structs import replace
 from daemon.aio.deadlines import Deadlines
 from daemon.aio.throttle import Throttle
 from daemon.api.access import (
+    MANAGER,
     NOBODY,
+    PASSES_HTTP,
     RIGHTS,
     Bearer,
     Caller,
     Capable,
+    Entry,
     Principal,
     Role,
     admit,
     authenticate,
     check_role,
     refuse,
+    refuse_closed,
 )
 from daemon.api.base import Request
 from daemon.api.catalog import OPERATIONS
@@ -91,7 +95,8 @@ class Call:
             return request
         caller = self.caller
         return replace(
-            request, on_behalf_of=Principal(caller.role, caller.node_id, caller.key, caller.address)
+            request,
+            on_behalf_of=Principal(caller.role, caller.node_id, caller.key, caller.address, caller.entry),
         )
 
     async def forward(self, to: Connection, request: Any, timeout_s: float = ANSWER_S) -> Any:
@@ -182,6 +187,10 @@ class Dispatcher:
         #: None: not enabled.
         self.acl: Acl | None = None
         self.audit: Audit | None = None
+        #: judges the tokens that come through the sockets of tasks, which it does without ACLs too.
+        self.task_acl: Acl | None = None
+        #: HTTP requests need no token.
+        self.is_http_open = False
 
     def add(self, *endpoints: object) -> None:
         """Serve the operations that these objects handle."""
@@ -213,7 +222,8 @@ class Dispatcher:
         try:
             # without ACLs, a role that can never call the operation does not get its request decoded
             acl = self.acl if peer.role is not Role.STRANGER else None
-            if acl is None:
+            may_be_http = peer.role in PASSES_HTTP and isinstance(operation.needs, Capable)
+            if acl is None and not may_be_http:
                 admit(name, operation.needs, peer.role)
             request = decode(body, operation.request)
             call.caller = authenticate(peer, request)
@@ -231,8 +241,7 @@ class Dispatcher:
             self.audit.end(request, call, None, answer)
         return answer
 
-    @staticmethod
-    def _judge(request: Any, call: Call, peer: Caller, acl: Acl | None) -> Acl | None:
+    def _judge(self, request: Any, call: Call, peer: Caller, acl: Acl | None) -> Acl | None:
         """The ACLs, if they decide about the request once it is routed; otherwise the role is checked now."""
         name, needs = call.operation.name, call.operation.needs
         if acl is not None:
@@ -241,7 +250,16 @@ class Dispatcher:
                     return acl
             elif getattr(request, "token", ""):
                 refuse(name, "only agents call it, and no token may")
-            admit(name, needs, peer.role)
+        if call.caller.role is Role.HTTP and peer.role in PASSES_HTTP and isinstance(needs, Capable):
+            if call.caller.entry is Entry.TASK:
+                if self.task_acl is not None and self.task_acl.decides(request, call):
+                    return self.task_acl
+            elif self.is_http_open:
+                call.rights = MANAGER
+                return None
+            if call.caller.entry is not Entry.BASIC:
+                refuse_closed(name)
+        admit(name, needs, peer.role)
         check_role(name, needs, peer, call.caller, request)
         call.rights = RIGHTS[call.caller.role]
         return None

@@ -66,6 +66,8 @@ class ServerConfig(msgspec.Struct, frozen=True, kw_only=True):
     jobs_read_all_variables: bool = False
     limits: Limits = Limits()
     acl: AclConfig = AclConfig()
+    #: without ACLs, HTTP requests may do everything.
+    is_http_open: bool = False
     #: with its path filled in.
     audit: AuditSettings = AuditSettings()
     #: "": the identities of tasks have no issuer.

@@ -115,6 +115,7 @@ class ServerContext:
         #: every job may read all variables of its namespace.
         self.jobs_read_all_variables = False
         self.has_acls = False
+        self.is_http_open = False
         self.oidc_issuer = ""
         #: called before new work is accepted: (what, stopping) -> raises Unavailable.
         self.admit: Callable[[str, bool], None] = lambda what, stopping: None

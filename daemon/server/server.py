@@ -132,6 +132,7 @@ class Server:
         self.context = ServerContext(log_.state, log_.propose, clock, ids, region=self.config.region)
         self.context.jobs_read_all_variables = self.config.jobs_read_all_variables
         self.context.has_acls = self.config.acl.enabled
+        self.context.is_http_open = self.config.is_http_open and not self.config.acl.enabled
         self.context.oidc_issuer = self.config.oidc_issuer
         resume(clock, log_.state)
         self.context.is_leader = lambda: log_.is_leader
@@ -188,6 +189,7 @@ class Server:
             *(self.connections, self.to_node, self.watch, self._handover),
         )
         dispatcher.acl = self.acl if self.config.acl.enabled else None
+        dispatcher.task_acl, dispatcher.is_http_open = self.acl, context.is_http_open
         if self.config.audit.enabled:
             from daemon.server.audit.auditor import Auditor
 

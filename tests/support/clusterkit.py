@@ -44,6 +44,7 @@ class Host:
         level: int = SCHEMA,
         region: str = "global",
         acl: AclConfig | None = None,
+        is_http_open: bool = False,
         **cluster: Any,
     ) -> None:
         self.network = network
@@ -56,6 +57,7 @@ class Host:
             region=region,
             feature_level=level,
             acl=acl or AclConfig(),
+            is_http_open=is_http_open,
             cluster=ClusterConfig(name=name, rpc_address=name, raft_address=name, **cluster),
         )
         self.server = self._server()
@@ -216,6 +218,7 @@ class MemoryWire:
 
 class MemoryConnection:
     connected = True
+    connections = 1
 
     def __init__(self, host: Host, address: str, caller: Caller | None = None) -> None:
         self._host = host

@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator, Hashable
 from contextlib import asynccontextmanager
 from typing import Any
 
-from daemon.api.access import MANAGER, NOBODY, PUBLIC, Bearer, Role, refuse
+from daemon.api.access import MANAGER, NOBODY, PUBLIC, Bearer, Entry, Role, refuse
 from daemon.api.rights import Rights
 from daemon.api.snapshots import SNAPSHOT_RESTORE
 from daemon.model.acl import ANONYMOUS, MANAGEMENT, ParsedPolicy, Workload
@@ -34,7 +34,7 @@ _ANONYMOUS = Bearer("anonymous")
 
 
 class Acl:
-    """Owned by the server. The dispatcher uses it only when ACLs are enabled."""
+    """Owned by the server. Without ACLs, it judges only the requests that come through the sockets of tasks."""
 
     def __init__(self, context: ServerContext) -> None:
         self._context = context
@@ -91,14 +91,16 @@ class Acl:
 
     def _resolve(self, secret: str, call: Call) -> bool:
         """The same, but returns False for an unknown token."""
-        acl = self._context.state.acl
+        acl, caller = self._context.state.acl, call.caller
         if not secret:
-            key: Hashable = call.caller.role
+            if caller.entry is Entry.TASK:
+                refuse(call.operation.name, "the Task API needs a token")
+            key: Hashable = caller.role is Role.HTTP and caller.entry is Entry.BASIC
             call.bearer, rights = _ANONYMOUS, self._compiled.get(key)
             if rights is None:
-                everywhere = OF_EVERY_TOKEN | PUBLIC if key is Role.HTTP else OF_EVERY_TOKEN
+                everywhere = OF_EVERY_TOKEN | PUBLIC if key else OF_EVERY_TOKEN
                 rights = self._keep(key, Rights(everywhere, filter(None, [acl.policies.get(ANONYMOUS)])))
-        elif (token := acl.tokens.with_hash(hash_of(secret))) is not None:
+        elif self._context.has_acls and (token := acl.tokens.with_hash(hash_of(secret))) is not None:
             call.bearer = Bearer("token", token.accessor_id, token.name)
             if token.is_expired(self._context.clock.wall_ns()):
                 refuse(
@@ -108,10 +110,8 @@ class Acl:
             rights = MANAGER if token.type == MANAGEMENT else self._compiled.get(key)
             rights = rights or self._keep(key, Rights(OF_EVERY_TOKEN, acl.policies_of(token)))
         elif (task := self._workload_tokens.task_of(secret, call.operation.name)) is not None:
-            call.bearer, rights = (
-                Bearer("workload", task.alloc_id, str(task.workload)),
-                self.of_task(task.workload),
-            )
+            call.bearer = Bearer("workload", task.alloc_id, str(task.workload))
+            rights = MANAGER if self._context.is_http_open else self.of_task(task.workload)
         else:
             call.bearer = call.bearer or _ANONYMOUS
             return False

@@ -57,8 +57,8 @@ class NodeRouter:
                 "which has no dynamic metadata; upgrade it, or set `meta` in its configuration"
             )
         request = replace(request, id=target.id, token="")
-        if call.bearer is not None:
-            # only this server has judged the token, so the next agent is asked in the server's name
+        if call.bearer is not None or call.caller.role is Role.HTTP:
+            # only this server has judged the request, so the next agent is asked in the server's name
             call = dataclasses.replace(call, caller=replace(call.caller, role=Role.LOCAL))
         if node_id == self._local_id:
             return await self._local[call.operation.name](request, call)

@@ -135,11 +135,15 @@ class RegionRouter:
             # by this id that region recognizes the retry that a second server of it gets
             request = replace(request, write_id=WriteId(writer=self._new_id(), number=1))
         has_token = bool(getattr(request, "token", ""))
+        # an HTTP request does not have the key of the node that has passed it on
+        is_http = call.caller.role is Role.HTTP
+        key = "" if is_http else call.caller.key
+        needs_judge = call.rights is NOBODY or (is_http and call.rights is MANAGER)
         wrapped = api.RegionRequest(
             region=region,
             method=operation.name,
             body=encode(call.on_behalf(request)),
-            key=call.caller.key,
+            key=key,
             sender=self.own,
             has_token=has_token,
             address=call.caller.address,
@@ -147,7 +151,7 @@ class RegionRouter:
         )
         failures = []
         for server in self._candidates(region):
-            if call.rights is NOBODY and not call.caller.key and server.record.feature_level < TokenPut.since:
+            if needs_judge and not key and server.record.feature_level < TokenPut.since:
                 # it would ignore the token, and give a request without a key all rights
                 failures.append(f"{server.record.name}: it is too old for ACLs")
                 continue
