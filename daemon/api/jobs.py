@@ -22,6 +22,8 @@ class JobRequest(Write, frozen=True, kw_only=True):
     """Base of the requests that submit a job."""
 
     job: Job
+    #: it has come as Nomad's JSON, in which inherited values and those that a file sets look the same.
+    is_spelled_out: bool = False
     #: the client does not know the fields that only encamp has, so those of the stored job remain.
     keep_own_fields: bool = False
 

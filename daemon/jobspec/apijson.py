@@ -50,6 +50,12 @@ def _said(plain: Any) -> Any:
     return plain
 
 
+def _is_zero(plain: Any) -> bool:
+    """Whether a block is Go's zero value. An `update` block that says only `max_parallel = 0` is not."""
+    is_off = isinstance(plain, dict) and plain.get("MaxParallel") == 0 and plain.get("HealthCheck") is None
+    return not _said(plain) and not is_off
+
+
 @cache
 def _by_lower_case(kind: str) -> dict[str, str]:
     return {key.lower(): key for key in BLOCKS[kind].all_keys()}
@@ -68,7 +74,7 @@ class _Translator:
             key = lower.get(written.lower(), written)
             if inner.data is None or key in skip or key in DROPPED.get(kind, ()):
                 continue
-            if inner.data in ("", []) or (key in names.may_be_zero and not _said(inner.plain())):
+            if inner.data in ("", []) or (key in names.may_be_zero and _is_zero(inner.plain())):
                 continue
             if key in names.unused:
                 said = _said(inner.plain())

@@ -110,6 +110,7 @@ def _submitted(
         "job": replace(job, region=region or "global"),
         "region": region,
         "namespace": exchange.query.get("namespace") or exchange.member("Namespace", str) or "",
+        "is_spelled_out": True,
         "keep_own_fields": not knows_own_fields(data),
     }
 

@@ -10,6 +10,7 @@ from daemon.api import catalog as api
 from daemon.model.defaults import canonicalize
 from daemon.model.node import DriverInfo
 from daemon.model.policies import LogRotation
+from daemon.model.round_trip import spelled_as
 from daemon.nomad_json.job_input import read_job
 from daemon.nomad_json.parsed_job import parsed_json
 from daemon.nomad_json.write import to_nomad
@@ -122,7 +123,7 @@ def test_every_accepted_job_file_survives_each_json_form():
         for form in forms:
             warnings = []
             read = canonicalize(read_job(copy.deepcopy(form), warnings))
-            assert to_nomad(read) | {"Update": None} == forms[0] | {"Update": None}
+            assert spelled_as(read, written) == written
             assert not [each for each in warnings if "has no field" in each]
         checked += 1
     assert checked > 20

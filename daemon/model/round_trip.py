@@ -1,14 +1,15 @@
-"""Keeps the fields that only encamp has, when a client that does not know them sends a job back. Pure."""
+"""Keeps a job unchanged when a client of the HTTP API reads it and sends it back. Pure."""
 
 from __future__ import annotations
 
 from msgspec.structs import replace
 
 from daemon.model.job import Job, Task, TaskGroup
+from daemon.model.policies import MigrateStrategy
 
 
 def with_own_fields(job: Job, stored: Job) -> Job:
-    """The job with those fields of its stored version. Groups, tasks and templates are matched by name."""
+    """The job with the stored values of the fields that only encamp has. Its parts are matched by name."""
     periodic = job.periodic
     if periodic is not None and stored.periodic is not None:
         periodic = replace(periodic, missed=stored.periodic.missed)
@@ -16,10 +17,23 @@ def with_own_fields(job: Job, stored: Job) -> Job:
     return replace(job, max_running=stored.max_running, periodic=periodic, task_groups=groups)
 
 
-def with_job_update(job: Job, stored: Job) -> Job:
-    """The job with the stored `update` block of the job level, which clients do not get, if it changes no group."""
+def spelled_as(job: Job, stored: Job) -> Job:
+    """The job with the stored form of each block that has the same effect, whether it is inherited or spelled out."""
     same = [group.update for group in job.task_groups] == [group.update for group in stored.task_groups]
-    return replace(job, update=stored.update) if same and job.update is None else job
+    groups = tuple(_spelled_as(group, stored.group(group.name) or group) for group in job.task_groups)
+    return replace(job, update=stored.update if same else job.update, task_groups=groups)
+
+
+def _spelled_as(group: TaskGroup, stored: TaskGroup) -> TaskGroup:
+    spelled = {task.name for task in stored.tasks if task.restart_policy == group.restart_policy}
+    tasks = tuple(
+        replace(task, restart_policy=task.restart_policy or group.restart_policy)
+        if task.name in spelled
+        else task
+        for task in group.tasks
+    )
+    is_default = group.migrate is None and stored.migrate == MigrateStrategy()
+    return replace(group, tasks=tasks, migrate=stored.migrate if is_default else group.migrate)
 
 
 def _group(group: TaskGroup, stored: TaskGroup | None) -> TaskGroup:
