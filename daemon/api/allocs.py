@@ -19,6 +19,7 @@ class EvalListRequest(Query, frozen=True, kw_only=True):
 
     job: str = ""
     status: str = ""
+    oldest_first: bool = False
 
 
 class EvalListResponse(Answer, frozen=True, kw_only=True):
@@ -45,6 +46,7 @@ class AllocListRequest(Query, frozen=True, kw_only=True):
     eval: str = ""
     #: also send the versions of the jobs that they run.
     whole: bool = False
+    oldest_first: bool = False
 
 
 class AllocListResponse(Answer, frozen=True, kw_only=True):

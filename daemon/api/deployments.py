@@ -16,6 +16,7 @@ class DeploymentListRequest(Query, frozen=True, kw_only=True):
 
     job: str = ""
     status: str = ""
+    oldest_first: bool = False
 
 
 class DeploymentListResponse(Answer, frozen=True, kw_only=True):

@@ -4,17 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from typing import Any
+from urllib.parse import quote, unquote
 
 from daemon.api.base import Answer
 from daemon.http.errors import HttpError
 from daemon.jobspec.duration import parse_duration
+from daemon.model.selector import BOOLEANS
 
+NEXT_TOKEN = "X-Nomad-NextToken"
 #: more may not fit into the 64 bits of a message.
 _DIGITS_MAX = 18
-#: as Go reads them; a parameter without a value is true.
-_BOOLEANS = dict.fromkeys(("", "1", "t", "T", "TRUE", "true", "True"), True) | dict.fromkeys(
-    ("0", "f", "F", "FALSE", "false", "False"), False
-)
+#: a parameter without a value is true.
+_BOOLEANS = BOOLEANS | {"": True}
 
 
 def common(query: Mapping[str, str], *, is_read: bool) -> dict[str, Any]:
@@ -28,7 +29,7 @@ def common(query: Mapping[str, str], *, is_read: bool) -> dict[str, Any]:
         "allow_stale": flag(query, "stale"),
         "prefix": query.get("prefix", ""),
         "per_page": number(query, "per_page"),
-        "next_token": query.get("next_token", ""),
+        "next_token": page_token(query),
     }
 
 
@@ -50,6 +51,17 @@ def number(query: Mapping[str, str], name: str) -> int:
     return int(text)
 
 
+def page_token(query: Mapping[str, str]) -> str:
+    """Where the requested page starts; see `next_page`."""
+    return unquote(query.get("next_token", "").replace("~", "%"))
+
+
+def next_page(token: str) -> dict[str, str]:
+    """The header that names the next page, if there is one. Clients put it into a URL, some without escaping it."""
+    escaped = quote(token, safe="").replace("~", "%7E").replace("%", "~")
+    return {NEXT_TOKEN: escaped} if token else {}
+
+
 def _wait_ns(text: str) -> int:
     try:
         return max(0, parse_duration(text)) if text else 0
@@ -69,4 +81,4 @@ def index_headers(answer: Answer, *, is_read: bool) -> dict[str, str]:
     if is_read:
         found["X-Nomad-KnownLeader"] = str(answer.known_leader).lower()
         found["X-Nomad-LastContact"] = str(answer.last_contact_ns // 1_000_000)
-    return {**found, "X-Nomad-NextToken": answer.next_token} if answer.next_token else found
+    return found | next_page(answer.next_token)

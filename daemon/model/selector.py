@@ -1,10 +1,11 @@
 """Selectors: Boolean expressions over nested data, such as `value.team == "web" and admins in list.groups`. Pure.
 
 Theory: the text is parsed once into a function. A comparison is `FIELD == VALUE`, `FIELD != VALUE`, `VALUE [not] in
-FIELD`, `FIELD [not] contains VALUE`, `FIELD [not] matches VALUE` or `FIELD is [not] empty`. `not` binds tightest, then
-`and`, then `or`. A field is `a.b`, `a["b"]` or the JSON pointer `"/a/b"`. A value is a word, a number, a string as in
-JSON, or a raw string in backquotes. The text has at most CHARS_MAX characters and
-DEPTH_MAX levels; patterns are RE2's, so matching takes linear time.
+FIELD`, `FIELD [not] contains VALUE`, `FIELD [not] matches VALUE` or `FIELD is [not] empty|nil`. `any|all FIELD as NAME
+{ ... }` tests the items of a list or the keys of a map; `as KEY, VALUE` names both. `not` binds tightest, then `and`,
+then `or`. A field is `a.b`, `a["b"]` or the JSON pointer `"/a/b"`. A value is a word, a number, a string as in JSON, or
+a raw string in backquotes. Patterns are RE2's, so matching takes linear time. Binding rules and the `filter` of lists
+use this language, which Nomad's users know as go-bexpr.
 """
 
 from __future__ import annotations
@@ -18,21 +19,53 @@ from daemon.model.errors import InvalidInput
 
 CHARS_MAX = 4096
 DEPTH_MAX = 32
+PATTERNS_MAX = 32
+#: comparisons and items for one object: nested `any` and `all` multiply them.
+STEPS_MAX = 20_000
 _PATTERN_BYTES_MAX = 1 << 20
 _TOKEN = re.compile(r'"(?:[^"\\]|\\.)*"|`[^`]*`|==|!=|[\w./-]+|\S')
 _WORD = re.compile(r"[\w/-]+(\.[\w/-]+)*")
 _KEYWORDS = frozenset(("and", "or", "not", "in", "is", "contains", "matches"))
+_NAME = re.compile(r"\w+")
+_NUMBER = re.compile(r"-?[0-9]{1,20}(\.[0-9]{1,20})?")
+#: as Go reads them.
+BOOLEANS = dict.fromkeys(("1", "t", "T", "TRUE", "true", "True"), True) | dict.fromkeys(
+    ("0", "f", "F", "FALSE", "false", "False"), False
+)
 
 Path = tuple[str, ...]
 _Test = Callable[[Any], bool]
+
+
+class _Run:
+    """The evaluation of an expression for one object."""
+
+    __slots__ = ("data", "named", "steps")
+
+    def __init__(self, data: Any) -> None:
+        self.data = data
+        #: the current values of the names of `any` and `all`, by their numbers.
+        self.named: dict[int, Any] = {}
+        self.steps = 0
+
+    def step(self) -> None:
+        self.steps += 1
+        if self.steps > STEPS_MAX:
+            raise InvalidInput(
+                f"the expression needs more than {STEPS_MAX} steps for one object; nest fewer `any` and `all`"
+            )
+
+
+_Part = Callable[[_Run], bool]
 
 
 class Selector(NamedTuple):
     """A parsed expression."""
 
     #: whether the data, made of mappings and lists, satisfies it. A missing field is empty, and equals nothing.
+    #: Raises: InvalidInput, after STEPS_MAX steps.
     matches: _Test
-    #: the fields that it reads.
+    #: the fields of the data that it reads.
     fields: tuple[Path, ...]
 
 
@@ -46,7 +79,7 @@ def parse(text: str) -> Selector:
     test = parser.either(0)
     if parser.next:
         parser.fail("`and`, `or` or the end")
-    return Selector(test, tuple(parser.fields))
+    return Selector(lambda data: test(_Run(data)), tuple(parser.fields))
 
 
 def pointer(text: str) -> Path:
@@ -71,9 +104,20 @@ def as_text(value: Any) -> str | None:
     return json.dumps(value) if isinstance(value, int | float) else value if isinstance(value, str) else None
 
 
+def _equals(found: Any, value: str) -> bool:
+    """The value is read as the type of the field."""
+    if isinstance(found, str):
+        return found == value
+    if isinstance(found, bool):
+        return BOOLEANS.get(value) is found
+    if isinstance(found, int | float) and (number := _NUMBER.fullmatch(value)):
+        return found == (float(value) if number[1] else int(value))
+    return False
+
+
 def _contains(found: Any, value: str) -> bool:
     if isinstance(found, list | tuple):
-        return value in map(as_text, found)
+        return any(_equals(each, value) for each in found)
     return isinstance(found, str | Mapping) and value in found
 
 
@@ -86,6 +130,9 @@ class _Parser:
         self._tokens = [(each.group(), each.start()) for each in _TOKEN.finditer(text)] + [("", len(text))]
         self._at = 0
         self.fields: list[Path] = []
+        #: two for each `any` and `all` around the current place: the names of its key and of its value.
+        self._names: list[str] = []
+        self._patterns = 0
 
     @property
     def next(self) -> str:
@@ -105,31 +152,79 @@ class _Parser:
         if not self._take(word):
             self.fail(f"`{word}`")
 
-    def either(self, depth: int) -> _Test:
+    def either(self, depth: int) -> _Part:
         options = [self._both(depth)]
         while self._take("or"):
             options.append(self._both(depth))
-        return lambda data: any(each(data) for each in options)
+        return options[0] if len(options) == 1 else lambda run: any(each(run) for each in options)
 
-    def _both(self, depth: int) -> _Test:
+    def _both(self, depth: int) -> _Part:
         parts = [self._one(depth)]
         while self._take("and"):
             parts.append(self._one(depth))
-        return lambda data: all(each(data) for each in parts)
+        return parts[0] if len(parts) == 1 else lambda run: all(each(run) for each in parts)
 
-    def _one(self, depth: int) -> _Test:
+    def _one(self, depth: int) -> _Part:
         if depth > DEPTH_MAX:
-            self.fail(f"at most {DEPTH_MAX} levels of `not` and parentheses")
+            self.fail(f"at most {DEPTH_MAX} levels of `not`, parentheses and braces")
         if self._take("not"):
             inner = self._one(depth + 1)
-            return lambda data: not inner(data)
+            return lambda run: not inner(run)
         if self._take("("):
             inner = self.either(depth + 1)
             self._need(")")
             return inner
+        if self.next in ("any", "all") and self._begins_field(self._tokens[self._at + 1][0]):
+            return self._quantified(depth)
         path, test, is_negated = self._comparison()
-        self.fields.append(path)
-        return lambda data: test(lookup(data, path)) != is_negated
+        read = self._reader(path)
+        return lambda run: test(read(run)) != is_negated
+
+    @staticmethod
+    def _begins_field(word: str) -> bool:
+        return word.startswith('"/') or (bool(_WORD.fullmatch(word)) and word not in _KEYWORDS)
+
+    def _reader(self, path: Path) -> Callable[[_Run], Any]:
+        number = max((at for at, name in enumerate(self._names) if name == path[0]), default=None)
+        if number is None:
+            self.fields.append(path)
+
+        def read(run: _Run) -> Any:
+            run.step()
+            return lookup(run.data, path) if number is None else lookup(run.named[number], path[1:])
+
+        return read
+
+    def _quantified(self, depth: int) -> _Part:
+        combine = any if self._value() == "any" else all
+        read, number = self._reader(self._field()), len(self._names)
+        self._need("as")
+        first = self._name()
+        is_pair = self._take(",")
+        self._names += [first, self._name() if is_pair else "_"]
+        self._need("{")
+        inner = self.either(depth + 1)
+        self._need("}")
+        del self._names[number:]
+
+        def holds(run: _Run, key: Any, value: Any) -> bool:
+            run.step()
+            run.named[number], run.named[number + 1] = key, value
+            return inner(run)
+
+        def test(run: _Run) -> bool:
+            found = read(run)
+            if isinstance(found, Mapping):
+                return combine(holds(run, *pair) for pair in found.items())
+            items = enumerate(found if isinstance(found, list | tuple) else ())
+            return combine(holds(run, at if is_pair else each, each) for at, each in items)
+
+        return test
+
+    def _name(self) -> str:
+        if not _NAME.fullmatch(self.next) or self.next in _KEYWORDS:
+            self.fail("a name for the items")
+        return self._value()
 
     def _comparison(self) -> tuple[Path, _Test, bool]:
         after = [word for word, _ in self._tokens[self._at + 1 : self._at + 3]]
@@ -140,10 +235,13 @@ class _Parser:
         path = self._field()
         if (is_negated := self._take("!=")) or self._take("=="):
             value = self._value()
-            return path, lambda found: as_text(found) == value, is_negated
+            return path, lambda found: _equals(found, value), is_negated
         if self._take("is"):
             is_negated = self._take("not")
-            self._need("empty")
+            if self._take("nil"):
+                return path, lambda found: found is None, is_negated
+            if not self._take("empty"):
+                self.fail("`empty` or `nil`")
             return path, _is_empty, is_negated
         is_negated = self._take("not")
         if self._take("contains"):
@@ -156,7 +254,7 @@ class _Parser:
     def _field(self) -> Path:
         if self.next.startswith('"/'):
             return pointer(self._value())
-        if not _WORD.fullmatch(self.next) or self.next in _KEYWORDS:
+        if not self._begins_field(self.next):
             self.fail("the name of a field")
         steps = self._value().split(".")
         while True:
@@ -186,6 +284,9 @@ class _Parser:
     def _pattern(self) -> _Test:
         import re2
 
+        self._patterns += 1
+        if self._patterns > PATTERNS_MAX:
+            self.fail(f"at most {PATTERNS_MAX} regular expressions")
         options = re2.Options()
         options.log_errors, options.max_mem = False, _PATTERN_BYTES_MAX
         try:

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
+from operator import gt, lt
 from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
 from daemon.api.base import Answer, Query
 from daemon.model.alloc import Allocation
+from daemon.model.deployment import Deployment
 from daemon.model.errors import InvalidInput, NotFound
+from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
 from daemon.model.scopes import NodePool
 from daemon.rpc.dispatch import Call, require
@@ -30,6 +33,7 @@ _TABLES: dict[str, tuple[str, Callable[[State, str], Any]]] = {
 
 A = TypeVar("A", bound=Answer)
 T = TypeVar("T")
+Aged = TypeVar("Aged", Evaluation, Deployment)
 
 
 async def blocking(context: ServerContext, query: Query, read: Callable[[], A], *topics: Topic) -> A:
@@ -95,12 +99,15 @@ def find_pool(state: State, name: str) -> NodePool:
     return pool
 
 
-def page(items: Iterable[T], key: Callable[[T], str], query: Query) -> tuple[Sequence[T], str]:
+def page(
+    items: Iterable[T], key: Callable[[T], str], query: Query, *, backwards: bool = False
+) -> tuple[Sequence[T], str]:
     """One page of items in the order of their keys, and the token of the next page ("" when done)."""
     size = query.per_page if 0 < query.per_page <= PAGE_MAX else PAGE_MAX
     taken: list[T] = []
+    is_before = gt if backwards else lt
     for item in items:
-        if query.next_token and key(item) < query.next_token:
+        if query.next_token and is_before(key(item), query.next_token):
             continue
         if len(taken) == size:
             return taken, key(item)
@@ -116,6 +123,14 @@ def in_list(state: State, allocs: Iterable[Allocation]) -> tuple[Allocation, ...
         return job.type.value if job is not None else ""
 
     return tuple(replace(alloc, metrics=None, job_type=job_type(alloc)) for alloc in allocs)
+
+
+def page_by_age(rows: Iterable[Aged], query: Query, *, oldest_first: bool) -> tuple[Sequence[Aged], str]:
+    """The same for evaluations or deployments in any order; the newest come first, unless the oldest do."""
+    ordered = sorted(rows, key=lambda row: (-row.create_index, row.id), reverse=oldest_first)
+    return page(
+        ordered, lambda row: f"{2**62 - row.create_index:019d}.{row.id}", query, backwards=oldest_first
+    )
 
 
 def check_namespace(state: State, query: Query, call: Call) -> None:

@@ -343,12 +343,12 @@ class State:
         """All allocations, each created as it is read. Do not apply while iterating."""
         return self._tables.allocs.all()
 
-    def allocs_newest(self, start: int, wanted: Wanted) -> Iterator[Found]:
-        """Allocations with a create_index up to `start`, newest first; each is created only when it is needed.
+    def allocs_newest(self, start: int | None, wanted: Wanted, *, backwards: bool = False) -> Iterator[Found]:
+        """Allocations from the create_index `start` on, newest first or backwards; each is created when needed.
 
         `wanted`: (namespace, job id) -> whether to include its allocations.
         """
-        return newest(self._tables.allocs, start, wanted)
+        return newest(self._tables.allocs, start, wanted, backwards)
 
     def alloc_holdings(self) -> tuple[Iterator[AllocBlock], Iterator[Allocation]]:
         """All allocations that use room on nodes: blocks of those that run as placed, and the rest one by one.

@@ -32,9 +32,10 @@ class AllocEndpoints(Endpoints):
             if request.eval or request.node:
                 found = self._of_one(request, call)
             else:
-                found = state.allocs_newest(index_of_key(request.next_token), _wanted(request, call))
+                start = index_of_key(request.next_token) if request.next_token else None
+                found = state.allocs_newest(start, _wanted(request, call), backwards=request.oldest_first)
             chosen = (each for each in found if each.id.startswith(request.prefix))
-            taken, token = page(chosen, lambda each: each.key, request)
+            taken, token = page(chosen, lambda each: each.key, request, backwards=request.oldest_first)
             rows = in_list(state, filter(None, (each.make() for each in taken)))
             versions = {(row.namespace, row.job_id, row.job_version) for row in rows if request.whole}
             return api.AllocListResponse(
@@ -60,7 +61,7 @@ class AllocEndpoints(Endpoints):
             for alloc in allocs
             if wanted(alloc.namespace, alloc.job_id)
         ]
-        return sorted(found, key=lambda each: each.key)
+        return sorted(found, key=lambda each: each.key, reverse=request.oldest_first)
 
     @handles(api.ALLOC_GET)
     async def get(self, request: api.IdQuery, call: Call) -> api.AllocResponse:

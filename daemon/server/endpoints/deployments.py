@@ -9,7 +9,7 @@ from daemon.model.errors import Conflict, InvalidInput
 from daemon.model.evaluation import Evaluation
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.endpoints.base import Endpoints
-from daemon.server.queries import blocking, check_namespace, find, in_list, listed, namespace_of, page
+from daemon.server.queries import blocking, check_namespace, find, in_list, listed, namespace_of, page_by_age
 from daemon.state.changes import DeploymentChanged
 from daemon.state.commands import (
     Command,
@@ -43,8 +43,7 @@ class DeploymentEndpoints(Endpoints):
                 and (not request.status or row.status == request.status)
                 and row.id.startswith(request.prefix)
             ]
-            found.sort(key=lambda row: (-row.create_index, row.id))
-            taken, token = page(found, lambda row: f"{2**62 - row.create_index:019d}.{row.id}", request)
+            taken, token = page_by_age(found, request, oldest_first=request.oldest_first)
             return api.DeploymentListResponse(
                 index=state.table_index("deployments"), deployments=tuple(taken), next_token=token
             )

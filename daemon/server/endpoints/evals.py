@@ -6,7 +6,7 @@ from daemon.api import catalog as api
 from daemon.model.evaluation import Evaluation
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.endpoints.base import Endpoints
-from daemon.server.queries import blocking, check_namespace, find, listed, namespace_of, page
+from daemon.server.queries import blocking, check_namespace, find, listed, namespace_of, page_by_age
 from daemon.server.why.job import explanations
 
 
@@ -26,8 +26,7 @@ class EvalEndpoints(Endpoints):
             else:
                 found = [e for e in state.evals() if is_listed(e.namespace)]
             wanted = [e for e in found if self._matches(e, request)]
-            wanted.sort(key=lambda e: (-e.create_index, e.id))
-            taken, token = page(wanted, lambda e: f"{2**62 - e.create_index:019d}.{e.id}", request)
+            taken, token = page_by_age(wanted, request, oldest_first=request.oldest_first)
             return api.EvalListResponse(
                 index=state.table_index("evals"), evaluations=tuple(taken), next_token=token
             )

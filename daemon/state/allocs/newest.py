@@ -36,23 +36,25 @@ class Found(NamedTuple):
 def index_of_key(key: str) -> int:
     """The create_index in a key; for an invalid key the largest possible one."""
     digits = key.partition(".")[0]
-    return 2**62 - int(digits) if digits.isdecimal() else 2**62
+    return 2**62 - int(digits) if digits.isdecimal() and len(digits) < 20 else 2**62
 
 
-def newest(table: AllocTable, start: int, wanted: Wanted) -> Iterator[Found]:
-    """All allocations with a create_index up to `start`, newest first. The table must not change meanwhile."""
+def newest(table: AllocTable, start: int | None, wanted: Wanted, backwards: bool = False) -> Iterator[Found]:
+    """All allocations from the create_index `start` on, newest first or backwards. The table must not change."""
+    low, high = (0, 2**62) if start is None else (start, 2**62) if backwards else (0, start)
     entries: dict[int, list[StoredBlock]] = {}
     for entry in table.blocks.values():
         facts = entry.facts
-        if facts.create_index <= start and wanted(facts.namespace, facts.job_id):
+        if low <= facts.create_index <= high and wanted(facts.namespace, facts.job_id):
             entries.setdefault(facts.create_index, []).append(entry)
-    for create_index in sorted({*entries, *table.row_order.down_from(start)}, reverse=True):
+    of_rows = (each for each in table.row_order.down_from(high) if each >= low)
+    for create_index in sorted({*entries, *of_rows}, reverse=not backwards):
         found = [row for entry in entries.get(create_index, ()) for row in _of_block(table, entry)]
         for alloc_id in table.row_order.ids(create_index):
             row = table.rows.get(alloc_id)
             if isinstance(row, Packed) and wanted(row.alloc.namespace, row.alloc.job_id):
                 found.append(Found(create_index, row.alloc.name, alloc_id, partial(table.get, alloc_id)))
-        found.sort(key=lambda each: each.key)
+        found.sort(key=lambda each: each.key, reverse=backwards)
         yield from found
 
 

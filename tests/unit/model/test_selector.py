@@ -13,6 +13,8 @@ DATA = {
     "list": {"groups": ["dev", "ops"]},
     "n": 3,
     "on": True,
+    "any": None,
+    "groups": [{"name": "a", "tasks": [{"cpu": 1.5}, {"cpu": 2}]}, {"name": "b", "tasks": None}],
 }
 TRUE = r"""
 value.team == "web-1"
@@ -26,9 +28,15 @@ value.none is empty and missing.field is empty and list.groups is not empty
 value["a/b"] == x and "/value/a~1b" == x and list["groups"].1 == ops
 n == 3 or n == 1 and n == 2
 not n == 1 and not (n == 1 or n == 2)
+any is nil and value.absent is nil and value.none is not nil
+on == "True" and on != 0 and n == 3.0 and n == "3" and n != three
+any groups as g { g.name == a and any g.tasks as g { g.cpu == 1.5 } and g.name == a }
+all groups as i, g { i == 1 or g.tasks is not empty } and all any as x { x == 1 }
+any value as k { k == team } and any value as _, v { v == x and n == 3 }
 """.strip().splitlines()
 FALSE = ['value.team == "web"', "de in list.groups", "(n == 3 or n == 1) and n == 2", "not n == 3 and n == 1",
-         'missing == ""', "list.groups matches dev", "x in n"]  # fmt: skip
+         'missing == ""', "list.groups matches dev", "x in n", "all groups as g { g.name == a }",
+         "any any as x { n == 3 }", "any groups as g { n == 3 } and g.name == a", "n is nil"]  # fmt: skip
 
 
 @pytest.mark.parametrize("text", ["", *TRUE, *FALSE])
@@ -46,6 +54,10 @@ def test_meaning(text):
         ("a matches `(`", "column 11; expected a regular expression"),
         (r'a matches "\d"', "backquotes"),
         ("a == b and", "the name of a field"),
+        ("a is full", "expected `empty` or `nil`"),
+        ("any a as x { x == 1", "expected `}`"),
+        ("any a as { x == 1 }", "a name for the items"),
+        pytest.param(" or ".join(["a matches b"] * 33), "at most 32 regular", id="patterns"),
         ("(" * 40 + "a == b", "at most 32 levels"),
         pytest.param("a == " + "b" * 5000, "at most 4096", id="long"),
     ],
@@ -55,7 +67,14 @@ def test_mistakes(text, said):
         parse(text)
 
 
-WORDS = (
+def test_the_work_for_one_object_is_limited():
+    selector = parse("all a as x { " * 20 + "x == 1" + " }" * 20)
+    assert selector.fields == (("a",),) * 20 and selector.matches({"a": [1]})
+    with pytest.raises(InvalidInput, match="more than 20000 steps"):
+        selector.matches({"a": [1, 1, 1]})
+
+
+WORDS = ["any groups as g {", "all value as k , v {", "g.name", *"any all as nil { } ,".split()] + (
     r'and or not in is empty contains matches == != ( ) [ ] n list.groups .0 "/n" "\ud800" `(` " \ ²'.split()
 )
 
