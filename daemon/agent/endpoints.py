@@ -11,6 +11,7 @@ from typing import Any
 from daemon.agent.logs import LEVELS, RECENT_MAX, JsonFormatter, MonitorHandler, TextFormatter
 from daemon.agent.stacks import stacks
 from daemon.api import catalog as api
+from daemon.model.base import encode
 from daemon.model.errors import InvalidInput
 from daemon.rpc.dispatch import Call, handles
 
@@ -62,9 +63,12 @@ class AgentEndpoints:
             raise InvalidInput(f"unknown log level {request.log_level!r}: use one of {', '.join(LEVELS)}")
         formatter: logging.Formatter = JsonFormatter() if request.log_json else TextFormatter()
         count = max(0, self._monitor.count - (RECENT_MAX if request.recent else 32))
+        if request.framed:
+            await call.stream.send(b"")
         while True:
             for number, record in self._monitor.since(count):
                 count = number
                 if record.levelno >= level:
-                    await call.stream.send(formatter.format(record).encode() + b"\n")
+                    line = formatter.format(record).encode() + b"\n"
+                    await call.stream.send(encode(api.FileFrame(data=line)) if request.framed else line)
             await asyncio.sleep(POLL_S)

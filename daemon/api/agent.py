@@ -31,6 +31,8 @@ class MonitorRequest(Query, frozen=True, kw_only=True):
     log_json: bool = False
     #: begin with all recent lines that the agent still has, instead of the last few.
     recent: bool = False
+    #: see FileFrame.
+    framed: bool = False
 
 
 class EventStreamRequest(Query, frozen=True, kw_only=True):
@@ -92,6 +94,6 @@ AGENT_STACKS = Operation(
     "Agent.Stacks", Query, AgentStacksResponse, Kind.READ, needs=InCluster("agent:debug"), http=None, served_by="agent")
 EVENT_STREAM = Operation(
     "Event.Stream", EventStreamRequest, Empty, Kind.LOCAL_READ, is_stream=True,
-    needs=Filtered("read-job"), http="GET /v1/event/stream")
+    needs=Filtered("read-job"), http=None)
 STATUS_LEADER = Operation(
     "Status.Leader", Query, LeaderResponse, Kind.READ, needs=InCluster("status:read"), http="GET /v1/status/leader")

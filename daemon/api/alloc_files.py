@@ -16,6 +16,19 @@ class FileInfo(Wire, frozen=True, kw_only=True):
     size: int = 0
     file_mode: str = ""
     mod_time_ns: int = 0
+    #: only of a regular file, and only from FileSystem.Stat.
+    content_type: str = ""
+
+
+class FileFrame(Wire, frozen=True, kw_only=True):
+    """A part of a file or log. A request with `framed` gets an empty frame once it is accepted, and then these."""
+
+    data: bytes = b""
+    file: str = ""
+    #: in `file`, after `data`.
+    offset: int = 0
+    #: "file truncated" or "file deleted".
+    file_event: str = ""
 
 
 class FsRequest(Query, frozen=True, kw_only=True):
@@ -28,6 +41,7 @@ class FsRequest(Query, frozen=True, kw_only=True):
     #: the most bytes to send; 0: all, to the end of the file.
     limit: int = 0
     follow: bool = False
+    framed: bool = False
 
 
 class FsListResponse(Answer, frozen=True, kw_only=True):
@@ -45,6 +59,7 @@ class LogsRequest(Query, frozen=True, kw_only=True):
     offset: int = 0
     origin: str = "start"
     follow: bool = False
+    framed: bool = False
 
 
 class ExecRequest(Query, frozen=True, kw_only=True):

@@ -14,6 +14,7 @@ from daemon.api.cluster import *
 from daemon.api.deployments import *
 from daemon.api.devices import *
 from daemon.api.disks import *
+from daemon.api.events import *
 from daemon.api.gossip import *
 from daemon.api.job_list import *
 from daemon.api.jobs import *
@@ -27,6 +28,8 @@ from daemon.api.operation import OPERATIONS as OPERATIONS
 from daemon.api.operator import *
 from daemon.api.quotas import *
 from daemon.api.regions import *
+from daemon.api.scaling_policies import *
+from daemon.api.search import *
 from daemon.api.services import *
 from daemon.api.snapshots import *
 from daemon.api.templates import *

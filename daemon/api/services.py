@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from daemon.api.access import Filtered, InNamespace
-from daemon.api.base import Answer, Empty, Query, Write
+from daemon.api.access import Filtered, InNamespace, Target
+from daemon.api.base import Answer, Empty, IdQuery, Query, Write
 from daemon.api.operation import Kind, Operation
 from daemon.model.base import Wire
 from daemon.model.service import ServiceInstance
@@ -54,6 +54,12 @@ SERVICE_LIST = Operation(
 SERVICE_GET = Operation(
     "Service.Get", ServiceGetRequest, ServiceGetResponse, Kind.READ,
     needs=InNamespace("read-services"), http="GET /v1/service/{name}")
+JOB_SERVICES = Operation(
+    "Job.GetServiceRegistrations", IdQuery, ServiceGetResponse, Kind.READ,
+    needs=InNamespace("read-job", of=Target("job")), http="GET /v1/job/{id}/services")
+ALLOC_SERVICES = Operation(
+    "Alloc.GetServiceRegistrations", IdQuery, ServiceGetResponse, Kind.READ,
+    needs=InNamespace("read-job", of=Target("allocation")), http="GET /v1/allocation/{id}/services")
 SERVICE_DELETE = Operation(
     "Service.Delete", ServiceDeleteRequest, Empty, Kind.WRITE,
     needs=InNamespace("delete-service-registration"), http="DELETE /v1/service/{name}/{id}")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+import msgspec
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import PlainTextResponse, Response
 from starlette.types import Receive, Scope, Send
@@ -14,12 +15,16 @@ from daemon.http import guard
 from daemon.http.bodies import BODY_BYTES_MAX, json_response, read_body
 from daemon.http.errors import HttpError, http_error, one_line
 from daemon.http.exchange import Exchange
-from daemon.http.listing import listed
+from daemon.http.listing import in_turns, listed
 from daemon.http.route import PARAMETER, Router
 from daemon.http.routes import all_routes
 from daemon.model.errors import EncampError
 from daemon.nomad_json.read import read_json
+from daemon.nomad_json.write import to_nomad
 from daemon.rpc.client import Client
+
+#: a longer list is written in turns with other requests.
+_LONG = 1000
 
 
 class Api:
@@ -60,6 +65,8 @@ class Api:
             raise http_error(error, PARAMETER.sub(lambda found: path[found[1]], route.missing)) from error
         if isinstance(connection, WebSocket):
             return None
+        if isinstance(value, list) and len(value) > _LONG:
+            value = await in_turns(value, lambda each: msgspec.Raw(msgspec.json.encode(to_nomad(each))))
         response = value if isinstance(value, Response) else json_response(exchange, value)
         response.headers.update(exchange.headers)
         if exchange.warnings:

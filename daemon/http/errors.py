@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from daemon.model.errors import EncampError, NotFound, PermissionDenied
 
+#: the text of the routes that a node answers.
+UNKNOWN_ALLOCATION = 'Unknown allocation "{id}"'
 _STATUS = {"not_found": 404, "denied": 403, "invalid": 400, "conflict": 409}
 #: `reason` of an error -> Nomad's status and text. The text may use the other details, and `{message}`.
 _REASONS = {
@@ -23,6 +25,10 @@ _REASONS = {
     "not_periodic": (500, "can't force launch non-periodic job"),
     "meta_missing": (500, "Dispatch did not provide required meta keys: [{keys}]"),
     "meta_unknown": (500, "Dispatch request included unpermitted metadata keys: [{keys}]"),
+    "no_task": (400, 'unknown task name "{task}"'),
+    "no_action": (400, "{message}"),
+    "short_search": (500, "{message}"),
+    "no_log": (404, 'task "{task}" not started yet. No logs available'),
 }
 
 

@@ -17,7 +17,7 @@ import msgspec
 from daemon.api.operation import Operation
 from daemon.http.errors import HttpError
 from daemon.http.exchange import Exchange
-from daemon.http.parameters import NEXT_TOKEN, next_page, page_token
+from daemon.http.parameters import NEXT_PAGE, next_page, page_token
 from daemon.model import selector
 from daemon.model.errors import InvalidInput
 from daemon.nomad_json.write import keys_of, to_nomad
@@ -29,6 +29,7 @@ PART = 2000
 #: processor time that the filter of one request may use, and how much of it before other requests get their turn.
 FILTER_S = 20.0
 _TURN_S = 0.002
+_TURN_ITEMS = 200
 #: the first of these fields that an item has identifies it within its namespace.
 _IDENTITIES = ("path", "accessor_id", "id", "service_name", "name")
 
@@ -40,11 +41,8 @@ async def listed(
 
     `view`: what the filter sees of an item. A list by age begins with the oldest, unless `oldest_first` is given.
     """
-    text, size, is_reversed = (
-        exchange.query.get("filter", ""),
-        exchange.number("per_page"),
-        exchange.flag("reverse"),
-    )
+    text, size = exchange.query.get("filter", ""), exchange.number("per_page")
+    is_reversed = exchange.flag("reverse")
     if "oldest_first" in operation.request.__struct_fields__:
         fields["oldest_first"] = fields.get("oldest_first", True) != is_reversed
         is_reversed = False
@@ -54,8 +52,18 @@ async def listed(
         found, token = _backwards((await reader.page("", 0))[0], start, size)
     else:
         found, token = await reader.page(start, size)
-    exchange.headers.pop(NEXT_TOKEN, None)
+    exchange.headers.pop(NEXT_PAGE, None)
     exchange.headers |= next_page(token)
+    return found
+
+
+async def in_turns(items: Sequence[Any], convert: View) -> list[Any]:
+    """Convert each item of a list; other requests are served meanwhile, if it is long."""
+    found: list[Any] = []
+    for at in range(0, len(items), _TURN_ITEMS):
+        if at:
+            await asyncio.sleep(0)
+        found += map(convert, items[at : at + _TURN_ITEMS])
     return found
 
 

@@ -11,7 +11,7 @@ from daemon.http.errors import HttpError
 from daemon.jobspec.duration import parse_duration
 from daemon.model.selector import BOOLEANS
 
-NEXT_TOKEN = "X-Nomad-NextToken"
+NEXT_PAGE = "X-Nomad-NextToken"
 #: more may not fit into the 64 bits of a message.
 _DIGITS_MAX = 18
 #: a parameter without a value is true.
@@ -59,7 +59,7 @@ def page_token(query: Mapping[str, str]) -> str:
 def next_page(token: str) -> dict[str, str]:
     """The header that names the next page, if there is one. Clients put it into a URL, some without escaping it."""
     escaped = quote(token, safe="").replace("~", "%7E").replace("%", "~")
-    return {NEXT_TOKEN: escaped} if token else {}
+    return {NEXT_PAGE: escaped} if token else {}
 
 
 def _wait_ns(text: str) -> int:

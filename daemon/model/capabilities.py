@@ -13,7 +13,7 @@ from typing import Literal, NamedTuple, get_args
 #: a read-only key has exactly these. Those with a colon concern the whole cluster.
 ReadCapability = Literal[
     "list-jobs", "read-job", "parse-job", "plan-job", "read-job-scaling", "read-logs", "list-fs", "read-services",
-    "list-variables", "host-volume-read", "read-node-pool",
+    "list-variables", "host-volume-read", "read-node-pool", "list-scaling-policies", "read-scaling-policy",
     "status:read", "self:read", "metrics:read", "keyring:read", "node:read", "agent:read", "agent:debug",
     "operator:read", "quota:read",
 ]
@@ -79,7 +79,7 @@ KINDS = {
     "namespace": RuleKind(
         _words(
             f"{_WRITE} {_SUBMIT} alloc-node-exec sentinel-override csi-register-plugin host-volume-delete",
-            read_job="read-services read-job-scaling",
+            read_job=f"read-services {_SCALING}",
             submit_job=_SUBMIT,
             purge_job="deregister-job",
             dispatch_job="force-periodic-job",

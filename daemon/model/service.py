@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import hashlib
+from collections.abc import Iterable
 from enum import StrEnum
 
 from daemon.model.base import NS_PER_S, Wire
+from daemon.model.errors import InvalidInput
 
 #: address modes that mean an address in the allocation's own network.
 ALLOC_MODES = ("alloc", "alloc_ipv6")
+_DIGITS_MAX = 18
 
 
 class CheckRestart(Wire, frozen=True, kw_only=True):
@@ -112,6 +115,19 @@ def check_title(service: str, check: str) -> str:
     """How messages refer to a check. The default name only repeats the service."""
     is_default = check.startswith('service: "') and check.endswith('" check')
     return f'the check of service "{service}"' if is_default else f'check "{check}" of service "{service}"'
+
+
+def read_choose(text: str) -> tuple[int, str]:
+    """The number and the key in the parameter `choose`. Raises: InvalidInput."""
+    number, bar, key = text.partition("|")
+    if not bar or not key or not number.isascii() or not number.isdigit() or len(number) > _DIGITS_MAX:
+        raise InvalidInput(f"choose is NUMBER|KEY, such as 2|my-client, and not {text[:80]!r}")
+    return int(number), key
+
+
+def chosen(instances: Iterable[ServiceInstance], count: int, key: str) -> list[ServiceInstance]:
+    """The same few instances for each client that has this key."""
+    return sorted(instances, key=lambda each: rank(each, key))[:count]
 
 
 def rank(instance: ServiceInstance, key: str) -> str:

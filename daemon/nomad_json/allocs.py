@@ -110,6 +110,11 @@ def _shared(shared: AllocatedShared, found: dict[str, Any]) -> None:
         ]
 
 
+def _transition(transition: DesiredTransition, found: dict[str, Any]) -> None:
+    if transition.migrate:
+        found |= {key: bool(found[key]) for key in ("NoShutdownDelay", "Reschedule")}
+
+
 def _event(event: TaskEvent, found: dict[str, Any]) -> None:
     found["DisplayMessage"] = event.display_message or event.message
 
@@ -120,7 +125,7 @@ shape(AllocatedResources, hidden=("usage",))
 shape(AllocatedTask, constants={"Networks": None}, finish=_task)
 shape(AllocatedShared, finish=_shared)
 shape(AllocHealth, times=("timestamp_ns",))
-shape(DesiredTransition, null_if_unset=DesiredTransition.__struct_fields__)
+shape(DesiredTransition, null_if_unset=DesiredTransition.__struct_fields__, finish=_transition)
 shape(NetworkStatus, constants={"DNS": None})
 shape(TaskState, times=("last_restart_ns", "started_at_ns", "finished_at_ns"), constants={"Paused": ""})
 shape(TaskEvent, never_null=("details",), finish=_event)

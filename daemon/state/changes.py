@@ -82,6 +82,7 @@ class Changes:
         "index",
         "jobs",
         "nodes",
+        "pairs",
         "quota_room",
         "reset",
         "result",
@@ -108,6 +109,8 @@ class Changes:
         self.blocks: list[AllocBlock] = []
         #: table name -> keys of its changed rows, for the other tables. Services are keyed by (namespace, name).
         self.rows = _NONE
+        #: (table name, before, after) for the other tables with events. A service's row is its allocation's instances.
+        self.pairs: Sequence[tuple[str, Any, Any]] = ()
         #: quotas that may have more room: their usage fell, they were changed, or a namespace left them.
         self.quota_room: tuple[str, ...] = ()
         #: the answer for the proposer; an EncampError: nothing was applied.
@@ -123,6 +126,10 @@ class Changes:
     def keys_of(self, table: str) -> Sequence[Any]:
         """The keys of the rows that were written or removed."""
         return self.rows.get(table, ())
+
+    def pairs_of(self, table: str) -> list[tuple[Any, Any]]:
+        """The rows of one table before and after the entry."""
+        return [(before, after) for name, before, after in self.pairs if name == table]
 
     @property
     def empty(self) -> bool:

@@ -52,6 +52,15 @@ class ServiceTable:
         """The instances of one allocation."""
         return self.rows.get(alloc_id) or ()
 
+    def offered(self, alloc_id: str) -> Row:
+        """The same, if its node is reachable."""
+        row = self.of_alloc(alloc_id)
+        return row if row and self._is_reachable(row[0]) else ()
+
+    def of_node(self, node_id: str) -> Iterator[Row]:
+        """The instances of each allocation on a node."""
+        return map(self.of_alloc, self._on_node.get(node_id, ()))
+
     def registered(self, namespace: str, name: str) -> Iterator[ServiceInstance]:
         """The instances of one service, including those on unreachable nodes."""
         for alloc_id in self._names.get((namespace, name), ()):
@@ -87,9 +96,7 @@ class ServiceTable:
         """Note a new status of a node. Returns the services whose instances readers now get, or no longer get."""
         if (before.status == NodeStatus.READY) == (after.status == NodeStatus.READY):
             return set()
-        changed = {
-            each.key for alloc_id in self._on_node.get(after.id, ()) for each in self.of_alloc(alloc_id)
-        }
+        changed = {each.key for row in self.of_node(after.id) for each in row}
         self._index.update(dict.fromkeys(map(_folded, changed), index))
         return changed
 

@@ -8,7 +8,7 @@ from daemon.api.allocs import ALLOC_GET, ALLOC_LIST, ALLOC_STOP, EVAL_GET, EVAL_
 from daemon.api.deployments import DEPLOYMENT_ALLOCS
 from daemon.http.errors import HttpError
 from daemon.http.exchange import Exchange
-from daemon.http.listing import listed
+from daemon.http.listing import in_turns, listed
 from daemon.http.route import route, serve
 from daemon.model.alloc import Allocation
 from daemon.model.errors import NotFound
@@ -22,7 +22,7 @@ async def allocations(exchange: Exchange) -> list[dict[str, Any]]:
     """The allocations; `resources=true` adds their resources, and `task_states=false` leaves out their tasks."""
     resources, states = exchange.flag("resources"), exchange.flag("task_states", default=True)
     found = await listed(exchange, ALLOC_LIST, "allocations")
-    return [alloc_stub(each, resources=resources, task_states=states) for each in found]
+    return await in_turns(found, lambda each: alloc_stub(each, resources=resources, task_states=states))
 
 
 @route(ALLOC_LIST, "GET /v1/job/{job}/allocations")
@@ -39,7 +39,7 @@ async def allocations_of(exchange: Exchange) -> list[dict[str, Any]]:
         if "reason" in error.details:
             raise
         return []
-    return [alloc_stub(each) for each in found]
+    return await in_turns(found, alloc_stub)
 
 
 async def _all(exchange: Exchange, field: str, **fields: Any) -> list[Any]:

@@ -292,7 +292,11 @@ class AllocRunner:
         core = self.core.tasks.get(task)
         if core is None:
             known = ", ".join(sorted(self.core.tasks))
-            raise NotFound(f"allocation {self.alloc_id} has no task {task!r} (it has: {known})")
+            raise NotFound(
+                f"allocation {self.alloc_id} has no task {task!r} (it has: {known})",
+                reason="no_task",
+                task=task,
+            )
         runner = self._task_runners.get(task)
         if runner is None or core.record.phase not in (Phase.RUNNING, Phase.DELAYING):
             raise Conflict(f"task {task!r} of allocation {self.alloc_id} is not running")

@@ -81,7 +81,7 @@ class TaskRunner:
         found = next((each for each in task.actions if each.name == name), None)
         if found is None:
             known = ", ".join(sorted(each.name for each in task.actions)) or "none"
-            raise NotFound(f"task {self._name!r} has no action {name!r}; it has: {known}")
+            raise NotFound(f"task {self._name!r} has no action {name!r}; it has: {known}", reason="no_action")
         delivered = self.context.delivered
         names = self.context.interpolator(self.driver().capabilities, delivered)
         names = names.with_env({**delivered.tokens, **delivered.env})

@@ -14,12 +14,12 @@ import msgspec
 from daemon.api import catalog as api
 from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
 from daemon.node.devices.manager import DeviceManager
-from daemon.node.disk.contain import list_directory, stat_path
+from daemon.node.disk.contain import list_directory
 from daemon.node.meta import NodeMeta
 from daemon.node.runner.alloc_runner import AllocRunner
 from daemon.node.serve.checks import results
 from daemon.node.serve.command import run_command
-from daemon.node.serve.files import stream_file
+from daemon.node.serve.files import describe, stream_file
 from daemon.node.serve.logs import LogReader, stream_logs
 from daemon.node.serve.stats import host_usage, task_usage, with_devices
 from daemon.rpc.dispatch import Call, handles
@@ -116,7 +116,7 @@ class NodeEndpoints:
     async def stat(self, request: api.FsRequest, call: Call) -> api.FsListResponse:
         """FileSystem.Stat."""
         root = self._runner(request.id).layout.root
-        return api.FsListResponse(files=(await asyncio.to_thread(stat_path, root, request.path),))
+        return api.FsListResponse(files=(await asyncio.to_thread(describe, root, request.path),))
 
     @handles(api.ALLOC_READ_DISK)
     async def read_disk(self, request: api.ReadDiskRequest, call: Call) -> api.DiskPage:
@@ -136,6 +136,7 @@ class NodeEndpoints:
             limit=request.limit,
             follow=request.follow,
             ended=runner.done.is_set,
+            framed=request.framed,
         )
 
     @handles(api.FS_LOGS)
@@ -145,11 +146,19 @@ class NodeEndpoints:
         core = runner.core.tasks.get(request.task)
         if core is None:
             known = ", ".join(sorted(runner.core.tasks))
-            raise NotFound(f"allocation {runner.alloc_id} has no task {request.task!r} (it has: {known})")
+            raise NotFound(
+                f"allocation {runner.alloc_id} has no task {request.task!r} (it has: {known})",
+                reason="no_task",
+                task=request.task,
+            )
         state = core.record.state
         # a task that is being restarted has a log, even if it has not started again yet
         if not (state.started_at_ns or state.restarts or request.follow):
-            raise NotFound(f"task {request.task!r} has not started yet; it has no log")
+            raise NotFound(
+                f"task {request.task!r} has not started yet; it has no log",
+                reason="no_log",
+                task=request.task,
+            )
         await stream_logs(
             LogReader(runner.layout.root, request.task, request.type),
             call.stream,
@@ -157,6 +166,7 @@ class NodeEndpoints:
             origin=request.origin,
             follow=request.follow,
             ended=runner.done.is_set,
+            framed=request.framed,
         )
 
     @handles(api.ALLOC_EXEC)

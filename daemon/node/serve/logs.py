@@ -16,6 +16,8 @@ from pathlib import Path
 from typing import NamedTuple
 
 from daemon.aio.threads import in_thread
+from daemon.api.alloc_files import FileFrame
+from daemon.model.base import encode
 from daemon.model.errors import InvalidInput, NotFound
 from daemon.node.disk.contain import list_directory, open_file
 from daemon.node.ports import ServerStream
@@ -112,6 +114,10 @@ class LogReader:
             if not any(self._open(index) for index in newer):
                 return b""
 
+    def frame(self, data: bytes) -> FileFrame:
+        """The data that was read last, with its place."""
+        return FileFrame(data=data, file=f"alloc/logs/{self._prefix}.{self._index}", offset=self._at)
+
     def close(self) -> None:
         """Close the file. Idempotent."""
         if self._fd >= 0:
@@ -127,15 +133,18 @@ async def stream_logs(
     origin: str,
     follow: bool,
     ended: Callable[[], bool],
+    framed: bool = False,
 ) -> None:
     """Send the log from `offset` on. With `follow`, the stream ends when `ended()` is true and all data is sent."""
     try:
         await in_thread(reader.seek, offset, origin)
+        if framed:
+            await stream.send(b"")
         while True:
             is_over = ended()
             data = await in_thread(reader.read)
             if data:
-                await stream.send(data)
+                await stream.send(encode(reader.frame(data)) if framed else data)
             elif not follow or is_over:
                 return
             else:

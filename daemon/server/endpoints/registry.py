@@ -18,6 +18,7 @@ from daemon.server.endpoints.deployments import DeploymentEndpoints
 from daemon.server.endpoints.disks import DiskEndpoints
 from daemon.server.endpoints.dry_run import DryRunner
 from daemon.server.endpoints.evals import EvalEndpoints
+from daemon.server.endpoints.events import EventEndpoints
 from daemon.server.endpoints.heartbeat import HeartbeatEndpoints
 from daemon.server.endpoints.job_list import JobListEndpoints
 from daemon.server.endpoints.jobs import JobEndpoints
@@ -30,11 +31,14 @@ from daemon.server.endpoints.nodes import NodeEndpoints
 from daemon.server.endpoints.operator import OperatorEndpoints
 from daemon.server.endpoints.quotas import QuotaEndpoints
 from daemon.server.endpoints.scaling import ScalingEndpoints
+from daemon.server.endpoints.scaling_policies import ScalingPolicyEndpoints
+from daemon.server.endpoints.search import SearchEndpoints
 from daemon.server.endpoints.services import ServiceEndpoints
 from daemon.server.endpoints.templates import TemplateEndpoints
 from daemon.server.endpoints.variables import VariableEndpoints
 from daemon.server.endpoints.versions import VersionEndpoints
 from daemon.server.endpoints.volumes import VolumeEndpoints
+from daemon.server.events.buffer import ChangeBuffer
 from daemon.server.leader import Leader
 from daemon.server.nodes.connections import NodeConnections
 from daemon.server.nodes.handover import Handover
@@ -58,6 +62,7 @@ class Parts:
     to_node: NodeRouter
     watch: NodeWatch
     handover: Handover
+    changes: ChangeBuffer
 
 
 def endpoints(parts: Parts) -> list[object]:
@@ -69,6 +74,7 @@ def endpoints(parts: Parts) -> list[object]:
         DeploymentEndpoints(context, leader),
         DiskEndpoints(context, parts.to_node),
         EvalEndpoints(context, leader),
+        EventEndpoints(context, parts.changes),
         HeartbeatEndpoints(context, leader, parts.connections),
         JobEndpoints(context, DryRunner(context, leader), parts.acl),
         JobListEndpoints(context),
@@ -82,6 +88,8 @@ def endpoints(parts: Parts) -> list[object]:
         PolicyEndpoints(context, leader),
         QuotaEndpoints(context, leader),
         ScalingEndpoints(context, leader),
+        ScalingPolicyEndpoints(context, leader),
+        SearchEndpoints(context, leader),
         ServiceEndpoints(context, leader),
         TemplateEndpoints(context, parts.encrypter, leader, parts.acl),
         TokenEndpoints(context, parts.config, parts.tokens),

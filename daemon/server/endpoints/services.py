@@ -3,18 +3,16 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Callable, Iterable
 
 from daemon.api import catalog as api
 from daemon.api.access import Role
 from daemon.api.base import Empty, Query
-from daemon.model.errors import InvalidInput
-from daemon.model.service import rank
+from daemon.model.service import chosen, read_choose
 from daemon.rpc.dispatch import Call, handles, require
 from daemon.server.endpoints.base import Endpoints
 from daemon.server.queries import blocking, check_namespace, listed, namespace_of, page
 from daemon.state.commands import ServiceDelete
-
-_DIGITS_MAX = 18
 
 
 class ServiceEndpoints(Endpoints):
@@ -57,20 +55,43 @@ class ServiceEndpoints(Endpoints):
         """The instances of one service. Raises: InvalidInput, when `choose` cannot be read."""
         state, namespace = self._context.state, namespace_of(request.namespace)
         name = require(request.name, "a service's name")
-        choose = _read_choose(request.choose) if request.choose else None
+        choose = read_choose(request.choose) if request.choose else None
 
         def read() -> api.ServiceGetResponse:
             found = state.services.named(namespace, name)
             if request.passing:
                 found = [each for each in found if each.is_usable]
-            chosen, token = page(found, lambda each: each.id, request)
+            taken, token = page(found, lambda each: each.id, request)
             if choose is not None:
-                count, key = choose
-                chosen = sorted(chosen, key=lambda each: rank(each, key))[:count]
+                taken = chosen(taken, *choose)
             index = max(state.services.index(namespace, name), 1)
-            return api.ServiceGetResponse(index=index, instances=tuple(chosen), next_token=token)
+            return api.ServiceGetResponse(index=index, instances=tuple(taken), next_token=token)
 
         return await blocking(self._context, request, read, ("services", (namespace, name)))
+
+    @handles(api.JOB_SERVICES)
+    async def of_job(self, request: api.IdQuery, call: Call) -> api.ServiceGetResponse:
+        """The instances of all allocations of a job."""
+        state = self._context.state
+        return await self._of(
+            request, lambda: (each.id for each in state.allocs_by_job(*call.target.key, brief=True))
+        )
+
+    @handles(api.ALLOC_SERVICES)
+    async def of_alloc(self, request: api.IdQuery, call: Call) -> api.ServiceGetResponse:
+        """The instances of one allocation."""
+        return await self._of(request, lambda: [call.target.id])
+
+    async def _of(self, request: Query, alloc_ids: Callable[[], Iterable[str]]) -> api.ServiceGetResponse:
+        state = self._context.state
+
+        def read() -> api.ServiceGetResponse:
+            found = (each for id_ in alloc_ids() for each in state.services.offered(id_))
+            taken, token = page(sorted(found, key=lambda each: each.id), lambda each: each.id, request)
+            index = max(state.table_index("services"), 1)
+            return api.ServiceGetResponse(index=index, instances=tuple(taken), next_token=token)
+
+        return await blocking(self._context, request, read, "services")
 
     @handles(api.SERVICE_DELETE)
     async def delete(self, request: api.ServiceDeleteRequest, call: Call) -> Empty:
@@ -84,11 +105,3 @@ class ServiceEndpoints(Endpoints):
             )
         )
         return Empty(index=changes.index)
-
-
-def _read_choose(text: str) -> tuple[int, str]:
-    """Number and key. Raises: InvalidInput."""
-    number, bar, key = text.partition("|")
-    if not bar or not key or not number.isascii() or not number.isdigit() or len(number) > _DIGITS_MAX:
-        raise InvalidInput(f"choose is NUMBER|KEY, such as 2|my-client, and not {text[:80]!r}")
-    return int(number), key

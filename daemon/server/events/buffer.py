@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterator
+from itertools import takewhile
 
 from daemon.state.changes import Changes
 
@@ -27,12 +28,17 @@ class ChangeBuffer:
         self._rows = 0
         #: index of the newest entry that has left the ring.
         self._left = 0
+        #: index of the state before the first entry that was observed.
+        self._begun: int | None = None
 
     def observe(self, changes: Changes) -> None:
         """Consumer of changes."""
+        if self._begun is None:
+            self._begun = changes.index - 1
         if changes.reset:
             self._ring.clear()
             self._rows = self._left = 0
+            self._begun = changes.index
         elif not changes.empty:
             self._ring.append(changes)
             self._rows += _rows(changes)
@@ -43,7 +49,15 @@ class ChangeBuffer:
 
     def since(self, index: int) -> Iterator[Changes]:
         """Entries after `index`, oldest first."""
-        return (changes for changes in list(self._ring) if changes.index > index)
+        return reversed(list(takewhile(lambda changes: changes.index > index, reversed(self._ring))))
+
+    def complete_after(self, index_now: int) -> int:
+        """The index after which no entry is missing."""
+        return max(self._left, index_now if self._begun is None else self._begun)
+
+    def before_last(self, count: int) -> int:
+        """The index after which there are at most so many entries."""
+        return self._ring[-count - 1].index if len(self._ring) > count else 0
 
     def lost(self, index: int) -> bool:
         """True when entries after `index` have left the ring already."""
@@ -52,4 +66,4 @@ class ChangeBuffer:
 
 def _rows(changes: Changes) -> int:
     """Rows that an entry keeps in memory; those of a block do not count, because they are columns."""
-    return len(changes.allocs) + len(changes.evals) + len(changes.jobs) + len(changes.nodes)
+    return sum(map(len, (changes.allocs, changes.evals, changes.jobs, changes.nodes, changes.pairs)))

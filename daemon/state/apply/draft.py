@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation, AllocBlock
 from daemon.model.deployment import Deployment
-from daemon.model.enums import EvalStatus, JobStatus, JobType
+from daemon.model.enums import EvalStatus, JobStatus, JobType, NodeStatus
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
 from daemon.model.node import Node
@@ -63,8 +63,11 @@ class Draft(PlainDraft):
         before = self.tables.nodes.get(node.id)
         _note(self._nodes, node.id, before, node)
         self.tables.put_node(node)
-        if before is not None:
-            self.note(self.tables.services.rows, self.tables.services.node_changed(before, node, self.index))
+        services = self.tables.services
+        if before is not None and (changed := services.node_changed(before, node, self.index)):
+            self.note(services.rows, changed)
+            for row in services.of_node(node.id):
+                self.pair(services.rows, *(((), row) if node.status == NodeStatus.READY else (row, ())))
 
     def remove_node(self, node: Node) -> None:
         """Remove a node."""

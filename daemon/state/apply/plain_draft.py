@@ -21,6 +21,19 @@ from daemon.state.tables import Membership, Tables
 
 K = TypeVar("K")
 V = TypeVar("V")
+#: the tables whose rows are in `Changes.pairs`, besides services.
+_WITH_EVENTS = frozenset(
+    [
+        "node_pools",
+        "volumes",
+        "variables",
+        "acl_tokens",
+        "acl_policies",
+        "acl_roles",
+        "acl_auth_methods",
+        "acl_binding_rules",
+    ]
+)
 
 
 class PlainDraft:
@@ -34,6 +47,7 @@ class PlainDraft:
         #: the topics that were written, and the keys by table.
         self.written: set[str] = set()
         self._keys: dict[str, list[Any]] = {}
+        self._pairs: list[tuple[str, Any, Any]] = []
 
     @property
     def day_ns(self) -> int:
@@ -47,6 +61,8 @@ class PlainDraft:
     def put(self, table: Table[K, V], row: V) -> None:
         """Insert or replace a row."""
         key = table.key_of(row)
+        if table.name in _WITH_EVENTS:
+            self.pair(table, table.get(key), row)
         table.put(key, row)
         self.note(table, (key,))
 
@@ -58,9 +74,17 @@ class PlainDraft:
 
     def remove(self, table: Table[K, V], key: K) -> bool:
         """Remove a row. False if it does not exist."""
-        is_removed = table.pop(key) is not None
-        self.note(table, (key,) if is_removed else ())
-        return is_removed
+        before = table.pop(key)
+        if before is not None:
+            self.note(table, (key,))
+            if table.name in _WITH_EVENTS:
+                self.pair(table, before, None)
+        return before is not None
+
+    def pair(self, table: Table[Any, Any], before: Any, after: Any) -> None:
+        """Keep a row as it was and as it is, for the event stream."""
+        self._pairs.append((table.name, before, after))
+        self.changes.pairs = self._pairs
 
     def note(self, table: Table[Any, Any], keys: Collection[Any]) -> None:
         """Report these keys as changed."""
@@ -81,7 +105,11 @@ class PlainDraft:
 
     def put_services(self, alloc_id: str, instances: Sequence[ServiceInstance]) -> None:
         """Replace the service instances of an allocation."""
-        self.note(self.tables.services.rows, self.tables.services.put(alloc_id, instances, self.index))
+        services = self.tables.services
+        before = services.offered(alloc_id)
+        if changed := services.put(alloc_id, instances, self.index):
+            self.note(services.rows, changed)
+            self.pair(services.rows, before, services.offered(alloc_id))
 
     def set_cluster_id(self, cluster_id: str) -> None:
         """Set the cluster's id."""

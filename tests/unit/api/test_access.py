@@ -55,6 +55,7 @@ Agent.Self                          agent:read                   operator reader
 Agent.Stacks                        agent:debug                  operator reader
 Alloc.GetAlloc                      read-job                     operator reader
 Alloc.GetAllocs                     -                            node
+Alloc.GetServiceRegistrations       read-job                     operator reader
 Alloc.List                          read-job                     operator reader
 Alloc.Stop                          alloc-lifecycle              operator
 Allocations.Checks                  read-job                     operator reader
@@ -74,6 +75,7 @@ Deployment.SetAllocHealth           set-alloc-health-deployment  operator
 Eval.GetEval                        read-job                     operator reader
 Eval.List                           read-job                     operator reader
 Event.Stream                        read-job                     operator reader
+Event.Subscribe                     status:read                  operator reader http
 FileSystem.List                     list-fs                      operator reader
 FileSystem.Logs                     read-logs                    operator reader
 FileSystem.Stat                     list-fs                      operator reader
@@ -91,6 +93,7 @@ Job.GetJob                          read-job                     operator reader
 Job.GetJobSubmission                read-job                     operator reader
 Job.GetJobSummary                   read-job                     operator reader
 Job.GetJobVersions                  read-job                     operator reader
+Job.GetServiceRegistrations         read-job                     operator reader
 Job.LatestDeployment                read-job                     operator reader
 Job.List                            list-jobs                    operator reader
 Job.Parse                           parse-job                    operator reader
@@ -162,6 +165,10 @@ Region.Ask                          -
 Region.List                         status:read                  operator reader http
 Region.ReadShared                   -
 Region.Stream                       -
+Scaling.GetPolicy                   read-scaling-policy          operator reader
+Scaling.ListPolicies                list-scaling-policies        operator reader
+Search.FuzzySearch                  self:read                    operator reader
+Search.PrefixSearch                 self:read                    operator reader
 Server.ForceLeave                   agent:write                  operator
 Server.Join                         agent:write                  operator
 Server.Pledge                       -

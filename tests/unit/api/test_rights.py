@@ -11,7 +11,8 @@ from daemon.model.acl import ParsedPolicy, Rule, Workload
 from daemon.model.capabilities import ALL, KIND_OF, KINDS
 from tests.support.aclkit import parsed
 
-READ = "host-volume-read list-jobs read-job read-job-scaling read-services"
+READ = """host-volume-read list-jobs read-job read-job-scaling read-services
+list-scaling-policies read-scaling-policy parse-job"""
 SUBMIT = """delete-service-registration deregister-job evaluate-job fail-deployment force-periodic-job pause-deployment
     plan-job promote-deployment purge-job register-job revert-job scale-job set-alloc-health-deployment stable-job
     tag-job-version"""
@@ -25,14 +26,14 @@ def rights(*texts, **more):
     ("rule", "granted"),
     [
         ('policy = "read"', READ),
-        ('policy = "scale"', "read-job-scaling scale-job"),
+        ('policy = "scale"', "list-scaling-policies read-job-scaling read-scaling-policy scale-job"),
         ('policy = "deny"\ncapabilities = ["read-job"]', ""),
         (
             'policy = "write"',
             f"{READ} {SUBMIT} alloc-exec alloc-lifecycle dispatch-job host-volume-create list-fs read-fs read-logs",
         ),
         ('policy = "read"\ncapabilities = ["read-logs"]', f"{READ} read-logs"),
-        ('capabilities = ["submit-job"]', SUBMIT),
+        ('capabilities = ["submit-job"]', f"{SUBMIT} parse-job"),
         ('capabilities = ["purge-job"]', "deregister-job purge-job"),
         ('capabilities = ["read-fs"]', "list-fs read-fs read-logs"),
         ('capabilities = ["csi-register-plugin", "sentinel-override"]', ""),

@@ -26,9 +26,8 @@ from daemon.agent.metrics import gather
 from daemon.api import catalog as api
 from daemon.config.settings import AgentConfig, HttpSettings, Ports, TelemetrySettings
 from daemon.http.__main__ import Connection
-from daemon.http.routes import services as shape
-from daemon.model.errors import InvalidInput, PermissionDenied
-from daemon.model.service import Health, Service, ServiceInstance
+from daemon.model.errors import PermissionDenied
+from daemon.model.service import Health, Service
 from daemon.model.template import Identity
 from daemon.rpc.address import Address
 from daemon.rpc.client import Client
@@ -180,9 +179,11 @@ async def test_what_it_does_not_answer(site):
     assert (await site.get("/v1/services", "POST"))[0] == 405
     status, _, body = await site.get("/v1/nothing")
     assert status == 404 and "/v1/openapi.json" in body
-    for path in ("services?filter=x", "event/stream", "event/stream?topic=Job", f"services?index={10**20}"):
+    for path in ("event/stream", "event/stream?topic=Job", "event/stream?topic=Service&topic=Node"):
+        assert (await site.get(f"/v1/{path}"))[0] == 403, path
+    for path in ("services?filter=x", f"services?index={10**20}"):
         assert (await site.get(f"/v1/{path}"))[0] == 400, path
-    for path in ("index=x", "wait=x", "choose=2", "filter=Port+%3D%3D+1", "per_page=-1"):
+    for path in ("index=x", "wait=x", "choose=2", "filter=Port+%3E+1", "per_page=-1"):
         status, _, body = await site.get(f"/v1/service/web?{path}")
         assert status == 400 and body, path
     status, _, body = await site.get("/v1/services", Host="evil.example")
@@ -236,20 +237,6 @@ def test_who_may_ask():
 )
 def test_only_pages_of_this_machine_may_ask(host, good):
     assert is_plain_host(host) == bool(good)
-
-
-def test_filters_about_tags():
-    rows = [ServiceInstance(id=tag, service_name="x", tags=(tag,)) for tag in ("a", 'b"c')]
-    for text, ids in (
-        ('Tags contains "a"', ["a"]),
-        ('Tags not contains "a"', ['b"c']),
-        (r'"b\"c" in Tags', ['b"c']),
-        ('"a" not in Tags', ['b"c']),
-        ("", ["a", 'b"c']),
-    ):
-        assert [row.id for row in shape.matching(rows, text)] == ids
-    with pytest.raises(InvalidInput, match="not supported"):
-        shape.matching(rows, "Port > 1")
 
 
 def test_the_api_may_be_switched_off():

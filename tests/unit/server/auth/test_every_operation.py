@@ -19,7 +19,8 @@ from tests.support.requests import least_answer
 
 #: the least that suffices -> its operations. A plain word is a capability in the namespace of the request's object.
 LEAST = {
-    "nothing": """ACL.Check ACL.GetOwnToken ACL.GetPolicy ACL.GetRole ACL.GetRoleByName ACL.GetToken ACL.ListOwnPolicies
+    "nothing": """Event.Subscribe Search.FuzzySearch Search.PrefixSearch
+        ACL.Check ACL.GetOwnToken ACL.GetPolicy ACL.GetRole ACL.GetRoleByName ACL.GetToken ACL.ListOwnPolicies
         ACL.ListPolicies ACL.ListRoles Agent.Health Region.List Status.Leader View.Stream
         Namespace.GetNamespace Namespace.ListNamespaces NodePool.List
         Quota.GetQuotaSpec Quota.GetQuotaUsage Quota.ListQuotaSpecs Quota.ListQuotaUsages
@@ -36,11 +37,14 @@ LEAST = {
         Server.Register Server.Relay Server.Status Worker.Lend Server.ReadAudit""",
     "list-jobs": "Job.List",
     "parse-job": "Job.Parse",
-    "read-job": """Alloc.GetAlloc Alloc.List Allocations.Checks Allocations.Stats Deployment.Allocations
+    "read-job": """Alloc.GetServiceRegistrations Job.GetServiceRegistrations
+        Alloc.GetAlloc Alloc.List Allocations.Checks Allocations.Stats Deployment.Allocations
         Deployment.GetDeployment Deployment.List Eval.GetEval Eval.List Event.Stream Job.Deployments Job.GetJob
         Job.GetJobSubmission Job.GetJobSummary Job.GetJobVersions
         Job.LatestDeployment Job.Validate Job.Why Service.Get Service.List""",
     "read-job-scaling": "Job.ScaleStatus",
+    "list-scaling-policies": "Scaling.ListPolicies",
+    "read-scaling-policy": "Scaling.GetPolicy",
     "read-logs": "FileSystem.Logs",
     "read-fs": "FileSystem.List FileSystem.Stat FileSystem.Stream",
     "plan-job": "Job.Plan",

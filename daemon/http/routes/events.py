@@ -1,0 +1,99 @@
+"""The event stream.
+
+Theory: a stream outlasts the server that it was opened to. This process subscribes again where it left off, and sends
+heartbeats meanwhile. The stream ends when the client has lost the right to it, or would miss events.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import aclosing
+
+import msgspec
+from starlette.responses import Response
+
+from daemon.api.events import EVENT_SUBSCRIBE, PAYLOADS, SERVICES_CHANGED, EventBatch
+from daemon.api.services import SERVICE_LIST
+from daemon.http.errors import HttpError
+from daemon.http.exchange import Exchange
+from daemon.http.route import route
+from daemon.http.streaming import HEARTBEAT, JSON, Chunks, received, streamed
+from daemon.model.base import NS_PER_S, decode
+from daemon.model.errors import (
+    Conflict,
+    DeadlineExceeded,
+    EncampError,
+    InvalidInput,
+    NotFound,
+    PermissionDenied,
+)
+from daemon.nomad_json.events import batch_json
+
+#: a server sends a frame at least every 10 s.
+SILENCE_S = 25.0
+AGAIN_S = 0.5
+
+
+@route(EVENT_SUBSCRIBE)
+async def events(exchange: Exchange) -> Response:
+    """A line of JSON for each change of the objects in `topic`, from `index` on."""
+    topics = tuple(exchange.query.getlist("topic"))
+    for topic in topics:
+        name, _, key = topic.partition(":")
+        if ":" in key:
+            raise HttpError(
+                400, f"Invalid topic query: Invalid key value pair for topic, topic: {topic[:200]}"
+            )
+        if name != "*" and name not in PAYLOADS:
+            exchange.warnings.append(f"the topic {name[:64]} has no events; there are: {', '.join(PAYLOADS)}")
+    return await streamed(_Subscription(exchange, topics).lines(), JSON)
+
+
+class _Subscription:
+    def __init__(self, exchange: Exchange, topics: tuple[str, ...]) -> None:
+        self._exchange = exchange
+        self._topics = topics
+        self._index = exchange.number("index")
+        self._has_begun = False
+
+    async def lines(self) -> Chunks:
+        while True:
+            try:
+                async with aclosing(self._from_a_server()) as lines:
+                    async for line in lines:
+                        yield line
+            except EncampError as error:
+                if not self._has_begun:
+                    raise
+                if isinstance(error, PermissionDenied | Conflict | InvalidInput):
+                    return
+                yield HEARTBEAT
+            await asyncio.sleep(AGAIN_S)
+
+    async def _from_a_server(self) -> Chunks:
+        fields = {"topics": self._topics, "index": self._index, "is_resumed": self._has_begun}
+        try:
+            async with self._exchange.stream(EVENT_SUBSCRIBE, **fields) as stream:
+                while (frame := await received(stream, SILENCE_S)) is not None:
+                    yield self._line(decode(frame, EventBatch))
+        except TimeoutError:
+            raise DeadlineExceeded(f"the server has sent nothing for {SILENCE_S:g} s") from None
+        except NotFound:
+            if {topic.partition(":")[0] for topic in self._topics} != {"Service"}:
+                raise
+            yield self._line(await self._services_changed())
+
+    async def _services_changed(self) -> EventBatch:
+        """A server of an older version has no subscriptions, but a proxy must go on working during the upgrade."""
+        seen = max(self._index - 1, 1) if self._has_begun else 0
+        request = self._exchange.request(
+            SERVICE_LIST, per_page=1, min_query_index=seen, max_query_time_ns=10 * NS_PER_S
+        )
+        index = (await self._exchange.client.call(SERVICE_LIST, request, timeout_s=SILENCE_S)).index
+        return EventBatch(
+            index=index, events=(SERVICES_CHANGED,) * (index > seen), next_index=max(index, seen) + 1
+        )
+
+    def _line(self, batch: EventBatch) -> bytes:
+        self._index, self._has_begun = batch.next_index, True
+        return msgspec.json.encode(batch_json(batch)) + b"\n"

@@ -1,0 +1,68 @@
+"""Answers that are sent while they are made: files, logs and events.
+
+Theory: the next chunk is taken only when the client has accepted the one before, and the agent's stream has a fixed
+credit. So a client that does not read costs a bounded buffer, and slows down nothing but its own stream.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncGenerator, Coroutine
+from contextlib import aclosing
+from typing import Any
+
+from starlette.responses import Response, StreamingResponse
+from starlette.types import Receive, Scope, Send
+
+from daemon.aio import scope as tasks
+from daemon.model.errors import EncampError
+from daemon.rpc.stream import Stream
+
+Chunks = AsyncGenerator[bytes, None]
+
+JSON = "application/json"
+TEXT = "text/plain; charset=utf-8"
+HEARTBEAT = b"{}\n"
+
+
+async def streamed(chunks: Chunks, media_type: str) -> Response:
+    """An error before the first chunk, which may be empty, is raised here, so that it gets its status."""
+    return _Streamed(await anext(chunks, b""), chunks, media_type)
+
+
+async def received(stream: Stream, wait_s: float | None) -> bytes | None:
+    """The next frame; None at the end. Raises: TimeoutError; the error that ended the stream."""
+    async with asyncio.timeout(wait_s):
+        return await stream.recv()
+
+
+async def until_one_ends(*works: Coroutine[Any, Any, None]) -> None:
+    """Run them together. The first one that ends cancels the others, and its error is raised."""
+    async with tasks.Scope("stream", on_failure=lambda name, error: None) as scope:
+        running = [scope.spawn(each, each.__name__) for each in works]
+        await asyncio.wait(running, return_when=asyncio.FIRST_COMPLETED)
+        next(each for each in running if each.done()).result()
+
+
+class _Streamed(StreamingResponse):
+    def __init__(self, first: bytes, chunks: Chunks, media_type: str) -> None:
+        super().__init__(chunks, media_type=media_type)
+        self._first = first
+        self._chunks = chunks
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        async with aclosing(self._chunks):
+            await send({"type": "http.response.start", "status": 200, "headers": self.raw_headers})
+            try:
+                if scope["method"] != "HEAD":
+                    await until_one_ends(self._send_all(send), self.listen_for_disconnect(receive))
+            except EncampError:
+                # without its last chunk, the client sees that the body is incomplete
+                return
+            await send({"type": "http.response.body", "body": b""})
+
+    async def _send_all(self, send: Send) -> None:
+        chunk: bytes | None = self._first
+        while chunk is not None:
+            await send({"type": "http.response.body", "body": chunk, "more_body": True})
+            chunk = await anext(self._chunks, None)

@@ -1,0 +1,170 @@
+"""Event.Subscribe: the events of the topics that a reader asks for and may see.
+
+Theory: a reader that may read services but no jobs is a proxy. It gets no past events, because the list of services
+does not tell the past either. Wherever a reader of services misses events, it gets SERVICES_CHANGED instead.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+
+from daemon.api import catalog as api
+from daemon.model.base import encode
+from daemon.model.capabilities import KIND_OF
+from daemon.model.errors import Conflict, InvalidInput
+from daemon.rpc.dispatch import Call, handles
+from daemon.server.context import ServerContext
+from daemon.server.events.buffer import ChangeBuffer
+from daemon.server.events.catalog import TOPICS, Found
+from daemon.server.events.topics import Topics
+from daemon.server.queries import namespace_of
+from daemon.server.wall_time.convert import shown
+from daemon.state.changes import Changes
+
+#: seconds without an event after which an empty frame is sent.
+HEARTBEAT_S = 10.0
+#: log entries whose events a reader without an index gets first.
+RECENT_ENTRIES = 100
+TOPICS_MAX = 256
+#: a larger entry is sent in several frames, so that the credit of a stream bounds its memory.
+_FRAME_BYTES = 64 * 1024
+
+
+class EventEndpoints:
+    """The handler of Event.Subscribe."""
+
+    def __init__(self, context: ServerContext, buffer: ChangeBuffer) -> None:
+        self._context = context
+        self._buffer = buffer
+
+    @handles(api.EVENT_SUBSCRIBE)
+    async def subscribe(self, request: api.SubscribeRequest, call: Call) -> None:
+        """Send EventBatch frames. Raises: PermissionDenied, also later; Conflict, if the reader has missed events."""
+        if len(request.topics) > TOPICS_MAX:
+            raise InvalidInput(f"a stream may have at most {TOPICS_MAX} topics")
+        context, reader = self._context, _Reader(self._context, request, call)
+        reader.authorize()
+        done = await self._begin(request, reader)
+        while True:
+            seen = context.index_signal.value
+            if done < self._kept_after():
+                done = await self._skip(reader, done)
+            for changes in self._buffer.since(done):
+                await reader.send_entry(changes)
+                done = changes.index
+            done = max(done, seen)
+            await context.index_signal.wait_past(seen, reader.heartbeat_in_s())
+            reader.authorize()
+            if reader.heartbeat_in_s() <= 0:
+                await reader.send(done)
+
+    def _kept_after(self) -> int:
+        return self._buffer.complete_after(self._context.state.index)
+
+    async def _begin(self, request: api.SubscribeRequest, reader: _Reader) -> int:
+        """Send the first frame. Returns the index after which the reader's events begin."""
+        if reader.is_proxy:
+            return await self._skip(reader, request.index - 1 if request.is_resumed else -1)
+        if request.is_resumed:
+            done = request.index - 1
+        else:
+            # an index that the cluster has not reached yet does not keep new events from the reader
+            asked = min(request.index - 1, self._context.state.index)
+            done = max(
+                asked if request.index else self._buffer.before_last(RECENT_ENTRIES), self._kept_after()
+            )
+        await reader.send(done)
+        return done
+
+    async def _skip(self, reader: _Reader, done: int) -> int:
+        """Go on with the next change. Raises: Conflict, unless the reader follows only services."""
+        if not reader.wants_only_services:
+            raise Conflict(
+                f"the events after index {done} are no longer kept: read the state, then subscribe again"
+            )
+        index, changed = self._context.state.index, self._context.state.table_index("services")
+        if max(changed, self._context.state.restored_index) > done:
+            await reader.send(
+                index, api.SERVICES_CHANGED, index=max(changed, self._context.state.restored_index, 1)
+            )
+        else:
+            await reader.send(index)
+        return index
+
+
+class _Reader:
+    """One subscriber."""
+
+    def __init__(self, context: ServerContext, request: api.SubscribeRequest, call: Call) -> None:
+        self._context = context
+        self._call = call
+        self._topics = Topics(request.topics)
+        self._names = {each.partition(":")[0] for each in request.topics or ("*",)}
+        self._namespace = namespace_of(request.namespace)
+        self._sent_s = context.clock.mono_s()
+        self.wants_only_services = self._names == {"Service"}
+        self.is_proxy = self.wants_only_services and not call.rights.has_somewhere("read-job")
+
+    def authorize(self) -> None:
+        """Raises PermissionDenied, unless the caller has the capability of each topic that it names."""
+        call, rights = self._call, self._call.rights
+        for name in sorted(self._names):
+            capability = TOPICS[name].capability if name in TOPICS else "read-job"
+            is_of_namespace = KIND_OF.get(capability) == "namespace"
+            if is_of_namespace and self._namespace != "*":
+                call.require(capability, self._namespace)
+            elif not rights.has_somewhere(capability):
+                call.require(capability, "*")
+
+    def heartbeat_in_s(self) -> float:
+        return self._sent_s + HEARTBEAT_S - self._context.clock.mono_s()
+
+    async def send(self, done: int, *events: api.Event, index: int = 0) -> None:
+        """`done`: the reader then has all events up to this index."""
+        await self._call.stream.send(encode(api.EventBatch(index=index, events=events, next_index=done + 1)))
+        self._sent_s = self._context.clock.mono_s()
+        # a reader that catches up must not delay the server's other work
+        await asyncio.sleep(0)
+
+    async def send_entry(self, changes: Changes) -> None:
+        events: list[api.Event] = []
+        size = 0
+        for event in self._events(changes):
+            if size > _FRAME_BYTES:
+                await self.send(changes.index - 1, *events, index=changes.index)
+                events, size = [], 0
+            events.append(event)
+            size += len(event.row)
+        if events:
+            await self.send(changes.index, *events, index=changes.index)
+
+    def _events(self, changes: Changes) -> Iterator[api.Event]:
+        is_elsewhere = False
+        for name, topic in TOPICS.items():
+            for found in topic.find(changes) if self._topics.has(name) else ():
+                if not any(self._topics.want(name, key) for key in (found.key, *found.filter_keys)):
+                    continue
+                if not self._may_see(topic.capability, found):
+                    continue
+                if found.namespace and self._namespace not in ("*", found.namespace):
+                    is_elsewhere = True
+                    continue
+                yield api.Event(
+                    topic=name,
+                    type=found.type,
+                    key=found.key,
+                    namespace=found.namespace,
+                    filter_keys=found.filter_keys,
+                    is_deleted=found.is_deleted,
+                    row=encode(shown(found.make(), self._context.state.calendar)),
+                )
+        if is_elsewhere and self.is_proxy:
+            # a proxy may watch without a namespace, and then read the services of any
+            yield api.SERVICES_CHANGED
+
+    def _may_see(self, capability: str, found: Found) -> bool:
+        rights = self._call.rights
+        if capability == "list-variables":
+            return rights.has_variable(capability, found.namespace, found.key, found.make().jobs)
+        return rights.has(capability, found.key if capability == "read-node-pool" else found.namespace)
