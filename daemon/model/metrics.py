@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from daemon.model.base import Wire
 
+#: the class under which nodes without a class are counted.
+NO_CLASS = "(none)"
+
 
 class NodeScore(Wire, frozen=True, kw_only=True):
     """Scores of one node. The five best nodes are kept."""

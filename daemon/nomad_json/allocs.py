@@ -8,7 +8,7 @@ from daemon.model.alloc import Allocation, AllocHealth, DesiredTransition, Netwo
 from daemon.model.deployment import Deployment, GroupDeployment
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
-from daemon.model.metrics import AllocMetric
+from daemon.model.metrics import NO_CLASS, AllocMetric
 from daemon.model.resources import AllocatedResources, AllocatedShared, AllocatedTask, Resources
 from daemon.model.tasks import TaskEvent, TaskState
 from daemon.nomad_json.shapes import shape
@@ -119,6 +119,12 @@ def _event(event: TaskEvent, found: dict[str, Any]) -> None:
     found["DisplayMessage"] = event.display_message or event.message
 
 
+def _metric(metric: AllocMetric, found: dict[str, Any]) -> None:
+    """Nomad does not count the nodes without a class."""
+    for key, counts in (("ClassFiltered", metric.class_filtered), ("ClassExhausted", metric.class_exhausted)):
+        found[key] = {name: count for name, count in counts.items() if name != NO_CLASS} or None
+
+
 # fmt: off
 shape(Allocation, hidden=("job_spec_index", "away_since_ns"))
 shape(AllocatedResources, hidden=("usage",))
@@ -129,7 +135,7 @@ shape(DesiredTransition, null_if_unset=DesiredTransition.__struct_fields__, fini
 shape(NetworkStatus, constants={"DNS": None})
 shape(TaskState, times=("last_restart_ns", "started_at_ns", "finished_at_ns"), constants={"Paused": ""})
 shape(TaskEvent, never_null=("details",), finish=_event)
-shape(AllocMetric, constants={"Scores": None, "ResourcesExhausted": None})
+shape(AllocMetric, constants={"Scores": None, "ResourcesExhausted": None}, finish=_metric)
 shape(Evaluation, times=("wait_until_ns",), omit_empty=True)
 shape(Deployment, constants={"IsMultiregion": False})
 shape(GroupDeployment, times=("require_progress_by_ns",))

@@ -29,10 +29,9 @@ _MESSAGES_MAX = 20
 
 def read_job(data: dict[str, Any], warnings: list[str]) -> Job:
     """The job. Its region and node pool are "" if it names none. Raises: InvalidInput with the `problems`."""
+    dropped = (*_OF_LAUNCHES, "parameterizedjob") if member(data, "Dispatched") is True else _OF_LAUNCHES
     data = {
-        key: each
-        for key, each in data.items()
-        if key.lower() not in _OF_LAUNCHES and not _is_summary(key, each)
+        key: each for key, each in data.items() if key.lower() not in dropped and not _is_summary(key, each)
     }
     places, unknown, reader = _Places(), list[Diagnostic](), Reader(api=True)
     try:

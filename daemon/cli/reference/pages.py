@@ -21,6 +21,19 @@ def _grouped(table: Mapping[str, Mapping[str, str]], path: str) -> Iterator[Sect
         yield Section(title, "", [Entry(name, doc) for name, doc in described.items()], (path,))
 
 
+def _routes() -> Iterator[Section]:
+    from daemon.http.routes import all_routes
+
+    subjects: dict[str, list[Entry]] = {}
+    for route in sorted(all_routes(), key=lambda each: (each.path, each.method, each.flag)):
+        name = f"{route.method} {route.path}{'?' if route.flag else ''}{route.flag}"
+        subject = route.path.removeprefix("/v1").split("/")[1]
+        subject = subject if subject in ("status", "metrics", "regions") else subject.removesuffix("s")
+        subjects.setdefault(subject, []).append(Entry(name, route.summary))
+    return (Section(subject, "", found) for subject, found in subjects.items())
+
+
+_ROUTES = "http-routes"
 # fmt: off
 PAGES = (
     Page("job-keys", "Job file keys",
@@ -53,6 +66,10 @@ PAGES = (
     Page("commands", "Commands",
          "Every command with its options. [The command line](../manual/cli.md) explains ids, output and exit codes.",
          "option", commands.sections),
+    Page(_ROUTES, "HTTP routes",
+         "Every route of the [HTTP API](../manual/http-api.md). `POST` is another name for `PUT`. An agent describes "
+         "their\nparameters and JSON at `/v1/openapi.json`.",
+         "route", _routes),
     Page("unsupported", "Unsupported keys of Nomad",
          "encamp ignores nothing silently. Each key here is written as `block.key`. A `task network` is the legacy "
          "block in a\ntask's `resources`.",
@@ -64,7 +81,7 @@ PAGES = (
 
 def index() -> Iterator[tuple[str, Page, Section, Entry | None]]:
     """Every dotted path, with what it names: an entry, or with None a whole section."""
-    for page in PAGES:
+    for page in (each for each in PAGES if each.topic != _ROUTES):
         for section in page.sections():
             for path in section.paths:
                 if path not in ("env", "nodes", "hcl", "templates", "unsupported"):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import Any
 
 from msgspec.structs import replace
@@ -19,6 +20,7 @@ from daemon.jobspec.diff import diff_jobs
 from daemon.model.base import to_plain
 from daemon.model.deployment import Deployment
 from daemon.model.errors import NotFound
+from daemon.model.job import Job
 from daemon.nomad_json.jobs import summary_json
 from daemon.nomad_json.read import member
 from daemon.nomad_json.write import to_nomad
@@ -40,7 +42,18 @@ async def job_list(exchange: Exchange) -> list[JobStub]:
     return await listed(exchange, JOB_LIST, "jobs", view=lambda stub: stub.job, children=True, whole=whole)
 
 
-serve(jobs.JOB_GET, summary="One job.", answer="job", missing=_NO_JOB)
+@route(jobs.JOB_GET, missing=_NO_JOB)
+async def one_job(exchange: Exchange) -> Job:
+    """One job."""
+    job = (await exchange.ask(jobs.JOB_GET, **exchange.given())).job
+    if job.dispatched:
+        # Nomad shows the block of the parent, which encamp does not copy
+        with suppress(NotFound):
+            parent = (await exchange.look_up(jobs.JOB_GET, id=job.parent_id)).job
+            return replace(job, parameterized_job=parent.parameterized_job)
+    return job
+
+
 serve(
     jobs.JOB_WHY,
     summary="Why a job does not run as it should, in plain words. Only in encamp.",
@@ -126,7 +139,10 @@ async def revert(exchange: Exchange) -> dict[str, Any]:
     _same_job(exchange, exchange.path["job_id"])
     fields = {"job_version": 0} | exchange.given("ConsulToken", "VaultToken")
     exchange.require_body()
-    return registered(await exchange.ask(deployments.JOB_REVERT, **fields))
+    answer = await exchange.ask(deployments.JOB_REVERT, **fields)
+    # Nomad sends the headers of a read here, with their zero values
+    exchange.headers |= {"X-Nomad-KnownLeader": "false", "X-Nomad-LastContact": "0"}
+    return registered(answer)
 
 
 @route(deployments.JOB_STABLE)

@@ -15,7 +15,7 @@ from daemon.fleet.columns import Column, Ints, Mask
 from daemon.fleet.deltas import STATE_WORDS
 from daemon.fleet.fleet import RESOURCES, Fleet
 from daemon.model.job import Job
-from daemon.model.metrics import AllocMetric, NearestMiss, NodeScore
+from daemon.model.metrics import NO_CLASS, AllocMetric, NearestMiss, NodeScore
 from daemon.scheduler.explain.unit_lack import unit_checks
 from daemon.scheduler.fit.feasible import Check, Suited, cached
 from daemon.scheduler.rank.parts import parts_of
@@ -84,7 +84,7 @@ def _tally(column: Column, mask: Mask | Ints) -> dict[str, int]:
     codes = column.codes[mask]
     # code -1 means no value; its count comes first and is left out.
     counts = np.bincount(codes + 1, minlength=1)[1:].tolist()
-    return {column.vocabulary[i] or "(none)": count for i, count in enumerate(counts) if count}
+    return {column.vocabulary[i] or NO_CLASS: count for i, count in enumerate(counts) if count}
 
 
 def _merge(into: dict[str, int], more: dict[str, int]) -> None:

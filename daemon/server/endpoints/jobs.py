@@ -245,7 +245,12 @@ class JobEndpoints:
             )
         else:
             changes = await self._context.propose(EvalsUpsert(time_ns=now, evaluations=(evaluation,)))
-        return api.EvalIdResponse(index=changes.index, eval_id=evaluation.id, eval_create_index=changes.index)
+        return api.EvalIdResponse(
+            index=changes.index,
+            eval_id=evaluation.id,
+            eval_create_index=changes.index,
+            job_modify_index=job.job_modify_index,
+        )
 
     # ---- reads ----
 
