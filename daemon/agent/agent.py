@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import msgspec
 
 from daemon.agent.advertise import advertised
-from daemon.agent.endpoints import AgentEndpoints
+from daemon.agent.endpoints import AgentEndpoints, NodeMonitor
 from daemon.agent.http_listener import HttpListener
 from daemon.agent.keys import AgentKeys, enroller, load_keys, wrapping_keys
 from daemon.agent.logs import MonitorHandler, set_level
@@ -211,10 +211,11 @@ class Agent:
                 on_servers=self._hear_of_servers,
             )
             await self._node.start()
+        endpoints = self._node.endpoints, NodeMonitor(self._monitor)
         if self._server is not None:
-            self._server.to_node.use_local(self._node.node_id, self._node.endpoints)
+            self._server.to_node.use_local(self._node.node_id, *endpoints)
         else:
-            self._back.add(self._node.endpoints)
+            self._back.add(*endpoints)
 
     async def _listen(self) -> None:
         self._name = WellKnownName(Path())

@@ -58,17 +58,33 @@ class AgentEndpoints:
     @handles(api.AGENT_MONITOR)
     async def monitor(self, request: api.MonitorRequest, call: Call) -> None:
         """Stream new log lines, after a few recent ones."""
-        level = LEVELS.get(request.log_level.upper())
-        if level is None:
-            raise InvalidInput(f"unknown log level {request.log_level!r}: use one of {', '.join(LEVELS)}")
-        formatter: logging.Formatter = JsonFormatter() if request.log_json else TextFormatter()
-        count = max(0, self._monitor.count - (RECENT_MAX if request.recent else 32))
-        if request.framed:
-            await call.stream.send(b"")
-        while True:
-            for number, record in self._monitor.since(count):
-                count = number
-                if record.levelno >= level:
-                    line = formatter.format(record).encode() + b"\n"
-                    await call.stream.send(encode(api.FileFrame(data=line)) if request.framed else line)
-            await asyncio.sleep(POLL_S)
+        await _send_log(self._monitor, request, call)
+
+
+class NodeMonitor:
+    """The handler with which the agent of a node sends its log to a server."""
+
+    def __init__(self, monitor: MonitorHandler) -> None:
+        self._monitor = monitor
+
+    @handles(api.NODE_MONITOR)
+    async def monitor(self, request: api.NodeMonitorRequest, call: Call) -> None:
+        """Stream new log lines, after a few recent ones."""
+        await _send_log(self._monitor, request, call)
+
+
+async def _send_log(monitor: MonitorHandler, request: api.MonitorRequest, call: Call) -> None:
+    level = LEVELS.get(request.log_level.upper())
+    if level is None:
+        raise InvalidInput(f"unknown log level {request.log_level!r}: use one of {', '.join(LEVELS)}")
+    formatter: logging.Formatter = JsonFormatter() if request.log_json else TextFormatter()
+    count = max(0, monitor.count - (RECENT_MAX if request.recent else 32))
+    if request.framed:
+        await call.stream.send(b"")
+    while True:
+        for number, record in monitor.since(count):
+            count = number
+            if record.levelno >= level:
+                line = formatter.format(record).encode() + b"\n"
+                await call.stream.send(encode(api.FileFrame(data=line)) if request.framed else line)
+        await asyncio.sleep(POLL_S)

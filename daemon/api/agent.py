@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from daemon.api.access import Filtered, InCluster
+from daemon.api.access import Filtered, InCluster, Target
 from daemon.api.base import Answer, Empty, Query
 from daemon.api.operation import Kind, Operation
 from daemon.model.base import Wire
@@ -33,6 +33,12 @@ class MonitorRequest(Query, frozen=True, kw_only=True):
     recent: bool = False
     #: see FileFrame.
     framed: bool = False
+
+
+class NodeMonitorRequest(MonitorRequest, frozen=True, kw_only=True):
+    """The same of the agent of a node."""
+
+    id: str
 
 
 class EventStreamRequest(Query, frozen=True, kw_only=True):
@@ -87,6 +93,9 @@ AGENT_HEALTH = Operation(
 AGENT_MONITOR = Operation(
     "Agent.Monitor", MonitorRequest, Empty, Kind.READ, served_by="agent", is_stream=True,
     needs=InCluster("agent:debug"), http="GET /v1/agent/monitor")
+NODE_MONITOR = Operation(
+    "Agent.MonitorNode", NodeMonitorRequest, Empty, Kind.READ, served_by="node", is_stream=True,
+    needs=InCluster("agent:debug", of=Target("node")), http=None)
 AGENT_METRICS = Operation(
     "Agent.Metrics", Query, AgentMetricsResponse, Kind.READ, served_by="agent",
     needs=InCluster("metrics:read"), http="GET /v1/metrics")

@@ -153,6 +153,13 @@ class Rights:
             or (self.workload is not None and capability in (*_OF_OWN_VARIABLES, "read-services"))
         )
 
+    def lists_in(self, capability: str, namespace: str) -> bool:
+        """Whether the caller may read some objects of a kind, when it asks about a namespace or about all (`*`)."""
+        kind = KIND_OF.get(capability)
+        if namespace == "*" or kind not in ("namespace", "variables"):
+            return self.has_somewhere(capability)
+        return self.has(capability, namespace) or (kind == "variables" and self.lists_variables_in(namespace))
+
     def lists_variables_in(self, namespace: str) -> bool:
         """Whether the caller may list some variables of a namespace."""
         rules = self._kinds.get("variables")

@@ -39,7 +39,7 @@ async def received(stream: Stream, wait_s: float | None) -> bytes | None:
 async def until_one_ends(*works: Coroutine[Any, Any, None]) -> None:
     """Run them together. The first one that ends cancels the others, and its error is raised."""
     async with tasks.Scope("stream", on_failure=lambda name, error: None) as scope:
-        running = [scope.spawn(each, each.__name__) for each in works]
+        running = [scope.spawn(each, "part") for each in works]
         await asyncio.wait(running, return_when=asyncio.FIRST_COMPLETED)
         next(each for each in running if each.done()).result()
 
@@ -59,7 +59,7 @@ class _Streamed(StreamingResponse):
             except EncampError:
                 # without its last chunk, the client sees that the body is incomplete
                 return
-            await send({"type": "http.response.body", "body": b""})
+        await send({"type": "http.response.body", "body": b""})
 
     async def _send_all(self, send: Send) -> None:
         chunk: bytes | None = self._first

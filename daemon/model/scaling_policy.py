@@ -5,7 +5,7 @@ Theory: nothing is stored. The id is derived from the target, so every server an
 
 from __future__ import annotations
 
-import uuid
+import hashlib
 from collections.abc import Iterator
 from typing import Any
 
@@ -42,10 +42,17 @@ def policies_of(job: Job) -> Iterator[JobPolicy]:
                 yield _policy(job, block, block.type, Group=group.name, Task=task.name)
 
 
+def policy_id(type_: str, target: dict[str, str]) -> str:
+    """It has the form of a UUID."""
+    named = "\0".join((type_, *(target.get(key, "") for key in ("Namespace", "Job", "Group", "Task"))))
+    digits = hashlib.sha256(named.encode()).hexdigest()
+    return "-".join((digits[:8], digits[8:12], digits[12:16], digits[16:20], digits[20:32]))
+
+
 def _policy(job: Job, block: ScalingPolicy | TaskScaling, type_: str, **place: str) -> JobPolicy:
     target = {"Namespace": job.namespace, "Job": job.id, **place}
     return JobPolicy(
-        id=str(uuid.uuid5(uuid.NAMESPACE_URL, "\0".join((type_, *target.values())))),
+        id=policy_id(type_, target),
         namespace=job.namespace,
         type=type_,
         target=target,

@@ -14,6 +14,7 @@ from daemon.model.plan import GroupAnnotation
 from daemon.model.policies import MigrateStrategy, PeriodicConfig
 from daemon.model.resources import Network, Resources
 from daemon.model.scaling import ScalingEvent, ScalingPolicy
+from daemon.model.scaling_policy import HORIZONTAL, policy_id
 from daemon.model.service import Check, CheckRestart, Service
 from daemon.model.summary import GroupSummary
 from daemon.model.template import Identity, Template
@@ -41,6 +42,8 @@ def _job(job: Job, found: dict[str, Any]) -> None:
             shown["Migrate"] = to_nomad(MigrateStrategy())
         if group.scaling is not None:
             shown["Scaling"]["Target"] = {"Namespace": job.namespace, "Job": job.id, "Group": group.name}
+            if job.create_index:
+                shown["Scaling"]["ID"] = policy_id(HORIZONTAL, shown["Scaling"]["Target"])
 
 
 def _group(_: TaskGroup, found: dict[str, Any]) -> None:

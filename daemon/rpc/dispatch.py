@@ -84,6 +84,11 @@ class Call:
                 why += f"; {self.bearer} lacks that: {self.rights.reason(capability, name)}"
             refuse(self.operation.name, why, capability=capability)
 
+    def require_list(self, capability: str, namespace: str) -> None:
+        """The same for `Rights.lists_in`."""
+        if not self.rights.lists_in(capability, namespace):
+            self.require(capability, "*" if capability == "read-node-pool" else namespace)
+
     def may_see(self, namespace: str) -> bool:
         """Whether the caller has the operation's capability in a namespace. Lists filter by this before they page."""
         needs = self.operation.needs

@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 from starlette.responses import PlainTextResponse, Response
 
-from daemon.api.agent import AGENT_MONITOR, AGENT_SELF
+from daemon.api.agent import AGENT_MONITOR, AGENT_SELF, NODE_MONITOR
 from daemon.api.alloc_files import FS_LIST, FS_LOGS, FS_STAT, FS_STREAM, FileFrame, FileInfo
 from daemon.api.operation import Operation
 from daemon.http.errors import UNKNOWN_ALLOCATION, HttpError
@@ -76,17 +76,17 @@ async def logs(exchange: Exchange) -> Response:
 
 @route(AGENT_MONITOR)
 async def monitor(exchange: Exchange) -> Response:
-    """The live log of the agent that is asked, from `log_level` upwards, in frames or `plain`."""
+    """The live log of this agent or of the node `node_id`, from `log_level` upwards, in frames or `plain`."""
     node, server = exchange.query.get("node_id"), exchange.query.get("server_id")
     if node and server:
         raise HttpError(400, "Cannot target node and server simultaneously")
-    if node or server:
+    if server:
         own = await exchange.look_up(AGENT_SELF)
-        if not (own.node_id.startswith(node) if node else server in (own.name, f"{own.name}.{own.region}")):
-            raise HttpError(
-                501, "an agent sends only its own log: ask that agent, without node_id and server_id"
-            )
+        if server not in (own.name, f"{own.name}.{own.region}"):
+            raise HttpError(501, "only a server itself sends its log: ask that server, without server_id")
     fields = {"log_level": exchange.query.get("log_level") or "INFO", "log_json": exchange.flag("log_json")}
+    if node:
+        return await _sent(exchange, NODE_MONITOR, exchange.flag("plain"), id=node, **fields)
     return await _sent(exchange, AGENT_MONITOR, exchange.flag("plain"), **fields)
 
 

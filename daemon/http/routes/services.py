@@ -51,7 +51,7 @@ def _name(stub: ServiceStub) -> dict[str, Any]:
 @route(SERVICE_GET)
 async def service(exchange: Exchange) -> Sequence[ServiceInstance]:
     """The instances of a service that work; with `all`, also those whose checks fail."""
-    fields = {"name": exchange.path["name"], "passing": "all" not in exchange.query}
+    fields: dict[str, Any] = {"name": exchange.path["name"], "passing": "all" not in exchange.query}
     choose = read_choose(text) if (text := exchange.query.get("choose")) else None
     found = await listed(exchange, SERVICE_GET, "instances", **fields)
     return found if choose is None else chosen(found, *choose)

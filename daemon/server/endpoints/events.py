@@ -11,7 +11,6 @@ from collections.abc import Iterator
 
 from daemon.api import catalog as api
 from daemon.model.base import encode
-from daemon.model.capabilities import KIND_OF
 from daemon.model.errors import Conflict, InvalidInput
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.context import ServerContext
@@ -108,14 +107,9 @@ class _Reader:
 
     def authorize(self) -> None:
         """Raises PermissionDenied, unless the caller has the capability of each topic that it names."""
-        call, rights = self._call, self._call.rights
         for name in sorted(self._names):
             capability = TOPICS[name].capability if name in TOPICS else "read-job"
-            is_of_namespace = KIND_OF.get(capability) == "namespace"
-            if is_of_namespace and self._namespace != "*":
-                call.require(capability, self._namespace)
-            elif not rights.has_somewhere(capability):
-                call.require(capability, "*")
+            self._call.require_list(capability, self._namespace)
 
     def heartbeat_in_s(self) -> float:
         return self._sent_s + HEARTBEAT_S - self._context.clock.mono_s()

@@ -13,7 +13,6 @@ from itertools import islice
 from typing import NamedTuple
 
 from daemon.api import catalog as api
-from daemon.model.capabilities import KIND_OF
 from daemon.model.errors import InvalidInput
 from daemon.model.job import Job
 from daemon.model.scaling_policy import policies_of
@@ -197,19 +196,14 @@ def _contexts(request: api.PrefixSearchRequest, call: Call) -> dict[str, _Contex
             f"context must be one of {', '.join(_CONTEXTS)} or all; got {request.context[:64]!r}"
         )
     namespace = namespace_of(request.namespace)
-
-    def has(capability: str) -> bool:
-        if KIND_OF.get(capability) == "namespace" and namespace != "*":
-            return call.rights.has(capability, namespace)
-        return call.rights.has_somewhere(capability)
-
+    has = partial(call.rights.lists_in, namespace=namespace)
     found = {
         name: each
         for name, each in _CONTEXTS.items()
         if request.context in ("all", name) and any(map(has, each.capabilities))
     }
     if not found or (request.context == "all" and list(found) == ["namespaces"]):
-        call.require(_CONTEXTS.get(request.context, _CONTEXTS["jobs"]).capabilities[0], namespace)
+        call.require_list(_CONTEXTS.get(request.context, _CONTEXTS["jobs"]).capabilities[0], namespace)
     return found
 
 

@@ -39,10 +39,12 @@ class NodeRouter:
             if operation.served_by == "node":
                 dispatcher.serve(operation, self.forward)
 
-    def use_local(self, node_id: str, endpoints: object) -> None:
+    def use_local(self, node_id: str, *endpoints: object) -> None:
         """Call the node role of this agent directly."""
         self._local_id = node_id
-        self._local = {operation.name: handler for operation, handler in handlers_of(endpoints)}
+        self._local = {
+            operation.name: handler for each in endpoints for operation, handler in handlers_of(each)
+        }
 
     async def forward(self, request: Any, call: Call) -> Any:
         """The answer of the node that is the call's target, or that runs the allocation which is."""

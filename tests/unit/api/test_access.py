@@ -51,6 +51,7 @@ ACL.UpsertToken                     cluster:manage               operator
 Agent.Health                        status:read                  operator reader http
 Agent.Metrics                       metrics:read                 operator reader http
 Agent.Monitor                       agent:debug                  operator reader
+Agent.MonitorNode                   agent:debug                  operator reader
 Agent.Self                          agent:read                   operator reader
 Agent.Stacks                        agent:debug                  operator reader
 Alloc.GetAlloc                      read-job                     operator reader

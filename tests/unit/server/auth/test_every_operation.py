@@ -77,7 +77,7 @@ LEAST = {
     "node_pool: write": "NodePool.UpsertNodePool",
     "node_pool: delete": "NodePool.DeleteNodePool",
     "quota: write": "Quota.DeleteQuotaSpec Quota.UpsertQuotaSpec",
-    "agent: read": "Agent.Metrics Agent.Monitor Agent.Self Agent.Stacks",
+    "agent: read": "Agent.Metrics Agent.Monitor Agent.MonitorNode Agent.Self Agent.Stacks",
     "agent: write": "Gossip.Keyring Server.ForceLeave Server.Join",
     "operator: read": """Key.List Operator.AutopilotGetConfiguration Operator.SchedulerGetConfiguration
         Operator.ServerHealth""",

@@ -72,6 +72,9 @@ def variants(state, operation, token):
         yield request_about(state, operation, "ours", token=token, namespace=namespace)
     for node in state.nodes() if "node" in fields else ():
         yield request_about(state, operation, "ours", token=token, node=node.id)
+    if operation is api.SEARCH_FUZZY:
+        # a part of the marker, and a part of our name
+        yield from (operation.request(token=token, namespace="*", text=text) for text in ("ark", "our"))
     if operation is api.VIEW_STREAM:
         [node] = state.nodes()
         for table in TABLES:
@@ -96,6 +99,7 @@ async def test_no_answer_has_the_marker(teams):
             assert not [word for word in secret_words if word.encode() in said], (operation.name, said)
     # the search would find something: the same requests show our own objects, and completion uses these lists
     lists = "Job.List Alloc.List Eval.List Deployment.List Service.List Variables.List HostVolume.List"
+    lists += " Search.PrefixSearch Search.FuzzySearch Event.Subscribe Job.GetServiceRegistrations"
     for name in (*lists.split(), "Event.Stream", "View.Stream", "Node.GetNode", "ACL.ListPolicies"):
         assert b"ours" in heard[name], name
 
