@@ -24,7 +24,7 @@ from daemon.cli.console import Console
 from daemon.cli.framework import load
 from daemon.cli.registry import TABLE, Entry
 from daemon.cli.session import ConnectionPort, Session
-from daemon.cli.settings import Settings
+from daemon.cli.settings import TLS_OPTIONS, Settings
 from daemon.model.errors import DeadlineExceeded, EncampError, Unavailable
 
 A = TypeVar("A")
@@ -130,7 +130,7 @@ class Runner:
         held = getattr(self._mine, "held", None)
         if held is None or held[0] != wanted:
             self._forget()
-            held = self._mine.held = wanted, connect.connect(*wanted)
+            held = self._mine.held = wanted, connect.open_to(wanted[0], self.settings)
             self._open.add(held[1])
         return Session(held[1], settings, recorder)
 
@@ -181,7 +181,8 @@ class Runner:
 
     def environment(self) -> dict[str, str]:
         """The environment of such a process. The token is there, because other users can read arguments."""
-        return {**os.environ, "ENCAMP_TOKEN": self.settings.token}
+        tls = {f"ENCAMP_{TLS_OPTIONS[name][0]}": value for name, value in self.settings.tls.items()}
+        return {**os.environ, **tls, "ENCAMP_TOKEN": self.settings.token}
 
     async def follow(self, argv: Sequence[str], namespace: str = "") -> AsyncIterator[list[str]]:
         """Lines of a command's output as they come, in batches; the process ends with the iteration."""

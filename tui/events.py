@@ -103,7 +103,7 @@ class EventsPage(OwnRowsPage):
         """In a thread: take events until the page is closed."""
         while not self._is_over.is_set():
             try:
-                connection = connect.connect(settings.address, settings.key_file)
+                connection = connect.open_to(settings.address, settings)
                 try:
                     request = EventStreamRequest(region=settings.region, namespace="*", token=settings.token)
                     with connection.stream(EVENT_STREAM, request) as stream:

@@ -19,6 +19,7 @@ from daemon.cli import connect
 from daemon.cli.settings import Settings
 from daemon.model.base import decode, encode
 from daemon.model.errors import EncampError, Unavailable
+from daemon.rpc.address import is_http
 
 #: seconds without a frame after which the connection is given up; the server sends one every 5 s at least.
 IDLE_TIMEOUT_S = 15.0
@@ -77,7 +78,7 @@ class ViewStream:
             first = self.settings.address
             others = (
                 [each for each in self._known if each != first.removeprefix("tcp://")]
-                if self.settings.key_file
+                if self.settings.key_file and not is_http(first)
                 else []
             )
             for address in (first, *others):
@@ -109,7 +110,7 @@ class ViewStream:
     def _stream(self, address: str) -> None:
         """Show frames until the connection ends."""
         settings = self.settings
-        connection = connect.connect(address, settings.key_file)
+        connection = connect.open_to(address, settings)
         try:
             sent = self._spec
             request = ViewRequest(region=settings.region, token=settings.token, spec=sent)

@@ -209,6 +209,7 @@ class Agent:
                 refused=plugins.refused,
                 supervisor=SupervisorClient.ensure,
                 on_servers=self._hear_of_servers,
+                serve_api=self._http.channel.add if self.config.http.enabled else None,
             )
             await self._node.start()
         endpoints = self._node.endpoints, NodeMonitor(self._monitor)
@@ -273,6 +274,7 @@ class Agent:
             for client in (self._client, self._operator):
                 if client is not None:
                     client.use(self._places.configured)
+        self._http.use_tls(config.tls)
         set_level(config.log.level)
         late = [*(["the agent's own key"] if is_new else []), *pending(self.config, config)]
         log.info("the configuration was read again; the log level is %s", config.log.level)

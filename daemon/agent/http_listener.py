@@ -2,8 +2,8 @@
 
 Theory: most agents are never asked over HTTP, so they pay for a socket only. The process (daemon.http) has an event
 loop of its own: thousands of programs that follow services do not delay the agent's heartbeats. If it ends by itself,
-the next request starts another. It calls the agent over a socket of its own, where it has only the rights that its
-routes need.
+the next request starts another. It calls the agent over a socket of its own, where it has only the rights that the
+servers give to HTTP.
 """
 
 from __future__ import annotations
@@ -17,11 +17,13 @@ from pathlib import Path
 
 import msgspec
 
+from daemon.agent.http_channel import Channel
 from daemon.agent.http_setup import HttpSetup
 from daemon.agent.socket_claim import WellKnownName, socket_path
 from daemon.aio.scope import Scope
 from daemon.api.access import Role
-from daemon.config.settings import AgentConfig
+from daemon.config.http import sent_headers
+from daemon.config.settings import AgentConfig, TlsSettings
 from daemon.model.errors import Unavailable
 from daemon.rpc.address import Address
 from daemon.rpc.dispatch import Dispatcher
@@ -48,6 +50,11 @@ class HttpListener:
         self._scope = Scope("http", on_failure=self._failed)
         #: port of the API; 0: it is not served.
         self.port = 0
+        self.channel = Channel(self._wake)
+        self._tls = config.tls
+        self._is_waiting = False
+        #: a task has asked while no process could be started.
+        self._is_wanted = False
 
     def open(self, dispatcher: Dispatcher, data_dir: Path) -> None:
         """Listen for HTTP requests.
@@ -57,11 +64,11 @@ class HttpListener:
         self._dispatcher = dispatcher
         self._rpc_path = socket_path(data_dir, WellKnownName(Path()).path, "http.sock")
         http, metrics, port = self._config.http, self._config.telemetry, self._config.ports.http
-        address = self._config.http_address
+        address, scheme = self._config.http_address, "https" if self._tls.http else "http"
         if http.enabled:
             try:
                 self.port = self._listen(address, port)
-                log.info("HTTP is answered at http://%s:%d", address, self.port)
+                log.info("HTTP is answered at %s://%s:%d", scheme, address, self.port)
             except OSError as error:
                 why = f"{address}:{port}: {error.strerror}"
                 log.info("HTTP is not answered: %s; another agent may use it: set ports.http", why)
@@ -75,26 +82,38 @@ class HttpListener:
                     "whose HTTP port is 4646 too) may use it: set telemetry.address or ports.http in the agent's "
                     "configuration"
                 ) from error
-            log.info("metrics are served at http://%s:%d/v1/metrics", metrics.address, at)
+            log.info("metrics are served at %s://%s:%d/v1/metrics", scheme, metrics.address, at)
         self._wait()
 
     def _listen(self, address: str, port: int) -> int:
         family = socket.AF_INET6 if ":" in address else socket.AF_INET
-        listening = socket.create_server((address, port), family=family, backlog=1024)
+        listening = socket.create_server((address, port), family=family, backlog=4096)
         listening.setblocking(False)
         self._sockets.append(listening)
         return int(listening.getsockname()[1])
 
+    def use_tls(self, tls: TlsSettings) -> None:
+        """Read the certificates again; connections that are open stay as they are."""
+        if tls.http or self._tls.http:
+            self._tls = tls
+            self.channel.use_tls(tls)
+
     def _wait(self) -> None:
         """Start a process as soon as somebody connects."""
+        self._is_waiting = True
         for each in self._sockets:
             asyncio.get_running_loop().add_reader(each, self._wake)
+        if self._is_wanted:
+            self._wake()
 
     def _wake(self) -> None:
-        self._stop_waiting()
-        self._scope.spawn(self._serve(), "process")
+        self._is_wanted = not self._is_waiting
+        if self._is_waiting:
+            self._stop_waiting()
+            self._scope.spawn(self._serve(), "process")
 
     def _stop_waiting(self) -> None:
+        self._is_waiting = False
         for each in self._sockets:
             asyncio.get_running_loop().remove_reader(each)
 
@@ -105,6 +124,8 @@ class HttpListener:
             log.error("the HTTP process failed to start, and will be retried: %s", error)
         else:
             log.error("the HTTP process exited with %d; the next request starts a new one", code)
+        self._is_wanted = False
+        self.channel.disconnect()
         await asyncio.sleep(_AGAIN_S)
         self._wait()
 
@@ -118,19 +139,29 @@ class HttpListener:
     async def _run(self) -> int:
         """Run one process to its end. Returns its exit code. Raises: OSError, Unavailable."""
         config = self._config
-        numbers = tuple(each.fileno() for each in self._sockets)
-        setup = HttpSetup(
-            agent=await self._rpc_socket(),
-            sockets=numbers,
-            address=config.http_address,
-            networks=config.http.networks,
-            serves_metrics=config.telemetry.prometheus_metrics,
-        )
-        process = self._process = await asyncio.create_subprocess_exec(
-            *(sys.executable, "-P", "-m", "daemon.http"), stdin=asyncio.subprocess.PIPE, pass_fds=numbers
-        )
+        numbers, agent = tuple(each.fileno() for each in self._sockets), await self._rpc_socket()
+        with self.channel.connect() as channel:
+            setup = HttpSetup(
+                agent=agent,
+                sockets=numbers,
+                channel=channel.fileno(),
+                address=config.http_address,
+                networks=config.http.networks,
+                serves_metrics=config.telemetry.prometheus_metrics,
+                hosts=tuple(map(str.lower, config.http.hosts)),
+                origins=tuple(map(str.lower, config.http.origins)),
+                behind_tls_proxy=config.http.behind_tls_proxy,
+                headers=sent_headers(config.http),
+                tls=self._tls,
+            )
+            process = self._process = await asyncio.create_subprocess_exec(
+                *(sys.executable, "-P", "-m", "daemon.http"),
+                stdin=asyncio.subprocess.PIPE,
+                pass_fds=(*numbers, setup.channel),
+            )
         assert process.stdin is not None
         process.stdin.write(msgspec.json.encode(setup) + b"\n")
+        process.stdin.close()
         return await process.wait()
 
     @staticmethod
@@ -141,10 +172,9 @@ class HttpListener:
         """End the process and stop listening. Idempotent."""
         self._stop_waiting()
         await self._scope.close()
+        self.channel.close()
         process, self._process = self._process, None
         if process is not None and process.returncode is None:
-            assert process.stdin is not None
-            process.stdin.close()
             try:
                 await asyncio.wait_for(process.wait(), _END_S)
             except TimeoutError:

@@ -6,6 +6,11 @@ import ipaddress
 
 import msgspec
 
+from daemon.config.settings import TlsSettings
+
+#: the largest order on the channel.
+ORDER_BYTES_MAX = 64 * 1024
+
 
 class HttpSetup(msgspec.Struct, frozen=True, kw_only=True):
     """Which requests are answered, and by whom."""
@@ -14,11 +19,20 @@ class HttpSetup(msgspec.Struct, frozen=True, kw_only=True):
     agent: str
     #: file descriptors of the sockets that listen.
     sockets: tuple[int, ...]
+    #: file descriptor of the socket over which the agent sends orders.
+    channel: int = -1
     #: IP address of the API; a socket at another address is for metrics only.
     address: str
     #: networks from which requests may come, besides this machine.
     networks: tuple[str, ...] = ()
     serves_metrics: bool = False
+    #: these three are as in `HttpSettings`; names are in lower case.
+    hosts: tuple[str, ...] = ()
+    origins: tuple[str, ...] = ()
+    behind_tls_proxy: bool = False
+    #: added to every answer.
+    headers: dict[str, str] = {}
+    tls: TlsSettings = TlsSettings()
 
     def may_ask(self, client: str) -> bool:
         """Whether a client with this IP address may use the API."""
@@ -32,11 +46,25 @@ class HttpSetup(msgspec.Struct, frozen=True, kw_only=True):
         )
 
 
+class Order(msgspec.Struct, frozen=True, kw_only=True):
+    """One message on the channel."""
+
+    #: serve the socket of this task, which comes with the message; if none does, stop serving it.
+    task: int = 0
+    #: use these settings for new connections.
+    tls: TlsSettings | None = None
+
+
+def host_name(host: str) -> str:
+    """The name or address in a Host header."""
+    name = host.rpartition(":")[0] if host.rpartition(":")[2].isdigit() else host
+    return name.strip("[]").lower()
+
+
 def is_plain_host(host: str) -> bool:
     """Whether a Host header names this machine by its address, or as localhost. A page that was loaded from elsewhere
     would have its own name there."""
-    name = host.rpartition(":")[0] if host.rpartition(":")[2].isdigit() else host
-    name = name.strip("[]").lower()
+    name = host_name(host)
     if name in ("localhost", ""):
         return True
     try:

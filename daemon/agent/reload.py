@@ -1,7 +1,7 @@
 """Reloading: which parts of a new configuration take effect while the agent runs, and which need a restart.
 
-Theory: log level, lists of peers, and the keys that are accepted can change at any time. The agent's own identity is
-part of its sockets, and everything else is read once, at the start.
+Theory: log level, lists of peers, TLS, and the keys that are accepted can change at any time. The agent's own identity
+is part of its sockets, and everything else is read once, at the start.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ import msgspec
 from daemon.agent.keys import AgentKeys
 from daemon.config.settings import AgentConfig
 
-#: settings that take effect with a reload.
+#: settings that take effect with a reload, besides those of `tls`.
 RELOADED = frozenset(
     {"log.level", "key_file", "server.retry_join", "server.retry_join_wan", "client.servers", "warnings"}
 )
@@ -25,7 +25,7 @@ def pending(old: AgentConfig, new: AgentConfig) -> list[str]:
     return sorted(
         name
         for name in before.keys() | after.keys()
-        if before.get(name) != after.get(name) and name not in RELOADED
+        if before.get(name) != after.get(name) and name not in RELOADED and not name.startswith("tls.")
     )
 
 

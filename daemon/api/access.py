@@ -60,6 +60,8 @@ class Principal(msgspec.Struct, frozen=True, array_like=True, gc=False):
     #: where it has connected from, for the audit log.
     address: str = ""
     entry: Entry = Entry.BASIC
+    #: over HTTP from another machine, without TLS.
+    is_unencrypted: bool = False
 
 
 class Caller(Principal, frozen=True, kw_only=True):
@@ -225,8 +227,11 @@ def authenticate(peer: Caller, request: Any) -> Caller:
     if peer.role not in _TRUSTED:
         # the HTTP process knows the address of its client
         address = origin.address if peer.role is Role.HTTP else peer.address
-        is_http = origin.role is Role.HTTP
-        return replace(peer, role=Role.HTTP, address=address, entry=origin.entry) if is_http else peer
+        if origin.role is not Role.HTTP:
+            return peer
+        return replace(
+            peer, role=Role.HTTP, address=address, entry=origin.entry, is_unencrypted=origin.is_unencrypted
+        )
     return replace(
         peer,
         role=origin.role,
@@ -234,6 +239,7 @@ def authenticate(peer: Caller, request: Any) -> Caller:
         key=origin.key,
         address=origin.address,
         entry=origin.entry,
+        is_unencrypted=origin.is_unencrypted,
         is_forwarded=peer.is_from_server,
     )
 
@@ -252,6 +258,12 @@ def check_role(name: str, needs: Permission, peer: Caller, caller: Caller, reque
         if node_id != caller.node_id:
             why = f"this key belongs to node {caller.node_id}, and is not valid for {node_id!r}"
             refuse(name, f"{why}; was its data_dir copied?")
+
+
+def is_loopback(address: str) -> bool:
+    """Whether the address of a caller is one of the loopback interface."""
+    plain = address.removeprefix("::ffff:")
+    return address == "::1" or (plain.startswith("127.") and plain.replace(".", "").isdigit())
 
 
 def refuse_closed(name: str) -> NoReturn:

@@ -95,6 +95,28 @@ class TokenListResponse(Answer, frozen=True, kw_only=True):
     tokens: tuple[TokenStub, ...] = ()
 
 
+class OneTimeResponse(Answer, frozen=True, kw_only=True):
+    """A secret that can be exchanged once for the token with this accessor. `expires_ns` is a time of day."""
+
+    one_time_secret_id: str = ""
+    accessor_id: str = ""
+    expires_ns: int = 0
+
+    def __repr__(self) -> str:
+        """Without the secret."""
+        return f"OneTimeResponse({self.accessor_id})"
+
+
+class OneTimeRequest(Write, frozen=True, kw_only=True):
+    """Exchange a one-time secret for its token."""
+
+    one_time_secret_id: str
+
+    def __repr__(self) -> str:
+        """Without the secret."""
+        return "OneTimeRequest()"
+
+
 class CheckRequest(Query, frozen=True, kw_only=True):
     """Ask whether the caller may call an operation, or has a capability; "": ask about all operations."""
 
@@ -157,4 +179,9 @@ TOKEN_LIST = Operation(
     "ACL.ListTokens", TokenListRequest, TokenListResponse, Kind.READ, needs=_MANAGE, http="GET /v1/acl/tokens")
 TOKEN_GET = Operation("ACL.GetToken", IdQuery, TokenResponse, Kind.READ, needs=_OWN, http="GET /v1/acl/token/{id}")
 TOKEN_SELF = Operation("ACL.GetOwnToken", Query, TokenResponse, Kind.READ, needs=_OWN, http="GET /v1/acl/token/self")
-ACL_CHECK = Operation("ACL.Check", CheckRequest, CheckResponse, Kind.READ, needs=_OWN, http=None)
+ACL_CHECK = Operation("ACL.Check", CheckRequest, CheckResponse, Kind.READ, needs=_OWN, http="GET /v1/acl/check")
+ONE_TIME_CREATE = Operation(
+    "ACL.UpsertOneTimeToken", Write, OneTimeResponse, Kind.AT_MOST_ONCE, needs=_OWN, http="PUT /v1/acl/token/onetime")
+ONE_TIME_EXCHANGE = Operation(
+    "ACL.ExchangeOneTimeToken", OneTimeRequest, TokenResponse, Kind.AT_MOST_ONCE,
+    needs=InCluster("status:read"), http="PUT /v1/acl/token/onetime/exchange")

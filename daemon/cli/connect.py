@@ -9,6 +9,7 @@ from contextlib import contextmanager
 from daemon.cli.console import Console
 from daemon.cli.session import ConnectionPort, Session
 from daemon.cli.settings import Settings
+from daemon.rpc.address import is_http
 
 
 def _blocking(address: str, key_file: str) -> ConnectionPort:
@@ -22,6 +23,15 @@ def _blocking(address: str, key_file: str) -> ConnectionPort:
 connect: Callable[[str, str], ConnectionPort] = _blocking
 
 
+def open_to(address: str, settings: Settings) -> ConnectionPort:
+    """A connection by RPC, or over HTTP for such an address. Raises: Unavailable, PermissionDenied, InvalidInput."""
+    if not is_http(address):
+        return connect(address, settings.key_file)
+    from daemon.rpc.over_http import HttpConnection
+
+    return HttpConnection(address, settings.token, settings.tls)
+
+
 @contextmanager
 def session(
     settings: Settings, console: Console | None = None, *, is_typed: bool = True
@@ -30,7 +40,7 @@ def session(
     settings.merge_environment(os.environ)
     console = console or Console(settings.color)
     with console.patience("the agent to accept the connection"):
-        connection = connect(settings.address, settings.key_file)
+        connection = open_to(settings.address, settings)
     if connection.others and is_typed:
         console.note(
             f"Using the agent at {connection.address}. You have other agents on this machine: select one with "

@@ -17,7 +17,7 @@ import click
 from daemon.cli import complain
 from daemon.cli.console import Console, PipeClosed
 from daemon.cli.registry import ALIASES, Entry, child
-from daemon.cli.settings import Settings
+from daemon.cli.settings import TLS_OPTIONS, Settings
 from daemon.model.errors import EncampError
 
 GLOBAL_HELP = (
@@ -68,6 +68,10 @@ def _global_params() -> list[click.Parameter]:
 
         return callback
 
+    def keep_tls(ctx: click.Context, parameter: click.Parameter, value: Any) -> None:
+        if value:
+            settings_of(ctx).tls[parameter.opts[0].lstrip("-")] = str(value)
+
     def make(name: str, help_: str, callback: Any, **more: Any) -> click.Parameter:
         return Option([f"-{name}", f"--{name}"], help=help_, expose_value=False, callback=callback, **more)
 
@@ -95,6 +99,10 @@ def _global_params() -> list[click.Parameter]:
         ),
         make("no-color", "Never use colours.", keep("color", [False]), is_flag=True),
         make("force-color", "Always use colours.", keep("color", [True]), is_flag=True),
+        *(
+            make(name, f"{help_} (ENCAMP_{variable}).", keep_tls, metavar=takes or None, is_flag=not takes)
+            for name, (variable, takes, help_) in TLS_OPTIONS.items()
+        ),
     ]
 
 

@@ -1,11 +1,22 @@
 """The global flags and the environment, as one value. Pure: the caller passes the environment.
 
-Theory: a flag overrides ENCAMP_*, which overrides NOMAD_*. NOMAD_ADDR is not read, because it names an HTTP port.
+Theory: a flag overrides ENCAMP_*, which overrides NOMAD_*. NOMAD_ADDR counts only when the program is called as
+`nomad`, because it may name a cluster of Nomad.
 """
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Mapping
+
+#: options for https:// addresses -> their variables without the prefix, what they take, and their help.
+TLS_OPTIONS = {
+    "ca-cert": ("CACERT", "FILE", "CA that has signed the certificate of an https:// address"),
+    "client-cert": ("CLIENT_CERT", "FILE", "Client certificate for an https:// address"),
+    "client-key": ("CLIENT_KEY", "FILE", "Key of that certificate"),
+    "tls-server-name": ("TLS_SERVER_NAME", "NAME", "Host name that the agent's certificate must have"),
+    "tls-skip-verify": ("SKIP_VERIFY", "", "Accept any certificate of the agent, which is not safe"),
+}
 
 
 class Settings:
@@ -36,10 +47,17 @@ class Settings:
         self.color = color
         #: the secret of an ACL token.
         self.token = token
+        #: values by the names in TLS_OPTIONS.
+        self.tls: dict[str, str] = {}
 
     def merge_environment(self, environment: Mapping[str, str]) -> None:
         """Fill settings that no flag has set."""
         self.address = self.address or environment.get("ENCAMP_ADDR", "")
+        if not self.address and sys.argv[0].rpartition("/")[2] == "nomad":
+            self.address = environment.get("NOMAD_ADDR", "")
+        for name, (variable, _, _) in TLS_OPTIONS.items():
+            if value := _either(environment, variable):
+                self.tls.setdefault(name, value)
         self.key_file = self.key_file or environment.get("ENCAMP_KEY_FILE", "")
         self.region = self.region or _either(environment, "REGION")
         self.namespace = self.namespace or _either(environment, "NAMESPACE")

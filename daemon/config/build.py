@@ -11,6 +11,7 @@ import socket
 from typing import Any
 
 from daemon.config.audit import audit_settings
+from daemon.config.http import http_settings
 from daemon.config.merge import Layers, Path
 from daemon.config.ranges import parse_ranges
 from daemon.config.settings import (
@@ -22,7 +23,6 @@ from daemon.config.settings import (
     ClientSettings,
     HostNetwork,
     HostVolume,
-    HttpSettings,
     LogSettings,
     Ports,
     Reserved,
@@ -37,7 +37,6 @@ from daemon.config.tables import (
     AGENT,
     ARTIFACT,
     CLIENT,
-    HTTP,
     PORTS,
     SERVER,
     SNAPSHOT,
@@ -76,9 +75,7 @@ def build_config(layers: Layers, *, dev: bool) -> tuple[AgentConfig, list[Diagno
     server.setdefault("jobs_read_all_variables", dev)
     if server.get("retry_join"):
         server.setdefault("bootstrap_expect", 0)
-    http = _group(layers, ("http",), HTTP)
-    if dev and not layers.get("acl", "enabled"):
-        http.setdefault("access", "open")
+    http, tls = http_settings(layers, dev=dev)
     names = ("data_dir", "bind_addr", "key_file", "region", "datacenter")
     kept = {key: top[key] for key in names if key in top}
     config = AgentConfig(
@@ -93,7 +90,8 @@ def build_config(layers: Layers, *, dev: bool) -> tuple[AgentConfig, list[Diagno
             snapshot=SnapshotSettings(**_seconds(_group(layers, ("server", "snapshot"), SNAPSHOT), SNAPSHOT)),
         ),
         client=_client(layers, found),
-        http=HttpSettings(**http),
+        http=http,
+        tls=tls,
         acl=AclSettings(**_seconds(_group(layers, ("acl",), ACL), ACL)),
         audit=audit_settings(layers, found),
         telemetry=TelemetrySettings(**_group(layers, ("telemetry",), TELEMETRY)),

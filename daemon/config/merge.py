@@ -55,7 +55,7 @@ class Layers:
 def add_fields(layers: Layers, fields: Fields, reader: Reader) -> None:
     """Add all settings of one file."""
     _put_values(layers, (), fields, reader)
-    for name in ("ports", "advertise", "server", "client", "http", "acl", "audit", "telemetry"):
+    for name in ("ports", "advertise", "server", "client", "http", "tls", "acl", "audit", "telemetry"):
         inner = fields.one(name)
         if inner is None:
             continue
@@ -71,6 +71,8 @@ def add_fields(layers: Layers, fields: Fields, reader: Reader) -> None:
             _put_client(layers, inner, reader)
         if name == "audit":
             _put_labelled(layers, name, ("sink", "filter"), inner, reader)
+    for key, text in reader.text_map(fields, "http_api_response_headers").items():
+        layers.put(("http_api_response_headers", key), text, fields.free["http_api_response_headers"].range)
     addresses = fields.one("addresses")
     for key, value in addresses.values.items() if addresses else ():
         # addresses.http is Nomad's name for http.address

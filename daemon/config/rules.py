@@ -7,6 +7,7 @@ import re
 from collections.abc import Callable
 from typing import Any
 
+from daemon.config.http import check_http, http_warnings
 from daemon.config.keys import bound, check_keys, reachable
 from daemon.config.merge import Layers
 from daemon.config.settings import (
@@ -14,7 +15,6 @@ from daemon.config.settings import (
     ArtifactSettings,
     ClientSettings,
     HostNetwork,
-    HttpSettings,
     Ports,
     ServerSettings,
 )
@@ -30,11 +30,6 @@ PluginCheck = Callable[[str, dict[str, Any]], list[tuple[str, str]]]
 _LEVELS = ("TRACE", "DEBUG", "INFO", "WARN", "ERROR", "OFF")
 _WORD = re.compile(r"[A-Za-z0-9_-]+")
 _BRIDGE = re.compile(r"[a-z][a-z0-9-]{0,10}")
-_OPEN = (
-    'http.access is "open": every local user and task on the machines of this cluster, and everybody whom '
-    "http.networks allows, is an operator; `acl { enabled = true }` requires tokens instead"
-)
-_OPEN_ON_NODE = "http.access has no effect on a node: the setting of the servers decides"
 
 
 class _Judge:
@@ -124,40 +119,11 @@ def _check_bind(config: AgentConfig, need: Need) -> None:
     except ValueError:
         message = f'telemetry.address "{config.telemetry.address}" is not an IP address'
         need(False, "telemetry.address", message, 'address = "127.0.0.1"')
-    _check_http(config.http, need)
-    access = config.http.access
-    need(access in ("basic", "open"), "http.access", f'http.access is "basic" or "open", and not "{access}"')
-    message = 'http.access = "open" contradicts acl.enabled: with ACLs, tokens decide'
-    need(access != "open" or not config.acl.enabled, "http.access", message, "remove one of the two")
+    check_http(config, need)
     for key in ("http", "rpc", "serf", "serf_wan", "raft"):
         value = getattr(config.advertise, key)
         message = f'"{value}" is not an address at which other agents can reach this agent'
         need(not value or reachable(value), f"advertise.{key}", message, f'{key} = "10.0.0.5"')
-
-
-def _check_http(http: HttpSettings, need: Need) -> None:
-    try:
-        is_open = bool(http.address) and not ipaddress.ip_address(http.address).is_loopback
-    except ValueError:
-        need(
-            False,
-            "http.address",
-            f'http.address "{http.address}" is not an IP address',
-            'address = "10.0.0.5"',
-        )
-        return
-    message = f"anybody who can reach {http.address} could read the addresses of all services"
-    need(
-        not is_open or bool(http.networks),
-        "http.address",
-        message,
-        'list the allowed networks: networks = ["10.0.0.0/8"]',
-    )
-    for network in http.networks:
-        try:
-            ipaddress.ip_network(network, strict=False)
-        except ValueError:
-            need(False, "http.networks", f'"{network}" is not a network', 'networks = ["10.0.0.0/8"]')
 
 
 def _check_ports(config: AgentConfig, need: Need) -> None:
@@ -339,8 +305,7 @@ def check_plugins(name: str, settings: dict[str, Any]) -> list[tuple[str, str]]:
 
 def doubtful(config: AgentConfig) -> tuple[str, ...]:
     """Warnings about settings that are valid, but probably a mistake."""
-    is_open = config.http.access == "open" and not config.dev
-    return ((_OPEN if config.server.enabled else _OPEN_ON_NODE,) if is_open else ()) + tuple(
+    return tuple(http_warnings(config)) + tuple(
         f"client.{key} = {value:g} is {value:g} percent; for {100 * value:g} percent write {100 * value:g}"
         for key in ("gc_disk_usage_threshold", "gc_inode_usage_threshold")
         if (value := getattr(config.client, key)) < 1

@@ -292,6 +292,30 @@ class HttpSettings(Settings, frozen=True, kw_only=True):
     address: str = ""
     #: networks from which requests are answered, such as `10.0.0.0/8`; this machine may always ask.
     networks: tuple[str, ...] = ()
+    #: host names under which requests without TLS or a token are answered.
+    hosts: tuple[str, ...] = ()
+    #: web pages that may use the API, such as `https://example.com`.
+    origins: tuple[str, ...] = ()
+    #: tokens may come from other machines without TLS.
+    behind_tls_proxy: bool = False
+    #: added to every answer.
+    response_headers: dict[str, str] = {}
+
+
+class TlsSettings(Settings, frozen=True, kw_only=True):
+    """TLS for the HTTP API. The files are in PEM."""
+
+    http: bool = False
+    #: an error: RPC is encrypted with the keys of key_file.
+    rpc: bool = False
+    cert_file: str = ""
+    key_file: str = ""
+    ca_file: str = ""
+    #: clients need a certificate that a CA in ca_file has signed.
+    verify_https_client: bool = False
+    tls_min_version: str = "tls12"
+    #: IANA names, separated by commas; empty: all that are supported.
+    tls_cipher_suites: str = ""
 
 
 class TelemetrySettings(Settings, frozen=True, kw_only=True):
@@ -329,6 +353,7 @@ class AgentConfig(Settings, frozen=True, kw_only=True):
     server: ServerSettings = ServerSettings()
     client: ClientSettings = ClientSettings()
     http: HttpSettings = HttpSettings()
+    tls: TlsSettings = TlsSettings()
     acl: AclSettings = AclSettings()
     audit: AuditSettings = AuditSettings()
     telemetry: TelemetrySettings = TelemetrySettings()

@@ -7,6 +7,7 @@ behaviour, but has no effect here, is an error. So is every block about security
 from __future__ import annotations
 
 from daemon.config.audit import AUDIT
+from daemon.config.http import HEADERS, HTTP, TLS
 from daemon.jobspec.schema.blocks import Child, Key, block
 from daemon.jobspec.support import Support
 
@@ -150,17 +151,6 @@ CLIENT = block("client", "The node role, which runs tasks.",
     Child("reserved", RESERVED), Child("artifact", ARTIFACT), Child("host_volume", HOST_VOLUME, many=True, labels=1),
     Child("host_network", HOST_NETWORK, many=True, labels=1),
 )
-HTTP = block("http", "The HTTP API.",
-    Key("enabled", "bool", "`true`", "Serve HTTP."),
-    Key("access", "string", "basic; `-dev`: open",
-        "What HTTP may do in a cluster without ACLs. `basic`: read services, health, metrics and public keys. "
-        "`open`: everything, without a token. Set it on all servers; that of a node has no effect."),
-    Key("address", "string", "`bind_addr` if that is loopback, else 127.0.0.1",
-        "The IP address to listen on, at `ports.http`."),
-    Key("networks", "strings", "none",
-        'The networks whose requests are answered, such as `["10.0.0.0/8"]`. Required for an address other than '
-        "loopback."),
-)
 ACL = block("acl", "Access control with tokens and policies. Only servers use it.",
     Key("enabled", "bool", "`false`",
         "Give requests with a token exactly the rights of that token. Set it on all servers."),
@@ -197,7 +187,8 @@ AGENT = block("configuration", "The keys at the top level of an agent's configur
     Key("log_rotate_max_files", "int", "`0`", "How many rotated files are kept; 0 keeps all."),
     Child("ports", PORTS), Child("addresses", ADDRESSES), Child("advertise", ADVERTISE), Child("server", SERVER),
     Child("client", CLIENT), Child("http", HTTP), Child("acl", ACL), Child("telemetry", TELEMETRY),
-    Child("audit", AUDIT), Child("plugin", PLUGIN, many=True, labels=1),
+    Child("audit", AUDIT), Child("plugin", PLUGIN, many=True, labels=1), Child("tls", TLS),
+    Child(HEADERS, None, doc="Headers that are added to every HTTP answer."),
 )
 # fmt: on
 
@@ -206,7 +197,7 @@ _KEYS = (
     "key_file to their path"
 )
 
-_TOP = """autopilot consul eventlog http_api_response_headers keyring keyrings
+_TOP = """autopilot consul eventlog keyring keyrings
 limits log_include_location plugin_dir reporting retry_interval retry_join retry_max rpc sentinel start_join
 syslog_facility ui vault enable_debug"""
 _SERVER = """client_introduction csi_plugin_gc_threshold
@@ -268,10 +259,14 @@ SUPPORT = Support(
         },
         **{("acl", f"{name}_ttl"): "changes take effect at once" for name in ("token", "policy", "role")},
         ("acl", "replication_token"): "regions trust each other by the cluster key",
+        **{
+            ("tls", name): "it concerns only `tls { rpc }`"
+            for name in ("verify_server_hostname", "rpc_upgrade_mode")
+        },
+        ("tls", "tls_prefer_server_cipher_suites"): "the agent's order of cipher suites always counts",
         ("artifact", "hg_timeout"): "Mercurial sources are not supported",
     },
     refused={
-        ("configuration", "tls"): _KEYS,
         ("server", "encrypt"): _KEYS,
     },
     message="{what} is not supported by this version of encamp; see `encamp help agent-configuration`",

@@ -1,66 +1,93 @@
 """`python -m daemon.http`: answers HTTP requests for an agent, which gives the settings on standard input.
 
-The process ends with its standard input, so it cannot outlive the agent.
+The process ends with its channel to the agent, so it cannot outlive the agent.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
 import socket
 import sys
+from functools import partial
 
-import h11
 import msgspec
 import uvicorn
-from uvicorn.protocols.http.h11_impl import H11Protocol
 
-from daemon.agent.http_setup import HttpSetup
+from daemon.agent.http_setup import ORDER_BYTES_MAX, HttpSetup, Order
+from daemon.config.http import server_context
+from daemon.config.settings import TlsSettings
 from daemon.http.app import Api
+from daemon.http.connections import CONNECTIONS_MAX, STALL_S, Connection, Limits
 from daemon.rpc.address import Address
 from daemon.rpc.client import Client
+from plugins import openfiles
 
-#: requests at the same time; more are refused with 503.
-REQUESTS_MAX = 10_000
+log = logging.getLogger("encamp.http")
+
+#: the largest message on a WebSocket.
+MESSAGE_BYTES_MAX = 8 * 2**20
+_BACKLOG = 4096
 
 
-class Connection(H11Protocol):
-    """Closes a connection on which no whole request arrives in time; uvicorn has such a limit only for silent ones."""
+class Listeners:
+    """Accepts connections on the agent's ports, and on the sockets of tasks."""
 
-    #: from the start of the connection, and from each answer.
-    request_s = 10.0
-    _deadline: asyncio.TimerHandle | None = None
+    def __init__(self, server: uvicorn.Server, ports: list[socket.socket]) -> None:
+        self._ports = ports
+        self._state = server.server_state
+        # the rest of the files is for the sockets of tasks, and for connections that are being refused
+        self._limits = Limits(min(CONNECTIONS_MAX, openfiles.raise_own(2 * CONNECTIONS_MAX) * 7 // 8))
+        self._connection = partial(Connection, server.config, self._state, self._limits)
+        self._on_ports: list[asyncio.Server] = []
+        self._of_tasks: dict[int, asyncio.Server] = {}
 
-    def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
-        """Start the first deadline."""
-        super().connection_made(transport)
-        self._expect_request()
+    async def listen(self, tls: TlsSettings) -> None:
+        """Use these settings for new connections. Raises: ValueError; then nothing has changed."""
+        context = server_context(tls) if tls.http else None
+        create = partial(
+            asyncio.get_running_loop().create_server, self._connection, backlog=_BACKLOG, ssl=context
+        )
+        deadline_s = Connection.request_s if tls.http else None
+        while self._on_ports:
+            self._on_ports.pop().close()
+        for port in self._ports:
+            self._on_ports.append(await create(sock=port.dup(), ssl_handshake_timeout=deadline_s))
 
-    def on_response_complete(self) -> None:
-        """Start the deadline of the next request."""
-        self._expect_request()
-        super().on_response_complete()
+    async def obey(self, channel: socket.socket) -> None:
+        """Carry out the agent's orders until it closes the channel."""
+        loop, ready = asyncio.get_running_loop(), asyncio.Event()
+        channel.setblocking(False)
+        loop.add_reader(channel, ready.set)
+        while await ready.wait():
+            ready.clear()
+            try:
+                text, files, _, _ = socket.recv_fds(channel, ORDER_BYTES_MAX, 1)
+            except BlockingIOError:
+                continue
+            if not text:
+                loop.remove_reader(channel)
+                return
+            order = msgspec.json.decode(text, type=Order)
+            if order.tls is not None:
+                try:
+                    await self.listen(order.tls)
+                except ValueError as error:
+                    log.error("HTTP goes on with the old certificates: %s", error)
+            elif files:
+                of_task = partial(self._connection, order.task)
+                self._of_tasks[order.task] = await loop.create_server(
+                    of_task, sock=socket.socket(fileno=files[0])
+                )
+            elif order.task in self._of_tasks:
+                self._of_tasks.pop(order.task).close()
 
-    def connection_lost(self, exc: Exception | None) -> None:
-        """End the deadline."""
-        if self._deadline is not None:
-            self._deadline.cancel()
-        super().connection_lost(exc)
-
-    def handle_websocket_upgrade(self, event: h11.Request) -> None:
-        """A WebSocket has no further requests, and so no deadline."""
-        if self._deadline is not None:
-            self._deadline.cancel()
-        super().handle_websocket_upgrade(event)
-
-    def _expect_request(self) -> None:
-        if self._deadline is not None:
-            self._deadline.cancel()
-        self._deadline = self.loop.call_later(self.request_s, self._close_if_idle)
-
-    def _close_if_idle(self) -> None:
-        if self.cycle is None or self.cycle.response_complete:
-            self.transport.close()
+    async def sweep(self) -> None:
+        """End the connections of clients that do not read."""
+        while True:
+            await asyncio.sleep(STALL_S)
+            self._limits.sweep(self._state.connections)
 
 
 async def serve(setup: HttpSetup) -> None:
@@ -69,26 +96,35 @@ async def serve(setup: HttpSetup) -> None:
     await client.start()
     config = uvicorn.Config(
         Api(setup, client),
-        http=Connection,
         proxy_headers=False,
         ws="websockets-sansio",
+        ws_max_size=MESSAGE_BYTES_MAX,
+        ws_per_message_deflate=False,
+        # a command that waits for its user answers no ping; TCP still notices a client that is gone
+        ws_ping_timeout=None,
         lifespan="off",
-        log_level="warning",
+        # warnings are about bad requests, with which any client could fill the agent's log
+        log_level="error",
         access_log=False,
         server_header=False,
-        limit_concurrency=REQUESTS_MAX,
         timeout_graceful_shutdown=1,
     )
     server = uvicorn.Server(config)
-    sockets = [socket.socket(fileno=number) for number in setup.sockets]
-    serving = asyncio.ensure_future(server.serve(sockets))
-    ending = asyncio.ensure_future(asyncio.to_thread(sys.stdin.buffer.read))
-    await asyncio.wait([serving, ending], return_when=asyncio.FIRST_COMPLETED)
-    server.should_exit = True
-    await serving
-    await client.close()
+    listeners = Listeners(server, [socket.socket(fileno=number) for number in setup.sockets])
+    serving = asyncio.ensure_future(server.serve([]))
+    try:
+        await listeners.listen(setup.tls)
+        chores = (listeners.obey(socket.socket(fileno=setup.channel)), listeners.sweep())
+        done, _ = await asyncio.wait(
+            [serving, *map(asyncio.ensure_future, chores)], return_when=asyncio.FIRST_COMPLETED
+        )
+        done.pop().result()
+    finally:
+        server.should_exit = True
+        await serving
+        await client.close()
 
 
 if __name__ == "__main__":
-    with contextlib.suppress(KeyboardInterrupt):
+    with contextlib.suppress(KeyboardInterrupt, ConnectionResetError):
         asyncio.run(serve(msgspec.json.decode(sys.stdin.buffer.readline(), type=HttpSetup)))

@@ -5,12 +5,17 @@ from __future__ import annotations
 from typing import Any
 
 import msgspec
+from msgspec.structs import replace
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import PlainTextResponse, Response
 from starlette.types import Receive, Scope, Send
 from starlette.websockets import WebSocket
 
 from daemon.agent.http_setup import HttpSetup
+from daemon.api.access import Entry
+from daemon.api.acl import POLICY_SELF
+from daemon.api.agent import STATUS_LEADER
+from daemon.api.base import Query
 from daemon.http import guard
 from daemon.http.bodies import BODY_BYTES_MAX, json_response, read_body
 from daemon.http.errors import HttpError, http_error, one_line
@@ -18,7 +23,7 @@ from daemon.http.exchange import Exchange
 from daemon.http.listing import in_turns, listed
 from daemon.http.route import PARAMETER, Router
 from daemon.http.routes import all_routes
-from daemon.model.errors import EncampError
+from daemon.model.errors import EncampError, InvalidInput, PermissionDenied
 from daemon.nomad_json.read import read_json
 from daemon.nomad_json.write import to_nomad
 from daemon.rpc.client import Client
@@ -46,17 +51,21 @@ class Api:
         except ClientDisconnect:
             return
         if response is not None:
-            response.headers["X-Content-Type-Options"] = "nosniff"
+            response.headers.update(guard.added_headers(self._setup, connection))
             await response(scope, receive, send)
 
     async def _answer(self, connection: Request | WebSocket, receive: Receive) -> Response | None:
         """None after a WebSocket has ended. Raises: HttpError."""
-        if why := guard.refusal(self._setup, connection):
-            raise HttpError(403, why)
+        guard.check(self._setup, connection)
+        if guard.is_preflight(self._setup, connection):
+            return Response(status_code=204, headers=guard.PREFLIGHT)
         method = connection.scope.get("method", "WEBSOCKET")
         route, path = self._router.find(method, connection.scope["path"], connection.query_params)
-        exchange = Exchange(self._client, route, connection, path, receive)
+        exchange = Exchange(
+            self._client, route, connection, path, receive, guard.principal(self._setup, connection, route)
+        )
         try:
+            await self._admit(exchange)
             if isinstance(connection, Request) and route.method != "GET" and not route.is_raw:
                 text = await read_body(connection, BODY_BYTES_MAX)
                 exchange.body = read_json(text) if text.strip() else None
@@ -72,6 +81,23 @@ class Api:
         if exchange.warnings:
             response.headers["X-Encamp-Warnings"] = one_line("; ".join(exchange.warnings))
         return response
+
+    async def _admit(self, exchange: Exchange) -> None:
+        """Ask the servers what the guard cannot know, and what the route would not ask. Raises: HttpError,
+        EncampError."""
+        plain = Query(token=exchange.token, on_behalf_of=exchange.caller, allow_stale=True)
+        if guard.has_unknown_host(self._setup, exchange.connection):
+            # any web page can send some token, so only one that ACLs have accepted counts
+            try:
+                await exchange.call(
+                    POLICY_SELF, replace(plain, on_behalf_of=replace(exchange.caller, entry=Entry.FULL))
+                )
+            except (PermissionDenied, InvalidInput) as error:
+                if error.details.get("reason") in ("http_closed", "acl_disabled"):
+                    raise HttpError(403, guard.UNKNOWN_HOST) from None
+                raise
+        elif exchange.route.operation is None:
+            await exchange.call(STATUS_LEADER, plain)
 
 
 async def translate(exchange: Exchange) -> Any:

@@ -13,7 +13,9 @@ UNKNOWN_ALLOCATION = 'Unknown allocation "{id}"'
 _STATUS = {"not_found": 404, "denied": 403, "invalid": 400, "conflict": 409}
 #: `reason` of an error -> Nomad's status and text. The text may use the other details, and `{message}`.
 _REASONS = {
-    "http_closed": (403, "Permission denied: {message}"),
+    **dict.fromkeys(("http_closed", "needs_tls", "needs_key"), (403, "Permission denied: {message}")),
+    "management_upload": (400, "cannot upload management tokens"),
+    "acl_disabled": (400, "ACL support disabled"),
     "too_many": (429, "{message}"),
     "no_region": (500, "No path to region"),
     "no_scaled_group": (400, 'task group "{group}" specified for scaling does not exist in job'),

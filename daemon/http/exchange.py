@@ -12,9 +12,10 @@ import msgspec
 from starlette.requests import HTTPConnection
 from starlette.types import Receive
 
+from daemon.api.access import Principal
 from daemon.api.base import Answer, Query, Request, Write
 from daemon.api.operation import Operation
-from daemon.http import guard, parameters
+from daemon.http import parameters
 from daemon.http.errors import HttpError
 from daemon.http.route import Route
 from daemon.model.base import NS_PER_S
@@ -50,8 +51,15 @@ class Exchange:
     """A request, and the headers of its answer."""
 
     def __init__(
-        self, client: Client, route: Route, connection: HTTPConnection, path: dict[str, str], receive: Receive
+        self,
+        client: Client,
+        route: Route,
+        connection: HTTPConnection,
+        path: dict[str, str],
+        receive: Receive,
+        caller: Principal,
     ) -> None:
+        self.caller = caller
         self.client = client
         self.route = route
         #: a Request, or a WebSocket.
@@ -125,7 +133,7 @@ class Exchange:
                 **common,
                 **fields,
                 "token": self.token,
-                "on_behalf_of": guard.principal(self.connection, self.route),
+                "on_behalf_of": self.caller,
             }
         try:
             request: Q = kind(**fields)

@@ -159,6 +159,14 @@ def as_kind(kind: type[S], row: Wire, **more: object) -> S:
     return kind(**{name: getattr(row, name) for name in shared} | more)
 
 
+def already_bootstrapped(reset_index: int) -> InvalidInput:
+    """The error of a second bootstrap. Programs match on its beginning."""
+    return InvalidInput(
+        f"ACL bootstrap already done (reset index: {reset_index}); with an operator's key, `encamp acl token create "
+        "-type management -global` creates another management token"
+    )
+
+
 def check_name(what: str, name: str) -> str:
     """The name of a policy, a role or a similar object. Raises: InvalidInput."""
     if not _NAME.fullmatch(name):

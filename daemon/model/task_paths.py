@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import posixpath
 
+#: in the secrets directory of every task.
+API_SOCKET = "api.sock"
 #: drivers whose root file system is the task's directory, with the shared directory mounted at /alloc.
 CHROOT_DRIVERS = ("exec", "java")
 

@@ -44,7 +44,7 @@ from daemon.node.migration import Migration
 from daemon.node.ports import ServerPort
 from daemon.node.report import Reporter
 from daemon.node.runner.alloc_runner import AllocRunner
-from daemon.node.runner.deps import RunnerDeps
+from daemon.node.runner.deps import RunnerDeps, ServeApi
 from daemon.node.runner.taskconfig import NodeView
 from daemon.node.serve.endpoints import NodeEndpoints
 from daemon.node.servers import KnownServers
@@ -75,11 +75,13 @@ class NodeAgent:
         random_: random.Random | None = None,
         machine: Machine | None = None,
         on_servers: Callable[[Sequence[str]], None] = lambda _: None,
+        serve_api: ServeApi | None = None,
     ) -> None:
         """`on_servers`: called with the addresses of the region's servers, when the node learns them. `refused`:
         why plugins are not used, by their names."""
         self.config = config
         self._refused = refused
+        self._serve_api = serve_api
         self._server = server
         self._driver_kinds = drivers
         self._probe_kinds = fingerprinters
@@ -238,6 +240,7 @@ class NodeAgent:
             rebooted=self._machine.rebooted,
             now_ns=self._machine.clock.now_ns,
             random_=self._random,
+            serve_api=self._serve_api,
         )
 
     def _view(self) -> NodeView:

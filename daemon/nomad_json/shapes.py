@@ -14,7 +14,7 @@ from importlib import import_module
 from typing import Any
 
 #: the modules of this package that declare shapes.
-_SUBJECTS = ("allocs", "jobs", "search", "services", "tasks")
+_SUBJECTS = ("acl", "allocs", "jobs", "search", "services", "tasks")
 
 
 @dataclass(frozen=True)

@@ -80,6 +80,13 @@ def parse_address(text: str) -> Address:
     return Address("tcp", f"{host}:{port}")
 
 
+def is_http(text: str) -> bool:
+    """Whether an address is that of the HTTP API, or of the Task API. Other `unix://` addresses mean `ipc://`."""
+    return text.startswith(("http://", "https://")) or (
+        text.startswith("unix://") and text.endswith("/api.sock")
+    )
+
+
 def host_port(host: str, port: int | str) -> str:
     """`host:port`, with brackets around an IPv6 address."""
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"

@@ -98,11 +98,8 @@ class Call:
         """The request with its caller's identity, as the next agent must receive it."""
         if not isinstance(request, Request):
             return request
-        caller = self.caller
-        return replace(
-            request,
-            on_behalf_of=Principal(caller.role, caller.node_id, caller.key, caller.address, caller.entry),
-        )
+        principal = Principal(*(getattr(self.caller, name) for name in Principal.__struct_fields__))
+        return replace(request, on_behalf_of=principal)
 
     async def forward(self, to: Connection, request: Any, timeout_s: float = ANSWER_S) -> Any:
         """Let another agent serve the request. Returns its answer; None at the end of a stream."""

@@ -30,6 +30,8 @@ MESSAGE_BYTES_MAX = 64 * 1024 * 1024
 PARTS_MAX = 256
 #: increases with every incompatible change of the frames.
 PROTOCOL = 1
+#: the WebSocket of the HTTP API that carries frames.
+RPC_ROUTE = "/v1/encamp/rpc"
 
 
 class Kind(IntEnum):
@@ -81,6 +83,18 @@ def frames_of(parts: Sequence[bytes]) -> Iterator[tuple[Header, bytes]]:
         raise PeerFault(f"a message of {len(parts)} parts; headers and bodies come in pairs")
     for place in range(0, len(parts), 2):
         yield decode_header(parts[place]), parts[place + 1]
+
+
+def join_frame(header: Header, body: bytes) -> bytes:
+    """A frame as one message of a WebSocket: the length of its header in a byte, the header, the body."""
+    encoded = encode_header(header)
+    return b"".join((bytes([len(encoded)]), encoded, body))
+
+
+def split_frame(message: bytes) -> tuple[Header, bytes]:
+    """The reverse. Raises: PeerFault."""
+    end = 1 + int.from_bytes(message[:1])
+    return decode_header(message[1:end]), message[end:]
 
 
 def check_size(method: str, body: bytes) -> None:

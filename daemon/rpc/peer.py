@@ -33,7 +33,7 @@ A = TypeVar("A")
 #: the most calls of one peer that may run here at once. A node with many blocking queries needs a few dozen.
 CALLS_MAX = 1024
 #: a server forwards the calls of thousands of nodes, and the HTTP process those of all its clients.
-_MORE_CALLS = {Role.SERVER: 32 * 1024, Role.HTTP: 10_000}
+_MORE_CALLS = {Role.SERVER: 32 * 1024, Role.HTTP: 20_000}
 #: seconds between pings on the streams that we serve.
 PING_S = 5.0
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 import time
+from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -46,8 +47,78 @@ IDLE_TIMEOUT_S = 20.0
 _HANDSHAKE_PAUSES_S = (0.0, 0.05, 0.25)
 
 
-class Connection:
-    """A connection to one agent. Each thread may have one call or stream at a time."""
+class Calls(ABC):
+    """The calls and streams on a connection to one agent. Each thread may have one call or stream at a time."""
+
+    #: what `Stream.poll` waits for.
+    _socket: Any
+
+    def __init__(self, address: Address) -> None:
+        self.address = address
+        #: addresses of the user's other agents on this machine; empty when the user named the agent to ask.
+        self.others: tuple[str, ...] = ()
+        self._next_id = 0
+        self._write_ids = WriteIds(os.urandom(8).hex())
+        #: frames that came with others in one message and are not handled yet.
+        self._arrived: deque[tuple[Header, bytes]] = deque()
+        self._streams: dict[int, Stream] = {}
+
+    def call(self, method: Operation[Q, A], request: Q, *, timeout_s: float = 10.0) -> A:
+        """Call a unary method.
+
+        Raises: what the agent raised; DeadlineExceeded.
+        """
+        if method.kind is operation.Kind.WRITE and isinstance(request, Write):
+            request = self._write_ids.sign(request)
+        call_id = self._request(method.name, encode(request), timeout_s)
+        until = time.monotonic() + timeout_s + 0.5
+        while True:
+            frame = self._receive(until - time.monotonic())
+            if frame is None:
+                raise DeadlineExceeded(
+                    f"no answer to {method.name} from {self.address} within {timeout_s:g} s"
+                )
+            header, body = frame
+            if header.call_id != call_id or header.from_initiator:
+                continue
+            if header.kind == Kind.ANSWER:
+                return decode(body, method.response)
+            if header.kind == Kind.FAILURE:
+                raise decode_failure(body)
+
+    def stream(self, method: Operation[Q, Any], request: Q) -> Stream:
+        """Open a stream. Use it as a context manager."""
+        call_id = self._request(method.name, encode(request), 0)
+        stream = self._streams[call_id] = Stream(self, call_id, method.name)
+        return stream
+
+    def _request(self, method: str, body: bytes, timeout_s: float) -> int:
+        check_size(method, body)
+        self._next_id += 1
+        self._send(Header(Kind.REQUEST, True, self._next_id, method, int(timeout_s * 1000)), body)
+        return self._next_id
+
+    def _dispatch(self, timeout_s: float) -> bool:
+        """Give one frame to its stream. False on timeout."""
+        frame = self._receive(timeout_s)
+        if frame is None:
+            return False
+        stream = self._streams.get(frame[0].call_id)
+        if stream is not None and not frame[0].from_initiator:
+            stream._on_frame(*frame)
+        return True
+
+    @abstractmethod
+    def _send(self, header: Header, body: bytes = b"") -> None:
+        """Send a frame."""
+
+    @abstractmethod
+    def _receive(self, timeout_s: float) -> tuple[Header, bytes] | None:
+        """The next frame, or None on timeout."""
+
+
+class Connection(Calls):
+    """A connection over ZeroMQ."""
 
     def __init__(
         self,
@@ -56,9 +127,7 @@ class Connection:
         credentials: Credentials | None = None,
         attempt: int = 0,
     ) -> None:
-        self.address = address
-        #: addresses of the user's other agents on this machine; empty when the user named the agent to ask.
-        self.others: tuple[str, ...] = ()
+        super().__init__(address)
         self._context = context
         self._socket = context.socket(zmq.DEALER)
         self._socket.setsockopt(zmq.LINGER, 100)
@@ -68,11 +137,6 @@ class Connection:
             from daemon.rpc.transport.curve import connect
 
             connect(self._socket, credentials, attempt)
-        self._next_id = 0
-        self._write_ids = WriteIds(os.urandom(8).hex())
-        #: frames that came with others in one message and are not handled yet.
-        self._arrived: deque[tuple[Header, bytes]] = deque()
-        self._streams: dict[int, Stream] = {}
         self._monitor: zmq.Socket[bytes] | None = None
 
     @classmethod
@@ -193,41 +257,6 @@ class Connection:
         """ZeroMQ's file descriptor. It is edge-triggered: use `Stream.poll` instead of a select on it."""
         return int(self._socket.getsockopt(zmq.FD))
 
-    def call(self, method: Operation[Q, A], request: Q, *, timeout_s: float = 10.0) -> A:
-        """Call a unary method.
-
-        Raises: what the agent raised; DeadlineExceeded.
-        """
-        if method.kind is operation.Kind.WRITE and isinstance(request, Write):
-            request = self._write_ids.sign(request)
-        call_id = self._request(method.name, encode(request), timeout_s)
-        until = time.monotonic() + timeout_s + 0.5
-        while True:
-            frame = self._receive(until - time.monotonic())
-            if frame is None:
-                raise DeadlineExceeded(
-                    f"no answer to {method.name} from {self.address} within {timeout_s:g} s"
-                )
-            header, body = frame
-            if header.call_id != call_id or header.from_initiator:
-                continue
-            if header.kind == Kind.ANSWER:
-                return decode(body, method.response)
-            if header.kind == Kind.FAILURE:
-                raise decode_failure(body)
-
-    def stream(self, method: Operation[Q, Any], request: Q) -> Stream:
-        """Open a stream. Use it as a context manager."""
-        call_id = self._request(method.name, encode(request), 0)
-        stream = self._streams[call_id] = Stream(self, call_id, method.name)
-        return stream
-
-    def _request(self, method: str, body: bytes, timeout_s: float) -> int:
-        check_size(method, body)
-        self._next_id += 1
-        self._send(Header(Kind.REQUEST, True, self._next_id, method, int(timeout_s * 1000)), body)
-        return self._next_id
-
     def _send(self, header: Header, body: bytes = b"") -> None:
         self._socket.setsockopt(zmq.SNDTIMEO, 10_000)
         try:
@@ -243,21 +272,11 @@ class Connection:
             self._arrived.extend(frames_of(self._socket.recv_multipart()))
         return self._arrived.popleft()
 
-    def _dispatch(self, timeout_s: float) -> bool:
-        """Give one frame to its stream. False on timeout."""
-        frame = self._receive(timeout_s)
-        if frame is None:
-            return False
-        stream = self._streams.get(frame[0].call_id)
-        if stream is not None and not frame[0].from_initiator:
-            stream._on_frame(*frame)
-        return True
-
 
 class Stream:
     """A stream to the agent. `recv` returns frames, then None when the stream has ended without an error."""
 
-    def __init__(self, connection: Connection, call_id: int, method: str) -> None:
+    def __init__(self, connection: Calls, call_id: int, method: str) -> None:
         self._connection = connection
         self._call_id = call_id
         self._method = method
@@ -337,7 +356,7 @@ class Stream:
         now = time.monotonic()
         idle_left = self._received_at + IDLE_TIMEOUT_S - now
         left = idle_left if until is None else min(idle_left, until - now)
-        if self._connection._dispatch(left):
+        if self._connection._dispatch(left) or self._done:
             return True
         if time.monotonic() - self._received_at >= IDLE_TIMEOUT_S:
             self._finish(Unavailable(f"the agent at {self._connection.address} has stopped responding"))

@@ -155,7 +155,8 @@ class ServerContext:
         if not self.has_acls:
             # programs match on the beginning
             raise InvalidInput(
-                "ACL support disabled: set `acl { enabled = true }` on all servers, and restart them"
+                "ACL support disabled: set `acl { enabled = true }` on all servers, and restart them",
+                reason="acl_disabled",
             )
 
     def who(self, call: Call) -> str:

@@ -49,6 +49,7 @@ _ENV_PATHS: Final = {
     "NOMAD_ALLOC_DIR": ALLOC_PATH,
     "NOMAD_TASK_DIR": LOCAL_PATH,
     "NOMAD_SECRETS_DIR": SECRETS_PATH,
+    "NOMAD_UNIX_ADDR": f"unix://{SECRETS_PATH}/api.sock",
 }
 
 

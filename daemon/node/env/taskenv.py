@@ -17,6 +17,7 @@ import msgspec
 from daemon.model.alloc import Allocation
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.resources import AllocatedPort, AllocatedTask
+from daemon.model.task_paths import API_SOCKET
 from daemon.node.env.interpolate import Interpolator, NodeFacts
 
 #: variables of the agent's environment that every task on the host gets: what a shell needs, and nothing secret.
@@ -116,6 +117,7 @@ def _places(source: EnvInput) -> dict[str, str]:
         "NOMAD_ALLOC_DIR": source.paths.alloc_dir,
         "NOMAD_TASK_DIR": source.paths.task_dir,
         "NOMAD_SECRETS_DIR": source.paths.secrets_dir,
+        "NOMAD_UNIX_ADDR": f"unix://{source.paths.secrets_dir}/{API_SOCKET}",
     }
 
 

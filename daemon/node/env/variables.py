@@ -6,6 +6,7 @@ VARIABLES = {
         "NOMAD_ALLOC_DIR": "The directory that all tasks of the allocation share; `/alloc` in an isolated task.",
         "NOMAD_TASK_DIR": "The task's own directory; `/local` in an isolated task.",
         "NOMAD_SECRETS_DIR": "The task's private directory, in memory if possible; `/secrets` in an isolated task.",
+        "NOMAD_UNIX_ADDR": "The address of the Task API: `unix://` and the path of `api.sock` in that directory.",
     },
     "Names": {
         "NOMAD_ALLOC_ID": "The allocation's id.",

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import random
+import socket
 from collections.abc import Awaitable, Callable
 from pathlib import Path
 
@@ -22,6 +23,9 @@ from daemon.node.services.prober import Prober
 from daemon.node.store import NodeStore
 from daemon.node.templates.watcher import Watcher
 from daemon.node.volumes.manager import VolumeManager
+
+#: takes over the listening socket of a task, and returns a function that closes it.
+ServeApi = Callable[[socket.socket], Callable[[], None]]
 
 
 class RunnerDeps(msgspec.Struct, frozen=True, kw_only=True):
@@ -54,3 +58,5 @@ class RunnerDeps(msgspec.Struct, frozen=True, kw_only=True):
     rebooted: bool
     now_ns: Callable[[], int]
     random_: random.Random
+    #: None: tasks get no API socket.
+    serve_api: ServeApi | None = None

@@ -11,10 +11,11 @@ from collections.abc import AsyncIterator, Hashable
 from contextlib import asynccontextmanager
 from typing import Any
 
-from daemon.api.access import MANAGER, NOBODY, PUBLIC, Bearer, Entry, Role, refuse
+from daemon.api.access import MANAGER, NOBODY, PUBLIC, Bearer, Entry, Role, is_loopback, refuse
+from daemon.api.acl import ACL_BOOTSTRAP, TokenResponse
 from daemon.api.rights import Rights
 from daemon.api.snapshots import SNAPSHOT_RESTORE
-from daemon.model.acl import ANONYMOUS, MANAGEMENT, ParsedPolicy, Workload
+from daemon.model.acl import ANONYMOUS, MANAGEMENT, ParsedPolicy, Workload, already_bootstrapped
 from daemon.model.capabilities import OF_EVERY_TOKEN
 from daemon.model.errors import EncampError, PermissionDenied, Unavailable
 from daemon.rpc.dispatch import Call
@@ -31,6 +32,14 @@ ARRIVAL_S = 0.5
 RECHECK_S = 1.0
 _COMPILED_MAX = 20_000
 _ANONYMOUS = Bearer("anonymous")
+_NEEDS_TLS = (
+    "a token travels between machines only over TLS: set `tls { http = true }` on the agent, or "
+    "`http { behind_tls_proxy = true }` if a proxy provides TLS"
+)
+_NEEDS_KEY = (
+    "over HTTP it works only on a server's loopback interface, and only while the cluster has no job; run "
+    "`encamp acl bootstrap` on a server, or with an operator's key"
+)
 
 
 class Acl:
@@ -81,13 +90,28 @@ class Acl:
 
     async def identify(self, request: Any, call: Call) -> None:
         """Set the call's bearer and rights. Raises: PermissionDenied."""
-        if not self._resolve(request.token, call):
+        if call.caller.is_unencrypted and (request.token or call.operation.response is TokenResponse):
+            refuse(call.operation.name, _NEEDS_TLS, reason="needs_tls")
+        if call.operation is ACL_BOOTSTRAP and call.caller.entry is Entry.FULL:
+            self._admit_bootstrap(request, call)
+        elif not self._resolve(request.token, call):
             until = self._context.clock.mono_s() + ARRIVAL_S
             while (left_s := until - self._context.clock.mono_s()) > 0:
                 await self._context.waiters.wait(("tokens",), left_s)
                 if self._resolve(request.token, call):
                     return
             self._refuse_unknown(call)
+
+    def _admit_bootstrap(self, request: Any, call: Call) -> None:
+        """Tasks and proxies are on loopback too, so HTTP from there suffices only in a cluster without jobs."""
+        state, caller = self._context.state, call.caller
+        is_local = is_loopback(caller.address) and not (caller.key or caller.is_relayed)
+        if is_local and next(iter(state.jobs()), None) is None:
+            call.bearer, call.rights = _ANONYMOUS, MANAGER
+        elif not (self._resolve(request.token, call) and call.rights.is_management):
+            if state.acl.reset_index:
+                raise already_bootstrapped(state.acl.reset_index)
+            refuse(call.operation.name, _NEEDS_KEY, reason="needs_key")
 
     def _resolve(self, secret: str, call: Call) -> bool:
         """The same, but returns False for an unknown token."""
@@ -173,14 +197,22 @@ class Acl:
         self._recheck()
 
     def _recheck(self) -> None:
-        for limit, (request, call) in list(self._running.items()):
-            before = call.rights
+        # thousands of blocking queries usually share a few tokens
+        current: dict[tuple[str, Role, Entry], Rights] = {}
+        ended = []
+        for limit, (request, call) in self._running.items():
+            before, who = call.rights, (request.token, call.caller.role, call.caller.entry)
+            if current.get(who) is before:
+                continue
             try:
                 if not self._resolve(request.token, call):
                     self._refuse_unknown(call)
+                current[who] = call.rights
                 if call.rights is not before:
                     authorize(self._context.state, request, call)
             except PermissionDenied as error:
                 call.rights, self._refusals[limit] = NOBODY, error
-                del self._running[limit]
-                limit.reschedule(0)
+                ended.append(limit)
+        for limit in ended:
+            del self._running[limit]
+            limit.reschedule(0)

@@ -73,6 +73,10 @@ class TokenStore:
         secret = self.encrypter.open_secret("acl_tokens", sealed.accessor_id, sealed.secret)
         return as_kind(Token, sealed, secret_id=secret)
 
+    def shown(self, token: Token) -> Token:
+        """The token as an answer has it: with the names of its roles."""
+        return replace(token, roles=self.links(token))
+
     def links(self, token: TokenStub) -> tuple[Link, ...]:
         """The token's roles that still exist, with their present names."""
         return tuple(Link(id=role.id, name=role.name) for role in self._context.state.acl.roles_of(token))

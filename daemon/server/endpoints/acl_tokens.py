@@ -56,7 +56,9 @@ class TokenEndpoints:
         stored = self._context.state.acl.tokens.get(token.accessor_id)
         if stored is None and bool(token.accessor_id) == bool(token.secret_id):
             if token.secret_id and token.type == MANAGEMENT:
-                raise InvalidInput("only a client token can be imported with its ids")
+                raise InvalidInput(
+                    "only a client token can be imported with its ids", reason="management_upload"
+                )
             _uuid("accessor", token.accessor_id)
             _uuid("secret", token.secret_id)
             return self._answer(
@@ -165,9 +167,7 @@ class TokenEndpoints:
         return self._answer(self._tokens.open(self._tokens.find(accessor_id)))
 
     def _answer(self, token: Token) -> api.TokenResponse:
-        return api.TokenResponse(
-            index=token.modify_index, token=replace(token, roles=self._tokens.links(token))
-        )
+        return api.TokenResponse(index=token.modify_index, token=self._tokens.shown(token))
 
 
 def _uuid(what: str, text: str) -> str:

@@ -104,6 +104,4 @@ class LoginEndpoints:
         token = token_for(method, acl.binding_rules.values(), identity_of(method.config, claims), acl)
         expires_ns = self._context.clock.wall_ns() + method.max_token_ttl_ns
         token = await self._tokens.create(replace(token, expiration_time_ns=expires_ns))
-        return api.TokenResponse(
-            index=token.modify_index, token=replace(token, roles=self._tokens.links(token))
-        )
+        return api.TokenResponse(index=token.modify_index, token=self._tokens.shown(token))

@@ -28,6 +28,7 @@ from daemon.server.endpoints.login import LoginEndpoints
 from daemon.server.endpoints.namespaces import NamespaceEndpoints
 from daemon.server.endpoints.node_pools import NodePoolEndpoints
 from daemon.server.endpoints.nodes import NodeEndpoints
+from daemon.server.endpoints.one_time_tokens import OneTimeEndpoints
 from daemon.server.endpoints.operator import OperatorEndpoints
 from daemon.server.endpoints.quotas import QuotaEndpoints
 from daemon.server.endpoints.scaling import ScalingEndpoints
@@ -93,6 +94,7 @@ def endpoints(parts: Parts) -> list[object]:
         ServiceEndpoints(context, leader),
         TemplateEndpoints(context, parts.encrypter, leader, parts.acl),
         TokenEndpoints(context, parts.config, parts.tokens),
+        OneTimeEndpoints(context, parts.tokens),
         VariableEndpoints(context, parts.encrypter, leader),
         VersionEndpoints(context, leader),
         VolumeEndpoints(context),

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from daemon.model.acl import Bootstrapped, Sealed
-from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound, Unavailable
+from daemon.model.acl import Bootstrapped, Sealed, already_bootstrapped
+from daemon.model.errors import Conflict, EncampError, NotFound, Unavailable
 from daemon.state.acl import AclTables
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.commands.acl import AclDelete, PolicyPut, RolePut, SecretsReseal, TokenPut
@@ -43,11 +43,7 @@ def apply_token(draft: Draft, command: TokenPut) -> None:
 def _token_fault(draft: Draft, command: TokenPut) -> EncampError | None:
     token, acl = command.token, AclTables(draft.tables)
     if command.reset_index not in (None, acl.reset_index):
-        # programs match on the beginning
-        return InvalidInput(
-            f"ACL bootstrap already done (reset index: {acl.reset_index}); with an operator's key, `encamp acl token "
-            "create -type management -global` creates another management token"
-        )
+        return already_bootstrapped(acl.reset_index)
     if command.is_update and token.accessor_id not in acl.tokens:
         return NotFound(f"ACL token not found: {token.accessor_id!r}")
     other = acl.tokens.with_hash(token.hash)

@@ -30,6 +30,7 @@ ACL.DeleteToken                     cluster:manage               operator
 ACL.GetAuthMethod                   cluster:manage               operator
 ACL.GetBindingRule                  cluster:manage               operator
 ACL.GetOwnToken                     self:read                    operator reader
+ACL.UpsertOneTimeToken              self:read                    operator reader
 ACL.GetPolicy                       self:read                    operator reader
 ACL.GetRole                         self:read                    operator reader
 ACL.GetRoleByName                   self:read                    operator reader
@@ -41,6 +42,7 @@ ACL.ListPolicies                    self:read                    operator reader
 ACL.ListRoles                       self:read                    operator reader
 ACL.ListTokens                      cluster:manage               operator
 ACL.Login                           status:read                  operator reader http
+ACL.ExchangeOneTimeToken            status:read                  operator reader http
 ACL.OIDCAuthURL                     status:read                  operator reader http
 ACL.OIDCCompleteAuth                status:read                  operator reader http
 ACL.UpsertAuthMethod                cluster:manage               operator
@@ -280,5 +282,5 @@ def test_declarations_fit_their_requests() -> None:
             assert {Kind.READ: "allow_stale", Kind.WRITE: "write_id"}.get(each.kind, "region") in fields, (
                 each.name
             )
-        is_login = each in (api.LOGIN, api.OIDC_COMPLETE)
+        is_login = each in (api.LOGIN, api.OIDC_COMPLETE, api.ONE_TIME_CREATE, api.ONE_TIME_EXCHANGE)
         assert is_login or not (each.is_write and Role.READER in EXPECTED[each.name][1]), each.name

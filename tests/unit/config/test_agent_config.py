@@ -148,6 +148,20 @@ http {
   enabled  = false
   address  = "10.0.0.6"
   networks = ["10.0.0.0/8"]
+  hosts    = ["encamp.example"]
+  origins  = ["https://example.com"]
+  behind_tls_proxy = true
+}
+http_api_response_headers {
+  X-Team = "a"
+}
+tls {
+  cert_file           = "/etc/cert.pem"
+  key_file            = "/etc/key.pem"
+  ca_file             = "/etc/ca.pem"
+  verify_https_client = true
+  tls_min_version     = "tls13"
+  tls_cipher_suites   = "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"
 }
 audit {
   enabled = true
@@ -256,7 +270,8 @@ def test_every_setting_is_read(tmp_path: Path) -> None:
                 result.append(path + name)
         return result
 
-    assert same(config, defaults) == ["dev", "warnings"]
+    # open access excludes ACLs, `tls.http` needs real files, and `tls.rpc` is an error
+    assert same(config, defaults) == ["dev", "http.access", "tls.http", "tls.rpc", "warnings"]
     assert config.client.reserved == Reserved(
         cpu=500, memory_mb=256, disk_mb=1024, ports=(22, 80, 81, 82), cores=(0, 1)
     )
@@ -366,7 +381,7 @@ def test_flags_are_converted_and_checked(tmp_path: Path) -> None:
         ('telemetry { statsd_address = "x" }', '"statsd_address" is not supported'),
         ('client { options { "driver.raw_exec.enable" = "1" } }', 'the block "options" is not supported'),
         ("client { cgroup_parent = 1 }", '"cgroup_parent" is not supported'),
-        ("tls { http = true }", '"tls" cannot be used here'),
+        ("tls { rpc = true }", "and not with TLS"),
         ('server { encrypt = "abc" }', '"encrypt" cannot be used here'),
         ("leave_on_terminate = false", '"leave_on_terminate" is not supported'),
         ('plugin "nope" { config {} }', "no plugin 'nope' is installed"),

@@ -25,7 +25,7 @@ from daemon.agent.logs import MonitorHandler
 from daemon.agent.metrics import gather
 from daemon.api import catalog as api
 from daemon.config.settings import AgentConfig, HttpSettings, Ports, TelemetrySettings
-from daemon.http.__main__ import Connection
+from daemon.http.connections import Connection, Limits
 from daemon.model.errors import PermissionDenied
 from daemon.model.service import Health, Service
 from daemon.model.template import Identity
@@ -266,7 +266,9 @@ async def test_a_request_that_stays_incomplete_loses_its_connection_and_a_slow_a
     monkeypatch.setattr(Connection, "request_s", 0.1)
     config = uvicorn.Config(slow, log_config=None, timeout_keep_alive=300)
     state, loop = ServerState(), asyncio.get_running_loop()
-    async with await loop.create_server(lambda: Connection(config, state, {}), "127.0.0.1", 0) as server:
+    async with await loop.create_server(
+        lambda: Connection(config, state, Limits()), "127.0.0.1", 0
+    ) as server:
         # sent before the server's loop runs, so that a busy machine does not miss the deadline
         client = socket.create_connection(server.sockets[0].getsockname())
         client.sendall(sent)

@@ -26,6 +26,7 @@ class HookEntry(NamedTuple):
 #: in the order of their `prestart`; each may use what the earlier ones produced. Tokens and secrets precede all files,
 #: because paths and URLs may refer to them.
 TASK_HOOKS = [
+    HookEntry(".api_socket:ApiSocketHook", lambda c: c.deps.serve_api),
     HookEntry(".resources:DeviceHook", lambda c: c.resources.devices),
     HookEntry(".resources:VolumeHook", lambda c: c.placed().group.volumes),
     HookEntry(".identity:IdentityHook", lambda c: c.task.identities, delivers=True),

@@ -51,6 +51,7 @@ def test_names_places_limits_and_meta():
         "NOMAD_ALLOC_DIR": "/alloc",
         "NOMAD_TASK_DIR": "/local",
         "NOMAD_SECRETS_DIR": "/secrets",
+        "NOMAD_UNIX_ADDR": "unix:///secrets/api.sock",
         "NOMAD_ALLOC_ID": "12345678-0000-4000-8000-000000000000",
         "NOMAD_SHORT_ALLOC_ID": "12345678",
         "NOMAD_ALLOC_NAME": "shop/cache.cache[3]",

@@ -24,7 +24,8 @@ LEAST = {
         ACL.ListPolicies ACL.ListRoles Agent.Health Region.List Status.Leader View.Stream
         Namespace.GetNamespace Namespace.ListNamespaces NodePool.List
         Quota.GetQuotaSpec Quota.GetQuotaUsage Quota.ListQuotaSpecs Quota.ListQuotaUsages
-        ACL.ListAuthMethods ACL.Login ACL.OIDCAuthURL ACL.OIDCCompleteAuth Keyring.GetConfig""",
+        ACL.ListAuthMethods ACL.Login ACL.OIDCAuthURL ACL.OIDCCompleteAuth Keyring.GetConfig
+        ACL.UpsertOneTimeToken ACL.ExchangeOneTimeToken""",
     "management": """ACL.Bootstrap ACL.DeletePolicy ACL.DeleteRole ACL.DeleteToken ACL.ListTokens ACL.UpsertPolicy
         ACL.UpsertRole ACL.UpsertToken Key.Add Key.Revoke Operator.RaftRemovePeerByID Operator.Recover
         Operator.SnapshotRestore Operator.TransferLeadershipToPeer System.GarbageCollect

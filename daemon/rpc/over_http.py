@@ -1,0 +1,248 @@
+"""The connection of a command to an agent's HTTP port or to the Task API: frames of the RPC on a WebSocket."""
+
+from __future__ import annotations
+
+import os
+import select
+import socket
+import ssl
+import time
+from collections import deque
+from collections.abc import Mapping
+from typing import Any
+from urllib.parse import urlsplit
+
+from websockets.client import ClientProtocol
+from websockets.exceptions import WebSocketException
+from websockets.frames import Frame, Opcode
+from websockets.http11 import Response
+from websockets.protocol import State
+from websockets.uri import WebSocketURI
+
+from daemon.model.errors import EncampError, InvalidInput, PermissionDenied, Unavailable
+from daemon.rpc.address import SOCKET_BYTES_MAX, Address, host_port
+from daemon.rpc.frames import MESSAGE_BYTES_MAX, RPC_ROUTE, Header, join_frame, split_frame
+from daemon.rpc.sync_client import Calls
+
+#: time for connecting, which includes the start of the agent's HTTP process, and for sending one frame.
+CONNECT_S = 20.0
+#: as in daemon/http/__main__.py.
+_REQUEST_BYTES_MAX = 8 * 2**20
+
+
+class HttpConnection(Calls):
+    """A call after the connection was lost connects again. `tls`: the values of the TLS options, by their names."""
+
+    def __init__(self, url: str, token: str, tls: Mapping[str, str]) -> None:
+        """Raises: InvalidInput, Unavailable, PermissionDenied."""
+        scheme, _, rest = url.partition("://")
+        super().__init__(Address(scheme, rest.rstrip("/")))
+        self._uri = WebSocketURI(False, "localhost", 80, RPC_ROUTE, "") if scheme == "unix" else _uri_of(url)
+        if token and scheme == "http" and not Address("tcp", host_port(self._uri.host, 0)).is_private:
+            raise InvalidInput(
+                f"the token was not sent to {self.address}, because it would not be encrypted: use an https:// "
+                "address, or leave out -token, ENCAMP_TOKEN and NOMAD_TOKEN"
+            )
+        if not (token.isascii() and token.isprintable()):
+            raise InvalidInput(
+                "the token has characters that no token has; check -token, ENCAMP_TOKEN and NOMAD_TOKEN"
+            )
+        self._token = token
+        self._server_name = tls.get("tls-server-name") or self._uri.host
+        self._tls = client_context(tls) if scheme == "https" else None
+        self._is_lost = False
+        self._connect()
+
+    def _connect(self) -> None:
+        self._protocol = ClientProtocol(self._uri, max_size=MESSAGE_BYTES_MAX)
+        self._parts: list[bytes] = []
+        self._arrived = deque()
+        request = self._protocol.connect()
+        if self._token:
+            request.headers["X-Nomad-Token"] = self._token
+        self._protocol.send_request(request)
+        try:
+            self._socket: socket.socket = self._open_socket()
+            try:
+                answer = self._handshake()
+            except BaseException:
+                self._socket.close()
+                raise
+        except ssl.SSLCertVerificationError as error:
+            raise Unavailable(
+                f"the certificate of {self.address} is not valid: {error.verify_message}; name its CA with "
+                "-ca-cert, or its host with -tls-server-name"
+            ) from None
+        except OSError as error:
+            advice = "; it may need a certificate from -client-cert and -client-key" if self._tls else ""
+            raise Unavailable(
+                f"no agent answers at {self.address}: {error.strerror or error}; check the address, and whether the "
+                f"agent serves http or https{advice}"
+            ) from None
+        if self._protocol.state is not State.OPEN:
+            self._socket.close()
+            raise _refusal(self.address, answer)
+        self._is_lost = False
+
+    def _open_socket(self) -> socket.socket:
+        if self.address.transport == "unix":
+            return _open_unix(self.address.target)
+        plain = socket.create_connection((self._uri.host, self._uri.port), CONNECT_S)
+        plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        return plain if self._tls is None else self._tls.wrap_socket(plain, server_hostname=self._server_name)
+
+    def _handshake(self) -> Response:
+        self._flush()
+        while data := self._socket.recv(65536):
+            self._protocol.receive_data(data)
+            for event in self._protocol.events_received():
+                if isinstance(event, Response):
+                    return event
+            if self._protocol.handshake_exc is not None:
+                raise ConnectionError("the answer is not HTTP")
+        raise ConnectionError("the connection was closed")
+
+    def _flush(self) -> None:
+        self._socket.settimeout(CONNECT_S)
+        for data in self._protocol.data_to_send():
+            self._socket.sendall(data)
+
+    def _read(self) -> None:
+        """Take all that has arrived; TLS may have data that `select` does not report."""
+        self._socket.setblocking(False)
+        try:
+            while not self._is_lost:
+                try:
+                    data = self._socket.recv(2**18)
+                except (BlockingIOError, ssl.SSLWantReadError):
+                    self._flush()
+                    return
+                self._protocol.receive_data(data)
+                for event in self._protocol.events_received():
+                    self._take(event)
+                self._is_lost = not data or self._protocol.state is not State.OPEN
+        except OSError:
+            self._is_lost = True
+
+    def _take(self, event: Any) -> None:
+        if isinstance(event, Frame) and event.opcode in (Opcode.BINARY, Opcode.CONT):
+            self._parts.append(bytes(event.data))
+            if event.fin:
+                self._arrived.append(split_frame(b"".join(self._parts)))
+                self._parts.clear()
+
+    def _request(self, method: str, body: bytes, timeout_s: float) -> int:
+        if len(body) > _REQUEST_BYTES_MAX - 256:
+            raise InvalidInput(
+                f"{method} was not sent: over HTTP, a request has at most {_REQUEST_BYTES_MAX >> 20} MiB"
+            )
+        if self.was_closed():
+            self._end_streams()
+            self._socket.close()
+            self._connect()
+        return super()._request(method, body, timeout_s)
+
+    def _send(self, header: Header, body: bytes = b"") -> None:
+        """A failure is reported by the next `_receive`."""
+        try:
+            if not self._is_lost:
+                self._protocol.send_binary(join_frame(header, body))
+                self._flush()
+        except (OSError, WebSocketException):
+            self._is_lost = True
+
+    def _receive(self, timeout_s: float) -> tuple[Header, bytes] | None:
+        until = time.monotonic() + timeout_s
+        while not self._arrived:
+            if self._is_lost:
+                raise self._end_streams()
+            poller = select.poll()
+            poller.register(self._socket, select.POLLIN)
+            if not poller.poll(max(0.0, until - time.monotonic()) * 1000):
+                return None
+            self._read()
+        return self._arrived.popleft()
+
+    def _dispatch(self, timeout_s: float) -> bool:
+        """The streams report a loss, after the frames that they have got."""
+        try:
+            return super()._dispatch(timeout_s)
+        except Unavailable:
+            return False
+
+    def _end_streams(self) -> Unavailable:
+        error = Unavailable(f"the connection to {self.address} was lost", lost=True)
+        for stream in self._streams.values():
+            if not stream._done:
+                stream._finish(error)
+        return error
+
+    def was_closed(self) -> bool:
+        """Whether the agent has closed the connection."""
+        if not self._is_lost:
+            self._read()
+        return self._is_lost
+
+    def close(self) -> None:
+        """Close the connection."""
+        self._is_lost = True
+        self._socket.close()
+
+
+def _uri_of(url: str) -> WebSocketURI:
+    """A path in the URL is the prefix under which a proxy serves the API. Raises: InvalidInput."""
+    try:
+        parts = urlsplit(url)
+        is_secure = parts.scheme == "https"
+        if parts.hostname and not (parts.username or parts.query) and url.isascii() and " " not in url:
+            port = parts.port or (443 if is_secure else 80)
+            return WebSocketURI(is_secure, parts.hostname, port, parts.path.rstrip("/") + RPC_ROUTE, "")
+    except ValueError:
+        pass
+    raise InvalidInput(
+        "the address is not valid: use http://HOST:PORT or https://HOST:PORT, without a user or a query"
+    )
+
+
+def _open_unix(path: str) -> socket.socket:
+    folder = os.open(os.path.dirname(path) or ".", os.O_PATH)
+    found = socket.socket(socket.AF_UNIX)
+    try:
+        found.settimeout(CONNECT_S)
+        # the directory of a task is often too deep for the address of a socket
+        is_short = len(os.fsencode(path)) <= SOCKET_BYTES_MAX
+        found.connect(path if is_short else f"/proc/self/fd/{folder}/{os.path.basename(path)}")
+    except OSError:
+        found.close()
+        raise
+    finally:
+        os.close(folder)
+    return found
+
+
+def _refusal(address: Address, answer: Response) -> EncampError:
+    said = answer.headers.get_all("X-Encamp-Reason") or [bytes(answer.body or b"").decode(errors="replace")]
+    why = "".join(filter(str.isprintable, said[0][:1000])).removeprefix("Status.Leader is refused: ")
+    if answer.status_code in (401, 403):
+        return PermissionDenied(f"{address} has refused the connection: {why}")
+    return Unavailable(
+        f"{address} has answered with status {answer.status_code}: {why}; the address must be that of an encamp agent, "
+        "or of a proxy that passes WebSockets on"
+    )
+
+
+def client_context(tls: Mapping[str, str]) -> ssl.SSLContext:
+    """Raises: InvalidInput, for a file that cannot be used."""
+    option = "-ca-cert"
+    try:
+        context = ssl.create_default_context(cafile=tls.get("ca-cert") or None)
+        # Nomad's own CAs lack extensions that the strict mode demands
+        context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+        option = "-client-cert and -client-key"
+        if tls.get("client-cert") or tls.get("client-key"):
+            context.load_cert_chain(tls.get("client-cert", ""), tls.get("client-key") or None, password="")
+    except OSError as error:
+        raise InvalidInput(f"{option} must name files in PEM, without a password: {error.strerror}") from None
+    if tls.get("tls-skip-verify", "").lower() in ("1", "t", "true"):
+        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    return context
