@@ -24,11 +24,41 @@ def loopback_only():
 
 
 @pytest.fixture
-def agent(make_agent):
-    """A development agent; `http` is the host and port of its HTTP API."""
-    agent = make_agent("telemetry {\n  prometheus_metrics = true\n}").start()
+def agent(make_agent, request):
+    """A development agent; `http` is the host and port of its HTTP API. With the parameter "acl", it has ACLs, and
+    `token` is a management token."""
+    has_acls = getattr(request, "param", "") == "acl"
+    agent = make_agent(
+        f"telemetry {{\n  prometheus_metrics = true\n}}\nacl {{ enabled = {str(has_acls).lower()} }}"
+    ).start()
+    agent.token = agent.json("acl", "bootstrap")["SecretID"] if has_acls else ""
     agent.http = re.findall(r"HTTP is answered at http://([\d.:]+)", agent.log.read_text())[-1]
     return agent
+
+
+def installed(name):
+    if "ENCAMP_TEST_CACHE" not in os.environ:
+        pytest.fail("run these tests with `make test-interop`, which installs their programs", pytrace=False)
+    prefix = Path(os.environ["ENCAMP_TEST_CACHE"], "interop")
+    return next(each for each in (prefix / "venv/bin" / name, prefix / "bin" / name) if each.exists())
+
+
+@pytest.fixture
+def client(agent, tmp_path):
+    """Runs an installed program against the agent, checks its exit code, and returns its output."""
+
+    def run(name, *arguments, code=0, limit_s=120, **more):
+        env = {"HOME": str(tmp_path), "PATH": os.defpath, "LANG": "C.UTF-8", "CHECKPOINT_DISABLE": "1"}
+        env |= {"NOMAD_ADDR": f"http://{agent.http}", "NOMAD_TOKEN": agent.token, **more}
+        done = subprocess.run(
+            [installed(name), *arguments],
+            env=env, cwd=tmp_path, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=limit_s,
+            check=False,
+        )  # fmt: skip
+        assert done.returncode == code, f"{arguments}: {done.stdout}\n{done.stderr}\n{agent.tail()}"
+        return done.stdout + (done.stderr if code else "")
+
+    return run
 
 
 class Program:
@@ -48,17 +78,14 @@ class Program:
 @pytest.fixture
 def start(tmp_path):
     """Starts an installed program, which is killed at the end of the test."""
-    if "ENCAMP_TEST_CACHE" not in os.environ:
-        pytest.fail("run these tests with `make test-interop`, which installs their programs", pytrace=False)
     with ExitStack() as cleaning:
 
         def start(name, *arguments):
-            executable = Path(os.environ["ENCAMP_TEST_CACHE"], "interop/bin", name)
             log = tmp_path / f"{name}.log"
             with log.open("wb") as output:
                 # without this user's environment and configuration files
                 process = subprocess.Popen(
-                    [executable, *arguments],
+                    [installed(name), *arguments],
                     env={"HOME": str(tmp_path), "CHECKPOINT_DISABLE": "1"}, cwd=tmp_path, stdout=output, stderr=output,
                 )  # fmt: skip
             cleaning.enter_context(process)

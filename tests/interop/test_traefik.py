@@ -38,7 +38,7 @@ service {
 
 
 @pytest.fixture
-def traefik(agent, start):
+def traefik(agent, start, request):
     return start(
         "traefik",
         "--global.checkNewVersion=false",
@@ -48,6 +48,8 @@ def traefik(agent, start):
         f"--providers.nomad.endpoint.address=http://{agent.http}",
         "--providers.nomad.exposedByDefault=false",
         "--providers.nomad.watch=true",
+        f"--providers.nomad.endpoint.token={agent.token}",
+        *getattr(request, "param", ()),
     )
 
 
@@ -78,6 +80,20 @@ def test_requests_reach_every_instance_of_a_tagged_service_until_it_is_stopped(a
     assert get(traefik, "hidden")[0] == 404
     agent.run("job", "stop", "-yes", "shop")
     wait_for("the route to be removed", lambda: get(traefik, "shop")[0] == 404, detail=traefik.log)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("agent", ["open", "acl"], indirect=True)
+@pytest.mark.parametrize("traefik", [["--providers.nomad.allowEmptyServices=true"]], indirect=True)
+def test_a_service_that_is_scaled_to_zero_keeps_its_route(agent, traefik):
+    script = agent.job(SERVER, "server.py")
+    # Traefik keeps only the services of groups that can be scaled to 0
+    group = GROUP % ("0s", "shop", "true") + "scaling {\n  min = 0\n  max = 1\n}"
+    job = service("shop", command=sys.executable, args=f'["{script}", "hello"]', group=group)
+    agent.run("job", "run", agent.job(job), limit_s=120)
+    wait_for("the route", lambda: get(traefik, "shop")[0] == 200, detail=traefik.log)
+    agent.run("job", "scale", "shop", "0")
+    wait_for("a route without servers", lambda: get(traefik, "shop")[0] == 503, detail=traefik.log)
 
 
 class Visitor(Meanwhile):

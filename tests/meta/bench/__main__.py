@@ -17,6 +17,7 @@ WORKLOADS = (
     "c1m",
     "c1m-raft",
     "acl",
+    "http",
     "grid",
     "gossip",
     "fleet",
@@ -27,7 +28,7 @@ WORKLOADS = (
     "tui",
 )
 
-_MODULES = {"c1m-raft": "raft"}
+_MODULES = {"c1m-raft": "raft", "http": "http_api"}
 
 
 def main() -> None:
