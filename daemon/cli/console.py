@@ -13,6 +13,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from typing import TextIO
 
+from daemon.cli import shaping
 from daemon.cli.settings import wants_color
 from daemon.cli.text import paint, title
 
@@ -57,7 +58,7 @@ class Console:
 
     def json(self, data: bytes) -> None:
         """Print a JSON document."""
-        sys.stdout.write(data.decode())
+        sys.stdout.write(shaping.formatted(data))
         sys.stdout.write("\n")
 
     def write_bytes(self, data: bytes) -> None:

@@ -14,9 +14,9 @@ from typing import Any, NoReturn
 
 import click
 
-from daemon.cli import complain
+from daemon.cli import complain, shaping
 from daemon.cli.console import Console, PipeClosed
-from daemon.cli.registry import ALIASES, Entry, child
+from daemon.cli.registry import ALIASES, MISSING, Entry, child
 from daemon.cli.settings import TLS_OPTIONS, Settings
 from daemon.model.errors import EncampError
 
@@ -56,7 +56,27 @@ def option(*names: str, **settings: Any) -> Callable[[Callable[..., Any]], Calla
     return click.option(*declared, cls=Option, **settings)
 
 
-json_option = option("-json", "as_json", is_flag=True, help="Print JSON.")
+def json_option(function: Callable[..., Any]) -> Callable[..., Any]:
+    """`-json`, and `-t`, which formats that JSON."""
+    kept: dict[str, Any] = {"expose_value": False, "is_eager": True, "callback": shaping.keep}
+    function = option(
+        "-t", "template", metavar="TEMPLATE", help="Print the JSON through a Go template.", **kept
+    )(function)
+    return option("-json", "as_json", is_flag=True, help="Print JSON.", callback=_wants_json)(function)
+
+
+def _wants_json(ctx: click.Context, _: click.Parameter, value: bool) -> bool:
+    return value or shaping.TEMPLATE in ctx.meta
+
+
+filter_option = option(
+    "-filter",
+    metavar="EXPRESSION",
+    help='List only what fits, such as `Status == "running"`.',
+    expose_value=False,
+    callback=shaping.keep,
+)
+short_option = option("-short", "is_short", is_flag=True, help="Show only the first section.")
 verbose_option = option("-verbose", "verbose", is_flag=True, help="Print full ids and all details.")
 
 
@@ -298,6 +318,10 @@ class LazyGroup(_Common, click.Group):
         """Find the command, as click does, with a suggestion for a misspelt name."""
         name = args[0]
         if self.get_command(ctx, name) is None and not name.startswith("-"):
+            if advice := MISSING.get(f"{self.path} {name}".strip()):
+                raise click.UsageError(
+                    f"`{f'{self.path} {name}'.strip()}` is not supported: {advice}.", ctx=ctx
+                )
             near = _alike(name, [*self.list_commands(ctx), *(ALIASES if not self.path else ())])
             hint = f" Did you mean {' or '.join(repr(each) for each in near)}?" if near else ""
             called = f"encamp {self.path}".strip()

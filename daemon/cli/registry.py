@@ -235,6 +235,8 @@ TABLE: tuple[Entry, ...] = (
     Entry(
         "operator scheduler set-config", "operator_scheduler:set_config", "Change the scheduler's settings."
     ),
+    Entry("migrate", "migrate:migrate", "Copy jobs and variables from a Nomad cluster."),
+    Entry("agent-info", "agent_info:agent_info", "Show the figures of an agent."),
     Entry("monitor", "monitor:monitor", "Follow the log of an agent."),
     Entry("system", "", "Run maintenance for the whole cluster."),
     Entry("system gc", "system_gc:gc", "Delete ended jobs, evaluations and allocations now."),
@@ -261,6 +263,28 @@ ALIASES = {
     "eval-status": "eval status",
     "node-status": "node status",
     "alloc-status": "alloc status",
+}
+
+_NO_CSI = "encamp has no CSI; `encamp volume` manages host volumes"
+#: Nomad's commands that encamp lacks -> what to do instead.
+MISSING = {
+    "fmt": "encamp does not format job files; `encamp job validate` checks them",
+    "ui": "there is no web page; use `encamp tui`",
+    "setup": "encamp needs neither Consul nor Vault; see `encamp help compatibility`",
+    "license": "encamp needs no licence key",
+    "sentinel": "limit jobs with a restricted namespace; see `encamp help namespaces`",
+    "recommendation": "`encamp alloc status -stats` shows what tasks use",
+    "scaling": "`encamp job inspect` shows the scaling blocks, and `encamp job scaling-events` their history",
+    "alloc pause": "send SIGSTOP and SIGCONT with `encamp alloc signal`",
+    "deployment unblock": "there are no deployments across regions; run the job in each region",
+    "eval delete": "encamp cancels redundant evaluations by itself; `encamp system gc` removes finished ones",
+    "node config": "change `client.servers` in the agent's configuration",
+    "operator api": "use curl; see `encamp help http-api`",
+    "operator client-state": "`encamp node status -verbose -self` shows the node and its allocations",
+    "operator snapshot state": "`encamp operator snapshot inspect` summarizes a snapshot",
+    "system reconcile": "the counts of jobs change together with their allocations, and need no repair",
+    "volume init": "`encamp help volumes` has an example file",
+    **dict.fromkeys(("plugin status", "volume detach", "volume deregister", "volume snapshot"), _NO_CSI),
 }
 
 

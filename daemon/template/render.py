@@ -87,6 +87,11 @@ def read(text: str, options: Options) -> Tree:
     return parse(text, NAMES, options.left or "{{", options.right or "}}")
 
 
+def render_value(text: str, value: Any) -> str:
+    """The text that a template makes of one value, with the functions that read nothing. Raises: TemplateFault."""
+    return Run(parse(text, _PURE), _PURE, strict=True).text(value)
+
+
 def render(template: Tree, sources: Sources, options: Options) -> str:
     """The text that a template makes of the data. Raises: TemplateFault; Waits, when data is missing."""
     lookups = Lookups(sources)

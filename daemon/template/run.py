@@ -58,10 +58,11 @@ class Run:
         #: names and values; the last of a name counts.
         self._variables: list[_Variable] = [_Variable("", NOTHING)]
 
-    def text(self) -> str:
-        """Render. Raises: TemplateFault, Waits."""
+    def text(self, value: Any = NOTHING) -> str:
+        """Render, with a value for `.` and `$`. Raises: TemplateFault, Waits."""
+        self._variables[0] = _Variable("", value)
         try:
-            self._walk(self._tree.body, NOTHING)
+            self._walk(self._tree.body, value)
         except RecursionError:
             raise TemplateFault("depth", "blocks are nested too deep", 0) from None
         return "".join(self._pieces)

@@ -8,7 +8,7 @@ import click
 
 from daemon.api.allocs import ALLOC_CHECKS, ALLOC_GET, ALLOC_STATS, TaskUsage
 from daemon.cli import complete, resolve
-from daemon.cli.framework import command, json_option, option, verbose_option
+from daemon.cli.framework import command, json_option, option, short_option, verbose_option
 from daemon.cli.session import Session
 from daemon.cli.text import title
 from daemon.cli.views import allocs as view
@@ -25,10 +25,11 @@ from daemon.model.job import Job
 @command("status", example="encamp alloc status 8a1f")
 @click.argument("alloc", shell_complete=complete.allocs)
 @option("-stats", "stats", is_flag=True, help="Show the current resource usage of the tasks.")
+@short_option
 @verbose_option
 @json_option
 @with_session
-def status(session: Session, alloc: str, stats: bool, verbose: bool, as_json: bool) -> None:
+def status(session: Session, alloc: str, stats: bool, is_short: bool, verbose: bool, as_json: bool) -> None:
     """Show an allocation: its addresses, its tasks, and their latest events.
 
     ALLOC is an id or a unique prefix of at least two characters.
@@ -41,6 +42,8 @@ def status(session: Session, alloc: str, stats: bool, verbose: bool, as_json: bo
         return
     color = console.color
     console.lines(view.alloc_pairs(whole, time.time_ns(), verbose=verbose, color=color))
+    if is_short:
+        return
     console.section("Allocation Addresses", view.addresses(whole, answer.job, color=color))
     console.section("Checks", _checks(session, whole, answer.job))
     usage = _usage(session, whole.id, found.namespace) if stats else None

@@ -18,8 +18,9 @@ from daemon.api.operation import Operation
 from daemon.cli import complete, resolve
 from daemon.cli.following.follow import Follower
 from daemon.cli.following.judge import why_bad
-from daemon.cli.framework import command, json_option, option, verbose_option
+from daemon.cli.framework import command, filter_option, json_option, option, verbose_option
 from daemon.cli.session import Session
+from daemon.cli.shaping import filtered
 from daemon.cli.views import deployments as view
 from daemon.cli.with_session import with_session
 from daemon.model.base import to_json
@@ -30,6 +31,7 @@ from daemon.model.errors import InvalidInput
 @command("list", example="encamp deployment list\nencamp deployment list -status running")
 @option("-job", "job", default="", help="List only deployments of this job.")
 @option("-status", "status_", default="", help="List only deployments with this status.")
+@filter_option
 @verbose_option
 @json_option
 @with_session
@@ -40,7 +42,7 @@ def list_(session: Session, job: str, status_: str, verbose: bool, as_json: bool
 
 def _list(session: Session, job: str, status_: str, verbose: bool, as_json: bool) -> None:
     pages = session.pages(DEPLOYMENT_LIST, job=job, status=status_)
-    rows = [row for page in pages for row in page.deployments]
+    rows = filtered(row for page in pages for row in page.deployments)
     if as_json:
         session.console.json(to_json(rows, indent=2))
         return

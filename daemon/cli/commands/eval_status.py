@@ -9,8 +9,9 @@ import click
 from daemon.api.allocs import ALLOC_LIST, EVAL_GET, EVAL_LIST
 from daemon.cli import complete, resolve
 from daemon.cli.following import follow
-from daemon.cli.framework import command, json_option, option, verbose_option
+from daemon.cli.framework import command, filter_option, json_option, option, verbose_option
 from daemon.cli.session import Session
+from daemon.cli.shaping import filtered
 from daemon.cli.views import evals as view
 from daemon.cli.views.jobs import alloc_table
 from daemon.cli.views.metrics import failures
@@ -21,12 +22,15 @@ from daemon.model.base import to_json
 @command("list", example="encamp eval list -job web -status blocked")
 @option("-job", "job", default="", help="List only evaluations of this job.", shell_complete=complete.jobs)
 @option("-status", "status_", default="", metavar="STATUS", help="List only evaluations with this status.")
+@filter_option
 @verbose_option
 @json_option
 @with_session
 def list_(session: Session, job: str, status_: str, verbose: bool, as_json: bool) -> None:
     """List evaluations, newest first."""
-    found = [each for page in session.pages(EVAL_LIST, job=job, status=status_) for each in page.evaluations]
+    found = filtered(
+        each for page in session.pages(EVAL_LIST, job=job, status=status_) for each in page.evaluations
+    )
     console = session.console
     if as_json:
         console.json(to_json(found, indent=2))

@@ -72,6 +72,9 @@ ACT_S = 60.0
     default="fail",
     help="After a failed batch: stop (fail, the default), or continue and exit 1 at the end.",
 )
+@option(
+    "-yes", is_flag=True, expose_value=False, help="Accepted for Nomad's scripts; this command never asks."
+)
 @verbose_option
 @with_session
 def restart(

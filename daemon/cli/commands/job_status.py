@@ -6,37 +6,57 @@ import click
 
 from daemon.api.job_list import JOB_LIST
 from daemon.cli import complete
-from daemon.cli.framework import command, json_option, option, verbose_option
+from daemon.cli.framework import command, filter_option, json_option, option, short_option, verbose_option
 from daemon.cli.session import Session
+from daemon.cli.shaping import filtered
 from daemon.cli.views import jobs as view
 from daemon.cli.with_session import with_session
 from daemon.model.base import to_json
+from daemon.model.errors import NotFound
 
 
 @command("status", example="encamp job status\nencamp job status -evals web")
 @click.argument("job", required=False, shell_complete=complete.jobs)
 @option("-evals", "with_evals", is_flag=True, help="Also show the job's evaluations.")
 @option("-all-allocs", "all_allocs", is_flag=True, help="Also show ended allocations of earlier versions.")
+@short_option
+@filter_option
 @verbose_option
 @json_option
 @with_session
 def status(
-    session: Session, job: str | None, with_evals: bool, all_allocs: bool, verbose: bool, as_json: bool
+    session: Session,
+    job: str | None,
+    with_evals: bool,
+    all_allocs: bool,
+    is_short: bool,
+    verbose: bool,
+    as_json: bool,
 ) -> None:
     """List jobs, or show one job with its groups and allocations.
 
-    JOB is an id or a unique prefix of one.
+    JOB is an id or a unique prefix of one. `encamp status` also takes that of an allocation, a node, an evaluation or a
+    deployment.
     """
     if job is None:
         _list(session, as_json)
     else:
         from daemon.cli.commands import one_job
 
-        one_job.show(session, job, with_evals, all_allocs, verbose, as_json)
+        try:
+            one_job.show(session, job, with_evals, all_allocs, verbose, as_json, is_short=is_short)
+        except NotFound:
+            ctx = click.get_current_context()
+            if ctx.parent is not ctx.find_root():
+                raise
+            from daemon.cli.commands import any_status
+
+            if not any_status.show(session, job, is_short=is_short, verbose=verbose, as_json=as_json):
+                raise
 
 
 def _list(session: Session, as_json: bool) -> None:
-    stubs = [stub for page in session.pages(JOB_LIST) for stub in page.jobs]
+    stubs = filtered(stub for page in session.pages(JOB_LIST) for stub in page.jobs)
     console = session.console
     if as_json:
         console.json(to_json(stubs, indent=2))

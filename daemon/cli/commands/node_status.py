@@ -10,8 +10,9 @@ from daemon.api.agent import AGENT_SELF
 from daemon.api.allocs import ALLOC_LIST, ALLOC_STATS
 from daemon.api.nodes import NODE_GET, NODE_LIST, NODE_STATS, NodeResponse
 from daemon.cli import complete, resolve
-from daemon.cli.framework import command, json_option, option, verbose_option
+from daemon.cli.framework import command, filter_option, json_option, option, verbose_option
 from daemon.cli.session import Session
+from daemon.cli.shaping import filtered
 from daemon.cli.text import size, table
 from daemon.cli.views import devices
 from daemon.cli.views import nodes as view
@@ -28,6 +29,7 @@ from daemon.model.errors import EncampError, InvalidInput
 @option(
     "-stats", "stats", is_flag=True, help="Show the current resource usage of the node and its allocations."
 )
+@filter_option
 @verbose_option
 @json_option
 @with_session
@@ -45,7 +47,7 @@ def status(
     if node is not None:
         _one(session, resolve.node(session, node).id, stats, verbose, as_json)
         return
-    stubs = [stub for page in session.pages(NODE_LIST) for stub in page.nodes]
+    stubs = filtered(stub for page in session.pages(NODE_LIST) for stub in page.nodes)
     if as_json:
         session.console.json(to_json(stubs, indent=2))
     else:

@@ -22,7 +22,14 @@ from daemon.model.base import to_json
 
 
 def show(
-    session: Session, typed: str, with_evals: bool, all_allocs: bool, verbose: bool, as_json: bool
+    session: Session,
+    typed: str,
+    with_evals: bool,
+    all_allocs: bool,
+    verbose: bool,
+    as_json: bool,
+    *,
+    is_short: bool,
 ) -> None:
     """Print the job that the user typed. Raises: EncampError."""
     stub = resolve.job(session, typed)
@@ -54,6 +61,8 @@ def show(
         return
     color, verbose_color = console.color, {"verbose": verbose, "color": console.color}
     console.lines(view.job_pairs(answer, color=color))
+    if is_short:
+        return
     console.lines(launch_view.launches(answer, time.time_ns(), color=color))
     console.section("Launches", launch_view.runs(answer, all_=verbose, color=color))
     console.section("Summary", view.summary(answer.summary, color=color))

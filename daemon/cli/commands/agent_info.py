@@ -1,0 +1,25 @@
+"""`encamp agent-info`: the figures of one agent."""
+
+from __future__ import annotations
+
+from daemon.api.agent import AGENT_SELF
+from daemon.cli.framework import command, json_option
+from daemon.cli.session import Session
+from daemon.cli.text import pairs
+from daemon.cli.with_session import with_session
+from daemon.model.base import to_json
+
+
+@command("agent-info", example="encamp agent-info")
+@json_option
+@with_session
+def agent_info(session: Session, as_json: bool) -> None:
+    """Show the version, the roles and the current figures of the agent that this command connects to."""
+    answer, console = session.call(AGENT_SELF), session.console
+    if as_json:
+        console.json(to_json(answer, indent=2))
+        return
+    roles = ", ".join(name for name, has in (("server", answer.server), ("node", answer.client)) if has)
+    console.lines(pairs([("Name", answer.name), ("Version", answer.version), ("Roles", roles)]))
+    for section, figures in sorted(answer.stats.items()):
+        console.section(section, pairs((name, str(value)) for name, value in sorted(figures.items())))

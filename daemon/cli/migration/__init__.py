@@ -1,0 +1,1 @@
+"""Copies the objects of a Nomad cluster into encamp."""

@@ -1,0 +1,58 @@
+"""Commands and options that Nomad's users type by habit."""
+
+import pytest
+
+from daemon.api import catalog as api
+from daemon.cli.registry import MISSING, TABLE
+from tests.support.cli.records import ALLOC, EVAL, make_eval, make_job, make_stub, running
+
+
+@pytest.fixture
+def cluster(agent):
+    def fitting(request, *rows):
+        return tuple(each for each in rows if each.id.startswith(request.prefix))
+
+    stubs = (make_stub(id="web"), make_stub(id="db", status="dead"))
+    agent.on(api.JOB_LIST, lambda request: api.JobListResponse(jobs=fitting(request, *stubs)))
+    agent.on(api.ALLOC_LIST, lambda request: api.AllocListResponse(allocations=fitting(request, running())))
+    agent.on(api.EVAL_LIST, lambda request: api.EvalListResponse(evaluations=fitting(request, make_eval())))
+    agent.on(api.NODE_LIST, api.NodeListResponse())
+    agent.on(api.DEPLOYMENT_LIST, api.DeploymentListResponse())
+    agent.on(api.ALLOC_GET, api.AllocResponse(allocation=running(), job=make_job()))
+    agent.on(api.EVAL_GET, api.EvalResponse(evaluation=make_eval()))
+
+
+@pytest.mark.parametrize(("id_", "template"), [(ALLOC, "{{.ID}}"), (EVAL, "{{.Evaluation.ID}}")])
+def test_status_takes_any_id(cluster, encamp, id_, template):
+    assert encamp("status", "-t", template, id_[:6]).out == f"{id_}\n"
+    assert encamp("job", "status", id_[:6]).code == 1
+
+
+def test_status_of_an_unknown_id_suggests_jobs(cluster, encamp):
+    result = encamp("status", "wbe")
+    assert result.code == 1 and "web" in result.err
+
+
+def test_short_shows_the_first_section(cluster, encamp):
+    whole, short = (encamp("status", *options, ALLOC).out for options in ((), ("-short",)))
+    assert "Task" in whole.removeprefix(short) and "\n\n" not in short
+
+
+def test_a_template_formats_the_rows_that_fit_a_filter(cluster, encamp):
+    template = "{{range .}}{{.ID | toUpper}} {{end}}"
+    assert encamp("job", "status", "-t", template).out == "WEB DB \n"
+    assert encamp("job", "status", "-t", template, "-filter", 'Status == "dead"').out == "DB \n"
+    for wrong in (
+        ("-t", "{{range .}}{{.Nope}}{{end}}"),
+        ("-t", "{{"),
+        ("-t", '{{file "x"}}'),
+        ("-filter", "Status =="),
+    ):
+        result = encamp("job", "status", *wrong)
+        assert (result.code, result.out) == (1, "") and result.err.startswith("Error: ")
+
+
+@pytest.mark.parametrize("path", MISSING)
+def test_a_missing_command_names_an_alternative(encamp, path):
+    assert path not in {each.path for each in TABLE}
+    assert f"`{path}` is not supported" in encamp(*path.split()).err
