@@ -105,6 +105,8 @@ def node_config(config: AgentConfig, data_dir: Path) -> NodeConfig:
         min_dynamic_port=client.min_dynamic_port,
         max_dynamic_port=client.max_dynamic_port,
         max_kill_timeout_s=client.max_kill_timeout_s,
+        node_max_allocs=client.node_max_allocs,
+        disable_remote_exec=client.disable_remote_exec,
         gc=GcLimits(
             interval_s=client.gc_interval_s,
             disk_usage_percent=client.gc_disk_usage_threshold,

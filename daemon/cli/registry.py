@@ -24,6 +24,8 @@ class Entry(NamedTuple):
 
 TABLE: tuple[Entry, ...] = (
     Entry("agent", "agent:agent", "Run the agent as a server, a node, or both."),
+    Entry("config", "", "Check the configuration of agents."),
+    Entry("config validate", "config_validate:validate", "Check an agent's configuration. Needs no agent."),
     Entry("job", "", "Submit and manage jobs."),
     Entry("job init", "job_init:init", "Write an example job file."),
     Entry("job validate", "job_validate:validate", "Check a job file. Needs no agent."),

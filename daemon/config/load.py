@@ -7,6 +7,7 @@ its first character.
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
@@ -17,9 +18,11 @@ from daemon.config.address_templates import render_addresses
 from daemon.config.build import build_config
 from daemon.config.files import collect
 from daemon.config.merge import Layers, add_fields
+from daemon.config.nomad_keys import SUPPORT
+from daemon.config.options import apply_options
 from daemon.config.rules import PluginCheck, check_config, check_plugins, doubtful
 from daemon.config.settings import AgentConfig
-from daemon.config.tables import AGENT, SUPPORT
+from daemon.config.tables import AGENT
 from daemon.jobspec.body import Block
 from daemon.jobspec.diagnostics import Diagnostic, ordered, render
 from daemon.jobspec.read import Document, decode_text, read_plain
@@ -80,13 +83,16 @@ def load_config(
     for key, value in (overrides or {}).items():
         text = "" if isinstance(value, dict | list | tuple) else str(value)
         layers.put(tuple(key.split(".")), value, Source(f"flag {key}", text).range(0, len(text)))
+    found += apply_options(layers)
     found += render_addresses(layers)
     config, problems = build_config(layers, dev=dev)
     found += problems
     failed = any(each.is_error for each in found)
     found += check_config(config, layers, check_plugin if not failed else None)
     _refuse(found)
-    return msgspec.structs.replace(config, warnings=doubtful(config))
+    # without the lines themselves, which may have the tokens of other products
+    ignored = (f"{each.range}: {each.summary}" if each.range else each.summary for each in ordered(found))
+    return msgspec.structs.replace(config, warnings=(*ignored, *doubtful(config)))
 
 
 def _refuse(found: list[Diagnostic]) -> None:
@@ -106,4 +112,13 @@ def _add(layers: Layers, document: Document) -> list[Diagnostic]:
     reader = Reader(support=SUPPORT)
     fields = reader.block(AGENT, Block("configuration", document.source.whole(), [], document.body), ())
     add_fields(layers, fields, reader)
-    return [*document.found, *reader.found]
+    return [*document.found, *map(_without_secret, reader.found)]
+
+
+def _without_secret(found: Diagnostic) -> Diagnostic:
+    """The same without its line of the file, if that has a key of Nomad's gossip."""
+    if found.range is None or not found.range.source.text.startswith(
+        ("encrypt", '"encrypt"'), found.range.start
+    ):
+        return found
+    return dataclasses.replace(found, summary=f"{found.range}: {found.summary}", range=None)

@@ -79,7 +79,8 @@ def add_fields(layers: Layers, fields: Fields, reader: Reader) -> None:
         setting = ("http", "address") if key == "http" else ("addresses", key)
         layers.put(setting, value, reader.places.get(("addresses", key)))
     for plugin in fields.blocks.get("plugin", []):
-        path = ("plugin", plugin.label)
+        # the label of Nomad's podman driver is the name of its program
+        path = ("plugin", "podman" if plugin.label == "nomad-driver-podman" else plugin.label)
         layers.put((*path, "is_set"), True, plugin.range)
         config = plugin.free.get("config")
         for key, value in (config.data if config else {}).items():
@@ -94,6 +95,13 @@ def _put_values(layers: Layers, path: Path, fields: Fields, reader: Reader) -> N
 def _put_client(layers: Layers, client: Fields, reader: Reader) -> None:
     for key, text in reader.text_map(client, "meta").items():
         layers.put(("client", "meta", key), text, client.range)
+    options = client.free.get("options")
+    for key, text in reader.text_map(client, "options").items():
+        layers.put(("client", "options", key), text, options.data[key].range if options else None)
+    join = client.one("server_join")
+    if join is not None and "retry_join" in join.values:
+        servers = (*client.values.get("servers", ()), *join.values["retry_join"])
+        layers.put(("client", "servers"), servers, join.range)
     shown = reader.text_map(client, "chroot_env")
     if shown:
         # in Nomad, this setting of two drivers belongs to the client block

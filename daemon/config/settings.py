@@ -243,6 +243,10 @@ class ClientSettings(Settings, frozen=True, kw_only=True):
     max_dynamic_port: int = 32000
     #: upper limit for a task's kill_timeout.
     max_kill_timeout_s: float = 30.0
+    #: the most allocations that the node gets; 0: no limit.
+    node_max_allocs: int = 0
+    #: refuse `alloc exec` and actions.
+    disable_remote_exec: bool = False
     #: MHz of the whole machine; 0: detected.
     cpu_total_compute: int = 0
     #: MB of the whole machine; 0: detected.

@@ -1,7 +1,8 @@
-"""The blocks and keys of the agent configuration: supported ones, and those of Nomad that are not supported.
+"""The blocks and keys of the agent configuration.
 
-Theory: the tables and the reader are the same as for job files. A Nomad setting that would change the agent's
-behaviour, but has no effect here, is an error. So is every block about security, with a message of its own.
+Theory: the tables and the reader are the same as for job files.
+
+Not here: Nomad's keys that encamp does not act on (nomad_keys.py).
 """
 
 from __future__ import annotations
@@ -9,7 +10,6 @@ from __future__ import annotations
 from daemon.config.audit import AUDIT
 from daemon.config.http import HEADERS, HTTP, TLS
 from daemon.jobspec.schema.blocks import Child, Key, block
-from daemon.jobspec.support import Support
 
 # fmt: off
 PORTS = block("ports", "The ports that the agent listens on; 0 means any free port.",
@@ -100,6 +100,10 @@ ARTIFACT = block("artifact", "Limits for the downloads of tasks.",
         "ranges. Link-local addresses are always refused."),
     Key("allow_loopback", "bool", "false; `-dev`: true", "Allow downloads from the node's own loopback interface."),
 )
+CLIENT_JOIN = block("server_join", "Another place for a key of `client`.",
+    Key("retry_join", "strings", "none", "The same as `client.servers`, to which these are added."),
+)
+TEMPLATE = block("template", "Nomad's settings for templates. encamp has none of them.")
 CLIENT = block("client", "The node role, which runs tasks.",
     Key("enabled", "bool", "false; `-dev`: true", "Run as a node."),
     Key("servers", "strings", "none",
@@ -116,6 +120,8 @@ CLIENT = block("client", "The node role, which runs tasks.",
     Key("min_dynamic_port", "int", "`20000`", "The lowest dynamic port."),
     Key("max_dynamic_port", "int", "`32000`", "The highest dynamic port."),
     Key("max_kill_timeout", "duration", '`"30s"`', "The upper limit of a task's `kill_timeout`."),
+    Key("node_max_allocs", "int", "`0`", "The most allocations that the node gets; 0 means no limit."),
+    Key("disable_remote_exec", "bool", "`false`", "Refuse `alloc exec` and actions on this node."),
     Key("cpu_total_compute", "int", "detected", "The machine's total CPU time in MHz."),
     Key("memory_total_mb", "int", "detected", "The machine's memory in MB."),
     Key("disk_total_mb", "int", "detected", "The disk space for allocations in MB."),
@@ -148,6 +154,10 @@ CLIENT = block("client", "The node role, which runs tasks.",
     Child("chroot_env", None, doc=
         'The host paths that exec and java tasks see, and where, as in `"/usr" = "/usr"`. The default is the '
         "system directories and `/etc`."),
+    Child("options", None, doc=
+        "Nomad's older form of some settings of drivers, such as `\"driver.raw_exec.enable\" = \"1\"`. A `plugin` "
+        "block overrides them."),
+    Child("server_join", CLIENT_JOIN), Child("template", TEMPLATE),
     Child("reserved", RESERVED), Child("artifact", ARTIFACT), Child("host_volume", HOST_VOLUME, many=True, labels=1),
     Child("host_network", HOST_NETWORK, many=True, labels=1),
 )
@@ -191,83 +201,3 @@ AGENT = block("configuration", "The keys at the top level of an agent's configur
     Child(HEADERS, None, doc="Headers that are added to every HTTP answer."),
 )
 # fmt: on
-
-_KEYS = (
-    "all traffic between machines is encrypted with the keys from `encamp operator keygen`: set "
-    "key_file to their path"
-)
-
-_TOP = """autopilot consul eventlog keyring keyrings
-limits log_include_location plugin_dir reporting retry_interval retry_join retry_max rpc sentinel start_join
-syslog_facility ui vault enable_debug"""
-_SERVER = """client_introduction csi_plugin_gc_threshold
-csi_volume_claim_gc_interval csi_volume_claim_gc_threshold data_dir default_scheduler_config
-deploy_query_rate_limit enable_event_broker enabled_schedulers event_buffer_size failover_heartbeat_ttl
-heartbeat_grace job_default_priority job_max_count job_max_priority job_max_source_size job_tracked_versions
-license_path max_heartbeats_per_second min_heartbeat_ttl non_voting_server plan_apply_pipeline
-plan_rejection_tracker protocol_version raft_boltdb raft_logstore raft_multiplier raft_protocol
-raft_snapshot_interval raft_snapshot_threshold raft_trailing_logs redundancy_zone rejoin_after_leave
-retry_interval retry_max root_key_gc_interval root_key_gc_threshold root_key_rotation_threshold
-search start_join start_timeout upgrade_version"""
-_CLIENT = """alloc_mounts_dir bind_wildcard_default_host_network cgroup_parent
-client_max_port client_min_port common_plugin_dir cpu_disable_dmidecode default_ineligible
-disable_remote_exec disk_free_mb drain_on_shutdown fingerprint gc_volumes_on_node_gc
-network_speed no_host_uuid node_max_allocs nomad_service_discovery
-options preferred_address_family reservable_cores server_join template users"""
-
-_TELEMETRY = """circonus_api_app circonus_api_token circonus_api_url circonus_broker_id circonus_broker_select_tag
-circonus_check_display_name circonus_check_force_metric_activation circonus_check_id circonus_check_instance_id
-circonus_check_search_tag circonus_check_submission_url circonus_check_tags circonus_submission_interval
-datadog_address datadog_tags disable_allocation_hook_metrics disable_dispatched_job_summary_metrics
-disable_quota_utilization_metrics disable_rpc_rate_metrics_labels filter_default include_alloc_metadata_in_metrics
-in_memory_collection_interval in_memory_retention_period prefix_filter statsd_address statsite_address use_node_name
-allowed_metadata_keys_in_metrics"""
-
-SUPPORT = Support(
-    unsupported={
-        **{("configuration", name): () for name in _TOP.split()},
-        **{("server", name): () for name in _SERVER.split()},
-        **{("server_join", name): () for name in ("retry_interval", "retry_max", "start_join")},
-        **{("client", name): () for name in _CLIENT.split()},
-        # these values ask for what the agent does anyway
-        ("configuration", "disable_update_check"): (True,),
-        ("configuration", "disable_anonymous_signature"): (True,),
-        ("configuration", "enable_syslog"): (False,),
-        ("configuration", "log_include_location"): (False,),
-        ("configuration", "enable_debug"): (False,),
-        ("configuration", "leave_on_interrupt"): (True,),
-        ("configuration", "leave_on_terminate"): (True,),
-        ("client", "network_speed"): (0,),
-        ("client", "default_ineligible"): (False,),
-        ("client", "disable_remote_exec"): (False,),
-        ("artifact", "disable_filesystem_isolation"): (False,),
-        ("artifact", "disable_artifact_inspection"): (False,),
-        ("artifact", "filesystem_isolation_extra_paths"): ([],),
-        ("artifact", "set_environment_variables"): ("",),
-        ("plugin", "args"): (),
-        # values are read whenever somebody asks for them, and the node's own are always among them
-        ("telemetry", "publish_node_metrics"): (True,),
-        ("telemetry", "disable_hostname"): (True,),
-        **{("telemetry", name): () for name in _TELEMETRY.split()},
-    },
-    values={},
-    ignored={
-        ("telemetry", "collection_interval"): "metrics are collected on each request",
-        **{
-            ("artifact", f"{name}_timeout"): "http_read_timeout applies to these downloads too"
-            for name in ("s3", "gcs")
-        },
-        **{("acl", f"{name}_ttl"): "changes take effect at once" for name in ("token", "policy", "role")},
-        ("acl", "replication_token"): "regions trust each other by the cluster key",
-        **{
-            ("tls", name): "it concerns only `tls { rpc }`"
-            for name in ("verify_server_hostname", "rpc_upgrade_mode")
-        },
-        ("tls", "tls_prefer_server_cipher_suites"): "the agent's order of cipher suites always counts",
-        ("artifact", "hg_timeout"): "Mercurial sources are not supported",
-    },
-    refused={
-        ("server", "encrypt"): _KEYS,
-    },
-    message="{what} is not supported by this version of encamp; see `encamp help agent-configuration`",
-)

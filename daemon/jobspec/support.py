@@ -9,7 +9,7 @@ docs/reference/unsupported.md is generated from these tables.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 MESSAGE = "{what} is not supported by this version of encamp; see `encamp help compatibility`"
@@ -111,6 +111,8 @@ class Support:
     ignored: dict[tuple[str, str], str]
     refused: dict[tuple[str, str], str]
     message: str = MESSAGE
+    #: ignored key -> the value that asks for what happens anyway, and causes no warning.
+    silent: dict[tuple[str, str], Any] = field(default_factory=dict)
 
     def names(self, block: str) -> list[str]:
         """The keys of a block that are known but not supported."""

@@ -33,6 +33,7 @@ KEYS = {
     "rpc_port": "ports.rpc",
     "server": "server.enabled",
     "bootstrap_expect": "server.bootstrap_expect",
+    "retry_join": "server.retry_join",
     "acl_enabled": "acl.enabled",
     "authoritative_region": "server.authoritative_region",
     "client": "client.enabled",
@@ -50,7 +51,7 @@ def overrides(region: str, meta: Sequence[str], servers: Sequence[str], **flags:
     Raises: InvalidInput.
     """
     said: dict[str, Any] = {
-        KEYS[name]: value for name, value in flags.items() if value is not None and value is not False
+        KEYS[name]: value for name, value in flags.items() if value not in (None, ()) and value is not False
     }
     if region:
         said["region"] = region
@@ -107,6 +108,13 @@ def overrides(region: str, meta: Sequence[str], servers: Sequence[str], **flags:
     type=int,
     metavar="N",
     help="Number of servers that must be present to form the cluster. Default: 1.",
+)
+@option(
+    "-retry-join",
+    "retry_join",
+    multiple=True,
+    metavar="HOST:PORT",
+    help="RPC address of another server to join. Can be repeated.",
 )
 @option("-acl-enabled", "acl_enabled", is_flag=True, help="Enable access control with tokens.")
 @option(

@@ -9,6 +9,7 @@ from pathlib import Path
 
 from daemon.cli.reference import blocks, commands, drivers, functions
 from daemon.cli.reference.entries import Entry, Page, Section
+from daemon.config import nomad_keys
 from daemon.config import tables as agent
 from daemon.jobspec import support
 from daemon.jobspec.schema.tables import JOB
@@ -74,7 +75,7 @@ PAGES = (
          "encamp ignores nothing silently. Each key here is written as `block.key`. A `task network` is the legacy "
          "block in a\ntask's `resources`.",
          "key", lambda: (*blocks.unsupported("Job files", support.JOB),
-                         *blocks.unsupported("Agent configuration", agent.SUPPORT))),
+                         *blocks.unsupported("Agent configuration", nomad_keys.SUPPORT))),
 )
 # fmt: on
 

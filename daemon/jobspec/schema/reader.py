@@ -151,8 +151,9 @@ class Reader:
         where = (definition.name, attribute.name)
         place = attribute.name_range
         if self.is_ignored(where, is_empty=attribute.value.plain() in ({}, [{}])):
-            reason = self.support.ignored[where]
-            self.found.append(warning(f'"{attribute.name}" has no effect: {reason}', place))
+            if where not in self.support.silent or attribute.value.plain() != self.support.silent[where]:
+                reason = self.support.ignored[where]
+                self.found.append(warning(f'"{attribute.name}" has no effect: {reason}', place))
         elif where in self.support.refused:
             self.report(f'"{attribute.name}" cannot be used here', place, self.support.refused[where])
         elif where in self.support.unsupported:

@@ -13,9 +13,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from daemon.config.load import ConfigErrors, load_config
+from daemon.config.nomad_keys import SUPPORT
 from daemon.config.ranges import parse_ranges
 from daemon.config.settings import AgentConfig, HostNetwork, HostVolume, Reserved, Settings
-from daemon.config.tables import AGENT, CLIENT, SUPPORT
+from daemon.config.tables import AGENT, CLIENT
 from tests import ROOT
 
 MINIMAL = 'data_dir = "/var/lib/x"\nserver { enabled = true }\n'
@@ -125,6 +126,8 @@ client {
   min_dynamic_port         = 25000
   max_dynamic_port         = 26000
   max_kill_timeout         = "1m"
+  node_max_allocs = 9
+  disable_remote_exec = true
   cpu_total_compute        = 8000
   memory_total_mb          = 4096
   disk_total_mb            = 100000
@@ -376,14 +379,10 @@ def test_flags_are_converted_and_checked(tmp_path: Path) -> None:
         ("client { gc_intervall = 1 }", 'did you mean "gc_interval"?'),
         ('name = "a"\nname = "b"', '"name" is given twice'),
         ("server {}\nserver {}", 'only one block "server"'),
-        ("consul {}", 'the block "consul" is not supported'),
         ('telemetry { address = "here" }', 'telemetry.address "here" is not an IP address'),
-        ('telemetry { statsd_address = "x" }', '"statsd_address" is not supported'),
-        ('client { options { "driver.raw_exec.enable" = "1" } }', 'the block "options" is not supported'),
         ("client { cgroup_parent = 1 }", '"cgroup_parent" is not supported'),
         ("tls { rpc = true }", "and not with TLS"),
         ('server { encrypt = "abc" }', '"encrypt" cannot be used here'),
-        ("leave_on_terminate = false", '"leave_on_terminate" is not supported'),
         ('plugin "nope" { config {} }', "no plugin 'nope' is installed"),
         ('plugin "docker" { config { allow_privileged = "x" } }', "expected true or false"),
         ("plugin { config {} }", 'the block "plugin" has one label'),
