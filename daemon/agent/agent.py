@@ -316,6 +316,7 @@ class Agent:
         from encamp import __version__
 
         return api.AgentSelfResponse(
+            address=self._server.directory.address.removeprefix("tcp://") if self._server is not None else "",
             name=self.config.name,
             region=self.config.region,
             datacenter=self.config.datacenter,

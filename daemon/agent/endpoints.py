@@ -42,7 +42,9 @@ class AgentEndpoints:
         """Whether the roles of this agent work."""
         found = self._describe()
         has_leader = bool(found.stats.get("log", {}).get("leader"))
-        return api.AgentHealthResponse(server=found.server, client=found.client, has_leader=has_leader)
+        return api.AgentHealthResponse(
+            server=found.server, client=found.client, has_leader=has_leader, node_id=found.node_id
+        )
 
     @handles(api.AGENT_METRICS)
     async def metrics(self, request: api.Query, call: Call) -> api.AgentMetricsResponse:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, ClassVar
 
 from daemon.api.access import Filtered, InCluster, Target
 from daemon.api.base import Answer, Empty, Query
@@ -13,6 +13,10 @@ from daemon.model.base import Wire
 class AgentSelfResponse(Answer, frozen=True, kw_only=True):
     """The agent that answers: its configuration (secrets blanked) and statistics."""
 
+    newer: ClassVar[dict[str, int]] = {"address": 3}
+
+    #: of a server: `host:port` of its RPC; "" if it listens on its ipc socket only.
+    address: str = ""
     name: str = ""
     region: str = "global"
     datacenter: str = "dc1"
@@ -72,15 +76,21 @@ class AgentStacksResponse(Answer, frozen=True, kw_only=True):
 class AgentHealthResponse(Answer, frozen=True, kw_only=True):
     """The roles of the agent that answers, and whether its server knows a leader."""
 
+    newer: ClassVar[dict[str, int]] = {"node_id": 3}
+
+    node_id: str = ""
     server: bool = False
     client: bool = False
     has_leader: bool = False
 
 
 class LeaderResponse(Answer, frozen=True, kw_only=True):
-    """Address of the leader, "" when there is none."""
+    """Address of the leader, "" when there is none, and those of all servers of the region."""
+
+    newer: ClassVar[dict[str, int]] = {"peers": 3}
 
     leader: str = ""
+    peers: tuple[str, ...] = ()
 
 
 # fmt: off

@@ -40,6 +40,7 @@ class AuditResponse(Answer, frozen=True, kw_only=True):
 
 # fmt: off
 AUDIT_READ = Operation(
-    "Operator.ReadAudit", AuditRequest, AuditResponse, Kind.READ, needs=InCluster("cluster:manage"), http=None)
+    "Operator.ReadAudit", AuditRequest, AuditResponse, Kind.READ,
+    needs=InCluster("cluster:manage"), http="GET /v1/operator/audit")
 AUDIT_READ_OWN = Operation(
     "Server.ReadAudit", AuditRequest, AuditLines, Kind.READ, served_by="agent", needs=Servers(), http=None)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import ClassVar
+
 from daemon.api.access import InCluster
 from daemon.api.base import Answer, Query, Write
 from daemon.api.operation import Kind, Operation
@@ -12,6 +14,10 @@ from daemon.model.server import ServerHealth
 class MembersResponse(Answer, frozen=True, kw_only=True):
     """The servers of the cluster, as the answering server sees them."""
 
+    newer: ClassVar[dict[str, int]] = {"server_id": 3}
+
+    #: of the server that answers.
+    server_id: str = ""
     cluster_id: str = ""
     region: str = ""
     #: the newest schema of log entries that all servers can read.

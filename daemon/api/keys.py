@@ -58,8 +58,10 @@ class KeyRevokeResponse(Answer, frozen=True, kw_only=True):
 KEY_ENROL = Operation(
     "Key.Enrol", KeyEnrolRequest, Empty, Kind.IDEMPOTENT, needs=OwnKey(), http=None)
 KEY_ADD = Operation(
-    "Key.Add", KeyAddRequest, KeyAddResponse, Kind.AT_MOST_ONCE, needs=InCluster("cluster:manage"), http=None)
+    "Key.Add", KeyAddRequest, KeyAddResponse, Kind.AT_MOST_ONCE,
+    needs=InCluster("cluster:manage"), http="PUT /v1/operator/keys")
 KEY_LIST = Operation(
-    "Key.List", Query, KeyListResponse, Kind.READ, needs=InCluster("operator:read"), http=None)
+    "Key.List", Query, KeyListResponse, Kind.READ, needs=InCluster("operator:read"), http="GET /v1/operator/keys")
 KEY_REVOKE = Operation(
-    "Key.Revoke", KeyRevokeRequest, KeyRevokeResponse, Kind.AT_MOST_ONCE, needs=InCluster("cluster:manage"), http=None)
+    "Key.Revoke", KeyRevokeRequest, KeyRevokeResponse, Kind.AT_MOST_ONCE,
+    needs=InCluster("cluster:manage"), http="DELETE /v1/operator/key/{id}")

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import ClassVar
+
 from daemon.api.access import InCluster
 from daemon.api.acl import NameQuery, NameWrite
 from daemon.api.base import Answer, Empty, Query, Write
@@ -12,7 +14,11 @@ from daemon.model.scopes import Namespace
 class NamespacePutRequest(Write, frozen=True, kw_only=True):
     """Create or replace a namespace."""
 
+    newer: ClassVar[dict[str, int]] = {"keeps_restricted": 3}
+
     spec: Namespace
+    #: the stored value of that field stays: the client does not know the field.
+    keeps_restricted: bool = False
 
 
 class NamespacePutResponse(Answer, frozen=True, kw_only=True):

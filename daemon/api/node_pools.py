@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from typing import ClassVar
+
 from daemon.api.access import InCluster, OnNamed
 from daemon.api.acl import NameQuery, NameWrite
 from daemon.api.base import Answer, Empty, Query, Write
 from daemon.api.job_list import JobListRequest, JobListResponse
-from daemon.api.nodes import NodeListResponse
+from daemon.api.nodes import NodeListRequest, NodeListResponse
 from daemon.api.operation import Kind, Operation
 from daemon.model.scopes import NodePool
 
@@ -14,7 +16,11 @@ from daemon.model.scopes import NodePool
 class NodePoolPutRequest(Write, frozen=True, kw_only=True):
     """Create or replace a node pool."""
 
+    newer: ClassVar[dict[str, int]] = {"keeps_require_join_key": 3}
+
     pool: NodePool
+    #: the stored value of that field stays: the client does not know the field.
+    keeps_require_join_key: bool = False
     #: require the pool's join key although some of its nodes lack it.
     force: bool = False
 
@@ -37,6 +43,12 @@ class PoolJobsRequest(JobListRequest, frozen=True, kw_only=True):
     name: str
 
 
+class PoolNodesRequest(NodeListRequest, frozen=True, kw_only=True):
+    """List the nodes in the node pool with this name."""
+
+    name: str
+
+
 _READ = OnNamed("read-node-pool")
 
 # fmt: off
@@ -53,4 +65,5 @@ NODE_POOL_GET = Operation(
 NODE_POOL_JOBS = Operation(
     "NodePool.ListJobs", PoolJobsRequest, JobListResponse, Kind.READ, needs=_READ, http="GET /v1/node/pool/{name}/jobs")
 NODE_POOL_NODES = Operation(
-    "NodePool.ListNodes", NameQuery, NodeListResponse, Kind.READ, needs=_READ, http="GET /v1/node/pool/{name}/nodes")
+    "NodePool.ListNodes", PoolNodesRequest, NodeListResponse, Kind.READ,
+    needs=_READ, http="GET /v1/node/pool/{name}/nodes")

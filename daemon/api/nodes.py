@@ -11,7 +11,7 @@ from daemon.api.operation import Kind, Operation
 from daemon.model.alloc import Allocation
 from daemon.model.base import Wire
 from daemon.model.job import Job
-from daemon.model.node import DriverInfo, Node
+from daemon.model.node import DrainMetadata, DriverInfo, HostVolume, Node
 from daemon.model.service import ServiceInstance
 from daemon.model.volume import DynamicVolume
 from daemon.model.write import WriteId
@@ -19,6 +19,8 @@ from daemon.model.write import WriteId
 
 class NodeStub(Wire, frozen=True, kw_only=True):
     """A node in a list."""
+
+    newer: ClassVar[dict[str, int]] = {"host_volumes": 3, "last_drain": 3}
 
     id: str
     name: str
@@ -34,14 +36,51 @@ class NodeStub(Wire, frozen=True, kw_only=True):
     status: str = ""
     status_description: str = ""
     drivers: dict[str, DriverInfo] = {}
+    host_volumes: dict[str, HostVolume] = {}
+    last_drain: DrainMetadata | None = None
     create_index: int = 0
     modify_index: int = 0
+
+
+def node_stub(node: Node) -> NodeStub:
+    """A node as lists show it."""
+    return NodeStub(
+        id=node.id,
+        name=node.name,
+        datacenter=node.datacenter,
+        node_class=node.node_class,
+        node_pool=node.node_pool,
+        address=node.attributes.get("unique.network.ip-address", ""),
+        version=node.attributes.get("nomad.version", ""),
+        drain=node.drain_strategy is not None,
+        scheduling_eligibility=node.scheduling_eligibility.value,
+        quarantine=node.quarantine.reason if node.quarantine is not None and node.quarantined else "",
+        status=node.status.value,
+        status_description=node.status_description,
+        drivers=node.drivers,
+        host_volumes=node.host_volumes,
+        last_drain=node.last_drain,
+        create_index=node.create_index,
+        modify_index=node.modify_index,
+    )
+
+
+class NodeListRequest(Query, frozen=True, kw_only=True):
+    """List nodes. `whole`: their whole records, instead of stubs."""
+
+    newer: ClassVar[dict[str, int]] = {"whole": 3}
+
+    whole: bool = False
 
 
 class NodeListResponse(Answer, frozen=True, kw_only=True):
     """Nodes, ordered by id."""
 
+    newer: ClassVar[dict[str, int]] = {"whole": 3}
+
     nodes: tuple[NodeStub, ...] = ()
+    #: their secrets are blanked.
+    whole: tuple[Node, ...] = ()
 
 
 class NodeResponse(Answer, frozen=True, kw_only=True):
@@ -86,10 +125,38 @@ class NodeDrainResponse(Answer, frozen=True, kw_only=True):
     eval_id: str = ""
 
 
+class NodeWrite(Write, frozen=True, kw_only=True):
+    """Act on one node."""
+
+    node_id: str
+
+
+class NodeEvalsResponse(Answer, frozen=True, kw_only=True):
+    """The evaluations that a write has created, ordered by id."""
+
+    eval_ids: tuple[str, ...] = ()
+
+
+class NodeGcRequest(Write, frozen=True, kw_only=True):
+    """Remove the files of all ended allocations from the node with this id."""
+
+    id: str
+
+
+class CoreUsage(Wire, frozen=True, kw_only=True):
+    """How one core has spent its time, in percent."""
+
+    user: float = 0.0
+    system: float = 0.0
+    idle: float = 0.0
+
+
 class HostStatsResponse(Answer, frozen=True, kw_only=True):
     """Current resource usage of the machine."""
 
-    newer: ClassVar[dict[str, int]] = {"devices": 2}
+    newer: ClassVar[dict[str, int]] = {"devices": 2} | dict.fromkeys(
+        ("cores", "cpu_mhz", "memory_free_bytes", "disk_available_bytes", "disk_path"), 3
+    )
 
     cpu_percent: float = 0.0
     memory_total_bytes: int = 0
@@ -101,6 +168,12 @@ class HostStatsResponse(Answer, frozen=True, kw_only=True):
     uptime_s: float = 0.0
     timestamp_ns: int = 0
     devices: tuple[DeviceUsage, ...] = ()
+    cores: tuple[CoreUsage, ...] = ()
+    cpu_mhz: float = 0.0
+    memory_free_bytes: int = 0
+    #: the disk is that of the allocations' directory, `disk_path`.
+    disk_available_bytes: int = 0
+    disk_path: str = ""
 
 
 class NodeRegisterRequest(Write, frozen=True, kw_only=True):
@@ -221,7 +294,7 @@ class NodeUpdateAllocRequest(Write, frozen=True, kw_only=True):
 
 # fmt: off
 NODE_LIST = Operation(
-    "Node.List", Query, NodeListResponse, Kind.READ, needs=InCluster("node:read"), http="GET /v1/nodes")
+    "Node.List", NodeListRequest, NodeListResponse, Kind.READ, needs=InCluster("node:read"), http="GET /v1/nodes")
 NODE_GET = Operation(
     "Node.GetNode", IdQuery, NodeResponse, Kind.READ,
     needs=InCluster("node:read", of=Target("node"), or_own_node=True), http="GET /v1/node/{id}")
@@ -231,6 +304,15 @@ NODE_ELIGIBILITY = Operation(
 NODE_DRAIN = Operation(
     "Node.UpdateDrain", NodeDrainRequest, NodeDrainResponse, Kind.WRITE,
     needs=InCluster("node:write", of=Target("node", "node_id"), or_own_node=True), http="PUT /v1/node/{node_id}/drain")
+NODE_EVALUATE = Operation(
+    "Node.Evaluate", NodeWrite, NodeEvalsResponse, Kind.WRITE,
+    needs=InCluster("node:write", of=Target("node", "node_id")), http="PUT /v1/node/{node_id}/evaluate")
+NODE_PURGE = Operation(
+    "Node.Deregister", NodeWrite, NodeEvalsResponse, Kind.WRITE,
+    needs=InCluster("node:write", of=Target("node", "node_id")), http="PUT /v1/node/{node_id}/purge")
+NODE_GC = Operation(
+    "Allocations.GarbageCollectAll", NodeGcRequest, Empty, Kind.IDEMPOTENT, served_by="node",
+    needs=InCluster("node:write", of=Target("node")), http="GET /v1/client/gc")
 NODE_STATS = Operation(
     "ClientStats.Stats", IdQuery, HostStatsResponse, Kind.READ, served_by="node",
     needs=InCluster("node:read", of=Target("node")), http="GET /v1/client/stats")

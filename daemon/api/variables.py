@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import ClassVar
+
 from daemon.api.access import Filtered, InCluster, OnVariable
 from daemon.api.base import Answer, Empty, Query, Write
 from daemon.api.operation import Kind, Operation
@@ -29,9 +31,13 @@ class VariableGetResponse(Answer, frozen=True, kw_only=True):
 class VariablePutRequest(Write, frozen=True, kw_only=True):
     """Insert or replace a variable, with all of its items."""
 
+    newer: ClassVar[dict[str, int]] = {"keeps_jobs": 3}
+
     path: str
     items: dict[str, str] = {}
     jobs: tuple[str, ...] = ()
+    #: the stored `jobs` stay: the client does not know that field.
+    keeps_jobs: bool = False
     #: its modify_index must be this; 0: it must not exist; -1: whatever it is.
     check_index: int = -1
     #: the lock that the writer holds.
@@ -40,6 +46,12 @@ class VariablePutRequest(Write, frozen=True, kw_only=True):
     def __repr__(self) -> str:
         """Without the values."""
         return f"VariablePutRequest({self.namespace}, {self.path}, {len(self.items)} items)"
+
+
+class VariableWriteResponse(Answer, frozen=True, kw_only=True):
+    """The variable after a write, without its items. None: it was deleted since, or the server is older."""
+
+    variable: VariableStub | None = None
 
 
 class VariableDeleteRequest(Write, frozen=True, kw_only=True):
@@ -53,8 +65,16 @@ class VariableDeleteRequest(Write, frozen=True, kw_only=True):
 class VariableAcquireRequest(Write, frozen=True, kw_only=True):
     """Lock a variable. The holder chooses a random id for the lock."""
 
+    newer: ClassVar[dict[str, int]] = {"items": 3}
+
     path: str
     lock: VariableLock
+    #: they replace the variable's items, if the lock is acquired; empty: its items stay.
+    items: dict[str, str] = {}
+
+    def __repr__(self) -> str:
+        """Without the values."""
+        return f"VariableAcquireRequest({self.namespace}, {self.path}, {len(self.items)} items)"
 
 
 class VariableReleaseRequest(Write, frozen=True, kw_only=True):
@@ -69,6 +89,12 @@ class VariableRenewRequest(Query, frozen=True, kw_only=True):
 
     path: str
     lock_id: str
+
+
+class RootKeyListRequest(Query, frozen=True, kw_only=True):
+    """List the root keys. `ensure`: the leader creates the first key, if there is none yet."""
+
+    ensure: bool = False
 
 
 class RootKeyListResponse(Answer, frozen=True, kw_only=True):
@@ -102,22 +128,22 @@ VARIABLE_GET = Operation(
     "Variables.Read", VariableGetRequest, VariableGetResponse, Kind.READ,
     needs=OnVariable("read-variables"), http="GET /v1/var/{path}")
 VARIABLE_PUT = Operation(
-    "Variables.Apply", VariablePutRequest, Empty, Kind.WRITE,
+    "Variables.Apply", VariablePutRequest, VariableWriteResponse, Kind.WRITE,
     needs=OnVariable("write-variables"), http="PUT /v1/var/{path}")
 VARIABLE_DELETE = Operation(
     "Variables.Delete", VariableDeleteRequest, Empty, Kind.WRITE,
     needs=OnVariable("destroy-variables"), http="DELETE /v1/var/{path}")
 VARIABLE_ACQUIRE = Operation(
-    "Variables.AcquireLock", VariableAcquireRequest, Empty, Kind.WRITE,
+    "Variables.AcquireLock", VariableAcquireRequest, VariableWriteResponse, Kind.WRITE,
     needs=OnVariable("write-variables"), http="PUT /v1/var/{path}?lock-acquire")
 VARIABLE_RELEASE = Operation(
-    "Variables.ReleaseLock", VariableReleaseRequest, Empty, Kind.WRITE,
+    "Variables.ReleaseLock", VariableReleaseRequest, VariableWriteResponse, Kind.WRITE,
     needs=OnVariable("write-variables"), http="PUT /v1/var/{path}?lock-release")
 VARIABLE_RENEW = Operation(
-    "Variables.RenewLock", VariableRenewRequest, Empty, Kind.LEADER_READ,
+    "Variables.RenewLock", VariableRenewRequest, VariableWriteResponse, Kind.LEADER_READ,
     needs=OnVariable("write-variables"), http="PUT /v1/var/{path}?lock-renew")
 ROOT_KEY_LIST = Operation(
-    "Keyring.List", Query, RootKeyListResponse, Kind.READ,
+    "Keyring.List", RootKeyListRequest, RootKeyListResponse, Kind.READ,
     needs=InCluster("keyring:read"), http="GET /v1/operator/keyring/keys")
 ISSUER_GET = Operation(
     "Keyring.GetConfig", Query, IssuerResponse, Kind.READ,

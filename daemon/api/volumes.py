@@ -6,6 +6,7 @@ from daemon.api.access import Filtered, InNamespace, OwnNode
 from daemon.api.base import Answer, Empty, IdQuery, Query, Write
 from daemon.api.operation import Kind, Operation
 from daemon.model.alloc import Allocation
+from daemon.model.base import Wire
 from daemon.model.volume import DynamicVolume, VolumeClaim, VolumeOutcome
 
 
@@ -37,6 +38,38 @@ class VolumeResponse(Answer, frozen=True, kw_only=True):
     claims: tuple[VolumeClaim, ...] = ()
 
 
+class ClaimStub(Wire, frozen=True, kw_only=True):
+    """A claim in a list."""
+
+    id: str
+    namespace: str
+    job_id: str
+    task_group_name: str
+    alloc_id: str
+    volume_id: str
+    volume_name: str
+
+
+class ClaimListRequest(Query, frozen=True, kw_only=True):
+    """List the claims of sticky groups. Each field that is set must match."""
+
+    job_id: str = ""
+    task_group: str = ""
+    volume_name: str = ""
+
+
+class ClaimListResponse(Answer, frozen=True, kw_only=True):
+    """Claims by id."""
+
+    claims: tuple[ClaimStub, ...] = ()
+
+
+class ClaimDeleteRequest(Write, frozen=True, kw_only=True):
+    """Remove a claim, so that the next allocation of its group may take another volume."""
+
+    id: str
+
+
 class VolumeReportRequest(Write, frozen=True, kw_only=True):
     """A node tells what came of a volume."""
 
@@ -58,6 +91,12 @@ VOLUME_LIST = Operation(
 VOLUME_GET = Operation(
     "HostVolume.Get", IdQuery, VolumeResponse, Kind.READ,
     needs=InNamespace("host-volume-read"), http="GET /v1/volume/host/{id}")
+CLAIM_LIST = Operation(
+    "HostVolume.ListClaims", ClaimListRequest, ClaimListResponse, Kind.READ,
+    needs=Filtered("host-volume-read"), http="GET /v1/volumes/claims")
+CLAIM_DELETE = Operation(
+    "HostVolume.DeleteClaim", ClaimDeleteRequest, Empty, Kind.WRITE,
+    needs=InNamespace("host-volume-delete"), http="DELETE /v1/volumes/claim/{id}")
 #: a late copy does no harm: the node reports again whenever the record differs from what it knows.
 NODE_REPORT_VOLUME = Operation(
     "Node.ReportVolume", VolumeReportRequest, Empty, Kind.IDEMPOTENT, needs=OwnNode(), http=None)

@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 from struct import Struct
+from typing import IO
 from zlib import crc32
 
 from daemon.model.errors import EncampError, InvalidInput
@@ -28,23 +29,28 @@ def read_file(path: Path, error: type[EncampError] = InvalidInput) -> Iterator[b
     Raises: `error` when the file is damaged, at the latest at its end; OSError.
     """
     with open(path, "rb") as file:
-        checksum = crc32(MAGIC)
-        if file.read(len(MAGIC)) != MAGIC:
-            raise error(f"{path} is not a snapshot of this version", path=str(path))
-        while True:
-            head = file.read(_LENGTH.size)
-            if len(head) < _LENGTH.size:
-                raise error(f"{path} is cut off", path=str(path))
-            (length,) = _LENGTH.unpack(head)
-            if length == _END:
-                break
-            piece = file.read(length)
-            if len(piece) < length:
-                raise error(f"{path} is cut off or damaged", path=str(path))
-            checksum = crc32(piece, crc32(head, checksum))
-            yield piece
-        if file.read() != _LENGTH.pack(checksum):
-            raise error(f"{path} is damaged: its checksum does not match", path=str(path))
+        yield from read_pieces(file, str(path), error)
+
+
+def read_pieces(file: IO[bytes], name: str, error: type[EncampError] = InvalidInput) -> Iterator[bytes]:
+    """The same for an open file, with its name for messages."""
+    checksum = crc32(MAGIC)
+    if file.read(len(MAGIC)) != MAGIC:
+        raise error(f"{name} is not a snapshot of this version", path=name)
+    while True:
+        head = file.read(_LENGTH.size)
+        if len(head) < _LENGTH.size:
+            raise error(f"{name} is cut off", path=name)
+        (length,) = _LENGTH.unpack(head)
+        if length == _END:
+            break
+        piece = file.read(length)
+        if len(piece) < length:
+            raise error(f"{name} is cut off or damaged", path=name)
+        checksum = crc32(piece, crc32(head, checksum))
+        yield piece
+    if file.read() != _LENGTH.pack(checksum):
+        raise error(f"{name} is damaged: its checksum does not match", path=name)
 
 
 class FileWriter:

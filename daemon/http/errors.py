@@ -6,7 +6,10 @@ Theory: programs match on some of Nomad's texts, so those are the body, and enca
 
 from __future__ import annotations
 
-from daemon.model.errors import EncampError, NotFound, PermissionDenied
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound, PermissionDenied
 
 #: the text of the routes that a node answers.
 UNKNOWN_ALLOCATION = 'Unknown allocation "{id}"'
@@ -31,6 +34,12 @@ _REASONS = {
     "no_action": (400, "{message}"),
     "short_search": (500, "{message}"),
     "no_log": (404, 'task "{task}" not started yet. No logs available'),
+    "default_namespace": (500, "can not delete default namespace"),
+    "namespace_has_allocs": (500, 'namespace "{namespace}" has non-terminal allocations'),
+    "pool_has_nodes": (500, 'node pool "{node_pool}" has nodes'),
+    "pool_has_jobs": (500, 'node pool "{node_pool}" has non-terminal jobs'),
+    "variable_path": (400, "invalid path: {message}"),
+    "variable_items": (400, "variable missing required Items object"),
 }
 
 
@@ -58,6 +67,16 @@ def http_error(error: EncampError, missing: str = "") -> HttpError:
     if isinstance(error, NotFound) and missing:
         return HttpError(404, missing, error.message)
     return HttpError(_STATUS.get(error.code, 500), error.message)
+
+
+@contextmanager
+def refusals_as(status: int) -> Iterator[None]:
+    """Gives Nomad's status to the servers' refusals of wrong input and of conflicts. Raises: HttpError."""
+    try:
+        yield
+    except (InvalidInput, Conflict) as error:
+        found = http_error(error)
+        raise HttpError(status, found.text, found.reason) from error
 
 
 def one_line(text: str) -> str:

@@ -75,7 +75,7 @@ class Router:
 
     def __init__(self, routes: Iterable[Route]) -> None:
         by_pattern: dict[str, list[Route]] = {}
-        for each in sorted(routes, key=lambda each: (-len(PARAMETER.sub("", each.path)), not each.flag)):
+        for each in sorted(routes, key=_precedence):
             by_pattern.setdefault(PARAMETER.sub("{}", each.path), []).append(each)
         #: by the segment after /v1, so that a request is compared with few patterns.
         self._patterns: dict[str, list[tuple[re.Pattern[str], list[Route]]]] = {}
@@ -96,6 +96,11 @@ class Router:
             allowed = ", ".join(sorted({each.method for each in routes}))
             raise HttpError(405, "Invalid method", f"this path allows {allowed}")
         raise HttpError(404, f"encamp does not serve {path[:200]}; /v1/openapi.json lists its routes")
+
+
+def _precedence(each: Route) -> tuple[int, int, bool]:
+    """A longer literal beginning goes first, so that `/v1/node/pool/drain` is a pool."""
+    return -len(each.path.partition("{")[0]), -len(PARAMETER.sub("", each.path)), not each.flag
 
 
 def _section(path: str) -> str:

@@ -15,7 +15,7 @@ from daemon.jobspec.schema.blocks import BlockDef, Child, Key
 from daemon.jobspec.schema.reader import Fields, Reader
 from daemon.jobspec.schema.tables import CONSTRAINT
 from daemon.jobspec.support import Support
-from daemon.model.volume import ACCESS_MODES, ATTACHMENT_MODES, MKDIR, DynamicVolume
+from daemon.model.volume import ACCESS_MODES, ATTACHMENT_MODES, MKDIR, USUAL_CAPABILITIES, DynamicVolume
 
 _TEXTS = ("type", "id", "name", "namespace", "plugin_id", "node_id", "node_pool", "host_path")
 _CAPABILITY = BlockDef("capability", (Key("access_mode", "string"), Key("attachment_mode", "string")))
@@ -36,7 +36,6 @@ _SUPPORT = Support(
 )
 _SIZE = re.compile(r"([0-9]{1,20}(?:\.[0-9]{1,9})?)\s*(?:([KMGTP])(I)?)?B?")
 #: what a job asks for when it names no mode: to read, or to write.
-_USUAL = tuple((mode, ATTACHMENT_MODES[0]) for mode in ACCESS_MODES[:2])
 
 
 def read_volume(
@@ -80,7 +79,7 @@ def _volume(fields: Fields, reader: Reader, new_id: str, register: bool) -> Dyna
         node_id=given["node_id"],
         node_pool=given["node_pool"],
         host_path=given["host_path"].rstrip("/"),
-        capabilities=capabilities or _USUAL,
+        capabilities=capabilities or USUAL_CAPABILITIES,
         constraints=policies.constraints(fields, reader),
         requested_capacity_min_bytes=_bytes(fields, "capacity_min", reader),
         requested_capacity_max_bytes=_bytes(fields, "capacity_max", reader),

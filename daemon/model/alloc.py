@@ -8,6 +8,7 @@ changes on its own. An allocation refers to (job id, version) and never contains
 from __future__ import annotations
 
 from array import array
+from typing import ClassVar
 
 from daemon.model.base import Wire
 from daemon.model.enums import CLIENT_TERMINAL, SERVER_TERMINAL, ClientStatus, DesiredStatus
@@ -19,11 +20,15 @@ from daemon.model.tasks import TaskState
 class DesiredTransition(Wire, frozen=True, kw_only=True):
     """What the servers ask the scheduler to do with this allocation."""
 
+    newer: ClassVar[dict[str, int]] = {"by_user": 3}
+
     migrate: bool = False
     reschedule: bool = False
     force_reschedule: bool = False
     no_shutdown_delay: bool = False
     migrate_disable_placement: bool = False
+    #: `alloc stop` has asked for the migration, and not a drain.
+    by_user: bool = False
 
 
 class AllocHealth(Wire, frozen=True, kw_only=True):

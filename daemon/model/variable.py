@@ -137,7 +137,7 @@ def check_path(path: str) -> str:
             message += (
                 f". Choose another path, and let the job read it: `encamp var put -job {job_id} PATH ...`"
             )
-        raise InvalidInput(message, path=path)
+        raise InvalidInput(message, path=path, reason="variable_path")
     if _RESERVED.fullmatch(path):
         raise InvalidInput(
             f"the path {path!r} is reserved: below nomad/ there are only {JOBS}[/JOB[/GROUP[/TASK]]], "
@@ -150,7 +150,9 @@ def check_path(path: str) -> str:
 def check_items(items: Mapping[str, str]) -> None:
     """Raises InvalidInput, unless these may be the items of a variable."""
     if not items:
-        raise InvalidInput("a variable needs at least one item, such as password=...")
+        raise InvalidInput(
+            "a variable needs at least one item, such as password=...", reason="variable_items"
+        )
     if "" in items:
         raise InvalidInput("the key of an item cannot be empty")
     size = sum(len(key.encode()) + len(value.encode()) for key, value in items.items())

@@ -22,6 +22,8 @@ from daemon.model.policies import Constraint
 SINGLE_WRITER = "single-node-single-writer"
 ACCESS_MODES = ("single-node-reader-only", "single-node-writer", SINGLE_WRITER, "single-node-multi-writer")
 ATTACHMENT_MODES = ("file-system", "block-device")
+#: what a volume supports if its specification lists nothing.
+USUAL_CAPABILITIES = tuple((mode, ATTACHMENT_MODES[0]) for mode in ACCESS_MODES[:2])
 #: what `mount_options` may ask for. None of them lifts a restriction that the node's own mount has.
 MOUNT_FLAGS = ("ro", "rw", "noexec", "nosuid", "nodev", "noatime", "nodiratime")
 #: a volume that can be mounted. The others wait for their node, or were lost with it.
@@ -104,6 +106,13 @@ class VolumeClaim(Wire, frozen=True, kw_only=True):
     task_group: str
     volume_id: str
     alloc_id: str
+
+    @property
+    def id(self) -> str:
+        """A UUID that follows from the fields."""
+        import uuid
+
+        return str(uuid.uuid5(uuid.NAMESPACE_OID, f"{self.volume_id} {self.alloc_id}"))
 
 
 class VolumeWriter(Wire, frozen=True, kw_only=True):

@@ -109,6 +109,7 @@ class NodeAgent:
             devices=self._devices,
             read_disk=lambda request: self._migration.read(request),
             meta=self._meta,
+            collect_all=self.collect_all,
             exec_disabled=config.disable_remote_exec,
         )
 

@@ -111,7 +111,7 @@ def _shared(shared: AllocatedShared, found: dict[str, Any]) -> None:
 
 
 def _transition(transition: DesiredTransition, found: dict[str, Any]) -> None:
-    if transition.migrate:
+    if transition.by_user:
         found |= {key: bool(found[key]) for key in ("NoShutdownDelay", "Reschedule")}
 
 
@@ -131,7 +131,7 @@ shape(AllocatedResources, hidden=("usage",))
 shape(AllocatedTask, constants={"Networks": None}, finish=_task)
 shape(AllocatedShared, finish=_shared)
 shape(AllocHealth, times=("timestamp_ns",))
-shape(DesiredTransition, null_if_unset=DesiredTransition.__struct_fields__, finish=_transition)
+shape(DesiredTransition, hidden=("by_user",), null_if_unset=DesiredTransition.__struct_fields__, finish=_transition)
 shape(NetworkStatus, constants={"DNS": None})
 shape(TaskState, times=("last_restart_ns", "started_at_ns", "finished_at_ns"), constants={"Paused": ""})
 shape(TaskEvent, never_null=("details",), finish=_event)

@@ -14,7 +14,19 @@ from importlib import import_module
 from typing import Any
 
 #: the modules of this package that declare shapes.
-_SUBJECTS = ("acl", "allocs", "jobs", "search", "services", "tasks")
+_SUBJECTS = (
+    "acl",
+    "allocs",
+    "jobs",
+    "nodes",
+    "operator",
+    "scopes",
+    "search",
+    "services",
+    "tasks",
+    "variables",
+    "volumes",
+)
 
 
 @dataclass(frozen=True)

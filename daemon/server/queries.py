@@ -15,6 +15,7 @@ from daemon.model.errors import InvalidInput, NotFound
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
 from daemon.model.scopes import NodePool
+from daemon.model.variable import VariableStub
 from daemon.rpc.dispatch import Call, require
 from daemon.server.context import ServerContext
 from daemon.server.waiters import Topic
@@ -97,6 +98,15 @@ def find_pool(state: State, name: str) -> NodePool:
     if pool is None:
         raise NotFound(f"node pool not found: {name[:140]!r}; `encamp node pool list` lists them")
     return pool
+
+
+def written_stub(state: State, request: Any, index: int) -> VariableStub | None:
+    """The variable that a request has written at this index.
+
+    A later write may be applied already. Its index must not reach this writer, who could overwrite it unseen.
+    """
+    stored = state.variables.get(namespace_of(request.namespace), request.path.strip("/"))
+    return replace(stored.stub, modify_index=index) if stored is not None else None
 
 
 def page(

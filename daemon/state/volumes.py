@@ -29,9 +29,11 @@ class Volumes:
 
     def claims_on(self, volume: DynamicVolume) -> list[VolumeClaim]:
         """The claims of all jobs on one volume."""
-        return [
-            each for claims in self._tables.claims.values() for each in claims if each.volume_id == volume.id
-        ]
+        return [each for each in self.all_claims() if each.volume_id == volume.id]
+
+    def all_claims(self) -> Iterator[VolumeClaim]:
+        """The claims of all jobs."""
+        return (each for claims in self._tables.claims.values() for each in claims)
 
     def uses(self, volume: DynamicVolume) -> Iterator[tuple[Allocation, VolumeRequest]]:
         """The allocations that have the volume, until they have ended on the node."""

@@ -15,7 +15,8 @@ from daemon.cli.framework import command, json_option, option
 from daemon.cli.session import Session, StreamPort
 from daemon.cli.text import iso, pairs, size, table
 from daemon.cli.with_session import with_session
-from daemon.consensus.snapshot_file import FileWriter, read_file
+from daemon.consensus.snapshot_archive import read_backup
+from daemon.consensus.snapshot_file import FileWriter
 from daemon.model.base import decode, to_json
 from daemon.model.errors import InvalidInput
 from daemon.state.snapshots.summary import Contents
@@ -75,9 +76,14 @@ def inspect(ctx: click.Context, file: Path, as_json: bool) -> None:
     console.section("Tables", table(["Name", "Rows", "Size"], rows, color=console.color))
 
 
+def _pieces(file: Path) -> Iterator[bytes]:
+    with open(file, "rb") as opened:
+        yield from read_backup(opened, str(file))
+
+
 def _checked(file: Path) -> Contents:
     contents = Contents()
-    for _ in contents.watch(read_file(file)):
+    for _ in contents.watch(_pieces(file)):
         pass
     return contents
 
@@ -116,7 +122,7 @@ def restore(session: Session, file: Path, yes: bool, as_json: bool) -> None:
         if not click.confirm(question, default=False):
             raise click.Abort
     with session.stream(SNAPSHOT_RESTORE) as stream:
-        for piece in read_file(file):
+        for piece in _pieces(file):
             stream.send(piece)
         stream.close_sending()
         answer = stream.recv()

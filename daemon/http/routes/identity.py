@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+
 from starlette.responses import JSONResponse, Response
 
 from daemon.api.variables import ISSUER_GET, ROOT_KEY_LIST
 from daemon.http.exchange import Exchange
 from daemon.http.route import route
-from daemon.model.errors import NotFound
+from daemon.model.errors import NotFound, Unavailable
 from daemon.server.variables.tokens import jwks
 
 JWKS = "/.well-known/jwks.json"
@@ -18,7 +20,11 @@ _CACHED = {"Cache-Control": "max-age=60"}
 @route(ROOT_KEY_LIST, f"GET {JWKS}")
 async def keys(exchange: Exchange) -> Response:
     """The public keys that verify the identities of tasks."""
-    answer = await exchange.look_up(ROOT_KEY_LIST, allow_stale=True)
+    answer = await exchange.ask(ROOT_KEY_LIST, allow_stale=True)
+    if not answer.keys:
+        # programs that verify identities fetch the keys when they are set up, before any task needs one
+        with suppress(Unavailable):
+            answer = await exchange.ask(ROOT_KEY_LIST, allow_stale=False, ensure=True)
     return JSONResponse(jwks(answer.keys), headers=_CACHED)
 
 

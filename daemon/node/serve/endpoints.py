@@ -37,6 +37,7 @@ class NodeEndpoints:
         devices: DeviceManager,
         read_disk: Callable[[api.ReadDiskRequest], Awaitable[api.DiskPage]],
         meta: NodeMeta,
+        collect_all: Callable[[], Awaitable[int]],
         exec_disabled: bool = False,
     ) -> None:
         self._runners = runners
@@ -46,6 +47,7 @@ class NodeEndpoints:
         self._exec_disabled = exec_disabled
         self._read_disk = read_disk
         self._meta = meta
+        self._collect_all = collect_all
 
     def _runner(self, alloc_id: str) -> AllocRunner:
         """The runner of an allocation, by id or unique prefix. Raises NotFound, InvalidInput."""
@@ -94,7 +96,14 @@ class NodeEndpoints:
     async def host_stats(self, request: api.IdQuery, call: Call) -> api.HostStatsResponse:
         """ClientStats.Stats."""
         host, devices = await asyncio.gather(host_usage(self._data_dir), self._devices.usage())
-        return msgspec.structs.replace(host, devices=devices)
+        cpu_mhz = host.cpu_percent / 100 * len(host.cores) * self._core_mhz()
+        return msgspec.structs.replace(host, devices=devices, cpu_mhz=cpu_mhz)
+
+    @handles(api.NODE_GC)
+    async def collect(self, request: api.NodeGcRequest, call: Call) -> api.Empty:
+        """Allocations.GarbageCollectAll."""
+        await self._collect_all()
+        return api.Empty()
 
     @handles(api.NODE_META_APPLY)
     async def apply_meta(self, request: api.NodeMetaRequest, call: Call) -> api.NodeMetaResponse:

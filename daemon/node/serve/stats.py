@@ -11,7 +11,7 @@ from pathlib import Path
 import msgspec
 
 from daemon.api.allocs import TaskUsage
-from daemon.api.nodes import HostStatsResponse
+from daemon.api.nodes import CoreUsage, HostStatsResponse
 from daemon.model.errors import EncampError
 from daemon.node.devices.manager import DeviceManager
 from daemon.node.runner.alloc_runner import AllocRunner
@@ -69,8 +69,24 @@ def _host_usage(data_dir: Path) -> HostStatsResponse:
     memory = psutil.virtual_memory()
     disk = os.statvfs(data_dir)
     total = disk.f_blocks * disk.f_frsize
+    times = psutil.cpu_times_percent(interval=0.1, percpu=True)
+    # psutil divides by a whole second at least, so the shares of a shorter interval do not add up to 100
+    cores = tuple(
+        CoreUsage(
+            user=100 * (each.user + each.nice) / spent,
+            system=100 * (each.system + each.irq + each.softirq) / spent,
+            idle=100 * (each.idle + each.iowait) / spent,
+        )
+        if (spent := sum(each) - each.guest - each.guest_nice) > 0
+        else CoreUsage(idle=100.0)
+        for each in times
+    )
     return HostStatsResponse(
-        cpu_percent=psutil.cpu_percent(interval=0.1),
+        cpu_percent=round(100 - sum(each.idle for each in cores) / len(cores), 1),
+        cores=cores,
+        memory_free_bytes=memory.free,
+        disk_available_bytes=disk.f_bavail * disk.f_frsize,
+        disk_path=str(data_dir),
         memory_total_bytes=memory.total,
         memory_used_bytes=memory.used,
         memory_available_bytes=memory.available,

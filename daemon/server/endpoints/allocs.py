@@ -86,11 +86,14 @@ class AllocEndpoints(Endpoints):
                 "already stopping"
             )
         evaluation = self._context.evaluation(job, Trigger.ALLOC_STOP)
+        is_known = self._context.state.feature_level >= DesiredTransition.newer["by_user"]
         changes = await self._context.propose(
             AllocTransition(
                 time_ns=self._context.clock.now_ns(),
                 transitions={
-                    alloc.id: DesiredTransition(migrate=True, no_shutdown_delay=request.no_shutdown_delay)
+                    alloc.id: DesiredTransition(
+                        migrate=True, no_shutdown_delay=request.no_shutdown_delay, by_user=is_known
+                    )
                 },
                 evaluations=(evaluation,),
             )

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from itertools import islice
 
+from msgspec.structs import replace
+
 from daemon.api import catalog as api
 from daemon.jobspec.rules.scopes import check_namespace_spec
 from daemon.jobspec.validate import errors
@@ -28,9 +30,12 @@ class NamespaceEndpoints(Endpoints):
         """Create or replace a namespace. Raises: InvalidInput."""
         if problems := errors(check_namespace_spec(request.spec)):
             raise InvalidInput(f"the namespace is not valid: {'; '.join(map(str, problems))}")
-        command = NamespaceUpsert(time_ns=self._context.clock.now_ns(), namespace=request.spec)
+        spec, stored = request.spec, self._context.state.scopes.namespace(request.spec.name)
+        if request.keeps_restricted and stored is not None:
+            spec = replace(spec, restricted=stored.restricted)
+        command = NamespaceUpsert(time_ns=self._context.clock.now_ns(), namespace=spec)
         changes = await self._context.propose(command)
-        warnings = tuple(islice(self._warnings(request.spec), _WARNINGS_MAX))
+        warnings = tuple(islice(self._warnings(spec), _WARNINGS_MAX))
         return api.NamespacePutResponse(index=changes.index, warnings=warnings)
 
     def _warnings(self, space: Namespace) -> Iterator[str]:

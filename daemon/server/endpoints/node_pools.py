@@ -7,6 +7,8 @@ from __future__ import annotations
 
 from functools import partial
 
+from msgspec.structs import replace
+
 from daemon.api import catalog as api
 from daemon.jobspec.rules.scopes import check_pool_spec
 from daemon.jobspec.validate import errors
@@ -15,7 +17,7 @@ from daemon.model.errors import Conflict, InvalidInput
 from daemon.model.scopes import ALL
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.endpoints.base import Endpoints
-from daemon.server.endpoints.nodes import node_stub
+from daemon.server.endpoints.nodes import node_page
 from daemon.server.queries import blocking, find_pool, page
 from daemon.state.commands import NodePoolDelete, NodePoolUpsert
 
@@ -30,7 +32,10 @@ class NodePoolEndpoints(Endpoints):
             raise InvalidInput(f"the node pool is not valid: {'; '.join(map(str, problems))}")
         if request.pool.require_join_key and not request.force:
             self._check_keys(request.pool.name, call)
-        command = NodePoolUpsert(time_ns=self._context.clock.now_ns(), pool=request.pool)
+        pool, stored = request.pool, self._context.state.scopes.node_pool(request.pool.name)
+        if request.keeps_require_join_key and stored is not None:
+            pool = replace(pool, require_join_key=stored.require_join_key)
+        command = NodePoolUpsert(time_ns=self._context.clock.now_ns(), pool=pool)
         return api.Empty(index=(await self._context.propose(command)).index)
 
     def _check_keys(self, pool: str, call: Call) -> None:
@@ -81,7 +86,7 @@ class NodePoolEndpoints(Endpoints):
         return await blocking(self._context, request, read, "settings")
 
     @handles(api.NODE_POOL_NODES)
-    async def nodes(self, request: api.NameQuery, call: Call) -> api.NodeListResponse:
+    async def nodes(self, request: api.PoolNodesRequest, call: Call) -> api.NodeListResponse:
         """The nodes of a pool, in the order of their ids."""
         call.require("node:read")
         state = self._context.state
@@ -89,9 +94,6 @@ class NodePoolEndpoints(Endpoints):
 
         def read() -> api.NodeListResponse:
             found = (node for node in state.nodes() if name in (ALL, node.node_pool))
-            nodes, token = page(sorted(found, key=lambda node: node.id), lambda node: node.id, request)
-            return api.NodeListResponse(
-                index=max(1, state.table_index("nodes")), nodes=tuple(map(node_stub, nodes)), next_token=token
-            )
+            return node_page(found, request, max(1, state.table_index("nodes")))
 
         return await blocking(self._context, request, read, "nodes")

@@ -5,6 +5,8 @@ Not here: registrations and heartbeats (heartbeat.py).
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 import msgspec
 
 from daemon.api import catalog as api
@@ -28,7 +30,14 @@ from daemon.server.nodes.watch import NodeWatch
 from daemon.server.queries import WAIT_MAX_S, blocking, find, page
 from daemon.server.volumes import VolumesByNode
 from daemon.state.allocs.task_packing import pack_states
-from daemon.state.commands import AllocClientUpdate, ClientUpdate, NodeDrain, NodeEligibility
+from daemon.state.commands import (
+    AllocClientUpdate,
+    ClientUpdate,
+    EvalsUpsert,
+    NodeDrain,
+    NodeEligibility,
+    NodePurge,
+)
 
 
 class NodeEndpoints:
@@ -43,16 +52,13 @@ class NodeEndpoints:
     # ---- for people ----
 
     @handles(api.NODE_LIST)
-    async def list(self, request: api.Query, call: Call) -> api.NodeListResponse:
+    async def list(self, request: api.NodeListRequest, call: Call) -> api.NodeListResponse:
         """Nodes in the order of their ids."""
         state = self._context.state
 
         def read() -> api.NodeListResponse:
             found = (node for node in state.nodes() if node.id.startswith(request.prefix))
-            nodes, token = page(sorted(found, key=lambda node: node.id), lambda node: node.id, request)
-            return api.NodeListResponse(
-                index=state.table_index("nodes"), nodes=tuple(map(node_stub, nodes)), next_token=token
-            )
+            return node_page(found, request, state.table_index("nodes"))
 
         return await blocking(self._context, request, read, "nodes")
 
@@ -134,6 +140,26 @@ class NodeEndpoints:
             node_modify_index=changes.index,
             eval_id=evaluations[0].id if evaluations else "",
         )
+
+    @handles(api.NODE_EVALUATE)
+    async def evaluate(self, request: api.NodeWrite, call: Call) -> api.NodeEvalsResponse:
+        """Evaluate the jobs with work on a node, and the system jobs that may want it."""
+        evaluations = evals.for_node(self._context, call.target)
+        return await self._write(EvalsUpsert(time_ns=self._context.clock.now_ns(), evaluations=evaluations))
+
+    @handles(api.NODE_PURGE)
+    async def purge(self, request: api.NodeWrite, call: Call) -> api.NodeEvalsResponse:
+        """Forget a node; its allocations are lost. A node that still runs registers again."""
+        node: Node = call.target
+        evaluations = evals.for_node(self._context, node)
+        return await self._write(
+            NodePurge(time_ns=self._context.clock.now_ns(), node_id=node.id, evaluations=evaluations)
+        )
+
+    async def _write(self, command: EvalsUpsert | NodePurge) -> api.NodeEvalsResponse:
+        changes = await self._context.propose(command)
+        ids = sorted(each.id for each in command.evaluations)
+        return api.NodeEvalsResponse(index=changes.index, eval_ids=tuple(ids))
 
     # ---- for nodes ----
 
@@ -265,22 +291,10 @@ def _client_update(update: Allocation, services: tuple[ServiceInstance, ...] | N
     )
 
 
-def node_stub(node: Node) -> api.NodeStub:
-    """A node as lists show it."""
-    return api.NodeStub(
-        id=node.id,
-        name=node.name,
-        datacenter=node.datacenter,
-        node_class=node.node_class,
-        node_pool=node.node_pool,
-        address=node.attributes.get("unique.network.ip-address", ""),
-        version=node.attributes.get("nomad.version", ""),
-        drain=node.drain_strategy is not None,
-        scheduling_eligibility=node.scheduling_eligibility.value,
-        quarantine=node.quarantine.reason if node.quarantine is not None and node.quarantined else "",
-        status=node.status.value,
-        status_description=node.status_description,
-        drivers=node.drivers,
-        create_index=node.create_index,
-        modify_index=node.modify_index,
-    )
+def node_page(found: Iterable[Node], request: api.NodeListRequest, index: int) -> api.NodeListResponse:
+    """The page of these nodes that the request asks for."""
+    nodes, token = page(sorted(found, key=lambda node: node.id), lambda node: node.id, request)
+    if not request.whole:
+        return api.NodeListResponse(index=index, nodes=tuple(map(api.node_stub, nodes)), next_token=token)
+    whole = tuple(msgspec.structs.replace(node, secret_id="") for node in nodes)
+    return api.NodeListResponse(index=index, whole=whole, next_token=token)

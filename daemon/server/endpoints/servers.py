@@ -62,6 +62,7 @@ class ServerEndpoints:
             index=state.index,
             known_leader=bool(self._log.leader),
             last_contact_ns=int(self._log.last_contact_s * 1e9),
+            server_id=self._log.server_id,
             cluster_id=self._log.cluster_id,
             region=self._context.region,
             feature_level=state.feature_level,

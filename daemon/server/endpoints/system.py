@@ -35,8 +35,11 @@ class SystemEndpoints:
 
     @handles(api.STATUS_LEADER)
     async def leader(self, request: api.Query, call: Call) -> api.LeaderResponse:
-        """The leader's address."""
-        return api.LeaderResponse(index=self._context.state.index, leader=self._leader_address())
+        """The leader's address, and those of its peers."""
+        state, leader = self._context.state, self._leader_address()
+        # a server that is alone has no record
+        peers = {leader.removeprefix("tcp://"), *(each.rpc_address for each in state.servers())}
+        return api.LeaderResponse(index=state.index, leader=leader, peers=tuple(sorted(filter(None, peers))))
 
     @handles(api.SYSTEM_GC)
     async def gc(self, request: api.Write, call: Call) -> api.Empty:

@@ -11,6 +11,7 @@ from daemon.api.base import Empty, Query
 from daemon.api.rights import variable_name
 from daemon.model.errors import Unavailable
 from daemon.model.variable import (
+    SealedVariable,
     Variable,
     check_items,
     check_lock,
@@ -19,10 +20,11 @@ from daemon.model.variable import (
 from daemon.rpc.dispatch import Call, handles, require
 from daemon.server.context import ServerContext
 from daemon.server.leader import Leader
-from daemon.server.queries import blocking, check_namespace, namespace_of, page
+from daemon.server.queries import blocking, check_namespace, namespace_of, page, written_stub
 from daemon.server.variables.encrypter import Encrypter
 from daemon.server.variables.key_rotation import shown
 from daemon.state.commands.variables import (
+    RootKeysPut,
     VariableAcquire,
     VariableDelete,
     VariablePut,
@@ -77,27 +79,43 @@ class VariableEndpoints:
         return await blocking(self._context, request, read, ("variables", (namespace, path)))
 
     @handles(api.VARIABLE_PUT)
-    async def put(self, request: api.VariablePutRequest, call: Call) -> Empty:
+    async def put(self, request: api.VariablePutRequest, call: Call) -> api.VariableWriteResponse:
         """Write a variable. Raises: InvalidInput; Conflict, when it was changed or is locked."""
+        sealed = await self._sealed(request, request.jobs)
+        changes = await self._context.propose(
+            VariablePut(
+                time_ns=self._context.clock.now_ns(),
+                variable=sealed,
+                keeps_jobs=request.keeps_jobs,
+                check_index=request.check_index,
+                lock_id=request.lock_id,
+            )
+        )
+        return self._written(request, changes.index)
+
+    async def _sealed(
+        self, request: api.VariablePutRequest | api.VariableAcquireRequest, jobs: tuple[str, ...] = ()
+    ) -> SealedVariable:
+        """Raises: InvalidInput."""
         check_items(request.items)
         variable = Variable(
             namespace=namespace_of(request.namespace),
             path=check_path(request.path),
             items=request.items,
-            jobs=request.jobs,
+            jobs=jobs,
         )
+        await self._ensure_key()
+        return self._encrypter.seal(variable)
+
+    async def _ensure_key(self) -> None:
         if not self._context.state.variables.root_keys:
-            # in a task of its own: the identity of this write belongs to the entry with the variable
+            # in a task of its own: the identity of a write belongs to the entry with the variable
             await asyncio.ensure_future(self._leader().key_rotation.ensure_key())
-        changes = await self._context.propose(
-            VariablePut(
-                time_ns=self._context.clock.now_ns(),
-                variable=self._encrypter.seal(variable),
-                check_index=request.check_index,
-                lock_id=request.lock_id,
-            )
+
+    def _written(self, request: api.Write, index: int) -> api.VariableWriteResponse:
+        return api.VariableWriteResponse(
+            index=index, variable=written_stub(self._context.state, request, index)
         )
-        return Empty(index=changes.index)
 
     @handles(api.VARIABLE_DELETE)
     async def delete(self, request: api.VariableDeleteRequest, call: Call) -> Empty:
@@ -114,22 +132,24 @@ class VariableEndpoints:
         return Empty(index=changes.index)
 
     @handles(api.VARIABLE_ACQUIRE)
-    async def acquire(self, request: api.VariableAcquireRequest, call: Call) -> Empty:
+    async def acquire(self, request: api.VariableAcquireRequest, call: Call) -> api.VariableWriteResponse:
         """Lock a variable. Raises: Conflict, when somebody else holds its lock."""
         require(request.lock.id, "an id for the lock")
         check_lock(request.lock)
+        items = await self._sealed(request) if request.items else None
         changes = await self._context.propose(
             VariableAcquire(
                 time_ns=self._context.clock.now_ns(),
                 namespace=namespace_of(request.namespace),
                 path=check_path(request.path),
                 lock=request.lock,
+                items=items,
             )
         )
-        return Empty(index=changes.index)
+        return self._written(request, changes.index)
 
     @handles(api.VARIABLE_RELEASE)
-    async def release(self, request: api.VariableReleaseRequest, call: Call) -> Empty:
+    async def release(self, request: api.VariableReleaseRequest, call: Call) -> api.VariableWriteResponse:
         """Unlock a variable. Raises: NotFound, when this lock is not held any more."""
         changes = await self._context.propose(
             VariableRelease(
@@ -139,18 +159,22 @@ class VariableEndpoints:
                 lock_id=require(request.lock_id, "the id of the lock"),
             )
         )
-        return Empty(index=changes.index)
+        return self._written(request, changes.index)
 
     @handles(api.VARIABLE_RENEW)
-    async def renew(self, request: api.VariableRenewRequest, call: Call) -> Empty:
+    async def renew(self, request: api.VariableRenewRequest, call: Call) -> api.VariableWriteResponse:
         """Keep a lock. Raises: NotFound, Conflict."""
         lock_id = require(request.lock_id, "the id of the lock")
-        self._leader().locks.renew(namespace_of(request.namespace), check_path(request.path), lock_id)
-        return Empty(index=self._context.state.index)
+        state, key = self._context.state, (namespace_of(request.namespace), check_path(request.path))
+        self._leader().locks.renew(*key, lock_id)
+        stored = state.variables.get(*key)
+        return api.VariableWriteResponse(index=state.index, variable=stored.stub if stored else None)
 
     @handles(api.ROOT_KEY_LIST)
-    async def keys(self, request: Query, call: Call) -> api.RootKeyListResponse:
+    async def keys(self, request: api.RootKeyListRequest, call: Call) -> api.RootKeyListResponse:
         """The keys that encrypt variables, without the keys themselves."""
+        if request.ensure and self._context.state.feature_level >= RootKeysPut.since:
+            await self._ensure_key()
         variables = self._context.state.variables
         return api.RootKeyListResponse(
             index=max(variables.root_keys_index, 1),

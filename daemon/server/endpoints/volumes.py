@@ -20,7 +20,7 @@ from daemon.server.nodes import evals
 from daemon.server.places import limited_volume
 from daemon.server.queries import blocking, check_namespace, find, listed, namespace_of, page
 from daemon.server.volumes import changed, out_of_reach, placed
-from daemon.state.commands import VolumesForget, VolumesPut
+from daemon.state.commands import VolumeClaimRemove, VolumesForget, VolumesPut
 
 #: as lists show ids. A name such as `db` must not stand for another volume whose id begins with it.
 _ID_MIN = 8
@@ -141,6 +141,52 @@ class VolumeEndpoints:
             )
 
         return await blocking(self._context, request, read, "volumes")
+
+    @handles(api.CLAIM_LIST)
+    async def claims(self, request: api.ClaimListRequest, call: Call) -> api.ClaimListResponse:
+        """The claims in a namespace, or in all of them (`*`)."""
+        state, is_listed = self._context.state, listed(request, call)
+        check_namespace(state, request, call)
+
+        def read() -> api.ClaimListResponse:
+            names = {each.id: each.name for each in state.volumes.all()}
+            stubs = (
+                api.ClaimStub(
+                    id=each.id,
+                    namespace=each.namespace,
+                    job_id=each.job_id,
+                    task_group_name=each.task_group,
+                    alloc_id=each.alloc_id,
+                    volume_id=each.volume_id,
+                    volume_name=names.get(each.volume_id, ""),
+                )
+                for each in state.volumes.all_claims()
+                if is_listed(each.namespace)
+                and each.id.startswith(request.prefix)
+                and request.job_id in ("", each.job_id)
+                and request.task_group in ("", each.task_group)
+                and request.volume_name in ("", names.get(each.volume_id))
+            )
+            found, token = page(sorted(stubs, key=lambda each: each.id), lambda each: each.id, request)
+            index = max(state.table_index("volumes"), 1)
+            return api.ClaimListResponse(index=index, claims=tuple(found), next_token=token)
+
+        return await blocking(self._context, request, read, "volumes")
+
+    @handles(api.CLAIM_DELETE)
+    async def delete_claim(self, request: api.ClaimDeleteRequest, call: Call) -> Empty:
+        """Remove a claim. Raises: NotFound, Conflict."""
+        context, wanted = self._context, (namespace_of(request.namespace), request.id)
+        claim = next(
+            (each for each in context.state.volumes.all_claims() if (each.namespace, each.id) == wanted), None
+        )
+        if claim is None:
+            raise NotFound(f"no claim in namespace {wanted[0]!r} has the id {request.id[:64]!r}")
+        # a group that waited for the claimed volume may take another one now
+        job = context.state.job(claim.namespace, claim.job_id)
+        evaluations = (context.evaluation(job, Trigger.QUEUED_ALLOCS),) if job and not job.stop else ()
+        command = VolumeClaimRemove(time_ns=context.clock.now_ns(), claim=claim, evaluations=evaluations)
+        return Empty(index=(await context.propose(command)).index)
 
     def _shown(self, volume: DynamicVolume) -> DynamicVolume:
         why = out_of_reach(self._context.state, volume)

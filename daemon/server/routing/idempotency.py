@@ -10,7 +10,7 @@ from daemon.api.operation import Operation
 from daemon.model.errors import rebuild
 from daemon.model.job import VersionTag
 from daemon.model.write import Written
-from daemon.server.queries import namespace_of
+from daemon.server.queries import namespace_of, written_stub
 from daemon.state.state import State
 
 #: answers that contain something stored, which is read again.
@@ -43,6 +43,10 @@ def first_answer(operation: Operation[Any, Any], request: Any, first: Written, s
         "job_create_index": told.get("create_index", 0),
         "reverted_job_version": version if version >= 0 else None,
     }
+    if operation.response is api.NodeEvalsResponse:
+        said["eval_ids"] = tuple(sorted(each.id for each in state.evals() if each.create_index == index))
+    if operation.response is api.VariableWriteResponse:
+        said["variable"] = written_stub(state, request, index)
     if operation.name in _SHOWN:
         said |= _SHOWN[operation.name](state, request, told.get("version", 0))
     return operation.response(

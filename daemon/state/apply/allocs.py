@@ -127,6 +127,7 @@ def _updated(draft: Draft, before: Allocation, update: ClientUpdate) -> Allocati
 
 def _merged(stored: DesiredTransition, asked: DesiredTransition) -> DesiredTransition:
     return DesiredTransition(
+        by_user=stored.by_user or asked.by_user,
         migrate=stored.migrate or asked.migrate,
         reschedule=stored.reschedule or asked.reschedule,
         force_reschedule=stored.force_reschedule or asked.force_reschedule,

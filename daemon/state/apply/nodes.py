@@ -15,7 +15,7 @@ from daemon.model.node_class import computed_class
 from daemon.model.scopes import BUILT_IN_POOLS, NodePool
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.commands import NodeEligibility, NodeRegister, NodeStatusUpdate
-from daemon.state.commands.nodes import NodesRelease
+from daemon.state.commands.nodes import NodePurge, NodesRelease
 from daemon.state.scopes import Scopes
 
 EVENTS_KEPT = 10
@@ -120,6 +120,24 @@ def apply_nodes_release(draft: Draft, command: NodesRelease) -> None:
             events=(*stored.events, event)[-EVENTS_KEPT:],
         )
         store_node(draft, stored, node)
+    for evaluation in command.evaluations:
+        draft.put_eval(evaluation)
+
+
+@applies(NodePurge)
+def apply_node_purge(draft: Draft, command: NodePurge) -> None:
+    """Remove a node. The scheduler finds the allocations of a missing node lost."""
+    stored = draft.tables.nodes.get(command.node_id)
+    if stored is None:
+        draft.changes.result = NotFound(f"there is no node {command.node_id}", node_id=command.node_id)
+        return
+    # the change of status takes its services away from their readers
+    draft.put_node(replace(stored, status=NodeStatus.DOWN))
+    draft.remove_node(stored)
+    key = draft.tables.keys.of_node(stored.id)
+    if key is not None and stored.lost:
+        # a node that still runs needs its key to register again; a lost one enrols again
+        draft.remove_key(key)
     for evaluation in command.evaluations:
         draft.put_eval(evaluation)
 

@@ -58,7 +58,7 @@ def apply_namespace_delete(draft: Draft, command: NamespaceDelete) -> None:
     if name == DEFAULT:
         # programs match on these words, and on "non-terminal jobs"
         draft.changes.result = InvalidInput(
-            "can not delete default namespace: it always exists", namespace=name
+            "can not delete default namespace: it always exists", namespace=name, reason="default_namespace"
         )
         return
     jobs = [job for job in tables.jobs.values() if job.namespace == name]
@@ -76,6 +76,7 @@ def apply_namespace_delete(draft: Draft, command: NamespaceDelete) -> None:
             f"namespace {name!r} is in use: it has {', '.join(left)}; remove them first with `encamp job stop "
             "-purge`, `encamp var purge` and `encamp volume delete`",
             namespace=name,
+            reason="namespace_has_allocs" if contents["allocations of jobs"] else "",
         )
     elif not draft.remove(draft.tables.namespaces, name):
         draft.drop(name, "there is no such namespace")
@@ -107,16 +108,19 @@ def apply_node_pool_delete(draft: Draft, command: NodePoolDelete) -> None:
     # the caller may be unable to read the nodes, jobs and namespaces, so none is named
     tables = draft.tables
     uses = {
-        f"nodes are in it (`encamp node pool nodes {name}`)": (
+        ("pool_has_nodes", f"nodes are in it (`encamp node pool nodes {name}`)"): (
             each.node_pool for each in tables.nodes.values()
         ),
-        f"jobs ask for it (`encamp node pool jobs -namespace '*' {name}`)": (
+        ("pool_has_jobs", f"jobs ask for it (`encamp node pool jobs -namespace '*' {name}`)"): (
             job.node_pool for job in tables.jobs.values() if not job.stop
         ),
-        "it is the default pool of a namespace": (each.default_pool for each in tables.namespaces.values()),
+        ("", "it is the default pool of a namespace"): (
+            each.default_pool for each in tables.namespaces.values()
+        ),
     }
-    if found := [what for what, pools in uses.items() if name in pools]:
-        draft.changes.result = Conflict(f"node pool {name!r} is in use: {'; '.join(found)}", node_pool=name)
+    if found := dict(use for use, pools in uses.items() if name in pools):
+        message = f"node pool {name!r} is in use: {'; '.join(found.values())}"
+        draft.changes.result = Conflict(message, node_pool=name, reason=next(iter(found)))
     elif not draft.remove(draft.tables.node_pools, name):
         draft.drop(name, "there is no such node pool")
 

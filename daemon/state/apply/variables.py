@@ -17,14 +17,16 @@ def apply_put(draft: Draft, command: vc.VariablePut) -> None:
     """Write a variable, if nobody else has changed or locked it."""
     variable = command.variable
     before = draft.tables.variables.get(variable.key)
-    fault = _unknown_namespace(draft, variable.namespace) or _fault(
-        before, variable.path, command.check_index, command.lock_id
+    fault = (
+        _unknown_namespace(draft, variable.namespace)
+        or _fault(before, variable.path, command.check_index, command.lock_id)
+        or _replaced_key(draft, variable)
     )
-    if fault is None and variable.key_id not in draft.tables.root_keys:
-        fault = Unavailable("the key of this variable was replaced meanwhile; try again", retry_after_s=0)
     if fault is not None:
         draft.changes.result = fault
         return
+    if command.keeps_jobs and before is not None:
+        variable = replace(variable, jobs=before.jobs)
     draft.put_variable(replace(variable, lock=before.lock if before is not None else None))
 
 
@@ -39,14 +41,18 @@ def apply_delete(draft: Draft, command: vc.VariableDelete) -> None:
 
 @applies(vc.VariableAcquire)
 def apply_acquire(draft: Draft, command: vc.VariableAcquire) -> None:
-    """Lock a variable; its items stay."""
+    """Lock a variable. Its items stay, unless the command has others."""
     key = (command.namespace, command.path)
     before = draft.tables.variables.get(key)
     fault = _unknown_namespace(draft, command.namespace) or _fault(before, command.path, -1, "")
+    if fault is None and command.items is not None:
+        fault = _replaced_key(draft, command.items)
     if fault is not None:
         draft.changes.result = fault
         return
     variable = before or SealedVariable(namespace=command.namespace, path=command.path)
+    if command.items is not None:
+        variable = replace(variable, key_id=command.items.key_id, data=command.items.data)
     draft.put_variable(replace(variable, lock=command.lock))
 
 
@@ -85,6 +91,12 @@ def apply_reseal(draft: Draft, command: vc.VariablesReseal) -> None:
                 variable.key, replace(stored, key_id=variable.key_id, data=variable.data)
             )
             draft.written.add("variables")
+
+
+def _replaced_key(draft: Draft, variable: SealedVariable) -> EncampError | None:
+    if variable.key_id in draft.tables.root_keys:
+        return None
+    return Unavailable("the key of this variable was replaced meanwhile; try again", retry_after_s=0)
 
 
 def _unknown_namespace(draft: Draft, namespace: str) -> EncampError | None:

@@ -22,7 +22,7 @@ from daemon.model.volume import (
     shut_out,
 )
 from daemon.state.apply.draft import Draft, applies
-from daemon.state.commands import NamespaceDelete, VolumesForget, VolumesPut
+from daemon.state.commands import NamespaceDelete, VolumeClaimRemove, VolumesForget, VolumesPut
 from daemon.state.scopes import Scopes
 from daemon.state.volumes import Volumes
 
@@ -74,13 +74,30 @@ def apply_volumes_forget(draft: Draft, command: VolumesForget) -> None:
     for volume_id in sorted(gone - {row.id for row in rows}):
         draft.drop(volume_id, "there is no such volume")
     for claims in list(draft.tables.claims.values()):
-        kept = tuple(claim for claim in claims if claim.volume_id not in gone)
-        if not kept:
-            draft.remove(draft.tables.claims, draft.tables.claims.key_of(claims))
-        elif len(kept) != len(claims):
-            draft.put(draft.tables.claims, kept)
+        _keep(draft, claims, tuple(claim for claim in claims if claim.volume_id not in gone))
     for evaluation in command.evaluations:
         draft.put_eval(evaluation)
+
+
+@applies(VolumeClaimRemove)
+def apply_claim_remove(draft: Draft, command: VolumeClaimRemove) -> None:
+    """Remove a claim. Its allocation continues."""
+    claims = draft.tables.claims.get((command.claim.namespace, command.claim.job_id)) or ()
+    if command.claim not in claims:
+        draft.changes.result = Conflict(
+            "the claim was removed, or taken over by another allocation, meanwhile"
+        )
+        return
+    _keep(draft, claims, tuple(each for each in claims if each != command.claim))
+    for evaluation in command.evaluations:
+        draft.put_eval(evaluation)
+
+
+def _keep(draft: Draft, claims: tuple[VolumeClaim, ...], kept: tuple[VolumeClaim, ...]) -> None:
+    if not kept:
+        draft.remove(draft.tables.claims, draft.tables.claims.key_of(claims))
+    elif len(kept) != len(claims):
+        draft.put(draft.tables.claims, kept)
 
 
 def refused(draft: Draft, job: Job, group: TaskGroup, node_id: str, index: int) -> str:

@@ -39,6 +39,15 @@ class NodesRelease(Command, frozen=True, kw_only=True):
     evaluations: tuple[Evaluation, ...] = ()
 
 
+class NodePurge(Command, frozen=True, kw_only=True):
+    """Remove a node, whatever it runs."""
+
+    since: ClassVar[int] = 3
+
+    node_id: str
+    evaluations: tuple[Evaluation, ...] = ()
+
+
 class NodeEligibility(Command, frozen=True, kw_only=True):
     """Allow or forbid new work on a node."""
 

@@ -12,8 +12,11 @@ class VariablePut(Command, frozen=True, kw_only=True):
     """Insert or replace a variable. Its indexes, times and lock are set when the entry is applied."""
 
     since: ClassVar[int] = 2
+    newer: ClassVar[dict[str, int]] = {**Command.newer, "keeps_jobs": 3}
 
     variable: SealedVariable
+    #: the jobs that may read it stay as they are stored.
+    keeps_jobs: bool = False
     #: the write fails unless this is the variable's modify_index; 0: it must not exist; -1: whatever it is.
     check_index: int = -1
     #: the lock that the writer holds; "": none.
@@ -35,10 +38,13 @@ class VariableAcquire(Command, frozen=True, kw_only=True):
     """Lock a variable. An unknown one is created without items."""
 
     since: ClassVar[int] = 2
+    newer: ClassVar[dict[str, int]] = {**Command.newer, "items": 3}
 
     namespace: str
     path: str
     lock: VariableLock
+    #: has the ciphertext that replaces the stored one; None: the items stay.
+    items: SealedVariable | None = None
 
 
 class VariableRelease(Command, frozen=True, kw_only=True):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import ClassVar
 
 from daemon.model.evaluation import Evaluation
-from daemon.model.volume import DynamicVolume
+from daemon.model.volume import DynamicVolume, VolumeClaim
 from daemon.state.commands.base import Command
 
 
@@ -25,4 +25,13 @@ class VolumesForget(Command, frozen=True, kw_only=True):
     newer: ClassVar[dict[str, int]] = {**Command.newer, "evaluations": 2}
 
     volume_ids: tuple[str, ...]
+    evaluations: tuple[Evaluation, ...] = ()
+
+
+class VolumeClaimRemove(Command, frozen=True, kw_only=True):
+    """Remove one claim of a sticky group."""
+
+    since: ClassVar[int] = 3
+
+    claim: VolumeClaim
     evaluations: tuple[Evaluation, ...] = ()

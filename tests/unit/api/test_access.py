@@ -63,6 +63,7 @@ Alloc.List                          read-job                     operator reader
 Alloc.Stop                          alloc-lifecycle              operator
 Allocations.Checks                  read-job                     operator reader
 Allocations.Exec                    alloc-exec                   operator
+Allocations.GarbageCollectAll       node:write                   operator
 Allocations.ReadDisk                -
 Allocations.Restart                 alloc-lifecycle              operator
 Allocations.Signal                  alloc-lifecycle              operator
@@ -85,8 +86,10 @@ FileSystem.Stat                     list-fs                      operator reader
 FileSystem.Stream                   read-fs                      operator
 Gossip.Keyring                      agent:write                  operator
 HostVolume.Delete                   host-volume-delete           operator
+HostVolume.DeleteClaim              host-volume-delete           operator
 HostVolume.Get                      host-volume-read             operator reader
 HostVolume.List                     host-volume-read             operator reader
+HostVolume.ListClaims               host-volume-read             operator reader
 HostVolume.Put                      host-volume-create           operator
 Job.Deployments                     read-job                     operator reader
 Job.Deregister                      deregister-job               operator
@@ -122,6 +125,8 @@ Namespace.DeleteNamespace           cluster:manage               operator
 Namespace.GetNamespace              self:read                    operator reader
 Namespace.ListNamespaces            self:read                    operator reader
 Namespace.UpsertNamespace           cluster:manage               operator
+Node.Deregister                     node:write                   operator
+Node.Evaluate                       node:write                   operator
 Node.FetchDisk                      -                            node
 Node.GetClientAllocs                -                            node
 Node.GetNode                        node:read                    operator reader node

@@ -151,8 +151,7 @@ async def test_the_agent_says_how_it_is(site):
 
 
 async def test_programs_find_the_keys_that_check_tokens(site):
-    assert await site.read("/.well-known/jwks.json") == {"keys": []}
-    await site.kit.call(api.VARIABLE_PUT, api.VariablePutRequest(path="a", items={"k": "v"}))
+    assert not site.kit.server.context.state.variables.root_keys, "the first request creates the key"
     (key,) = (await site.read("/.well-known/jwks.json"))["keys"]
     assert (key["kty"], key["alg"], key["use"], key["e"]) == ("RSA", "RS256", "sig", "AQAB")
     assert key["kid"] == site.kit.server.context.state.variables.root_keys[0].id

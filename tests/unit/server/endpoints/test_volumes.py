@@ -24,6 +24,7 @@ from daemon.state.commands import NodeStatusUpdate, VolumesPut
 from plugins.fingerprint.base import Fingerprinter, NodeResources, ProbeResult
 from plugins.mock_driver.driver import MockDriver
 from plugins.mounts import unmount_below
+from tests.support.httpkit import HttpKit
 from tests.support.nodekit import Server, node_config, until
 from tests.support.serverkit import make_job
 
@@ -356,3 +357,49 @@ async def test_a_node_gets_the_disk_of_no_allocation_but_the_one_that_migrates_t
         )
         with pytest.raises(PermissionDenied, match=why):
             await kit.call(api.NODE_FETCH_DISK, request)
+
+
+async def test_over_http_an_answer_waits_for_the_node_and_a_failed_volume_leaves_no_record(site):
+    http = HttpKit(site.kit)
+    site.mood.write_text("echo full >&2; exit 1")
+    failed = await http.refusal(
+        "PUT", "/v1/volume/host/create", {"Volume": {"Name": "data", "PluginID": "own"}}
+    )
+    assert failed[0] == 500 and "full" in failed[1]
+    made = (await http.put("/v1/volume/host/create", {"Volume": {"Name": "data", "ID": None}}))["Volume"]
+    assert made["State"] == "ready" and Path(made["HostPath"]).is_dir()
+    again = await http.put("/v1/volume/host/create", {"Volume": made | {"Parameters": {"mode": "0750"}}})
+    assert (again["Volume"]["ID"], again["Warnings"]) == (made["ID"], "")
+    assert await http.get("/v1/volumes?type=host") == [again["Volume"]] and not await http.get(
+        "/v1/volumes?type=csi"
+    )
+    await http.delete(f"/v1/volume/host/{made['ID']}")
+    assert not Path(made["HostPath"]).exists()
+    assert await http.refusal("GET", f"/v1/volume/host/{made['ID']}") == (404, "volume not found")
+
+
+async def test_over_http_a_deleted_claim_frees_its_group_and_the_node_answers_about_itself(site):
+    http = HttpKit(site.kit)
+    await site.put()
+    await site.run(sticky=True)
+    second = await site.node("two")
+    await site.put()
+    await site.lose(site.agents[0])
+    assert await site.run(sticky=True, env={"A": "b"})
+    assert await http.get("/v1/volumes/claims?job_id=other") == []
+    [claim] = await http.get("/v1/volumes/claims?volume_name=data")
+    assert (await http.refusal("DELETE", f"/v1/volumes/claim/{claim['ID']}?namespace=other"))[0] == 404
+    await http.delete(f"/v1/volumes/claim/{claim['ID']}")
+    assert [each.node_id for each in await site.running()] == [second.node_id]
+
+    site.kit.server.to_node.use_local(second.node_id, second.endpoints)
+    stats = await http.get(f"/v1/client/stats?node_id={second.node_id}")
+    assert stats["AllocDirStats"]["Available"] > 0 and all(
+        0 <= each["Idle"] <= 100.01 for each in stats["CPU"]
+    )
+    changed = await http.put("/v1/client/metadata", {"NodeID": second.node_id, "Meta": {"name": None}})
+    assert changed == {"Meta": {}, "Dynamic": {"name": None}, "Static": {"name": "two"}}
+    await site.kit.call(api.JOB_DEREGISTER, api.JobDeregisterRequest(id="web"))
+    await until(lambda: second._collector._ended())
+    await http.get(f"/v1/client/gc?node_id={second.node_id}")
+    assert not second.runners

@@ -17,15 +17,16 @@ from daemon.model.acl import AclRole, Link, Policy
 from daemon.model.autopilot import AutopilotConfig
 from daemon.model.deployment import Deployment
 from daemon.model.errors import Unavailable
-from daemon.model.job import ParameterizedConfig
+from daemon.model.job import ParameterizedConfig, VolumeRequest
 from daemon.model.policies import PeriodicConfig, UpdateStrategy
 from daemon.model.scheduler_config import SchedulerConfig
 from daemon.model.scopes import Namespace, NodePool
 from daemon.model.service import ServiceInstance
 from daemon.model.variable import VariableLock
-from daemon.model.volume import MKDIR, plugin_attribute
+from daemon.model.volume import MKDIR, USUAL_CAPABILITIES, DynamicVolume, plugin_attribute
 from daemon.model.write import WriteId
 from daemon.rpc.timeouts import NODE_BEAT_CALL_S
+from daemon.state.commands import VolumesPut
 from tests.support.aclkit import WITH_ACLS, token_for
 from tests.support.clusterkit import Host, Network, until
 from tests.support.loginkit import put_method, put_rule
@@ -180,6 +181,12 @@ async def requests(kit: Kit) -> dict[str, api.Write]:
     await kit.call(api.ROOT_KEY_ROTATE, api.RootKeyRotateRequest())
     variables = kit.server.context.state.variables
     await kit.until("the new key", lambda: variables.get("default", "b").key_id != old_key)
+    spare = await kit.node("n2")
+    kept = DynamicVolume(id="kept", name="kept", node_id=node.id, capabilities=USUAL_CAPABILITIES)
+    await kit.server.propose(VolumesPut(time_ns=kit.server.context.clock.now_ns(), volumes=(kept,)))
+    sticky = {"v": VolumeRequest(name="v", source="kept", sticky=True)}
+    await kit.run_and_settle(make_job("keeper", group={"volumes": sticky}))
+    (claim,) = kit.server.context.state.volumes.all_claims()
     rollout = kit.server.context.state.latest_deployment("default", "web")
     assert isinstance(rollout, Deployment)
     return {
@@ -197,6 +204,9 @@ async def requests(kit: Kit) -> dict[str, api.Write]:
         "Variables.Delete": api.VariableDeleteRequest(path="a"),
         "HostVolume.Put": api.VolumePutRequest(volume=volume, is_new=True),
         "HostVolume.Delete": api.VolumeDeleteRequest(id="data", force=True),
+        "HostVolume.DeleteClaim": api.ClaimDeleteRequest(id=claim.id),
+        "Node.Evaluate": api.NodeWrite(node_id=node.id),
+        "Node.Deregister": api.NodeWrite(node_id=spare.id),
         "Keyring.Rotate": api.RootKeyRotateRequest(),
         "Keyring.Delete": api.RootKeyRemoveRequest(id=old_key),
         "Node.UpdateEligibility": api.NodeEligibilityRequest(node_id=node.id, eligibility="ineligible"),

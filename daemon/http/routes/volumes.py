@@ -1,0 +1,114 @@
+"""Dynamic host volumes, and the claims of sticky groups on them."""
+
+from __future__ import annotations
+
+import asyncio
+import uuid
+from contextlib import suppress
+from typing import Any
+
+from msgspec.structs import replace
+
+from daemon.api import catalog as api
+from daemon.http.errors import HttpError
+from daemon.http.exchange import Exchange
+from daemon.http.listing import listed
+from daemon.http.route import route
+from daemon.model.errors import NotFound, PermissionDenied
+from daemon.model.volume import READY, DynamicVolume
+from daemon.nomad_json.allocs import alloc_stub
+from daemon.nomad_json.read import member
+from daemon.nomad_json.volumes import wanted_volume
+from daemon.nomad_json.write import to_nomad
+
+_MISSING = "volume not found"
+#: how long an answer waits for the volume's node. After that the volume is still pending or deleting.
+NODE_S = 30.0
+
+
+@route(api.VOLUME_LIST)
+async def volumes(exchange: Exchange) -> list[DynamicVolume]:
+    """With `type=host`, the dynamic host volumes, by `node_id` and `node_pool`. There are no CSI volumes."""
+    found = await listed(exchange, api.VOLUME_LIST, "volumes")
+    node_id, pool = exchange.query.get("node_id", ""), exchange.query.get("node_pool", "")
+    if exchange.query.get("type") != "host":
+        exchange.headers.pop("X-Nomad-NextToken", None)
+        return []
+    return [each for each in found if each.node_id.startswith(node_id) and pool in ("", each.node_pool)]
+
+
+@route(api.VOLUME_GET, missing=_MISSING)
+async def volume(exchange: Exchange) -> dict[str, Any]:
+    """One host volume, with the allocations that use it."""
+    answer = await exchange.ask(api.VOLUME_GET, id=exchange.path["id"])
+    return {
+        **to_nomad(answer.volume),
+        "Allocations": [alloc_stub(each) for each in answer.allocations] or None,
+    }
+
+
+async def _outcome(exchange: Exchange, namespace: str, volume_id: str) -> DynamicVolume:
+    """The volume when its node has reported, or after NODE_S. Raises: NotFound; PermissionDenied."""
+    query = exchange.request(
+        api.VOLUME_GET, id=volume_id, namespace=namespace, allow_stale=False, min_query_index=0
+    )
+    answer = await exchange.call(api.VOLUME_GET, query)
+    with suppress(TimeoutError):
+        async with asyncio.timeout(NODE_S):
+            while answer.volume.state != READY and not answer.volume.state_description:
+                answer = await exchange.call(api.VOLUME_GET, replace(query, min_query_index=answer.index))
+    return answer.volume
+
+
+@route(api.VOLUME_PUT)
+async def create(exchange: Exchange) -> dict[str, Any]:
+    """Create a host volume with a plugin, or change the one with `Volume.ID`. The answer waits for its node."""
+    return await _put(exchange, register=False)
+
+
+@route(api.VOLUME_PUT, "PUT /v1/volume/host/register")
+async def register(exchange: Exchange) -> dict[str, Any]:
+    """Register an existing directory as a host volume."""
+    return await _put(exchange, register=True)
+
+
+async def _put(exchange: Exchange, *, register: bool) -> dict[str, Any]:
+    sent = member(exchange.require_body(), "Volume")
+    if not isinstance(sent, dict):
+        raise HttpError(400, "missing volume definition")
+    wanted = wanted_volume(sent, exchange.warnings, register=register)
+    is_new, namespace = not wanted.id, wanted.namespace or exchange.query.get("namespace") or "default"
+    wanted = replace(wanted, id=wanted.id or str(uuid.uuid4()), namespace=namespace)
+    await exchange.ask(api.VOLUME_PUT, volume=wanted, is_new=is_new, namespace=namespace)
+    found = await _outcome(exchange, namespace, wanted.id)
+    if found.state_description:
+        if is_new:
+            # a record of what was never made would keep the name from the next try
+            with suppress(PermissionDenied):
+                await exchange.ask(api.VOLUME_DELETE, id=found.id, force=True, namespace=namespace)
+        raise HttpError(500, f'volume "{found.name}" is not ready: {found.state_description}')
+    return {"Volume": found, "Warnings": "; ".join(exchange.warnings)}
+
+
+@route(api.VOLUME_DELETE, missing=_MISSING)
+async def delete(exchange: Exchange) -> dict[str, Any]:
+    """Delete a host volume with its data; with `force`, only forget it. The answer waits for its node."""
+    answer = await exchange.ask(api.VOLUME_DELETE, id=exchange.path["id"], force=exchange.flag("force"))
+    with suppress(NotFound, PermissionDenied):
+        left = await _outcome(exchange, exchange.query.get("namespace", ""), exchange.path["id"])
+        if left.state_description:
+            raise HttpError(500, f'volume "{left.name}" was not deleted: {left.state_description}')
+    return {"Index": answer.index}
+
+
+@route(api.CLAIM_LIST)
+async def claims(exchange: Exchange) -> list[api.ClaimStub]:
+    """The claims of sticky groups, by `claim_id`, `job_id`, `task_group` and `volume_name`."""
+    prefix = exchange.query.get("claim_id") or exchange.query.get("prefix", "")
+    return await listed(exchange, api.CLAIM_LIST, "claims", **exchange.given(), prefix=prefix)
+
+
+@route(api.CLAIM_DELETE, missing="claim not found")
+async def delete_claim(exchange: Exchange) -> dict[str, Any]:
+    """Remove a claim, so that the next allocation of its group may take another volume."""
+    return {"Index": (await exchange.ask(api.CLAIM_DELETE, id=exchange.path["id"])).index}

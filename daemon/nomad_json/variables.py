@@ -1,0 +1,19 @@
+"""The shapes of variables and their locks. Pure."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from daemon.model.variable import Variable, VariableLock, VariableStub
+from daemon.nomad_json.shapes import shape
+
+
+def _without_unset(variable: VariableStub, found: dict[str, Any]) -> None:
+    for key in ("Lock", "Jobs"):
+        if found[key] is None:
+            del found[key]
+
+
+shape(VariableStub, finish=_without_unset)
+shape(Variable, never_null=("items",), finish=_without_unset)
+shape(VariableLock, durations=("ttl_ns", "lock_delay_ns"))

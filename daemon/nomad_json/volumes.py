@@ -1,0 +1,54 @@
+"""The shapes of dynamic host volumes. Pure."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from msgspec.structs import replace
+
+from daemon.model.base import Wire
+from daemon.model.volume import ACCESS_MODES, ATTACHMENT_MODES, MKDIR, USUAL_CAPABILITIES, DynamicVolume
+from daemon.nomad_json.read import from_nomad, member
+from daemon.nomad_json.shapes import shape
+
+_CAPABILITIES = "RequestedCapabilities"
+
+
+class _Capability(Wire, frozen=True, kw_only=True):
+    access_mode: str = ""
+    attachment_mode: str = ""
+
+
+def _capabilities(volume: DynamicVolume, found: dict[str, Any]) -> None:
+    found[_CAPABILITIES] = [
+        {"AccessMode": access, "AttachmentMode": attachment} for access, attachment in volume.capabilities
+    ]
+
+
+shape(
+    DynamicVolume,
+    hidden=("capabilities", "revision"),
+    constants={"CreateTime": 0, "ModifyTime": 0},
+    ignored=(_CAPABILITIES, "Allocations", "CreateTime", "ModifyTime"),
+    finish=_capabilities,
+)
+
+
+def wanted_volume(value: dict[str, Any], warnings: list[str], *, register: bool) -> DynamicVolume:
+    """The volume that a client asks for, with the defaults of a volume's file. Raises: InvalidInput."""
+    said = {key: each for key, each in value.items() if each is not None}
+    volume = from_nomad({"ID": "", "NodeID": "", "Namespace": ""} | said, DynamicVolume, warnings, "Volume")
+    listed = from_nomad(member(value, _CAPABILITIES) or [], tuple[_Capability, ...], warnings, _CAPABILITIES)
+    capabilities = tuple(
+        (each.access_mode or ACCESS_MODES[1], each.attachment_mode or ATTACHMENT_MODES[0]) for each in listed
+    )
+    return replace(
+        volume,
+        plugin_id="" if register else volume.plugin_id or MKDIR,
+        # a client sends back what the plugin has reported
+        host_path=volume.host_path.rstrip("/") if register or not volume.id else "",
+        capacity_bytes=volume.capacity_bytes if register or not volume.id else 0,
+        capabilities=capabilities or USUAL_CAPABILITIES,
+        revision=1,
+        create_index=0,
+    )
