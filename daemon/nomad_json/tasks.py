@@ -7,6 +7,7 @@ from typing import Any
 
 from daemon.api.alloc_files import FileInfo
 from daemon.api.allocs import TaskUsage
+from daemon.nomad_json.nodes import device_stats_json
 from daemon.nomad_json.shapes import shape
 
 shape(FileInfo, times=("mod_time_ns",))
@@ -32,7 +33,9 @@ def _total(tasks: Collection[TaskUsage]) -> dict[str, Any]:
         "TotalTicks": sum(each.cpu_mhz for each in tasks),
         "Measured": ["Percent"],
     }
+    time_ns = max((each.timestamp_ns for each in tasks), default=0)
+    devices = device_stats_json(tuple(device for each in tasks for device in each.devices), time_ns)
     return {
-        "ResourceUsage": {"MemoryStats": memory, "CpuStats": cpu, "DeviceStats": None},
-        "Timestamp": max((each.timestamp_ns for each in tasks), default=0),
+        "ResourceUsage": {"MemoryStats": memory, "CpuStats": cpu, "DeviceStats": devices or None},
+        "Timestamp": time_ns,
     }

@@ -20,6 +20,7 @@ from tests.meta.mutations import (
     reconciling,
     scheduling,
     serving,
+    streams,
     writes,
 )
 from tests.meta.mutations.mutate import Mutation, copy_sources, run_tests, survives
@@ -39,6 +40,7 @@ ALL = [
     *quotas.MUTATIONS,
     *namespaces.MUTATIONS,
     *login.MUTATIONS,
+    *streams.MUTATIONS,
 ]
 QUICK = ALL[3::50]
 

@@ -49,7 +49,16 @@ async def test_files_and_logs_of_a_real_node(kit, tmp_path, monkeypatch):
     monkeypatch.setattr("daemon.node.serve.files.POLL_S", 0.01)
     runners, http = {}, HttpKit(kit)
     id_ = await place(
-        kit, NodeEndpoints(runners, data_dir=tmp_path, core_mhz=None, devices=None, read_disk=None, meta=None)
+        kit,
+        NodeEndpoints(
+            runners,
+            data_dir=tmp_path,
+            core_mhz=None,
+            devices=None,
+            read_disk=None,
+            meta=None,
+            collect_all=None,
+        ),
     )
     tasks = {
         name: Fake(record=Fake(state=TaskState(started_at_ns=at))) for name, at in (("t", 1), ("later", 0))
@@ -107,6 +116,17 @@ class Scripted:
         finally:
             self.is_cancelled = True
 
+    @handles(api.ALLOC_STATS)
+    async def stats(self, request, call):
+        gpu = api.DeviceUsage(vendor="v", type="gpu", name="n", id="0")
+        used = {"t": api.TaskUsage(memory_rss_bytes=1, memory_cache_bytes=2, devices=(gpu,))}
+        return api.AllocStatsResponse(tasks=used | {"u": api.TaskUsage(memory_rss_bytes=4)})
+
+    @handles(api.ALLOC_RESTART)
+    async def restart(self, request, call):
+        self.request = request
+        return api.Empty()
+
     @handles(api.ALLOC_EXEC)
     async def echo(self, request, call):
         self.request = request
@@ -143,6 +163,16 @@ async def test_a_stream_has_heartbeats_and_a_bounded_buffer_and_does_not_hide_a_
     incoming.put_nowait({"type": "http.disconnect"})
     await kit.until("the end of the node's stream", lambda: node.is_cancelled)
     await cancelled(task)
+
+
+async def test_usage_and_restarts(kit):
+    node, http = Scripted(), HttpKit(kit)
+    path = f"/v1/client/allocation/{await place(kit, node)}"
+    total, one = [(await http.get(f"{path}/stats{query}"))["ResourceUsage"] for query in ("", "?task=u")]
+    assert (total["MemoryStats"]["Usage"], one["MemoryStats"]["Usage"]) == (7, 4)
+    assert (total["DeviceStats"][0]["Type"], one["DeviceStats"]) == ("gpu", None)
+    for body, task in (({"TaskName": "t"}, "t"), (None, "")):
+        assert await http.put(f"{path}/restart", body) == {"Index": 0} and node.request.task == task
 
 
 async def test_the_log_of_a_node(kit):
