@@ -11,6 +11,7 @@ of that revision. So a crash of anybody loses nothing, and data is only removed 
 
 from __future__ import annotations
 
+import hashlib
 from typing import ClassVar
 
 from msgspec.structs import replace
@@ -109,10 +110,9 @@ class VolumeClaim(Wire, frozen=True, kw_only=True):
 
     @property
     def id(self) -> str:
-        """A UUID that follows from the fields."""
-        import uuid
-
-        return str(uuid.uuid5(uuid.NAMESPACE_OID, f"{self.volume_id} {self.alloc_id}"))
+        """An id in the form of a UUID, which follows from the fields."""
+        text = hashlib.sha256(f"{self.volume_id} {self.alloc_id}".encode()).hexdigest()
+        return f"{text[:8]}-{text[8:12]}-{text[12:16]}-{text[16:20]}-{text[20:32]}"
 
 
 class VolumeWriter(Wire, frozen=True, kw_only=True):
