@@ -10,7 +10,6 @@ from daemon.api.access import Filtered
 from daemon.api.base import Answer, Query
 from daemon.api.operation import Kind, Operation
 from daemon.model.base import Wire
-from daemon.model.job import Job
 from daemon.model.summary import GroupSummary
 
 
@@ -57,13 +56,20 @@ class JobStub(Wire, frozen=True, kw_only=True):
     children: JobChildren | None = None
     #: a value of JobHealth; "" from a server that does not know it. A string, so that later values can be read.
     health: str = ""
-    job: Job | None = None
+
+
+class WholeJobStub(JobStub, frozen=True, kw_only=True):
+    """A job in a list, with the job itself. That is encoded, so that this module need not load its struct."""
+
+    encoded_job: bytes
 
 
 class JobListResponse(Answer, frozen=True, kw_only=True):
     """Jobs in the order of (namespace, id)."""
 
     jobs: tuple[JobStub, ...] = ()
+    #: in the place of `jobs`, if the request asks for that.
+    whole: tuple[WholeJobStub, ...] = ()
 
 
 # fmt: off

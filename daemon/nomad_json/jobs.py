@@ -5,8 +5,9 @@ from __future__ import annotations
 from base64 import b64encode
 from typing import Any
 
-from daemon.api.job_list import JobChildren, JobStub
+from daemon.api.job_list import JobChildren, JobStub, WholeJobStub
 from daemon.model.artifact import Artifact
+from daemon.model.base import decode
 from daemon.model.enums import JobType
 from daemon.model.job import Job, JobSource, Task, TaskGroup, VolumeMount
 from daemon.model.payload import unpack_payload
@@ -68,8 +69,13 @@ def _scaling_event(event: ScalingEvent, found: dict[str, Any]) -> None:
 def _stub(stub: JobStub, found: dict[str, Any]) -> None:
     found["JobSummary"] = summary_json(stub, stub.job_summary, stub.children, stub.modify_index)
     found["ParameterizedJob"] = stub.parameterized_job and not stub.parent_id
-    if stub.job is not None:
-        found["Meta"] = stub.job.meta or None
+    if isinstance(stub, WholeJobStub):
+        found["Meta"] = job_of(stub).meta or None
+
+
+def job_of(stub: WholeJobStub) -> Job:
+    """The job in an entry of a list."""
+    return decode(stub.encoded_job, Job)
 
 
 def summary_json(
@@ -120,6 +126,7 @@ shape(PeriodicConfig, never_null=("specs",), constants={"SpecType": "cron"}, fin
 shape(ScalingPolicy, constants={"Type": "horizontal"})
 shape(ScalingEvent, hidden=("data",), null_if_unset=("eval_id",), finish=_scaling_event)
 shape(JobSource, keys={"variables": "VariableFlags", "variables_text": "Variables"}, hidden=("written_counts",))
-shape(JobStub, hidden=("job_summary", "children", "job"), constants=_nulls("Multiregion"), finish=_stub)
+for kind in (JobStub, WholeJobStub):
+    shape(kind, hidden=("job_summary", "children", "encoded_job"), constants=_nulls("Multiregion"), finish=_stub)
 shape(GroupAnnotation, constants={"Disconnect": 0, "Reconnect": 0})
 # fmt: on

@@ -10,7 +10,8 @@ from msgspec.structs import replace
 from daemon.api import deployments, jobs
 from daemon.api.allocs import ALLOC_LIST
 from daemon.api.base import Answer
-from daemon.api.job_list import JOB_LIST, JobStub
+from daemon.api.job_list import JOB_LIST, JobStub, WholeJobStub
+from daemon.api.operation import Operation
 from daemon.http.bodies import read_body
 from daemon.http.errors import HttpError
 from daemon.http.exchange import Exchange
@@ -21,7 +22,7 @@ from daemon.model.base import to_plain
 from daemon.model.deployment import Deployment
 from daemon.model.errors import NotFound
 from daemon.model.job import Job
-from daemon.nomad_json.jobs import summary_json
+from daemon.nomad_json.jobs import job_of, summary_json
 from daemon.nomad_json.read import member
 from daemon.nomad_json.write import to_nomad
 
@@ -38,8 +39,14 @@ def registered(answer: Answer) -> dict[str, Any]:
 @route(JOB_LIST)
 async def job_list(exchange: Exchange) -> list[JobStub]:
     """The jobs, also launched ones; `meta=true` adds their `Meta`. A `filter` sees the whole job."""
-    whole = exchange.flag("meta") or bool(exchange.query.get("filter"))
-    return await listed(exchange, JOB_LIST, "jobs", view=lambda stub: stub.job, children=True, whole=whole)
+    return await listed_jobs(exchange, JOB_LIST)
+
+
+async def listed_jobs(exchange: Exchange, operation: Operation[Any, Any], **fields: Any) -> list[JobStub]:
+    """A list of jobs, which asks for whole jobs only if it needs them."""
+    if exchange.flag("meta") or exchange.query.get("filter"):
+        return await listed(exchange, operation, "whole", view=job_of, children=True, whole=True, **fields)
+    return await listed(exchange, operation, "jobs", children=True, **fields)
 
 
 @route(jobs.JOB_GET, missing=_NO_JOB)
@@ -246,16 +253,14 @@ async def statuses(exchange: Exchange) -> list[dict[str, Any]]:
         bool(wanted) or exchange.flag("include_children") or bool(exchange.member("IncludeChildren", bool))
     )
     scope = {"namespace": "*"} if wanted else {}
-    stubs = await listed(
-        exchange, JOB_LIST, "jobs", view=lambda stub: stub.job, children=children, whole=True, **scope
-    )
+    stubs = await listed(exchange, JOB_LIST, "whole", view=job_of, children=children, whole=True, **scope)
     return [
         await _status(exchange, stub) for stub in stubs if not wanted or (stub.namespace, stub.id) in wanted
     ]
 
 
-async def _status(exchange: Exchange, stub: JobStub) -> dict[str, Any]:
-    assert stub.job is not None
+async def _status(exchange: Exchange, stub: WholeJobStub) -> dict[str, Any]:
+    job = job_of(stub)
     allocs = (await exchange.look_up(ALLOC_LIST, namespace=stub.namespace, job=stub.id)).allocations
     latest = await exchange.look_up(deployments.JOB_LATEST_DEPLOYMENT, namespace=stub.namespace, id=stub.id)
     counts = to_nomad(stub.children) or {}
@@ -278,8 +283,8 @@ async def _status(exchange: Exchange, stub: JobStub) -> dict[str, Any]:
         ]
         or None,
         "ChildStatuses": [status.lower() for status, count in counts.items() for _ in range(count)] or None,
-        "GroupCountSum": sum(group.count for group in stub.job.task_groups),
-        "IsPack": "pack.name" in stub.job.meta,
+        "GroupCountSum": sum(group.count for group in job.task_groups),
+        "IsPack": "pack.name" in job.meta,
         "LatestDeployment": _deployment_status(latest.deployment) if latest.deployment else None,
     }
 

@@ -9,8 +9,8 @@ from starlette.responses import Response
 from daemon.api import catalog as api
 from daemon.http.errors import HttpError, refusals_as
 from daemon.http.exchange import Exchange
-from daemon.http.listing import listed
 from daemon.http.route import route, serve
+from daemon.http.routes.jobs import listed_jobs
 from daemon.http.routes.nodes import node_list
 from daemon.model.quota import QuotaSpec
 from daemon.model.scopes import Namespace, NodePool
@@ -69,11 +69,7 @@ serve(
 @route(api.NODE_POOL_JOBS, missing=_NO_POOL)
 async def pool_jobs(exchange: Exchange) -> list[api.JobStub]:
     """The jobs that ask for a node pool."""
-    asked = {"name": exchange.path["name"], "children": True}
-    whole = exchange.flag("meta") or bool(exchange.query.get("filter"))
-    return await listed(
-        exchange, api.NODE_POOL_JOBS, "jobs", view=lambda stub: stub.job, whole=whole, **asked
-    )
+    return await listed_jobs(exchange, api.NODE_POOL_JOBS, name=exchange.path["name"])
 
 
 @route(api.NODE_POOL_NODES, missing=_NO_POOL)

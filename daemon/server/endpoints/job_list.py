@@ -9,10 +9,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from functools import partial
-from typing import cast
+from typing import Any
 
 import msgspec
-from msgspec.structs import replace
+from msgspec.structs import asdict, replace
 
 from daemon.api import catalog as api
 from daemon.model.base import encode
@@ -72,17 +72,11 @@ class JobListEndpoints:
                     token = _JOINT.join(key)
                     break
                 if request.whole:
-                    shown = (
-                        job
-                        if call.rights.has("read-job", key[0])
-                        else replace(job, task_groups=(), payload=b"")
-                    )
-                    stub = self._new_stub(job, summary, self._health(job, summary, now_ns))
-                    taken.append(msgspec.Raw(encode(replace(stub, job=shown))))
+                    taken.append(self._whole(job, summary, now_ns, call))
                 else:
                     taken.append(self._stub(key, job, summary, now_ns))
-            jobs = cast(tuple[api.JobStub, ...], tuple(taken))
-            return api.JobListResponse(index=state.table_index("jobs"), jobs=jobs, next_token=token)
+            found: dict[str, Any] = {"whole" if request.whole else "jobs": tuple(taken)}
+            return api.JobListResponse(index=state.table_index("jobs"), next_token=token, **found)
 
         return await blocking(self._context, request, read, "jobs")
 
@@ -117,6 +111,13 @@ class JobListEndpoints:
                 self._shown.clear()
             self._shown[key] = job, summary, health, stub
         return stub
+
+    def _whole(self, job: Job, summary: JobSummary, now_ns: int, call: Call) -> msgspec.Raw:
+        shown = (
+            job if call.rights.has("read-job", job.namespace) else replace(job, task_groups=(), payload=b"")
+        )
+        stub = self._new_stub(job, summary, self._health(job, summary, now_ns))
+        return msgspec.Raw(encode(api.WholeJobStub(**asdict(stub), encoded_job=encode(shown))))
 
     def _health(self, job: Job, summary: JobSummary, now_ns: int) -> JobHealth:
         state = self._context.state

@@ -161,7 +161,8 @@ async def test_who_may_only_list_jobs_gets_none_of_their_groups(kit, http):
     await kit.run(make_job("web", meta={"a": "b"}, task={"env": {"KEY": "secret"}}))
     token = await token_for(kit, "lister", 'namespace "default" { capabilities = ["list-jobs"] }')
     assert (await http.get("/v1/jobs?meta=true", token=token.secret_id))[0]["Meta"] == {"a": "b"}
-    assert "secret" not in str(await ask(kit, api.JOB_LIST, token, whole=True))
+    [stub] = (await ask(kit, api.JOB_LIST, token, whole=True)).whole
+    assert b"secret" not in stub.encoded_job
 
 
 async def test_a_job_is_registered_as_stopped_and_started_again(kit, http):
