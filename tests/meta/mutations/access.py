@@ -10,10 +10,16 @@ _WALK = ("tests/unit/server/auth/test_every_operation.py", "-k", "leader")
 _WALLS = ("tests/unit/server/auth/test_walls.py",)
 _TOKENS = ("tests/unit/server/auth/test_acl.py",)
 _HOPS = ("tests/unit/server/routing/test_caller.py",)
+_HTTP = ("tests/unit/server/auth/test_http_access.py",)
+_GUARD = ("tests/unit/http/test_guard.py",)
 _AUTHORIZE, _ACL = "daemon/server/auth/authorize.py", "daemon/server/auth/acl.py"
 
 # fmt: off
 MUTATIONS = [
+    Mutation("daemon/rpc/dispatch.py", "if call.caller.entry is not Entry.BASIC:", "if False:", _HTTP),
+    Mutation("daemon/api/access.py", "Role.HTTP, Role.NODE)", "Role.HTTP, Role.NODE, Role.READER)", _HTTP),
+    Mutation(_ACL, "if call.caller.is_unencrypted and", "if False and", _GUARD),
+    Mutation(_ACL, "if is_local and next(", "if next(", _GUARD),
     Mutation("daemon/api/access.py", "if peer.role not in _TRUSTED:", "if False:", _TABLE),
     Mutation("daemon/api/access.py", "if caller is not peer:", "if False:", _TABLE),
     Mutation("daemon/api/access.py", "if node_id != caller.node_id:", "if False:", _TABLE),

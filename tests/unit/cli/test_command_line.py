@@ -294,3 +294,10 @@ def test_a_flag_may_be_given_its_value(encamp: Encamp) -> None:
         ("8a1f", "ls", "-i=x"),
     )
     assert "-i is true or false, not 'x'" in encamp("exec", "-i=x", "8a1f", "ls").err
+
+
+def test_nomad_addr_counts_when_the_program_is_called_as_nomad(monkeypatch) -> None:
+    monkeypatch.setattr("sys.argv", ["/usr/local/bin/nomad"])
+    settings = Settings()
+    settings.merge_environment({"NOMAD_ADDR": "https://x:4646", "NOMAD_CACERT": "ca.pem"})
+    assert (settings.address, settings.tls) == ("https://x:4646", {"ca-cert": "ca.pem"})
