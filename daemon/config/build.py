@@ -72,7 +72,7 @@ def build_config(layers: Layers, *, dev: bool) -> tuple[AgentConfig, list[Diagno
     if "level" in log:
         log["level"] = log["level"].upper()
     server = {"num_schedulers": max(1, (os.cpu_count() or 2) - 1), **_group(layers, ("server",), SERVER)}
-    server.setdefault("jobs_read_all_variables", dev)
+    server.setdefault("jobs_read_all_variables", dev and not layers.get("acl", "enabled"))
     if server.get("retry_join"):
         server.setdefault("bootstrap_expect", 0)
     http, tls = http_settings(layers, dev=dev)

@@ -106,7 +106,7 @@ class ServerSettings(Settings, frozen=True, kw_only=True):
     deployment_gc_threshold_s: float = 3600.0
     #: age at which a node that is down is deleted.
     node_gc_threshold_s: float = 24 * 3600.0
-    #: every job may read all variables of its namespace, as in Nomad without ACLs. -dev: yes.
+    #: every job may read all variables of its namespace, as in Nomad without ACLs. -dev without ACLs: yes.
     jobs_read_all_variables: bool = False
     #: time after which an expired token is deleted.
     acl_token_gc_threshold_s: float = 3600.0

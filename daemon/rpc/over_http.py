@@ -23,6 +23,7 @@ from daemon.model.errors import EncampError, InvalidInput, PermissionDenied, Una
 from daemon.rpc.address import SOCKET_BYTES_MAX, Address, host_port
 from daemon.rpc.frames import MESSAGE_BYTES_MAX, RPC_ROUTE, Header, join_frame, split_frame
 from daemon.rpc.sync_client import Calls
+from plugins.tls import client_context
 
 #: time for connecting, which includes the start of the agent's HTTP process, and for sending one frame.
 CONNECT_S = 20.0
@@ -49,7 +50,7 @@ class HttpConnection(Calls):
             )
         self._token = token
         self._server_name = tls.get("tls-server-name") or self._uri.host
-        self._tls = client_context(tls) if scheme == "https" else None
+        self._tls = _context_of(tls) if scheme == "https" else None
         self._is_lost = False
         self._connect()
 
@@ -231,18 +232,15 @@ def _refusal(address: Address, answer: Response) -> EncampError:
     )
 
 
-def client_context(tls: Mapping[str, str]) -> ssl.SSLContext:
+def _context_of(tls: Mapping[str, str]) -> ssl.SSLContext:
     """Raises: InvalidInput, for a file that cannot be used."""
     option = "-ca-cert"
     try:
-        context = ssl.create_default_context(cafile=tls.get("ca-cert") or None)
-        # Nomad's own CAs lack extensions that the strict mode demands
-        context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+        verify = tls.get("tls-skip-verify", "").lower() not in ("1", "t", "true")
+        context = client_context(verify=verify, ca_file=tls.get("ca-cert", ""))
         option = "-client-cert and -client-key"
         if tls.get("client-cert") or tls.get("client-key"):
             context.load_cert_chain(tls.get("client-cert", ""), tls.get("client-key") or None, password="")
     except OSError as error:
         raise InvalidInput(f"{option} must name files in PEM, without a password: {error.strerror}") from None
-    if tls.get("tls-skip-verify", "").lower() in ("1", "t", "true"):
-        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     return context

@@ -518,3 +518,9 @@ def test_a_file_that_cannot_be_read_is_the_only_error(data: bytes | None, tmp_pa
     with pytest.raises(ConfigErrors) as caught:
         load_config([path])
     assert [str(path) in str(each) for each in caught.value.diagnostics] == [True]
+
+
+@pytest.mark.parametrize("has_acls", [False, True])
+def test_dev_is_open_only_without_acls(has_acls: bool) -> None:
+    config = load_config([], dev=True, overrides={"acl.enabled": has_acls}, check_plugin=None)
+    assert config.server.jobs_read_all_variables == (config.http.access == "open") == (not has_acls)
