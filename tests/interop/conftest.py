@@ -31,7 +31,7 @@ def agent(make_agent, request):
     agent = make_agent(
         f"telemetry {{\n  prometheus_metrics = true\n}}\nacl {{ enabled = {str(has_acls).lower()} }}"
     ).start()
-    agent.token = agent.json("acl", "bootstrap")["SecretID"] if has_acls else ""
+    agent.token = agent.json("acl", "bootstrap", "-json")["SecretID"] if has_acls else ""
     agent.http = re.findall(r"HTTP is answered at http://([\d.:]+)", agent.log.read_text())[-1]
     return agent
 
