@@ -50,6 +50,8 @@ DROPPED: dict[str, tuple[str, ...]] = {
         "SubmittedBy",
         "NomadTokenID",
     ),
+    "service": ("Id", "Namespace"),
+    "check": ("Id",),
     "scaling": ("ID", "Namespace", "Target", "CreateIndex", "ModifyIndex"),
 }
 

@@ -45,6 +45,15 @@ SECRET = """template {
   data        = "WORD={{ with nomadVar \\"nomad/jobs/secret\\" }}{{ .word }}{{ end }}"
 }"""
 HOOK = 'task "first" {\n  driver = "raw_exec"\n  config { command = "/bin/true" }\n  lifecycle { hook = "prestart" }\n}'
+CHECKED = """service {
+  port     = "http"
+  provider = "nomad"
+  check {
+    type     = "tcp"
+    interval = "10s"
+    timeout  = "2s"
+  }
+}"""
 #: id -> more of the job, of its group, of its task.
 JOBS = {
     "plain": ("", "count = 2", ""),
@@ -56,6 +65,7 @@ JOBS = {
     "nightly": ('type = "batch"\nperiodic { crons = ["0 3 1 1 *"] }', "", ""),
     "asked": ('type = "batch"\nparameterized { meta_optional = ["a"] }', "", ""),
     "hooked": ("", HOOK, "restart { attempts = 5 }"),
+    "checked": ("", PORT, CHECKED),
     "picky": (
         'constraint {\n  attribute = "${attr.kernel.name}"\n  value = "linux"\n}',
         'spread { attribute = "${node.datacenter}" }',
@@ -87,7 +97,7 @@ def source(tmp_path):
 
 
 @pytest.mark.parametrize("agent", ["acl"], indirect=True)
-def test_ten_jobs_are_moved_and_run(source, agent, client):
+def test_varied_jobs_are_moved_and_run(source, agent, client):
     token = json.loads(client("nomad", "acl", "bootstrap", "-json", NOMAD_ADDR=NOMAD, NOMAD_TOKEN=""))[
         "SecretID"
     ]

@@ -82,7 +82,7 @@ def test_a_service_is_deployed_inspected_updated_and_stopped(agent, nomad):
     file = agent.job(WEB)
     assert "validation successful" in nomad("job", "validate", file)
     assert "(1 create)" in nomad("job", "plan", file, code=1)
-    assert re.search(r"Deployment .* successful", nomad("job", "run", file))
+    assert re.search(r"Status += successful", nomad("job", "run", file))
     assert re.search(r"g +0 +0 +1 ", nomad("job", "status", "web"))
     # what it has read, it can submit without a change
     agent.job(nomad("job", "inspect", "web"), "read.json")

@@ -39,7 +39,7 @@ class VersionEndpoints(Endpoints):
                 version=job.version,
                 enforced=prior,
             )
-        if request.job_version == job.version:
+        if request.job_version == job.version and not job.stop:
             raise InvalidInput(
                 f"job {job.id!r} is at version {job.version} already", reason="current_version"
             )

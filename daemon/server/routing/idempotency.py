@@ -20,6 +20,7 @@ _SHOWN: dict[str, Callable[[State, Any, int], dict[str, Any]]] = {
         "updated": True,
     },
     api.AUTOPILOT_SET_CONFIG.name: lambda state, request, version: {"config": state.autopilot},
+    api.JOB_EVALUATE.name: lambda state, request, version: {"job_modify_index": _job_index(state, request)},
     api.JOB_TAG.name: lambda state, request, version: {"tag": _tag(state, request, version)},
 }
 
@@ -52,6 +53,11 @@ def first_answer(operation: Operation[Any, Any], request: Any, first: Written, s
     return operation.response(
         **{name: said[name] for name in operation.response.__struct_fields__ if name in said}
     )
+
+
+def _job_index(state: State, request: Any) -> int:
+    job = state.job(namespace_of(request.namespace), request.id)
+    return job.job_modify_index if job is not None else 0
 
 
 def _tag(state: State, request: Any, version: int) -> VersionTag | None:

@@ -150,6 +150,13 @@ def test_starting_a_stopped_job_brings_back_what_ran_last(rollouts: ScriptedAgen
     assert encamp("job", "start", "-detach", "web").code == 0
     [request] = rollouts.called(api.JOB_REVERT)
     assert (request.job_version, request.enforce_prior_version) == (4, 5)
+    for versions in (
+        (make_job(version=5, stop=True, priority=9), make_job(version=4)),
+        (make_job(version=5, stop=True),),
+    ):
+        rollouts.on(api.JOB_VERSIONS, api.JobVersionsResponse(versions=versions))
+        assert encamp("job", "start", "-detach", "web").code == 0
+        assert rollouts.called(api.JOB_REVERT)[-1].job_version == 5, "it was registered as stopped"
 
 
 def test_allocations_of_a_job_are_listed(rollouts: ScriptedAgent, encamp: Encamp) -> None:

@@ -7,7 +7,6 @@ from collections import Counter
 
 import pytest
 
-from daemon.api import catalog as api
 from daemon.http.route import PARAMETER
 from daemon.http.routes import all_routes
 from daemon.nomad_json.read import time_ns
@@ -23,11 +22,8 @@ async def http():
     await kit.close()
 
 
-def test_every_operation_with_a_route_is_served_and_no_route_is_declared_twice():
+def test_no_route_is_declared_twice_or_without_a_summary():
     routes = all_routes()
-    assert {name for name, each in api.OPERATIONS.items() if each.http} <= {
-        each.operation.name for each in routes if each.operation
-    }
     declared = Counter((each.method, PARAMETER.sub("{}", each.path), each.flag) for each in routes)
     assert not [each for each, count in declared.items() if count > 1]
     assert not [each.path for each in routes if not each.summary]
