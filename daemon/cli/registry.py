@@ -183,6 +183,7 @@ TABLE: tuple[Entry, ...] = (
     Entry("server join", "server_join:join", "Join this server to other servers."),
     Entry("server force-leave", "server_join:force_leave", "Force a failed server to leave the cluster."),
     Entry("operator", "", "Manage the cluster and its settings."),
+    Entry("operator api", "operator_api:api", "Send a request to the HTTP API."),
     Entry("operator keygen", "keygen:keygen", "Create the keys of a cluster."),
     Entry("operator keys", "", "Manage the keys that the servers accept."),
     Entry("operator keys list", "operator_keys:list_", "List the keys of nodes and operators."),
@@ -237,6 +238,7 @@ TABLE: tuple[Entry, ...] = (
     Entry(
         "operator scheduler set-config", "operator_scheduler:set_config", "Change the scheduler's settings."
     ),
+    Entry("fmt", "fmt:fmt", "Lay out job files. Needs no agent."),
     Entry("migrate", "migrate:migrate", "Copy jobs and variables from a Nomad cluster."),
     Entry("agent-info", "agent_info:agent_info", "Show the figures of an agent."),
     Entry("monitor", "monitor:monitor", "Follow the log of an agent."),
@@ -270,7 +272,6 @@ ALIASES = {
 _NO_CSI = "encamp has no CSI; `encamp volume` manages host volumes"
 #: Nomad's commands that encamp lacks -> what to do instead.
 MISSING = {
-    "fmt": "encamp does not format job files; `encamp job validate` checks them",
     "ui": "there is no web page; use `encamp tui`",
     "setup": "encamp needs neither Consul nor Vault; see `encamp help compatibility`",
     "license": "encamp needs no licence key",
@@ -281,7 +282,6 @@ MISSING = {
     "deployment unblock": "there are no deployments across regions; run the job in each region",
     "eval delete": "encamp cancels redundant evaluations by itself; `encamp system gc` removes finished ones",
     "node config": "change `client.servers` in the agent's configuration",
-    "operator api": "use curl; see `encamp help http-api`",
     "operator client-state": "`encamp node status -verbose -self` shows the node and its allocations",
     "operator snapshot state": "`encamp operator snapshot inspect` summarizes a snapshot",
     "system reconcile": "the counts of jobs change together with their allocations, and need no repair",

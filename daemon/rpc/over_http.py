@@ -50,7 +50,7 @@ class HttpConnection(Calls):
             )
         self._token = token
         self._server_name = tls.get("tls-server-name") or self._uri.host
-        self._tls = _context_of(tls) if scheme == "https" else None
+        self._tls = tls_context(tls) if scheme == "https" else None
         self._is_lost = False
         self._connect()
 
@@ -232,7 +232,7 @@ def _refusal(address: Address, answer: Response) -> EncampError:
     )
 
 
-def _context_of(tls: Mapping[str, str]) -> ssl.SSLContext:
+def tls_context(tls: Mapping[str, str]) -> ssl.SSLContext:
     """Raises: InvalidInput, for a file that cannot be used."""
     option = "-ca-cert"
     try:

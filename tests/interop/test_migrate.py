@@ -127,7 +127,15 @@ def test_varied_jobs_are_moved_and_run(source, agent, client):
     agent.run("job", "dispatch", "-detach", "asked")
 
     def running():
-        found = client("nomad", "operator", "api", "/v1/allocations?namespace=*")
+        found = agent.run(
+            "operator",
+            "api",
+            "-address",
+            f"http://{agent.http}",
+            "-token",
+            agent.token,
+            "/v1/allocations?namespace=*",
+        ).stdout
         return {
             each["JobID"].partition("/")[0] for each in json.loads(found) if each["ClientStatus"] == "running"
         }

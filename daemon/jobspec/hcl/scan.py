@@ -8,6 +8,7 @@ an interpolation in a heredoc? It uses an explicit stack, so the depth costs no 
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
 from dataclasses import dataclass
 
 #: far more than any real file needs, and far below Python's recursion limit.
@@ -104,3 +105,22 @@ def _skip(
     if heredocs is not None:
         heredocs.append((end_found.start(), end_found.end()))
     return end_found.end(), None
+
+
+def verbatim_spans(text: str) -> Iterator[tuple[int, int]]:
+    """(start, end) of each string, comment and heredoc of a text for which `scan` has found no problem."""
+    at = 0
+    while (found := _INTEREST.search(text, at)) is not None and found.group():
+        mark, at = found.group(), found.end()
+        if mark == '"':
+            stack = [(mark, at)]
+            while stack:
+                at, _ = _in_string(text, at, stack)
+                if len(stack) > 1:
+                    at = scan(text, at, until_close=True).offset
+                    stack.pop()
+        elif mark not in "{}[]()":
+            at, _ = _skip(text, mark, found.start(), at, None)
+        else:
+            continue
+        yield found.start(), at

@@ -56,3 +56,14 @@ def test_a_template_formats_the_rows_that_fit_a_filter(cluster, encamp):
 def test_a_missing_command_names_an_alternative(encamp, path):
     assert path not in {each.path for each in TABLE}
     assert f"`{path}` is not supported" in encamp(*path.split()).err
+
+
+def test_fmt_changes_all_files_or_none(encamp, tmp_path):
+    good, bad = tmp_path / "a.nomad", tmp_path / "sub/b.hcl"
+    good.write_text("a=1")
+    bad.parent.mkdir()
+    bad.write_text('\nb = "')
+    assert "b.hcl was not formatted: line 2" in encamp("fmt", "-recursive", str(tmp_path)).err
+    assert (encamp("fmt", "-check", str(tmp_path)).code, good.read_text()) == (1, "a=1")
+    assert (encamp("fmt", str(tmp_path)).out, good.read_text()) == (f"{good}\n", "a = 1\n")
+    assert encamp("fmt", "-check", str(good)).code == 0

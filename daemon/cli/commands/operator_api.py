@@ -1,0 +1,69 @@
+"""`encamp operator api`: sends one request to the HTTP API."""
+
+from __future__ import annotations
+
+import http.client
+import os
+import sys
+from contextlib import closing
+from urllib.parse import parse_qsl, urlencode, urlsplit
+
+import click
+
+from daemon.cli.console import Console
+from daemon.cli.framework import command, option, settings_of
+from daemon.model.errors import InvalidInput, Unavailable
+from daemon.rpc.over_http import tls_context
+
+#: longer than a blocking query waits.
+SILENCE_S = 330
+
+
+@command("api", example="encamp operator api /v1/jobs\nencamp operator api -X PUT /v1/jobs < job.json")
+@click.argument("path")
+@option(
+    "-X", "method", default="GET", metavar="METHOD", help="The method. For PUT and POST, stdin is the body."
+)
+@option("-H", "headers", multiple=True, metavar="'NAME: VALUE'", help="A header. Can be repeated.")
+def api(path: str, method: str, headers: tuple[str, ...]) -> None:
+    """Send a request to the HTTP API with your token, region and namespace, and print the answer.
+
+    It asks http://127.0.0.1:4646, unless the address is an http:// or https:// one. The exit code is 1 for an error.
+    """
+    settings = settings_of(click.get_current_context())
+    settings.merge_environment(os.environ)
+    address = settings.address or "http://127.0.0.1:4646"
+    if not address.startswith(("http://", "https://")) or not path.startswith("/"):
+        raise InvalidInput("give a path such as /v1/jobs, and an http:// or https:// address with -address")
+    scope = {"region": settings.region, "namespace": settings.namespace}
+    sent = {"X-Nomad-Token": settings.token} if settings.token else {}
+    sent |= {name.strip(): value.strip() for name, _, value in (each.partition(":") for each in headers)}
+    body = sys.stdin.buffer.read() if method.upper() in ("PUT", "POST") and not sys.stdin.isatty() else None
+    try:
+        agent, asked = urlsplit(address), urlsplit(path)
+        query = [
+            *(each for each in scope.items() if each[1]),
+            *parse_qsl(asked.query, keep_blank_values=True),
+        ]
+        connection = (
+            http.client.HTTPSConnection(agent.netloc, timeout=SILENCE_S, context=tls_context(settings.tls))
+            if agent.scheme == "https"
+            else http.client.HTTPConnection(agent.netloc, timeout=SILENCE_S)
+        )
+        with closing(connection):
+            connection.request(
+                method.upper(), f"{agent.path.rstrip('/')}{asked.path}?{urlencode(query)}", body, sent
+            )
+            _print(connection.getresponse())
+    except BrokenPipeError:
+        raise
+    except (OSError, ValueError, http.client.HTTPException) as error:
+        raise Unavailable(f"the request to {address} has failed: {type(error).__name__}") from error
+
+
+def _print(answer: http.client.HTTPResponse) -> None:
+    if answer.status >= 400:
+        reason = answer.headers.get("X-Encamp-Reason")
+        raise InvalidInput(f"status {answer.status}: {reason or answer.read(2**16).decode(errors='replace')}")
+    while chunk := answer.read1():
+        Console().write_bytes(chunk)
