@@ -102,6 +102,9 @@ def nomad(directory):
             yield 4646
         finally:
             process.kill()
+            for each in psutil.disk_partitions(all=True):
+                if each.mountpoint.startswith(f"{directory}/"):
+                    subprocess.run(["umount", "--lazy", each.mountpoint], check=False)
 
 
 class Client:

@@ -72,8 +72,10 @@ def test_prometheus_reads_them(agent: Agent) -> None:
         assert re.search(labels, text), text
         assert 'encamp_allocations{status="running"} 1.0' in text
         if promtool := shutil.which("promtool"):
+            # Nomad's names do not follow the conventions that promtool checks
+            ours = re.sub(r"(?m)^(# \w+ )?nomad_.*\n", "", text)
             judged = subprocess.run(
-                [promtool, "check", "metrics"], input=text, capture_output=True, text=True
+                [promtool, "check", "metrics"], input=ours, capture_output=True, text=True
             )
             assert judged.returncode == 0, judged.stdout + judged.stderr
 

@@ -116,7 +116,8 @@ async def test_asking_for_it_by_name_tells_nothing_about_what_is_there(teams):
                 await everything_said(kit, operation, request_about(state, operation, name, token=token))
                 for name in (MARKER, "absent")
             ]
-            if not operation.is_stream:
+            # a one-time secret is new each time, and is about no namespace
+            if not operation.is_stream and operation is not api.ONE_TIME_CREATE:
                 assert there.replace(MARKER.encode(), b"absent") == absent, operation.name
 
 
