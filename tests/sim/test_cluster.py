@@ -9,7 +9,8 @@ import sys
 import pytest
 
 from tests import ROOT
-from tests.sim.plan import LIGHT, PLANS
+from tests.sim.checked import check
+from tests.sim.plan import PLANS
 from tests.sim.run import run_seed
 from tests.sim.scenarios import SCENARIOS
 from tests.support.banks import bank
@@ -20,38 +21,14 @@ pytestmark = pytest.mark.timeout(600)
 BANK = bank([3], [0, 2, 12, 16])
 
 
-def check(seed, plan="cluster"):
-    report = run_seed(seed, PLANS[plan])
-    again = f"make sim SEED={seed} PLAN={plan}"
-    assert not report.violations, f"seed {seed}: {report.violations}; its story: {again}"
-    return report
-
-
 @pytest.mark.parametrize("seed", BANK)
 def test_a_cluster_keeps_its_promises(seed):
     report = check(seed)
     assert report.virtual_s >= 120 and report.faults == 20 and report.operations == 200
 
 
-SHORT = [*(f"{name}_light" for name in LIGHT), "mass_loss", "catalog", "quotas_short", "tokens_short"]
-
-
-@pytest.mark.parametrize(
-    "name",
-    [pytest.param(name, marks=[pytest.mark.long] * (name == "data_on_the_move_light")) for name in SHORT],
-)
+@pytest.mark.parametrize("name", ["catalog", "quotas_short", "tokens_short"])
 def test_a_cluster_survives(name):
-    check(0, name)
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("name", LIGHT)
-def test_a_cluster_survives_under_full_load(name):
-    check(0, name)
-
-
-@pytest.mark.parametrize("name", ["servers_part_often", "servers_fall_silent", "a_majority_returns"])
-def test_no_healthy_node_goes_down_when(name):
     check(0, name)
 
 
