@@ -148,8 +148,7 @@ def test_a_password_from_a_variable_reaches_the_task_and_so_do_its_changes(agent
     agent.run("job", "run", "-detach", agent.job(JOB, "app.hcl"))
 
     def events() -> str:
-        (alloc,) = json.loads(agent.run("job", "allocs", "-json", "app").stdout)
-        return json.dumps(alloc["TaskStates"])
+        return json.dumps([alloc["TaskStates"] for alloc in agent.allocs("app")])
 
     wait_for("the task to say what it waits for", lambda: "Missing: variable" in events())
     agent.run("var", "put", "nomad/jobs/app", "password=first-secret")
