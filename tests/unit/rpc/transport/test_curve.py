@@ -270,23 +270,24 @@ async def test_a_chosen_routing_id_gives_nothing_of_anothers(cluster: ClusterSec
     node, thief = pair(cluster), pair(cluster)
     known = {node.public: Principal(Role.OPERATOR), thief.public: Principal(Role.STRANGER)}
     async with serving(cluster, known.get) as server:
-        context, answers = zmq.Context(), []
-        for credentials in (node, thief):
-            socket = context.socket(zmq.DEALER)
-            socket.setsockopt(zmq.ROUTING_ID, b"n1")
-            connect(socket, credentials)
-            socket.connect(server.listener.address)
-            # Status.Leader, call 1
-            socket.send_multipart([b"\x96\x01\xc3\x01\xadStatus.Leader\xcd\x13\x88\x01", b"\x80"])
-            body = b""
-            while not body:  # a sign of life may come first
-                assert await asyncio.to_thread(socket.poll, 5000)
-                body = socket.recv_multipart()[1]
-            answers.append(body)
-            socket.close(0)
-            await asyncio.sleep(0.05)
-        context.term()
-    assert [caller.key for caller in server.callers] == [node.public]
+
+        def ask(credentials) -> bytes:
+            # ZeroMQ ignores a connection for good if it has not yet freed the id, so a silent one is replaced
+            for wait_ms in (500, 1000, 2000, 4000, 8000, 16000):
+                with zmq.Context() as context, context.socket(zmq.DEALER) as socket:
+                    socket.setsockopt(zmq.LINGER, 0)
+                    socket.setsockopt(zmq.ROUTING_ID, b"n1")
+                    connect(socket, credentials)
+                    socket.connect(server.listener.address)
+                    # Status.Leader, call 1
+                    socket.send_multipart([b"\x96\x01\xc3\x01\xadStatus.Leader\xcd\x13\x88\x01", b"\x80"])
+                    while socket.poll(wait_ms):
+                        if body := socket.recv_multipart()[1]:  # a ping may come first
+                            return body
+            return b""
+
+        answers = [await asyncio.to_thread(ask, credentials) for credentials in (node, thief)]
+    assert {caller.key for caller in server.callers} == {node.public}
     assert server.listener.address.encode() in answers[0] and b"this key is unknown" in answers[1]
 
 
