@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from typing import Any, NamedTuple, Protocol, TypeVar
 
 from daemon.model.acl import AclRole, Bootstrapped, ParsedPolicy, SealedToken
+from daemon.model.authority import Authority
 from daemon.model.autopilot import AutopilotConfig
 from daemon.model.deployment import Deployment
 from daemon.model.evaluation import Evaluation
@@ -167,8 +168,9 @@ class Tables:
         self.bootstrapped = table("acl_bootstrap", Bootstrapped, lambda row: "", "tokens", _FEW)
         self.auth_methods = table("acl_auth_methods", SealedAuthMethod, lambda row: row.name, "policies", _FEW)
         self.binding_rules = table("acl_binding_rules", BindingRule, lambda row: row.id, "policies", _FEW)
+        self.authorities = table("authorities", Authority, lambda row: row.name, "authorities", _FEW)
         #: tables whose rows have a `secret` that a root key has encrypted.
-        self.with_secrets: list[Table[str, Any]] = [self.tokens, self.auth_methods]
+        self.with_secrets: list[Table[str, Any]] = [self.tokens, self.auth_methods, self.authorities]
         self.root_keys = table("root_keys", RootKey, lambda row: row.id, "variables", _FEW)
         self.variables = table("variables", SealedVariable, lambda row: row.key, "variables")
         self.jobs = table("jobs", Job, lambda row: row.key, "jobs", load=Tables.put_job)

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from daemon.server.auth.acl import Acl
 from daemon.server.auth.keyring import Keyring
 from daemon.server.auth.tokens import TokenStore
+from daemon.server.authorities.store import Authorities
 from daemon.server.config import ServerConfig
 from daemon.server.context import ServerContext
 from daemon.server.endpoints.acl_policies import PolicyEndpoints
@@ -64,6 +65,11 @@ class Parts:
     watch: NodeWatch
     handover: Handover
     changes: ChangeBuffer
+
+    @property
+    def authorities(self) -> Authorities:
+        """The certificate authorities."""
+        return Authorities(self.context, self.encrypter, lambda: self.leader().key_rotation.ensure_key())
 
 
 def endpoints(parts: Parts) -> list[object]:

@@ -3,6 +3,7 @@
 from daemon.state.apply import (  # noqa: F401
     acl,
     allocs,
+    authorities,
     clock,
     cluster,
     collect,

@@ -1,0 +1,42 @@
+"""Certificate authorities that the servers keep. Pure."""
+
+from __future__ import annotations
+
+from daemon.model.acl import Sealed
+from daemon.model.base import Strict
+
+ROOTS_MAX = 4
+
+
+class Root(Strict, frozen=True, kw_only=True):
+    """One self-signed certificate of an authority."""
+
+    id: str
+    #: in PEM.
+    certificate: str
+    #: both by the time of day.
+    create_time_ns: int = 0
+    expires_ns: int = 0
+
+
+class Authority(Strict, frozen=True, kw_only=True):
+    """The roots that are trusted under one name, the oldest first. There are several only during a rotation."""
+
+    name: str
+    roots: tuple[Root, ...]
+    #: id of the root that signs.
+    signing_id: str
+    #: the private keys of the roots, as a JSON object by their ids.
+    secret: Sealed
+    create_index: int = 0
+    modify_index: int = 0
+
+    @property
+    def signing_root(self) -> Root:
+        """The root that signs new certificates."""
+        return next(root for root in self.roots if root.id == self.signing_id)
+
+    @property
+    def bundle(self) -> str:
+        """All roots in PEM: what a peer must trust."""
+        return "".join(root.certificate for root in self.roots)
