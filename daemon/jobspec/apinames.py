@@ -61,7 +61,6 @@ NEUTRAL: dict[tuple[str, str], Any] = {
     ("update", "Stagger"): 30_000_000_000,
     ("port", "HostNetwork"): "default",
     ("task", "Kind"): "",
-    ("group", "Consul"): {"Cluster": "default"},
     ("task", "Identity"): {"Name": "default", "Audience": ["nomadproject.io"]},
     ("periodic", "SpecType"): "cron",
     ("scaling", "Type"): "horizontal",
@@ -78,6 +77,7 @@ BLOCKS: dict[str, ApiBlock] = {
             "Name": "name",
             "PortLabel": "port",
             "Provider": "provider",
+            "NomadOnly": "nomad_only",
             "Tags": "tags",
             "CanaryTags": "canary_tags",
             "Address": "address",
@@ -280,12 +280,12 @@ BLOCKS: dict[str, ApiBlock] = {
             "MigrateStrategy": ("migrate", "migrate", ""),
             "Disconnect": ("disconnect", "disconnect", ""),
             "EphemeralDisk": ("ephemeral_disk", "ephemeral_disk", ""),
+            "Consul": ("consul", "consul", ""),
             "Services": _SERVICE,
             "Meta": _META,
         },
         {
             "Name": "",
-            "Consul": "consul",
             "PreventRescheduleOnLost": "prevent_reschedule_on_lost",
         },
     ),
@@ -311,6 +311,7 @@ BLOCKS: dict[str, ApiBlock] = {
             "LogConfig": ("logs", "logs", ""),
             "Lifecycle": ("lifecycle", "lifecycle", ""),
             "DispatchPayload": ("dispatch_payload", "dispatch_payload", ""),
+            "Consul": ("consul", "consul", ""),
             "Services": _SERVICE,
             "Artifacts": ("artifact", "artifact", ""),
             "Templates": ("template", "template", ""),
@@ -323,7 +324,6 @@ BLOCKS: dict[str, ApiBlock] = {
         {
             "Name": "",
             "Vault": "vault",
-            "Consul": "consul",
             "CSIPluginConfig": "csi_plugin",
             "Schedule": "schedule",
             "Kind": "kind",
@@ -331,6 +331,7 @@ BLOCKS: dict[str, ApiBlock] = {
         },
     ),
     "ui": ApiBlock({"Description": "description"}, {"Links": ("link", "link", "")}),
+    "consul": ApiBlock({"Cluster": "cluster", "Namespace": "namespace", "Partition": "partition"}),
     "link": ApiBlock({"Label": "label", "URL": "url"}),
     "periodic": ApiBlock(
         {

@@ -46,7 +46,6 @@ UNSUPPORTED: dict[tuple[str, str], tuple[Any, ...]] = {
     ("resources", "numa"): (),
     ("logs", "enabled"): (True,),
     ("service", "connect"): (),
-    ("service", "identity"): (),
     ("service", "cluster"): ("", "default"),
     ("service", "kind"): ("",),
     ("check", "command"): ("",),
@@ -81,14 +80,18 @@ IGNORED: dict[tuple[str, str], str] = {
     ("check", "notes"): "check notes are not stored; use a comment instead",
     ("template", "vault_grace"): "secrets are read from variables",
     ("mount_options", "fs_type"): "a host volume is already formatted",
-    # only when it is empty: see REFUSED
-    ("group", "consul"): "encamp has its own service catalog and variables",
-    ("task", "consul"): "encamp has its own service catalog and variables",
+    ("consul", "namespace"): "a service is in the namespace of its job",
+    ("consul", "cluster"): "a region has one service catalog",
+    ("consul", "partition"): "a region has one service catalog",
+    ("service", "identity"): "a service needs no token to be registered",
+}
+#: ignored keys that cause no warning with this value.
+SILENT: dict[tuple[str, str], Any] = {
+    ("consul", key): "default" for key in ("namespace", "cluster", "partition")
 }
 
 _VAULT = "store the secrets in encamp's variables instead: see `encamp help templates`"
-_CONSUL = "use encamp's service discovery and variables instead: see `encamp help templates`"
-#: (block, key or inner block) -> what to write instead. A block that is also in IGNORED is accepted when it is empty.
+#: (block, key or inner block) -> what to write instead.
 REFUSED: dict[tuple[str, str], str] = {
     ("constraint", "set_contains_any"): 'write operator = "set_contains_any" and value = "a,b"',
     ("constraint", "set_contains_all"): 'write operator = "set_contains_all" and value = "a,b"',
@@ -97,8 +100,6 @@ REFUSED: dict[tuple[str, str], str] = {
     ("job", "vault"): _VAULT,
     ("group", "vault"): _VAULT,
     ("task", "vault"): _VAULT,
-    ("group", "consul"): _CONSUL,
-    ("task", "consul"): _CONSUL,
 }
 
 
@@ -127,4 +128,4 @@ class Support:
         return False
 
 
-JOB = Support(UNSUPPORTED, UNSUPPORTED_VALUES, IGNORED, REFUSED)
+JOB = Support(UNSUPPORTED, UNSUPPORTED_VALUES, IGNORED, REFUSED, silent=SILENT)

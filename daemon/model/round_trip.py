@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.policies import MigrateStrategy
+from daemon.model.service import Service
 
 
 def with_own_fields(job: Job, stored: Job) -> Job:
@@ -44,7 +45,12 @@ def _group(group: TaskGroup, stored: TaskGroup | None) -> TaskGroup:
     tasks = tuple(
         _task(task, before[task.name], ports) if task.name in before else task for task in group.tasks
     )
-    return replace(group, max_running=stored.max_running, tasks=tasks)
+    return replace(
+        group,
+        max_running=stored.max_running,
+        tasks=tasks,
+        services=_services(group.services, stored.services),
+    )
 
 
 def _task(task: Task, stored: Task, ports: set[str]) -> Task:
@@ -52,6 +58,7 @@ def _task(task: Task, stored: Task, ports: set[str]) -> Task:
     logs = stored.log_config
     return replace(
         task,
+        services=_services(task.services, stored.services),
         log_config=replace(task.log_config, rate_limit_bytes=logs.rate_limit_bytes, quote=logs.quote),
         templates=tuple(
             replace(each, rolling=rolling.get(each.destination, each.rolling)) for each in task.templates
@@ -59,3 +66,18 @@ def _task(task: Task, stored: Task, ports: set[str]) -> Task:
         port_labels=task.port_labels
         or {own: label for own, label in stored.port_labels.items() if label in ports},
     )
+
+
+def _services(services: tuple[Service, ...], stored: tuple[Service, ...]) -> tuple[Service, ...]:
+    hidden = {(each.name, each.provider) for each in stored if each.nomad_only}
+    return tuple(replace(each, nomad_only=(each.name, each.provider) in hidden) for each in services)
+
+
+def without_nomad_only(job: Job) -> Job:
+    """The job as servers before level 3 would store it."""
+
+    def plain(group: TaskGroup) -> TaskGroup:
+        tasks = tuple(replace(task, services=_services(task.services, ())) for task in group.tasks)
+        return replace(group, services=_services(group.services, ()), tasks=tasks)
+
+    return replace(job, task_groups=tuple(map(plain, job.task_groups)))

@@ -57,7 +57,11 @@ class Service(Wire, frozen=True, kw_only=True):
     name: str = ""
     #: a label or a number; "": none.
     port_label: str = ""
+    #: `consul`, or `nomad`, which also stands for none. Both mean encamp's own catalog.
     provider: str = "nomad"
+    #: the file says `provider = "nomad"`, which keeps the service out of Consul's names and API. Released job files say
+    #: so too, and must run during an upgrade: so the field has no feature level, and the leader drops it meanwhile.
+    nomad_only: bool = False
     tags: tuple[str, ...] = ()
     #: of canaries; (): `tags`.
     canary_tags: tuple[str, ...] = ()
@@ -97,6 +101,8 @@ class ServiceInstance(Wire, frozen=True, kw_only=True):
     address: str = ""
     port: int = 0
     status: Health = Health.UNCHECKED
+    #: as in `Service`.
+    nomad_only: bool = False
     create_index: int = 0
     modify_index: int = 0
 

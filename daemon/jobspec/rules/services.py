@@ -50,9 +50,7 @@ def _check_services(
 
 
 def _check_service(service: Service, labels: Collection[str], modes: tuple[str, ...], report: Report) -> None:
-    if service.provider != "nomad":
-        message = f'the provider "{service.provider}" is not available: encamp registers services in its own catalog'
-        report.error("provider", message, 'remove provider, or write provider = "nomad"')
+    one_of(report, "provider", service.provider, ("consul", "nomad"))
     if "${" not in service.name and not _NAME.match(service.name):
         message = f'"{service.name}" is not a valid service name'
         report.error("name", message, "1 to 63 letters, digits and dashes, with no dash at either end")

@@ -150,7 +150,7 @@ class Reader:
         """Report an attribute that is not in the table."""
         where = (definition.name, attribute.name)
         place = attribute.name_range
-        if self.is_ignored(where, is_empty=attribute.value.plain() in ({}, [{}])):
+        if where in self.support.ignored:
             if where not in self.support.silent or attribute.value.plain() != self.support.silent[where]:
                 reason = self.support.ignored[where]
                 self.found.append(warning(f'"{attribute.name}" has no effect: {reason}', place))
@@ -164,10 +164,6 @@ class Reader:
         else:
             self.unknown(definition, attribute.name, place, "key")
 
-    def is_ignored(self, where: tuple[str, str], *, is_empty: bool) -> bool:
-        """Whether a key or block only causes a warning."""
-        return where in self.support.ignored and (is_empty or where not in self.support.refused)
-
     # Blocks
 
     def stray_block(self, definition: BlockDef, block: Block) -> None:
@@ -175,7 +171,7 @@ class Reader:
         where = (definition.name, block.type)
         if where in self.support.unsupported:
             self.report(self.support.message.format(what=f'the block "{block.type}"'), block.range)
-        elif self.is_ignored(where, is_empty=not self.api and _says_nothing(block.body)):
+        elif where in self.support.ignored:
             reason = self.support.ignored[where]
             self.found.append(warning(f'"{block.type}" has no effect: {reason}', block.range))
         elif where in self.support.refused:
@@ -297,9 +293,3 @@ class Reader:
 
 def _count(fields: Fields, kind: str, label: str) -> int:
     return sum(each.label == label for each in fields.blocks.get(kind, ()))
-
-
-def _says_nothing(body: Body) -> bool:
-    """Whether a block is empty, or only names the cluster that it would have anyway."""
-    said = [(each.name, each.value.plain()) for each in body.attributes]
-    return not body.blocks and said in ([], [("cluster", "default")])

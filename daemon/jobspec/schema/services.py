@@ -20,7 +20,10 @@ def _service(fields: Fields, reader: Reader) -> Service:
     given = fields.pick(
         "name", "provider", "tags", "canary_tags", "address", "address_mode", port_label="port"
     )
+    # the API's JSON always has a provider, also where the file had none
+    nomad_only = fields.values.get("nomad_only", not reader.api and given.get("provider") == "nomad")
     return Service(
+        nomad_only=nomad_only,
         meta=reader.text_map(fields, "meta"),
         canary_meta=reader.text_map(fields, "canary_meta"),
         checks=tuple(_check(each, fields, reader) for each in fields.blocks.get("check", [])),

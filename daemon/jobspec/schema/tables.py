@@ -197,7 +197,10 @@ CHECK = block("check", "A health check of the service, which the node repeats.",
 SERVICE = block("service", "Registers an address and a port under a name, by which other programs discover them.",
     Key("name", "string", "JOB-GROUP[-TASK]", "The name: 1 to 63 letters, digits and dashes."),
     Key("port", "string", "none", "A port label of the group, or a number."),
-    Key("provider", "string", '`"nomad"`', "Only `nomad` is supported, which means encamp's own catalog."),
+    Key("provider", "string", "none",
+        "`consul` or `nomad`. Every service is registered in encamp's own catalog; with `nomad`, it is left out of "
+        "the `.consul` names and of Consul's API."),
+    Key("nomad_only", "bool", hidden=True),
     Key("tags", "strings", "none", "Strings that clients can filter by."),
     Key("canary_tags", "strings", "`tags`", "The tags of canaries until they are promoted."),
     Key("address", "string", "the node's", "Another address to register."),
@@ -210,6 +213,7 @@ SERVICE = block("service", "Registers an address and a port under a name, by whi
     Child("meta", None, doc="Key-value pairs that are registered with the service."),
     Child("canary_meta", None, doc="The `meta` of canaries until they are promoted."),
 )
+CONSUL = block("consul", "Is accepted for job files that were written for Consul, and has no effect.")
 CHANGE_SCRIPT = block("change_script", 'The command for `change_mode = "script"`. It runs inside the task.',
     Key("command", "string", "required", "The program."),
     Key("args", "strings", "none", "Its arguments."),
@@ -343,6 +347,7 @@ TASK = block("task", "One program. Directly inside a job, it gets a group of its
     Child("lifecycle", LIFECYCLE), Child("dispatch_payload", DISPATCH_PAYLOAD), Child("service", SERVICE, many=True),
     Child("artifact", ARTIFACT, many=True), Child("template", TEMPLATE, many=True),
     Child("secret", SECRET, many=True, labels=1), Child("action", ACTION, many=True, labels=1),
+    Child("consul", CONSUL),
     Child("identity", IDENTITY, many=True), Child("scaling", SCALING, many=True, labels=1),
 )
 GROUP = block("group", "Tasks that run together on one node. Each copy of the group is an allocation.",
@@ -359,7 +364,7 @@ GROUP = block("group", "Tasks that run together on one node. Each copy of the gr
     Child("volume", VOLUME, many=True, labels=1), Child("network", NETWORK, many=True), Child("restart", RESTART),
     Child("reschedule", RESCHEDULE), Child("update", UPDATE), Child("migrate", MIGRATE),
     Child("disconnect", DISCONNECT), Child("scaling", SCALING), Child("ephemeral_disk", EPHEMERAL_DISK),
-    Child("secret", SECRET, many=True, labels=1), Child("service", SERVICE, many=True),
+    Child("secret", SECRET, many=True, labels=1), Child("service", SERVICE, many=True), Child("consul", CONSUL),
     Child("meta", None, doc="Values that the group's tasks get as `NOMAD_META_<key>`. They override those of the job."),
 )
 LINK = block("link", "A link that is shown with the job.",
@@ -389,7 +394,7 @@ JOB = block("job", "The outermost block. Its label is the job's id.",
     Child("parameterized", PARAMETERIZED), Child("constraint", CONSTRAINT, many=True),
     Child("affinity", AFFINITY, many=True), Child("spread", SPREAD, many=True),
     Child("group", GROUP, many=True, labels=1), Child("task", TASK, many=True, labels=1, within="group"),
-    Child("update", UPDATE), Child("migrate", MIGRATE), Child("reschedule", RESCHEDULE),
+    Child("update", UPDATE), Child("migrate", MIGRATE), Child("reschedule", RESCHEDULE), Child("consul", CONSUL),
     Child("meta", None, doc="Values that all tasks get as `NOMAD_META_<key>`."),
 )
 # fmt: on

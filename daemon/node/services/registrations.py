@@ -115,6 +115,7 @@ def _registration(
         tags=tuple(map(names.text, tags)),
         meta={names.text(key): names.text(value) for key, value in meta.items()},
         address=address,
+        nomad_only=service.nomad_only and service.provider == "nomad",
         port=port_in_task(task, port, label) if of_task else _number(port, label, inside=of_alloc),
     )
     checks = []

@@ -19,7 +19,7 @@ from daemon.model.errors import InvalidInput, NotFound
 from daemon.model.job import Job, TaskGroup
 from daemon.model.metrics import AllocMetric
 from daemon.model.plan import GroupAnnotation
-from daemon.model.round_trip import spelled_as, with_own_fields
+from daemon.model.round_trip import spelled_as, with_own_fields, without_nomad_only
 from daemon.rpc.dispatch import Call, handles, require
 from daemon.server.auth.acl import Acl
 from daemon.server.auth.authorize import require_volumes
@@ -125,6 +125,8 @@ class JobEndpoints:
         before = self._context.state.job(job.namespace, job.id)
         if before is not None and request.is_spelled_out:
             job = spelled_as(with_own_fields(job, before) if request.keep_own_fields else job, before)
+        if self._context.state.feature_level < 3:
+            job = without_nomad_only(job)
         found = validate_job(job, sound=self._sound)
         problems = [_words(problem) for problem in found if not problem.is_warning]
         if job.region not in ("global", self._context.region):

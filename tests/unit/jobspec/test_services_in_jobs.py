@@ -81,7 +81,7 @@ def test_a_port_that_the_group_does_not_have_is_refused_at_once(where):
 @pytest.mark.parametrize(
     ("keys", "words"),
     [
-        ('provider = "consul"', "registers services in its own catalog"),
+        ('provider = "etcd"', "provider cannot be"),
         ('address_mode = "alloc"', "its own network namespace"),
         ('address_mode = "driver"', "address_mode"),
         ('address = "0.0.0.0"', "clients cannot connect"),
@@ -92,7 +92,7 @@ def test_a_port_that_the_group_does_not_have_is_refused_at_once(where):
         ("weights { passing = 3 }", "no effect"),
     ],
     ids=[
-        "services that Consul keeps",
+        "an unknown provider",
         "an address in a network of its own",
         "the address of a task in a group",
         "an address to which nobody can connect",
@@ -108,12 +108,12 @@ def test_what_a_service_cannot_have_is_named(keys, words):
 
 
 @pytest.mark.parametrize("where", ["group", "task"])
-def test_services_of_two_providers_in_one_group_are_refused(where):
+def test_services_of_two_providers_may_be_in_one_group(where):
     native = 'service {\n  name = "a"\n  port = "http"\n  provider = "nomad"\n}'
     other = 'service {\n  name = "b"\n  port = "http"\n  provider = "consul"\n}'
     assert said(native) == ""
     words = said(native, other) if where == "task" else said(f"{native}\n{other}")
-    assert "registers services in its own catalog" in words
+    assert words == ""
 
 
 def test_without_a_shutdown_delay_one_is_warned():

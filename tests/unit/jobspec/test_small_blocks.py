@@ -128,10 +128,22 @@ def test_an_empty_consul_block_has_no_effect():
     assert accepted(group="consul {}", task="consul {}") == accepted()
 
 
-def test_another_cluster_of_consul_is_refused():
-    assert "use encamp's service discovery and variables instead" in refusal(
-        group='consul { cluster = "other" }'
-    )
+@pytest.mark.parametrize("key", ["cluster", "namespace", "partition"])
+def test_the_keys_of_a_consul_block_have_no_effect(key):
+    assert accepted(group=f'consul {{ {key} = "other" }}') == accepted()
+
+
+@pytest.mark.parametrize(
+    ("line", "stored"),
+    [
+        ("", ("nomad", False)),
+        ('provider = "consul"', ("consul", False)),
+        ('provider = "nomad"', ("nomad", True)),
+    ],
+)
+def test_the_provider_of_a_service_is_stored(line, stored):
+    [service] = accepted(group=f"service {{\n{line}\n}}").task_groups[0].services
+    assert (service.provider, service.nomad_only) == stored
 
 
 def test_a_vault_block_is_refused():
