@@ -49,7 +49,8 @@ UNKNOWN = ("?", "dim")
 _SIGNS = {
     OK: "running ready alive healthy successful passing",
     WAIT: "pending initializing restarting queued deploying active",
-    WARN: "blocked degraded reverted disconnected draining ineligible quarantined unknown suspect paused promotable",
+    WARN: "blocked degraded reverted disconnected draining ineligible quarantined unknown suspect paused promotable"
+    " warning",
     BAD: "failed lost down unhealthy failing",
     DONE: "complete dead stopped left canceled cancelled removed idle",
 }

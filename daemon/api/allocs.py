@@ -91,7 +91,7 @@ class CheckResult(Wire, frozen=True, kw_only=True):
 
     id: str
     mode: str = "healthiness"
-    #: success, failure or pending.
+    #: success, warning, failure or pending.
     status: str = "pending"
     status_code: int = 0
     output: str = ""

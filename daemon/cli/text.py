@@ -25,6 +25,7 @@ STATUS_STYLE = {
     "restarting": "yellow",
     "deploying": "yellow",
     "degraded": "yellow",
+    "warning": "yellow",
     "reverted": "yellow",
     "unknown": "yellow",
     "disconnected": "yellow",

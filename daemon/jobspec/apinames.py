@@ -83,6 +83,7 @@ BLOCKS: dict[str, ApiBlock] = {
             "Address": "address",
             "AddressMode": "address_mode",
             "OnUpdate": "on_update",
+            "TaskName": "task",
         },
         {
             "Checks": ("check", "check", ""),
@@ -93,7 +94,6 @@ BLOCKS: dict[str, ApiBlock] = {
         {
             "Id": "",
             "Namespace": "",
-            "TaskName": "task",
             "EnableTagOverride": "enable_tag_override",
             "TaggedAddresses": "tagged_addresses",
             "Weights": "weights",
@@ -119,26 +119,24 @@ BLOCKS: dict[str, ApiBlock] = {
             "OnUpdate": "on_update",
             "SuccessBeforePassing": "success_before_passing",
             "FailuresBeforeCritical": "failures_before_critical",
+            "Command": "command",
+            "Args": "args",
+            "GRPCService": "grpc_service",
+            "GRPCUseTLS": "grpc_use_tls",
+            "TLSServerName": "tls_server_name",
+            "TaskName": "task",
         },
         {"Header": ("header", "free", ""), "CheckRestart": _CHECK_RESTART},
         {
             "Id": "",
-            "Command": "command",
-            "Args": "args",
             "Expose": "expose",
-            "GRPCService": "grpc_service",
-            "GRPCUseTLS": "grpc_use_tls",
-            "TLSServerName": "tls_server_name",
             "FailuresBeforeWarning": "failures_before_warning",
             "InitialStatus": "initial_status",
-            "TaskName": "task",
             "Notes": "notes",
             "Advertise": "advertise",
         },
     ),
-    "check_restart": ApiBlock(
-        {"Limit": "limit", "Grace": "grace"}, {}, {"IgnoreWarnings": "ignore_warnings"}
-    ),
+    "check_restart": ApiBlock({"Limit": "limit", "Grace": "grace", "IgnoreWarnings": "ignore_warnings"}),
     "artifact": ApiBlock(
         {
             "GetterSource": "source",

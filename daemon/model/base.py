@@ -37,6 +37,7 @@ _ACRONYMS = {
     "iops": "IOPS",
     "tg": "TG",
     "http": "HTTP",
+    "grpc": "GRPC",
     "tls": "TLS",
     "numa": "NUMA",
     "cni": "CNI",

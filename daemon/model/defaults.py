@@ -12,7 +12,7 @@ import msgspec
 from daemon.model.enums import JobType
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.policies import HOUR, SECOND, ReschedulePolicy, RestartPolicy, UpdateStrategy
-from daemon.model.service import Service
+from daemon.model.service import Check, Service
 
 _BATCH = (JobType.BATCH, JobType.SYSBATCH)
 
@@ -91,16 +91,26 @@ def _service(job: Job, group: TaskGroup, task: str, service: Service) -> Service
     base = "-".join((*own[:2], task or "group"))
     for target, value in (("JOB", own[0]), ("TASKGROUP", own[1]), ("TASK", task or "group"), ("BASE", base)):
         name = name.replace(f"${{{target}}}", value)
-    checks = tuple(
-        msgspec.structs.replace(
-            check,
-            name=check.name or f'service: "{name}" check',
-            type=check.type.lower(),
-            method=check.method if "${" in check.method else check.method.upper(),
-            protocol=check.protocol if "${" in check.protocol else check.protocol.lower(),
-            # checks pass or fail, and never warn
-            on_update="require_healthy" if check.on_update == "ignore_warnings" else check.on_update,
-        )
-        for check in service.checks
-    )
+    checks = tuple(_check(check, name) for check in service.checks)
     return msgspec.structs.replace(service, name=name, checks=checks)
+
+
+def _check(check: Check, service: str) -> Check:
+    kind = check.type.lower()
+    if kind != "script":
+        # only scripts warn or run in a task. Without these settings, older agents can run the check
+        restart = check.check_restart
+        check = msgspec.structs.replace(
+            check,
+            task_name="",
+            on_update="require_healthy" if check.on_update == "ignore_warnings" else check.on_update,
+            check_restart=restart and msgspec.structs.replace(restart, ignore_warnings=False),
+        )
+    return msgspec.structs.replace(
+        check,
+        name=check.name or f'service: "{service}" check',
+        type=kind,
+        method=check.method if "${" in check.method else check.method.upper(),
+        protocol=check.protocol if "${" in check.protocol else check.protocol.lower(),
+        grpc_service=(check.grpc_service or "") if kind == "grpc" else None,
+    )

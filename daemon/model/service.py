@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Iterable
 from enum import StrEnum
+from typing import ClassVar
 
 from daemon.model.base import NS_PER_S, Wire
 from daemon.model.errors import InvalidInput
@@ -18,12 +19,20 @@ class CheckRestart(Wire, frozen=True, kw_only=True):
     """Restart tasks when a check has failed `limit` times in a row; 0: never. Within `grace` of a start, failures do
     not count."""
 
+    newer: ClassVar[dict[str, int]] = {"ignore_warnings": 3}
+
     limit: int = 0
     grace_ns: int = NS_PER_S
+    #: a warning counts as a success.
+    ignore_warnings: bool = False
 
 
 class Check(Wire, frozen=True, kw_only=True):
-    """One test of a service, which its node repeats. Success: a TCP connection, or an HTTP status below 400."""
+    """One test of a service, which its node repeats: `http`, `tcp`, `grpc` or `script`. Only a script can warn."""
+
+    newer: ClassVar[dict[str, int]] = dict.fromkeys(
+        ("tls_server_name", "command", "args", "task_name", "grpc_service", "grpc_use_tls"), 3
+    )
 
     name: str = ""
     type: str = ""
@@ -38,12 +47,21 @@ class Check(Wire, frozen=True, kw_only=True):
     interval_ns: int = 0
     timeout_ns: int = 0
     tls_skip_verify: bool = False
-    #: `ignore`: a failure does not make the allocation unhealthy.
+    #: `ignore`: a failure does not make the allocation unhealthy. `ignore_warnings`: a warning does not.
     on_update: str = "require_healthy"
     #: how many results in a row change the status; 0: the first one does.
     success_before_passing: int = 0
     failures_before_critical: int = 0
     check_restart: CheckRestart | None = None
+    #: the name that the certificate must have; "": the address.
+    tls_server_name: str = ""
+    command: str = ""
+    args: tuple[str, ...] = ()
+    #: the task in which the command runs; "": that of the service, or the only one of the group.
+    task_name: str = ""
+    #: set for every gRPC check, and only for those, so that it needs the feature level; "": the whole server.
+    grpc_service: str | None = None
+    grpc_use_tls: bool = False
 
     @property
     def may_fail(self) -> bool:
@@ -81,6 +99,8 @@ class Health(StrEnum):
     #: not all of them have run yet.
     PENDING = "pending"
     PASSING = "passing"
+    #: a script has exited with 1. The instance is still used. Since level 3.
+    WARNING = "warning"
     FAILING = "failing"
 
 
@@ -109,7 +129,7 @@ class ServiceInstance(Wire, frozen=True, kw_only=True):
     @property
     def is_usable(self) -> bool:
         """Whether programs may be sent to it."""
-        return self.status in (Health.PASSING, Health.UNCHECKED)
+        return self.status in (Health.PASSING, Health.WARNING, Health.UNCHECKED)
 
     @property
     def key(self) -> tuple[str, str]:

@@ -16,7 +16,7 @@ from daemon.model.policies import MigrateStrategy, PeriodicConfig
 from daemon.model.resources import Network, Resources
 from daemon.model.scaling import ScalingEvent, ScalingPolicy
 from daemon.model.scaling_policy import HORIZONTAL, policy_id
-from daemon.model.service import Check, CheckRestart, Service
+from daemon.model.service import Check, Service
 from daemon.model.summary import GroupSummary
 from daemon.model.template import Identity, Template
 from daemon.nomad_json.shapes import shape
@@ -111,9 +111,8 @@ shape(Network, constants=_texts("CIDR Device IP"))
 shape(VolumeMount, constants=_texts("SELinuxLabel"))
 shape(Service, constants=_nulls("CheckRestart Connect Identity TaggedAddresses Weights") | _texts("Kind TaskName")
       | {"EnableTagOverride": False, "Cluster": "default", "OnUpdate": "require_healthy"})
-shape(Check, constants=_texts("Advertise Command GRPCService InitialStatus Notes TLSServerName TaskName")
-      | _nulls("Args") | {"Expose": False, "GRPCUseTLS": False, "FailuresBeforeWarning": 0})
-shape(CheckRestart, constants={"IgnoreWarnings": False})
+shape(Check, constants=_texts("Advertise InitialStatus Notes") | {"Expose": False, "FailuresBeforeWarning": 0},
+      finish=lambda check, found: found.update(GRPCService=check.grpc_service or ""))
 shape(Template, constants={"VaultGrace": 0}, keys={
     "data": "EmbeddedTmpl", "source": "SourcePath", "destination": "DestPath", "env": "Envvars", "uid": "Uid",
     "gid": "Gid", "left_delimiter": "LeftDelim", "right_delimiter": "RightDelim",

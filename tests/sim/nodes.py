@@ -91,7 +91,7 @@ class SimProber:
         self._world = world
         self._running = {}
 
-    def set_checks(self, alloc_id, probes, on_result):
+    def set_checks(self, alloc_id, probes, on_result, run_script):
         running = self._running.setdefault(alloc_id, {})
         for key in [key for key in running if key not in probes.items()]:
             running.pop(key).cancel()

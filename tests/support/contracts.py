@@ -5,9 +5,10 @@ from __future__ import annotations
 from plugins.kit import DriverContract
 from plugins.mock_driver.driver import MockDriver
 from plugins.raw_exec.driver import RawExecDriver
+from tests.support.script_checks import ScriptChecks
 
 
-class RawExecContract(DriverContract):
+class RawExecContract(ScriptChecks, DriverContract):
     driver_class = RawExecDriver
     needs_supervisor = True
 

@@ -20,6 +20,7 @@ POLLED_MAX = 3
 PERIOD_S = 2.0
 #: results that are reported for one check; its output may differ every time.
 REPORTS_MAX = 3
+_VERBS = {"failure": "fails", "warning": "warns"}
 
 
 class CheckWatch:
@@ -47,14 +48,16 @@ class CheckWatch:
         return list(oldest.values())[:POLLED_MAX]
 
     def step(self, alloc: Allocation, results: Iterable[CheckResult]) -> list[Line]:
-        """A line for each failure that has not been reported yet."""
+        """A line for each failure or warning that has not been reported yet."""
         lines = []
         for result in results:
             code = f"HTTP status {result.status_code}" if result.status_code else ""
             got = ": ".join(filter(None, (code, " ".join(result.output.split())[:200])))
             reported = self._reported.setdefault((result.service, result.check), set())
-            if result.status == "failure" and got not in reported and len(reported) < REPORTS_MAX:
+            if result.status in _VERBS and got not in reported and len(reported) < REPORTS_MAX:
                 reported.add(got)
                 title = check_title(result.service, result.check)
-                lines.append(Line(clean(f'Allocation "{alloc.id[:8]}": {title} fails: {got}')))
+                lines.append(
+                    Line(clean(f'Allocation "{alloc.id[:8]}": {title} {_VERBS[result.status]}: {got}'))
+                )
         return lines

@@ -60,8 +60,8 @@ def address(row: ServiceInstance) -> str:
 
 
 def _health(row: ServiceInstance) -> Cell:
-    words = {Health.PASSING: "healthy", Health.FAILING: "unhealthy", Health.PENDING: "pending"}
-    return status(words[row.status]) if row.status else "-"
+    words = {Health.PASSING: "healthy", Health.FAILING: "unhealthy"}
+    return status(words.get(row.status, row.status)) if row.status else "-"
 
 
 def whole(rows: Sequence[ServiceInstance], *, color: bool) -> list[str]:

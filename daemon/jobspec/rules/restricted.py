@@ -130,7 +130,7 @@ def _check_files(task: Task, report: Report) -> None:
 def _check_services(services: tuple[Service, ...], labels: set[str], report: Report) -> None:
     """The agent sends the requests of checks from the node's network, and shows the responses."""
     for service in services:
-        for check in service.checks:
+        for check in (each for each in service.checks if each.type != "script"):
             is_own = check.address_mode == "alloc" or (check.port_label or service.port_label) in labels
             message = f"a check may connect only to a port of its group {_WHERE}"
             advice = "name the port by its label, and remove `address`"

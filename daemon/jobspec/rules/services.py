@@ -14,10 +14,10 @@ from daemon.model.policies import SECOND
 from daemon.model.service import ALLOC_MODES, Check, Service
 
 _NAME = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9-]{0,61}[A-Za-z0-9])?\Z")
-_TYPES = ("http", "tcp")
+_TYPES = ("http", "tcp", "grpc", "script")
 _METHODS = ("GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS", "TRACE", "CONNECT")
 _PROTOCOLS = ("http", "https")
-_ON_UPDATE = ("require_healthy", "ignore")
+_ON_UPDATE = ("require_healthy", "ignore_warnings", "ignore")
 
 
 def check_group_services(group: TaskGroup, report: Report) -> None:
@@ -27,14 +27,31 @@ def check_group_services(group: TaskGroup, report: Report) -> None:
     }
     own = ALLOC_MODES if group.has_own_network else ()
     _check_services(group.services, labels, ("auto", "host", *own), report)
+    _check_script_tasks(group.services, [task.name for task in group.tasks], report)
     for task in group.tasks:
         known = labels | set(task.port_labels)
         inner = report.below(step("task", task.name))
         _check_services(task.services, known, ("auto", "host", "driver"), inner)
+        _check_script_tasks(task.services, [task.name], inner)
     waits = group.shutdown_delay_ns or any(task.shutdown_delay_ns for task in group.tasks)
     if group.all_services and not waits:
         message = "tasks are stopped as soon as their services are deregistered, while clients may still send requests"
         report.warn("", message, 'shutdown_delay = "5s" gives clients time to notice')
+
+
+def _check_script_tasks(services: Sequence[Service], tasks: Sequence[str], report: Report) -> None:
+    """Each script needs one of these tasks to run in."""
+    for at, service in enumerate(services):
+        for position, check in enumerate(service.checks):
+            is_clear = check.task_name in tasks if check.task_name else len(tasks) == 1
+            if check.type == "script" and not is_clear:
+                message = (
+                    f'the script cannot run in the task "{check.task_name}"'
+                    if check.task_name
+                    else "a script check of a group needs the task in which it runs"
+                )
+                inner = report.below(f"service[{at}]").below(f"check[{position}]")
+                inner.error("task", message, f"set task to one of: {', '.join(tasks)}")
 
 
 def _check_services(
@@ -97,9 +114,13 @@ def _check_check(
 ) -> None:
     if check.type not in _TYPES:
         given = f'"{check.type}"' if check.type else "without a type"
-        report.error("type", f"there is no check {given}", 'types: "http" and "tcp"')
+        report.error("type", f"there is no check {given}", 'types: "http", "tcp", "grpc" and "script"')
     _check_port(check.port_label, labels, report)
-    report.need(bool(check.port_label or service.port_label), "port", "a check needs a port")
+    if check.type == "script":
+        report.need(bool(check.command), "command", "a script check needs a command")
+    else:
+        report.need(bool(check.port_label or service.port_label), "port", "a check needs a port")
+        report.need(not check.command and not check.args, "command", "only a script check runs a command")
     one_of(
         report,
         "address_mode",

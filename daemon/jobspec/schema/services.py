@@ -1,6 +1,6 @@
 """Builds services and checks from their blocks. Pure.
 
-Theory: a check_restart block and `on_update` of a service are the defaults of its checks.
+Theory: a check_restart block, `task` and `on_update` of a service are the defaults of its checks.
 """
 
 from __future__ import annotations
@@ -41,6 +41,11 @@ def _check(fields: Fields, service: Fields, reader: Reader) -> Check:
         "method",
         "body",
         "tls_skip_verify",
+        "tls_server_name",
+        "command",
+        "args",
+        "grpc_service",
+        "grpc_use_tls",
         "success_before_passing",
         "failures_before_critical",
         port_label="port",
@@ -48,9 +53,13 @@ def _check(fields: Fields, service: Fields, reader: Reader) -> Check:
         timeout_ns="timeout",
     )
     restart = fields.one("check_restart") or service.one("check_restart")
+    if task := fields.values.get("task") or service.values.get("task"):
+        given["task_name"] = task
     return Check(
         header=_header(fields, reader),
-        check_restart=CheckRestart(**restart.pick("limit", grace_ns="grace")) if restart else None,
+        check_restart=CheckRestart(**restart.pick("limit", "ignore_warnings", grace_ns="grace"))
+        if restart
+        else None,
         **{**service.pick("on_update"), **fields.pick("on_update"), **given},
     )
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from daemon.jobspec.schema.blocks import Child, Key, block
+from daemon.jobspec.schema.volume_tables import VOLUME, VOLUME_MOUNT
 
 # fmt: off
 CONSTRAINT = block("constraint",
@@ -145,38 +146,17 @@ NETWORK = block("network", "The network and the ports of a group.",
 TASK_NETWORK = block("task network", "The legacy place for ports. They are moved to the group, with a warning.",
     Child("port", PORT, many=True, labels=1),
 )
-MOUNT_OPTIONS = block("mount_options", "How tasks mount the volume.",
-    Key("mount_flags", "strings", "none", "Flags of mount(8), such as `noexec`."),
-)
-VOLUME = block("volume", "A host volume that the group needs. Only nodes that have it are used.",
-    Key("type", "string", '`"host"`', "The kind of volume; only `host` is supported."),
-    Key("source", "string", "required", "The name of the volume on the node."),
-    Key("read_only", "bool", "`false`", "Allow tasks to read it only."),
-    Key("per_alloc", "bool", "`false`",
-        "Give each allocation its own volume, named `SOURCE[INDEX]`. Not in system jobs."),
-    Key("sticky", "bool", "`false`", "Give a replacement the same dynamic volume as the allocation that it replaces."),
-    Key("access_mode", "string", "by `read_only`",
-        "What a dynamic volume must allow: `single-node-reader-only`, `single-node-writer`, "
-        "`single-node-single-writer` or `single-node-multi-writer`."),
-    Key("attachment_mode", "string", "file-system", "What a dynamic volume must be: `file-system` or `block-device`."),
-    Child("mount_options", MOUNT_OPTIONS),
-)
-VOLUME_MOUNT = block("volume_mount", "Mounts a volume of the group in the task.",
-    Key("volume", "string", "required", "The label of the group's `volume` block."),
-    Key("destination", "string", "required", "The path inside the task."),
-    Key("read_only", "bool", "`false`", "Mount it read-only."),
-    Key("propagation_mode", "string", '`"private"`',
-        "How later mounts propagate: `private`, `host-to-task` or `bidirectional`."),
-)
 CHECK_RESTART = block("check_restart",
     "Restarts the task, or all tasks for a service of the group, when a check keeps failing.",
     Key("limit", "int", "`0`", "Restart after this many failures in a row; 0 never restarts."),
     Key("grace", "duration", '`"1s"`', "Ignore failures for this long after a start."),
-    Key("ignore_warnings", "bool", "`false`", "Has no effect, because checks never warn."),
+    Key("ignore_warnings", "bool", "`false`", "Do not count the warnings of a script as failures."),
 )
 CHECK = block("check", "A health check of the service, which the node repeats.",
     Key("name", "string", "from the service's name", "The name in messages and in `encamp alloc checks`."),
-    Key("type", "string", "required", "`http` passes with a status below 400, and `tcp` when a connection succeeds."),
+    Key("type", "string", "required",
+        "`http` passes with a status below 400, `tcp` when a connection succeeds, `grpc` when the health service says "
+        "SERVING, and `script` with the exit code 0."),
     Key("port", "string", "the service's port", "A port label or a number."),
     Key("address_mode", "string", "host", "Which address is checked: `host`, `driver`, `alloc` or `alloc_ipv6`."),
     Key("path", "string", "required for `http`", "The path of the request, which may have a query."),
@@ -186,7 +166,14 @@ CHECK = block("check", "A health check of the service, which the node repeats.",
     Key("interval", "duration", "required", "The time between two checks; at least 1s."),
     Key("timeout", "duration", "required", "The longest wait for an answer; at least 1s."),
     Key("tls_skip_verify", "bool", "`false`", "Accept any certificate."),
-    Key("on_update", "string", "the service's", "With `ignore`, failures do not block a deployment."),
+    Key("tls_server_name", "string", "the address", "The name to ask for, and to expect in the certificate."),
+    Key("grpc_service", "string", "the whole server", "The service about which a `grpc` check asks."),
+    Key("grpc_use_tls", "bool", "`false`", "Make a `grpc` check over TLS."),
+    Key("command", "string", "required for `script`", "The program that a `script` check runs inside the task."),
+    Key("args", "strings", "none", "The arguments of `command`."),
+    Key("task", "string", "the service's", "The task in which a `script` check runs."),
+    Key("on_update", "string", "the service's",
+        "With `ignore_warnings`, warnings do not block a deployment; with `ignore`, failures do not either."),
     Key("success_before_passing", "int", "`0`",
         "How many successes in a row make the check pass; with 0, the first one does."),
     Key("failures_before_critical", "int", "`0`",
@@ -209,6 +196,7 @@ SERVICE = block("service", "Registers an address and a port under a name, by whi
         "allocation's own."),
     Key("on_update", "string", '`"require_healthy"`',
         "The default for its checks; with `ignore`, their failures do not block a deployment."),
+    Key("task", "string", "the enclosing or only task", "The task in which its `script` checks run."),
     Child("check", CHECK, many=True), Child("check_restart", CHECK_RESTART),
     Child("meta", None, doc="Key-value pairs that are registered with the service."),
     Child("canary_meta", None, doc="The `meta` of canaries until they are promoted."),

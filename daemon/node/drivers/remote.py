@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Sequence
+from typing import Literal
 
 from daemon.node.drivers.host import DriverHost
 from daemon.node.drivers.starts import Starts
@@ -79,3 +80,20 @@ class RemoteDriver:
     ) -> ExitResult:
         """Run a command in a task, for as long as the caller waits. `io` is called on the drivers' loop."""
         return await self._host.call(self._driver.exec(task_id, argv, tty=tty, io=io, env=env))
+
+
+class NoInput(ExecIO):
+    """For a command that the agent runs itself: has no input, and discards the output."""
+
+    async def stdin(self) -> AsyncIterator[bytes]:
+        """Yield nothing."""
+        for each in list[bytes]():
+            yield each
+
+    async def output(self, stream: Literal["stdout", "stderr"], data: bytes) -> None:
+        """Discard the data."""
+
+    async def resizes(self) -> AsyncIterator[tuple[int, int]]:
+        """Yield nothing."""
+        for each in list[tuple[int, int]]():
+            yield each

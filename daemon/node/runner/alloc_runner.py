@@ -19,6 +19,7 @@ from daemon.model.service import ServiceInstance
 from daemon.model.task_paths import CHROOT_DRIVERS
 from daemon.node.disk.layout import AllocLayout
 from daemon.node.disk.prepare import explain
+from daemon.node.drivers.remote import RemoteDriver
 from daemon.node.network.programs import NetworkProblem
 from daemon.node.runner import inputs as i
 from daemon.node.runner import task_events
@@ -71,7 +72,7 @@ class AllocRunner:
         self._task_runners: dict[str, TaskRunner] = {}
         self._timers = Timers(self._timer)
         self._setup = AllocSetupHook(self.layout, deps, self.post)
-        self._services = ServiceHook(self.core, deps, self.post)
+        self._services = ServiceHook(self.core, deps, self.post, self._driver_of)
         self._reported: tuple[Allocation, tuple[ServiceInstance, ...] | None] | None = None
         #: the last state that was written to the agent's log. For a restored allocation, an earlier agent has logged
         #: it.
@@ -301,6 +302,10 @@ class AllocRunner:
         if runner is None or core.record.phase not in (Phase.RUNNING, Phase.DELAYING):
             raise Conflict(f"task {task!r} of allocation {self.alloc_id} is not running")
         return runner, runner.id_of(core.record.attempt)
+
+    def _driver_of(self, task: str) -> tuple[RemoteDriver, str]:
+        runner, id_ = self.running(task)
+        return runner.driver(), id_
 
     def restart(self, task: str, *, all_tasks: bool, reason: str) -> None:
         """Restart one task, all running tasks except sidecars (""), or all tasks. Raises NotFound, Conflict."""

@@ -9,7 +9,7 @@ from daemon.model.base import NS_PER_S
 from daemon.model.service import Health
 from daemon.node.services.checks import Checks
 
-_WORDS = {Health.PASSING: "success", Health.FAILING: "failure"}
+_WORDS = {Health.PASSING: "success", Health.WARNING: "warning", Health.FAILING: "failure"}
 
 
 def results(checks: Checks) -> dict[str, CheckResult]:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from daemon.model.service import CheckRestart
+from daemon.model.service import CheckRestart, Health
 
 
 @dataclass(slots=True)
@@ -17,10 +17,11 @@ class RestartCounter:
     began_ns: int
     failures: int = 0
 
-    def should_restart(self, rule: CheckRestart | None, passed: bool, now_ns: int) -> bool:
+    def should_restart(self, rule: CheckRestart | None, result: Health, now_ns: int) -> bool:
         """Record a result of the check, and return whether the limit is reached."""
         if rule is None or not rule.limit or now_ns - self.began_ns < rule.grace_ns:
             return False
+        passed = result == Health.PASSING or (result == Health.WARNING and rule.ignore_warnings)
         self.failures = 0 if passed else self.failures + 1
         if self.failures < rule.limit:
             return False

@@ -11,13 +11,13 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 
-from daemon.model.service import Health, check_title
+from daemon.model.service import Check, Health, check_title
 from daemon.node.runner.inputs import CheckFailed
 from daemon.node.services.check_restart import RestartCounter
 from daemon.node.services.probes import Result
 from daemon.node.services.registrations import ServiceCheck
 
-_WORST_FIRST = (Health.FAILING, Health.PENDING, Health.UNCHECKED, Health.PASSING)
+_WORST_FIRST = (Health.FAILING, Health.PENDING, Health.WARNING, Health.UNCHECKED, Health.PASSING)
 
 
 @dataclass(slots=True)
@@ -53,7 +53,7 @@ class Checks:
                 continue
             untried = Health.UNCHECKED if check_id in listed else Health.PENDING
             status = Health(self._before.pop(check_id, untried))
-            since_ns = now_ns if status == Health.PASSING else 0
+            since_ns = now_ns if _is_good(each.check, status) else 0
             self._states[check_id] = _CheckState(each, status, RestartCounter(now_ns), good_since_ns=since_ns)
 
     def record(self, check_id: str, result: Result, now_ns: int) -> CheckFailed | None:
@@ -61,18 +61,18 @@ class Checks:
         state = self._states.get(check_id)
         if state is None:
             return None
-        same = state.result is not None and state.result.good == result.good
+        check, status = state.spec.check, result.status
+        same = state.result is not None and state.result.status == status
         state.result, state.at_ns, state.streak = result, now_ns, state.streak + 1 if same else 1
-        check, status = state.spec.check, Health.PASSING if result.good else Health.FAILING
-        needed = check.success_before_passing if result.good else check.failures_before_critical
+        needed = check.failures_before_critical if status == Health.FAILING else check.success_before_passing
         if status != state.status and state.streak >= needed:
             state.status = status
             if not check.may_fail:
-                state.good_since_ns = now_ns if result.good else 0
+                state.good_since_ns = (state.good_since_ns or now_ns) if _is_good(check, status) else 0
         if check.may_fail and not state.good_since_ns:
             # a deployment ignores its failures, but not that it has never run
             state.good_since_ns = now_ns
-        if state.restarts.should_restart(check.check_restart, result.good, now_ns):
+        if state.restarts.should_restart(check.check_restart, status, now_ns):
             return CheckFailed(task=state.spec.task, reason=_describe(state))
         return None
 
@@ -104,6 +104,11 @@ class Checks:
         return [(state.spec, state.status, state.result, state.at_ns) for state in self._states.values()]
 
 
+def _is_good(check: Check, status: Health) -> bool:
+    """Whether a deployment accepts this status."""
+    return status == Health.PASSING or (status == Health.WARNING and check.on_update != "require_healthy")
+
+
 def _describe(state: _CheckState) -> str:
     return f"{check_title(state.spec.service, state.spec.check.name)} {_outcome(state.result)}"
 
@@ -113,4 +118,5 @@ def _outcome(result: Result | None) -> str:
         return "has not run yet"
     code = f"HTTP status {result.code}" if result.code else ""
     text = " ".join(result.output.split())[:200]
-    return "fails: " + (f"{code}: {text}" if code and text else code or text) if not result.good else "passes"
+    verb = "warns: " if result.warns else "fails: "
+    return verb + (f"{code}: {text}" if code and text else code or text) if not result.good else "passes"

@@ -1,4 +1,4 @@
-"""Runs one check: connects, and for HTTP sends a request and reads the beginning of the answer.
+"""Runs one check over the network: connects, and for HTTP and gRPC sends a request and reads the answer.
 
 Redirects are followed as long as they lead to the same host: frameworks add them by themselves, and the status at the
 end is the one that counts. A redirect to another host, such as a login page, says nothing about this instance and
@@ -32,7 +32,7 @@ async def run(probe: Probe) -> Result:
     """Test once. Whatever goes wrong is a result."""
     try:
         async with asyncio.timeout(probe.timeout_s):
-            return await (_http(probe) if probe.type == "http" else _tcp(probe))
+            return await {"http": _http, "grpc": _grpc}.get(probe.type, _tcp)(probe)
     except TimeoutError:
         return Result(good=False, output=f"no answer within {probe.timeout_s:g} s")
     except (OSError, ValueError, h11.ProtocolError) as error:
@@ -46,10 +46,19 @@ async def _tcp(probe: Probe) -> Result:
     return Result(good=True, output="the connection was accepted")
 
 
+async def _grpc(probe: Probe) -> Result:
+    from daemon.node.services.grpc_health import check_health  # loads grpclib
+
+    return await check_health(probe, _tls(probe.verifies, "h2") if probe.protocol == "https" else None)
+
+
 @cache
-def _tls(verifies: bool) -> ssl.SSLContext:
+def _tls(verifies: bool, *protocols: str) -> ssl.SSLContext:
     """One context for all probes: reading the machine's certificates takes long."""
-    return client_context(verify=verifies)
+    context = client_context(verify=verifies)
+    if protocols:
+        context.set_alpn_protocols(protocols)
+    return context
 
 
 async def _http(probe: Probe) -> Result:
@@ -85,7 +94,8 @@ def _redirected(probe: Probe, code: int, location: bytes) -> Probe | None:
 async def _request(probe: Probe) -> tuple[Result, bytes]:
     """The result of one request, and where it redirects to; b"": nowhere."""
     tls = _tls(probe.verifies) if probe.protocol == "https" else None
-    reader, writer = await asyncio.open_connection(probe.host, probe.port, ssl=tls)
+    name = probe.server_name if tls and probe.server_name else None
+    reader, writer = await asyncio.open_connection(probe.host, probe.port, ssl=tls, server_hostname=name)
     try:
         connection = h11.Connection(h11.CLIENT)
         body = probe.body.encode()

@@ -3,19 +3,22 @@
 Theory: checks must never delay the node's heartbeats, so they do not run in the agent's loop. The thread starts with
 the first check. Each check has a task, which goes on as long as its probe stays the same: an allocation that is updated
 in place keeps its checks. A check is first run after half its interval, so that a new allocation has time to start.
+Only a script is started from the agent's loop, which owns the tasks.
 """
 
 from __future__ import annotations
 
 import asyncio
 import threading
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Coroutine, Mapping
 
 from daemon.node.services.probe import run
 from daemon.node.services.probes import Probe, Result
 
 #: called in the agent's loop with the id of a check and its result.
 OnResult = Callable[[str, Result], None]
+#: runs a script check, in the agent's loop.
+RunScript = Callable[[Probe], Coroutine[None, None, Result]]
 #: seconds until the thread has ended.
 _END_S = 5.0
 
@@ -30,14 +33,16 @@ class Prober:
         #: allocation -> check -> its probe and its task. Only the thread uses it.
         self._running: dict[str, dict[str, tuple[Probe, asyncio.Task[None]]]] = {}
 
-    def set_checks(self, alloc_id: str, probes: Mapping[str, Probe], on_result: OnResult) -> None:
+    def set_checks(
+        self, alloc_id: str, probes: Mapping[str, Probe], on_result: OnResult, run_script: RunScript
+    ) -> None:
         """Replace the running checks of an allocation."""
         if self._loop is None:
             if not probes:
                 return
             self._start()
         assert self._loop is not None
-        self._loop.call_soon_threadsafe(self._apply, alloc_id, dict(probes), on_result)
+        self._loop.call_soon_threadsafe(self._apply, alloc_id, dict(probes), on_result, run_script)
 
     def _start(self) -> None:
         self._agent_loop = asyncio.get_running_loop()
@@ -59,7 +64,9 @@ class Prober:
 
     # in the thread
 
-    def _apply(self, alloc_id: str, probes: dict[str, Probe], on_result: OnResult) -> None:
+    def _apply(
+        self, alloc_id: str, probes: dict[str, Probe], on_result: OnResult, run_script: RunScript
+    ) -> None:
         running = self._running.setdefault(alloc_id, {})
         for check_id, (probe, task) in list(running.items()):
             if probes.get(check_id) != probe:
@@ -67,16 +74,23 @@ class Prober:
                 del running[check_id]
         for check_id, probe in probes.items():
             if check_id not in running:
-                running[check_id] = probe, asyncio.ensure_future(self._repeat(check_id, probe, on_result))
+                running[check_id] = (
+                    probe,
+                    asyncio.ensure_future(self._repeat(check_id, probe, on_result, run_script)),
+                )
         if not running:
             del self._running[alloc_id]
 
-    async def _repeat(self, check_id: str, probe: Probe, on_result: OnResult) -> None:
+    async def _repeat(self, check_id: str, probe: Probe, on_result: OnResult, run_script: RunScript) -> None:
         assert self._agent_loop is not None
         await asyncio.sleep(probe.interval_s / 2)
         while True:
-            result = await run(probe)
             try:
+                if probe.type == "script":
+                    started = asyncio.run_coroutine_threadsafe(run_script(probe), self._agent_loop)
+                    result = await asyncio.wrap_future(started)
+                else:
+                    result = await run(probe)
                 self._agent_loop.call_soon_threadsafe(on_result, check_id, result)
             except RuntimeError:
                 return  # the agent's loop is closed

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import msgspec
 
+from daemon.model.service import Health
+
 
 class Probe(msgspec.Struct, frozen=True, kw_only=True):
     """What to test, and how often."""
@@ -20,6 +22,12 @@ class Probe(msgspec.Struct, frozen=True, kw_only=True):
     body: str = ""
     #: the server's certificate must be valid.
     verifies: bool = True
+    #: the name that the certificate must have; "": the host.
+    server_name: str = ""
+    grpc_service: str = ""
+    #: for a script: its task and its command line.
+    task: str = ""
+    argv: tuple[str, ...] = ()
 
 
 class Result(msgspec.Struct, frozen=True, kw_only=True):
@@ -28,3 +36,10 @@ class Result(msgspec.Struct, frozen=True, kw_only=True):
     good: bool
     code: int = 0
     output: str = ""
+    #: it is not good, but only a warning.
+    warns: bool = False
+
+    @property
+    def status(self) -> Health:
+        """The status that such results lead to."""
+        return Health.PASSING if self.good else Health.WARNING if self.warns else Health.FAILING

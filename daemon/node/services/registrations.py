@@ -133,6 +133,11 @@ def _registration(
             if check.address_mode == "driver"
             else _number(tested, check_label or label, inside=inside),
         )
+        if check.type == "script":
+            runs_in = task or placed.group.task(check.task_name) or placed.group.tasks[0]
+            own = names if task is not None else interpolator_of(placed, runs_in, node)
+            argv = tuple(map(own.text, (check.command, *check.args)))
+            probe = replace(probe, task=runs_in.name, argv=argv)
         # checks without a name of their own share one
         duplicates = sum(check.name == other.name for other in service.checks[:at])
         checks.append(
@@ -180,16 +185,19 @@ def port_in_task(task: Task | None, port: AllocatedPort | None, label: str) -> i
 
 
 def _probe(check: Check, names: Interpolator, *, host: str, port: int) -> Probe:
+    grpc_protocol = "https" if check.grpc_use_tls else "http"
     return Probe(
         type=check.type,
         host=host,
         port=port,
         interval_s=check.interval_ns / NS_PER_S,
         timeout_s=check.timeout_ns / NS_PER_S,
-        protocol=names.text(check.protocol).lower(),
+        protocol=grpc_protocol if check.type == "grpc" else names.text(check.protocol).lower(),
         method=names.text(check.method).upper(),
         path=names.text(check.path),
         header=tuple((name, names.text(value)) for name, values in check.header.items() for value in values),
         body=check.body,
         verifies=not check.tls_skip_verify,
+        server_name=names.text(check.tls_server_name),
+        grpc_service=names.text(check.grpc_service or ""),
     )

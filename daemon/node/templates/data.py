@@ -17,7 +17,7 @@ from daemon.model.variable import Variable, item_of_key, path_of_secret
 from daemon.node.templates.watcher import Key
 from daemon.template.sources import Interface, Service
 
-_USABLE = (Health.PASSING, Health.UNCHECKED)
+_STATUSES = {Health.FAILING: "critical", Health.PENDING: "critical", Health.WARNING: "warning"}
 
 
 class Data:
@@ -78,7 +78,7 @@ class Data:
     def chosen(self, name: str, region: str, count: int, key: str) -> Sequence[Service]:
         """So many of those that work, always the same ones for one key."""
         found = self._find(SourceKind.SERVICE, name, self.namespace, region)
-        usable = [each for each in found.instances if each.status in _USABLE] if found is not None else []
+        usable = [each for each in found.instances if each.is_usable] if found is not None else []
         return list(map(_service, sorted(usable, key=lambda each: rank(each, key))[:count]))
 
     def service_tags(self) -> Mapping[str, Sequence[str]]:
@@ -167,7 +167,7 @@ def _id(path: str) -> str:
 
 
 def _service(instance: ServiceInstance) -> Service:
-    status = {Health.FAILING: "critical", Health.PENDING: "critical"}.get(instance.status, "passing")
+    status = _STATUSES.get(instance.status, "passing")
     return Service(
         id=instance.id,
         name=instance.service_name,

@@ -8,7 +8,9 @@ a variable only for an allocation that it runs.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+
+from msgspec.structs import replace
 
 from daemon.api.templates import (
     NODE_RESTART_SLOT,
@@ -27,6 +29,8 @@ from daemon.api.templates import (
 from daemon.model.acl import Workload
 from daemon.model.alloc import Allocation
 from daemon.model.errors import NotFound
+from daemon.model.levels import ATTRIBUTE
+from daemon.model.service import Health, ServiceInstance
 from daemon.model.variable import SealedVariable
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.acl import Acl
@@ -140,7 +144,7 @@ class TemplateEndpoints:
         match want.kind:
             case SourceKind.SERVICE:
                 instances = state.services.named(want.namespace, want.name, any_case=want.any_case)
-                return Found(at=at, index=index, instances=tuple(instances))
+                return Found(at=at, index=index, instances=tuple(self._readable(instances, node_id)))
             case SourceKind.SERVICES:
                 names = [name for namespace, name in state.services.names() if namespace == want.namespace]
                 return Found(
@@ -161,6 +165,16 @@ class TemplateEndpoints:
         return Found(
             at=at, index=index, variables=tuple(map(self._encrypter.open, may)), is_refused=is_refused
         )
+
+    def _readable(self, instances: Iterable[ServiceInstance], node_id: str) -> Iterable[ServiceInstance]:
+        """An agent before level 3 cannot decode the status `warning`."""
+        node = self._context.state.node(node_id)
+        if node is None or node.attributes.get(ATTRIBUTE, "1") not in ("1", "2"):
+            return instances
+        return [
+            replace(each, status=Health.PASSING) if each.status == Health.WARNING else each
+            for each in instances
+        ]
 
     def _tags(self, namespace: str, name: str) -> tuple[str, ...]:
         instances = self._context.state.services.named(namespace, name)

@@ -92,7 +92,7 @@ class Lookups:
         if len(words) == 3:
             rows = self._sources.chosen(match["name"], region, count, key)
         else:
-            rows = [row for row in self._sources.services(match["name"], region) if row.status == "passing"]
+            rows = [row for row in self._sources.services(match["name"], region) if row.status != "critical"]
         return [_nomad(row) for row in rows if not match["tag"] or match["tag"] in row.tags]
 
     def _nomad_services(self) -> list[Any]:

@@ -18,6 +18,8 @@ _TEXTS: list[tuple[tuple[str, tuple[str, ...]], str, str]] = [
     (_RESTART, "self.failures, self.began_ns = 0, now_ns", "self.failures = 0"),
     (_CHECKS, " and state.streak >= needed", ""),
     (_CHECKS, "if all(times) else 0", "if any(times) else 0"),
+    (_RESTART, " and rule.ignore_warnings", ""),
+    (_CHECKS, "(state.good_since_ns or now_ns)", "now_ns"),
     (_PROBE, "0 < code < 400", "0 < code < 300"),
     (_REGISTRATIONS, "if is_canary and service.canary_tags", "if service.canary_tags"),
     (_REGISTRATIONS, "if duplicates else", "if False else"),

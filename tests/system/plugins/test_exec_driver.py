@@ -6,11 +6,12 @@ import pytest
 
 from plugins.exec_driver.driver import ExecDriver
 from plugins.kit import DriverContract
+from tests.support.script_checks import ScriptChecks
 
 pytestmark = [pytest.mark.root, pytest.mark.runc]
 
 
-class TestExecContract(DriverContract):
+class TestExecContract(ScriptChecks, DriverContract):
     driver_class = ExecDriver
     needs_supervisor = True
     sleeping_prints = b"ready"

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from daemon.jobspec.parse import parse_job
+from daemon.model.levels import newest
 from daemon.model.policies import SECOND
 from tests.support.casekit import JOB, read, said
 
@@ -123,7 +124,7 @@ def test_without_a_shutdown_delay_one_is_warned():
     assert "clients may still send requests" in result.diagnostics[0].summary
 
 
-@pytest.mark.parametrize("kind", ["script", "grpc", "ttl"])
+@pytest.mark.parametrize("kind", ["docker", "ttl"])
 def test_kinds_of_checks_that_only_consul_has_are_refused(kind):
     assert f'there is no check "{kind}"' in check(f'type = "{kind}"\ninterval = "5s"\ntimeout = "2s"')
 
@@ -138,7 +139,6 @@ def test_kinds_of_checks_that_only_consul_has_are_refused(kind):
         ('type = "http"\npath = "http://x/y"\ninterval = "5s"\ntimeout = "2s"', "needs a path"),
         (f'{GOOD}\nmethod = "FETCH"', "method"),
         (f'{GOOD}\nheader {{ "a b" = ["1"] }}', "is not a valid header name"),
-        (f'{GOOD}\ntls_server_name = "x"', "not supported"),
         (f'{GOOD}\non_update = "ignore"\ncheck_restart {{ limit = 2 }}', "check_restart cannot be used"),
     ],
     ids=[
@@ -149,7 +149,6 @@ def test_kinds_of_checks_that_only_consul_has_are_refused(kind):
         "a whole address as path",
         "an unknown method",
         "a header with a space in its name",
-        "the name of a TLS server",
         "a restart by a check that may fail",
     ],
 )
@@ -170,3 +169,24 @@ def test_a_check_needs_a_port():
 def test_a_type_in_capitals_is_the_same_type_and_a_query_belongs_to_a_path():
     job, found = read(CHECK.format(keys=GOOD.replace('"http"', '"HTTP"').replace("/x", "/x?to=http://y")))
     assert found == [] and job.task_groups[0].services[0].checks[0].type == "http"
+
+
+TIMES = '\ninterval = "5s"\ntimeout = "2s"\n'
+LENIENT = 'on_update = "ignore_warnings"\ncheck_restart {\nlimit = 2\nignore_warnings = true\n}'
+
+
+def test_a_script_check_needs_a_command_and_a_task_but_no_port():
+    keys = 'type = "script"\ncommand = "true"\nargs = ["-x"]' + TIMES + LENIENT
+    job, _ = read("", f"service {{\ncheck {{\n{keys}\n}}\n}}")
+    (found,) = job.task_groups[0].tasks[0].services[0].checks
+    assert (found.command, found.args, found.on_update) == ("true", ("-x",), "ignore_warnings")
+    assert found.check_restart.ignore_warnings
+    assert "needs a command" in check('type = "script"' + TIMES)
+    assert 'cannot run in the task "other"' in said(f'service {{\ntask = "other"\ncheck {{\n{keys}\n}}\n}}')
+    assert "only a script check" in check(GOOD + '\ncommand = "true"')
+
+
+@pytest.mark.parametrize(("kind", "level"), [("tcp", 2), ("grpc", 3)])
+def test_only_new_kinds_of_checks_need_new_agents(kind, level):
+    job, _ = read(CHECK.format(keys=f'type = "{kind}"\ntask = "any"' + TIMES + LENIENT))
+    assert newest(job).level == level

@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Iterable
-from typing import Literal
+from collections.abc import Iterable
 
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import EncampError
 from daemon.model.template import Template
+from daemon.node.drivers.remote import NoInput
 from daemon.node.runner import inputs as i
 from daemon.node.runner import task_events
 from daemon.node.runner.hooks.base import Running, TaskContext
-from plugins.driver import DriverError, ExecIO
+from plugins.driver import DriverError
 
 
 async def send_signal(context: TaskContext, running: Running, signal: str, why: str) -> None:
@@ -32,7 +32,7 @@ async def run_scripts(context: TaskContext, running: Running, templates: Iterabl
         argv, why = [script.command, *script.args], ""
         try:
             async with asyncio.timeout(script.timeout_ns / NS_PER_S):
-                result = await running.driver.exec(running.task_id, argv, tty=False, io=_NullIO())
+                result = await running.driver.exec(running.task_id, argv, tty=False, io=NoInput())
             if not result.successful:
                 why = result.error or f"exit code {result.exit_code}"
         except TimeoutError:
@@ -43,20 +43,3 @@ async def run_scripts(context: TaskContext, running: Running, templates: Iterabl
         context.note(outcome)
         if why and script.fail_on_error:
             context.post(i.CheckFailed(task=context.name, reason=outcome))
-
-
-class _NullIO(ExecIO):
-    """Has no input and discards the output."""
-
-    async def stdin(self) -> AsyncIterator[bytes]:
-        """Yield nothing."""
-        for each in list[bytes]():
-            yield each
-
-    async def output(self, stream: Literal["stdout", "stderr"], data: bytes) -> None:
-        """Discard the data."""
-
-    async def resizes(self) -> AsyncIterator[tuple[int, int]]:
-        """Yield nothing."""
-        for each in list[tuple[int, int]]():
-            yield each

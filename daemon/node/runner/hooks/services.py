@@ -7,6 +7,7 @@ state. A check's result reaches the core only if it changes something.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from functools import partial
 
 from msgspec.structs import replace
 
@@ -27,12 +28,16 @@ from daemon.node.services.registrations import (
     registrations_of,
     still_listed,
 )
+from daemon.node.services.script import FindTask, run_script
 
 
 class ServiceHook:
     """The hook of an allocation for its services. Owned by the allocation's runner."""
 
-    def __init__(self, core: AllocCore, deps: RunnerDeps, post: Callable[[i.AllocInput], None]) -> None:
+    def __init__(
+        self, core: AllocCore, deps: RunnerDeps, post: Callable[[i.AllocInput], None], find_task: FindTask
+    ) -> None:
+        self._run_script = partial(run_script, find_task)
         self._core = core
         self._deps = deps
         self._post = post
@@ -125,7 +130,10 @@ class ServiceHook:
             checks, self._deps.now_ns(), still_listed(self._instances, self._registrations)
         )
         self._deps.prober.set_checks(
-            self._core.spec.alloc_id, {id_: each.probe for id_, each in wanted.items()}, self._on_result
+            self._core.spec.alloc_id,
+            {id_: each.probe for id_, each in wanted.items()},
+            self._on_result,
+            self._run_script,
         )
         self._report()
 
@@ -149,4 +157,4 @@ class ServiceHook:
     def close(self) -> None:
         """Stop all checks."""
         if self._running:
-            self._deps.prober.set_checks(self._core.spec.alloc_id, {}, self._on_result)
+            self._deps.prober.set_checks(self._core.spec.alloc_id, {}, self._on_result, self._run_script)

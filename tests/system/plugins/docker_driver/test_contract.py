@@ -10,6 +10,7 @@ from plugins.docker_driver.driver import DockerDriver
 from plugins.driver import Driver
 from plugins.kit import DriverContract, Scenario
 from tests.support.images import BUSYBOX
+from tests.support.script_checks import ScriptChecks
 
 pytestmark = [pytest.mark.docker]
 
@@ -19,7 +20,7 @@ def shell(script: str) -> Scenario:
     return {"image": BUSYBOX, "network_mode": "none", "command": "sh", "args": ["-c", script]}
 
 
-class TestDockerContract(DriverContract):
+class TestDockerContract(ScriptChecks, DriverContract):
     """Docker as the kit sees it."""
 
     driver_class: ClassVar[type[Driver]] = DockerDriver

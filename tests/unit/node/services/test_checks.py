@@ -146,7 +146,7 @@ async def test_a_check_is_first_run_after_half_its_interval_and_then_at_each(mon
     monkeypatch.setattr(prober, "run", run)
     monkeypatch.setattr(prober, "asyncio", type("Clock", (), {"sleep": staticmethod(sleep)}))
     with pytest.raises(asyncio.CancelledError):
-        await made._repeat("a", PROBE, lambda *found: results.append(found))
+        await made._repeat("a", PROBE, lambda *found: results.append(found), None)
     assert waits == [1, 2, 2]
 
 
@@ -158,3 +158,25 @@ def test_an_edited_check_of_a_listed_instance_keeps_it_listed_and_holds_up_the_d
     # also for an agent that is restarted meanwhile
     for each in (checks, made(edited, before=checks.statuses)):
         assert (each.health([edited]), each.good_since_ns([edited])) == (Health.UNCHECKED, 0)
+
+
+WARNS = Result(good=False, warns=True, output="low on space")
+
+
+def test_a_warning_holds_up_a_deployment_unless_it_is_ignored():
+    strict, lenient = watched("a"), watched("b", on_update="ignore_warnings")
+    checks = made(strict, lenient)
+    for at, result in enumerate((GOOD, WARNS), 1):
+        checks.record("a", result, at)
+        checks.record("b", result, at)
+    assert checks.health([strict, lenient]) == Health.WARNING
+    assert (checks.good_since_ns([strict]), checks.good_since_ns([lenient])) == (0, 1)
+    assert checks.why_not().endswith("warns: low on space")
+    checks.record("b", BAD, 3)
+    assert checks.health([strict, lenient]) == Health.FAILING and not checks.good_since_ns([lenient])
+
+
+@pytest.mark.parametrize(("ignored", "expected"), [(False, [3, 7]), (True, [9])])
+def test_warnings_restart_the_tasks_unless_they_are_ignored(ignored, expected):
+    check = watched(check_restart=CheckRestart(limit=2, grace_ns=0, ignore_warnings=ignored))
+    assert restarts(made(check), [BAD, WARNS, WARNS, BAD, BAD]) == expected

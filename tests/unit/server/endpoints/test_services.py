@@ -237,3 +237,15 @@ async def test_dns_finds_a_service_in_every_spelling(kit):
     await offer(kit, node, first)
     later, left = await found("billing-api")
     assert later > index and left == ["billing-api"]
+
+
+async def test_an_instance_that_warns_is_found_and_passes_for_older_agents(kit):
+    node = await three(kit, count=1)
+    (alloc,) = kit.allocs("web")
+    await offer(kit, node, alloc, instance(alloc, status=Health.WARNING))
+    assert len(await named(kit, passing=True)) == 1
+    older = await kit.node("n2", attributes={**make_node().attributes, ATTRIBUTE: "2"})
+    want = api.Want(kind=api.SourceKind.SERVICE, name="web")
+    for asking, status in ((node, Health.WARNING), (older, Health.PASSING)):
+        request = api.SourcesRequest(node_id=asking.id, secret_id=asking.secret_id, wants=(want,))
+        assert (await kit.call(api.NODE_SOURCES, request)).found[0].instances[0].status == status

@@ -396,3 +396,24 @@ async def test_redirects_are_followed_on_the_same_host(web, status, location, ex
 async def test_what_cannot_be_sent_in_a_path_is_encoded_once(web):
     found = await probed(web, "/a b/größe/%2F?q=a&b=[1]", header=(("X-Name", "Jürgen"),))
     assert found == (True, 200, ["GET /a%20b/gr%C3%B6%C3%9Fe/%2F?q=a&b=[1]"])
+
+
+@pytest.mark.parametrize(
+    ("script", "status", "output"),
+    [
+        ({"exit_code": 0}, Health.PASSING, "exit code 0"),
+        ({"exit_code": 1, "stdout_string": "x" * 5000 + "end"}, Health.WARNING, "x" * 4093 + "end"),
+        ({"exit_code": 2}, Health.FAILING, "exit code 2"),
+        ({"run_for": "1h"}, Health.FAILING, "the script did not end within 0.05 s"),
+    ],
+    ids=["passes", "warns", "fails", "hangs"],
+)
+async def test_a_script_runs_in_the_named_task(tmp_path, script, status, output):
+    timeout_ns = TICK_NS if "run_for" in script else 30 * SECOND
+    check = http(type="script", command="test", task_name="db", timeout_ns=timeout_ns)
+    db = make_task("db", config={"run_for": "1h", "exec_command": script})
+    job = make_job(make_task(), db, services=(Service(name="db", checks=(check,)),))
+    async with placed(tmp_path, job) as (server, agent, alloc):
+        await until(lambda: [each.status for each in server.services.get(alloc, ())] == [status])
+        assert server.services[alloc][0].is_usable == (status != Health.FAILING)
+        assert agent.runners[alloc].checks.results()[0][2].output == output

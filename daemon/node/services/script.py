@@ -1,0 +1,46 @@
+"""Runs a script check inside its task, like `alloc exec`.
+
+Theory: the exit code 0 passes, 1 warns, and any other fails. At the timeout the call is cancelled, and every driver
+then kills the command with the processes that it has started.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from typing import Literal
+
+from daemon.model.errors import EncampError
+from daemon.node.drivers.remote import NoInput, RemoteDriver
+from daemon.node.services.probes import Probe, Result
+from plugins.driver import DriverError
+
+#: bytes of output that are kept.
+OUTPUT_MAX = 4096
+#: the driver of a running task, and its id for the task. Raises: EncampError.
+FindTask = Callable[[str], tuple[RemoteDriver, str]]
+
+
+class _Output(NoInput):
+    """Keeps the end of the output, where a script says why it fails."""
+
+    data = b""
+
+    async def output(self, stream: Literal["stdout", "stderr"], data: bytes) -> None:
+        self.data = (self.data + data)[-OUTPUT_MAX:]
+
+
+async def run_script(find_task: FindTask, probe: Probe) -> Result:
+    """Run the script once. Whatever goes wrong is a result."""
+    io = _Output()
+    try:
+        driver, task_id = find_task(probe.task)
+        async with asyncio.timeout(probe.timeout_s):
+            ended = await driver.exec(task_id, [*probe.argv], tty=False, io=io)
+    except TimeoutError:
+        return Result(good=False, output=f"the script did not end within {probe.timeout_s:g} s")
+    except (DriverError, EncampError, OSError) as error:
+        return Result(good=False, output=str(error))
+    how = ended.error or (f"signal {ended.signal}" if ended.signal else f"exit code {ended.exit_code}")
+    text = io.data.decode(errors="replace")
+    return Result(good=ended.successful, warns=how == "exit code 1", output=text if text.strip() else how)
