@@ -133,6 +133,8 @@ class TaskConfig(msgspec.Struct, frozen=True, kw_only=True):
     config: the job file's `config` block, interpolated. The driver converts it into its `task_config` struct.
     network_mode: the group's network mode: host, none or bridge.
     network: for the mode bridge; None in all others.
+    host_name_servers, engine_name_servers: for a container that is not in `network` and sets none of its own: in the
+        host's network, and in one of its engine. (): the engine chooses.
     alloc_dir: ALLOC/alloc: shared by the tasks of the allocation (NOMAD_ALLOC_DIR).
     task_dir: ALLOC/TASK: the task's own directory, with `local`, `secrets` and `tmp` inside.
     devices: for the devices that the task has; empty: it has none. `env` contains these variables already. A driver
@@ -158,6 +160,8 @@ class TaskConfig(msgspec.Struct, frozen=True, kw_only=True):
     mounts: tuple[Mount, ...] = ()
     devices: Reservation = Reservation()
     logs: LogConfig
+    host_name_servers: tuple[str, ...] = ()
+    engine_name_servers: tuple[str, ...] = ()
 
     @property
     def network_namespace(self) -> str:

@@ -151,6 +151,7 @@ class HttpListener:
                 hosts=tuple(map(str.lower, config.http.hosts)),
                 origins=tuple(map(str.lower, config.http.origins)),
                 behind_tls_proxy=config.http.behind_tls_proxy,
+                has_consul_names=config.consul.serve,
                 headers=sent_headers(config.http),
                 tls=self._tls,
             )

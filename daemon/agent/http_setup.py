@@ -30,6 +30,8 @@ class HttpSetup(msgspec.Struct, frozen=True, kw_only=True):
     hosts: tuple[str, ...] = ()
     origins: tuple[str, ...] = ()
     behind_tls_proxy: bool = False
+    #: host names that end in `.consul` are answered too.
+    has_consul_names: bool = False
     #: added to every answer.
     headers: dict[str, str] = {}
     tls: TlsSettings = TlsSettings()

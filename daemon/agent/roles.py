@@ -7,7 +7,7 @@ from pathlib import Path
 import msgspec
 
 import encamp
-from daemon.config.settings import AgentConfig, ArtifactSettings
+from daemon.config.settings import AgentConfig, ArtifactSettings, ClientSettings
 from daemon.model.base import NS_PER_S
 from daemon.model.node import HostVolume, NodeReserved
 from daemon.node.config import ArtifactLimits, GcLimits, HostNetworkRule, NodeConfig
@@ -44,6 +44,7 @@ def server_config(config: AgentConfig, data_dir: Path) -> ServerConfig:
             config.audit, path=config.audit.path or str(data_dir / "audit/audit.log")
         ),
         oidc_issuer=server.oidc_issuer,
+        public_kv_prefixes=config.consul.public_kv_prefixes,
         backups=BackupConfig(
             directory=Path(server.snapshot.directory),
             interval_s=server.snapshot.interval_s,
@@ -99,6 +100,9 @@ def node_config(config: AgentConfig, data_dir: Path) -> NodeConfig:
         cni_config_dir=client.cni_config_dir,
         cni_path=client.cni_path,
         dns=(config.loopback_address, config.ports.dns) if client.serve_dns else None,
+        consul=config.consul,
+        loopback_address=config.loopback_address,
+        http_port=config.ports.http,
         host_volumes_dir=Path(client.host_volumes_dir) if client.host_volumes_dir else None,
         host_volume_plugin_dir=Path(client.host_volume_plugin_dir) if client.host_volume_plugin_dir else None,
         host_volume_roots=client.host_volume_roots,
@@ -107,13 +111,7 @@ def node_config(config: AgentConfig, data_dir: Path) -> NodeConfig:
         max_kill_timeout_s=client.max_kill_timeout_s,
         node_max_allocs=client.node_max_allocs,
         disable_remote_exec=client.disable_remote_exec,
-        gc=GcLimits(
-            interval_s=client.gc_interval_s,
-            disk_usage_percent=client.gc_disk_usage_threshold,
-            inode_usage_percent=client.gc_inode_usage_threshold,
-            allocs_max=client.gc_max_allocs,
-            parallel=client.gc_parallel_destroys,
-        ),
+        gc=_gc_limits(client),
         artifacts=_artifact_limits(client.artifact),
         overrides={key: value for key, value in overrides.items() if value},
         host_env=client.host_env,
@@ -121,6 +119,16 @@ def node_config(config: AgentConfig, data_dir: Path) -> NodeConfig:
         plugin_config=config.plugins,
         dev=config.dev,
         version=encamp.__version__,
+    )
+
+
+def _gc_limits(client: ClientSettings) -> GcLimits:
+    return GcLimits(
+        interval_s=client.gc_interval_s,
+        disk_usage_percent=client.gc_disk_usage_threshold,
+        inode_usage_percent=client.gc_inode_usage_threshold,
+        allocs_max=client.gc_max_allocs,
+        parallel=client.gc_parallel_destroys,
     )
 
 

@@ -8,6 +8,7 @@ from daemon.api.access import OwnNode
 from daemon.api.base import Answer, Query
 from daemon.api.operation import Kind, Operation
 from daemon.model.base import Wire
+from daemon.model.consul import CatalogMember
 from daemon.model.service import ServiceInstance
 from daemon.model.variable import Variable
 
@@ -19,6 +20,8 @@ class SourceKind(StrEnum):
     SERVICE = "service"
     #: all services, with their tags.
     SERVICES = "services"
+    #: the nodes and servers; servers before level 3 refuse the request.
+    MEMBERS = "members"
     VARIABLE = "variable"
     #: all variables whose paths begin with the name, and that the task may read.
     VARIABLES = "variables"
@@ -46,6 +49,7 @@ class Found(Wire, frozen=True, kw_only=True):
     index: int
     instances: tuple[ServiceInstance, ...] = ()
     tags: dict[str, tuple[str, ...]] = {}
+    members: tuple[CatalogMember, ...] = ()
     variables: tuple[Variable, ...] = ()
     #: the variable exists, and the task may not read it.
     is_refused: bool = False

@@ -11,6 +11,7 @@ import socket
 from typing import Any
 
 from daemon.config.audit import audit_settings
+from daemon.config.consul import CONSUL
 from daemon.config.http import http_settings
 from daemon.config.merge import Layers, Path
 from daemon.config.ranges import parse_ranges
@@ -48,6 +49,7 @@ from daemon.jobspec.schema.blocks import BlockDef
 from daemon.jobspec.schema.values import convert
 from daemon.jobspec.source import Source
 from daemon.model.base import NS_PER_S
+from daemon.model.consul import ConsulSettings
 
 _LOG = {
     "log_level": "level",
@@ -95,6 +97,7 @@ def build_config(layers: Layers, *, dev: bool) -> tuple[AgentConfig, list[Diagno
         acl=AclSettings(**_seconds(_group(layers, ("acl",), ACL), ACL)),
         audit=audit_settings(layers, found),
         telemetry=TelemetrySettings(**_group(layers, ("telemetry",), TELEMETRY)),
+        consul=ConsulSettings(**{"serve": dev, **_group(layers, ("consul",), CONSUL)}),
         plugins={name: _plugin(layers, name) for name in layers.names("plugin")},
         **kept,
     )

@@ -16,6 +16,7 @@ import msgspec
 
 from daemon.config.address_templates import render_addresses
 from daemon.config.build import build_config
+from daemon.config.consul import take_consul
 from daemon.config.files import collect
 from daemon.config.merge import Layers, add_fields
 from daemon.config.nomad_keys import SUPPORT
@@ -110,7 +111,8 @@ def _read(name: str, data: bytes) -> Document:
 def _add(layers: Layers, document: Document) -> list[Diagnostic]:
     assert document.body is not None
     reader = Reader(support=SUPPORT)
-    fields = reader.block(AGENT, Block("configuration", document.source.whole(), [], document.body), ())
+    body = take_consul(layers, document.body, reader)
+    fields = reader.block(AGENT, Block("configuration", document.source.whole(), [], body), ())
     add_fields(layers, fields, reader)
     return [*document.found, *map(_without_secret, reader.found)]
 

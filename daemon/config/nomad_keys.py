@@ -18,7 +18,6 @@ _RETRY_JOIN = "write server { retry_join = [...] }, with the RPC addresses of ot
 
 #: why they have no effect -> keys, as `block.key`; a key without a block is at the top level.
 _IGNORED = {
-    "encamp has its own service catalog, and finds servers by retry_join": "consul",
     "secrets are read from variables": "vault",
     "encamp has no web UI; `encamp tui` shows the cluster": "ui",
     "`encamp operator autopilot set-config` changes these settings": "autopilot",

@@ -7,6 +7,7 @@ import re
 from collections.abc import Callable
 from typing import Any
 
+from daemon.config.consul import check_consul
 from daemon.config.http import check_http, http_warnings
 from daemon.config.keys import bound, check_keys, reachable
 from daemon.config.merge import Layers
@@ -65,6 +66,7 @@ def check_config(config: AgentConfig, layers: Layers, check_plugin: PluginCheck 
     judge.found += check_keys(config, layers)
     _check_ports(config, need)
     _check_log(config, need)
+    check_consul(config.consul, need)
     _check_server(config.server, layers, need)
     _check_client(config.client, need)
     low, high = config.acl.token_min_expiration_ttl_s, config.acl.token_max_expiration_ttl_s

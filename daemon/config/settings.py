@@ -9,6 +9,8 @@ from typing import Any
 
 import msgspec
 
+from daemon.model.consul import ConsulSettings
+
 
 class Settings(msgspec.Struct, frozen=True, kw_only=True):
     """A group of settings."""
@@ -361,6 +363,7 @@ class AgentConfig(Settings, frozen=True, kw_only=True):
     acl: AclSettings = AclSettings()
     audit: AuditSettings = AuditSettings()
     telemetry: TelemetrySettings = TelemetrySettings()
+    consul: ConsulSettings = ConsulSettings()
     #: plugin name -> its `config` block, which the plugin checks.
     plugins: dict[str, dict[str, Any]] = {}
     #: warnings that do not prevent the start.

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import codecs
 import errno
+import importlib
 import os
 import sys
 import time
@@ -44,6 +45,8 @@ def main() -> int:
     os.fchdir(order.folder)
     if order.url.startswith("https:"):
         tls(not order.insecure)  # only the agent's user may be able to read the certificates
+    if order.name_server is not None and ".consul" in f"{order.url} {order.checksum_url}".lower():
+        importlib.import_module("daemon.fetch.names")
     for name in _CODECS:
         codecs.lookup(name)
     try:

@@ -49,7 +49,14 @@ def networks_of(text: str) -> list[Network]:
 class Gate:
     """Opens connections. `refused`: networks and words that the agent's configuration lists."""
 
-    def __init__(self, refused: tuple[str, ...] = (), *, allow_loopback: bool = False) -> None:
+    def __init__(
+        self,
+        refused: tuple[str, ...] = (),
+        *,
+        allow_loopback: bool = False,
+        name_server: tuple[str, int] | None = None,
+    ) -> None:
+        self._name_server = name_server
         self._rules = [
             (network, f"{why}: artifacts are never fetched from there")
             for why, ranges in _NEVER.items()
@@ -74,15 +81,27 @@ class Gate:
                     return why
         return ""
 
-    def look_up(self, host: str, port: int) -> list[str]:
-        """The addresses of a host that may be reached. Raises: FetchError."""
+    def _resolve(self, host: str, port: int) -> list[str]:
+        if self._name_server is not None and host.lower().removesuffix(".").endswith(".consul"):
+            try:
+                from daemon.fetch.names import addresses_of
+            except ImportError:
+                # it is loaded in advance only for the artifact's own address, because that takes a tenth of a second
+                raise FetchError(
+                    f"a redirect to {host} cannot be followed; use that address as the source"
+                ) from None
+            return addresses_of(host, self._name_server)
         try:
             found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
         except (OSError, UnicodeError) as error:
             raise FetchError(
                 f"{host} cannot be resolved: {getattr(error, 'strerror', '') or error}"
             ) from None
-        addresses = list(dict.fromkeys(str(each[4][0]) for each in found))
+        return list(dict.fromkeys(str(each[4][0]) for each in found))
+
+    def look_up(self, host: str, port: int) -> list[str]:
+        """The addresses of a host that may be reached. Raises: FetchError."""
+        addresses = self._resolve(host, port)
         allowed = [each for each in addresses if not self.trouble(each)]
         if not allowed:
             first = addresses[0]

@@ -52,6 +52,8 @@ class Order(msgspec.Struct, frozen=True, kw_only=True):
     #: networks that may not be reached, besides those that never may.
     refused: tuple[str, ...] = ()
     allow_loopback: bool = False
+    #: where the agent answers the names of services; None: the machine's resolver is asked for all names.
+    name_server: tuple[str, int] | None = None
     #: become this user; -1: stay as the agent is.
     uid: int = -1
     gid: int = -1

@@ -22,7 +22,7 @@ _TREE = "tree"
 
 def carry_out(order: Order, progress: Progress) -> None:
     """Raises: FetchError, OSError."""
-    gate = Gate(order.refused, allow_loopback=order.allow_loopback)
+    gate = Gate(order.refused, allow_loopback=order.allow_loopback, name_server=order.name_server)
     if order.step == "unpack":
         with open(order.blob, "rb") as blob:
             # the cached file may have been damaged since it was downloaded

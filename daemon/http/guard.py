@@ -71,7 +71,10 @@ def has_unknown_host(setup: HttpSetup, request: HTTPConnection) -> bool:
     """Whether the request may come from a web page whose host name was made to resolve to this machine."""
     host, path = request.headers.get("host", ""), request.scope["path"]
     is_exempt = _has_tls(request) or _is_from_task(request) or path == METRICS or path.startswith(_PUBLIC)
-    return not (is_exempt or host_name(host) in setup.hosts or is_plain_host(host))
+    is_listed = host_name(host) in setup.hosts or (
+        setup.has_consul_names and host_name(host).endswith(".consul")
+    )
+    return not (is_exempt or is_listed or is_plain_host(host))
 
 
 def is_preflight(setup: HttpSetup, request: HTTPConnection) -> bool:

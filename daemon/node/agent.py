@@ -30,6 +30,7 @@ from daemon.node.artifacts.fetcher import Fetcher
 from daemon.node.client_stop import ClientStop
 from daemon.node.collector import Collector
 from daemon.node.config import NodeConfig
+from daemon.node.consul.front import ConsulFront
 from daemon.node.devices.manager import DeviceManager
 from daemon.node.dns.lookup import Lookup
 from daemon.node.dns.responder import Responder
@@ -99,6 +100,7 @@ class NodeAgent:
         self._failure: asyncio.Future[None] | None = None
         self._stopped = False
         self._has_parts = False
+        self._consul: ConsulFront | None = None
         #: set after a server has accepted the registration and a heartbeat.
         self.ready = asyncio.Event()
         #: handlers of the methods that a node serves, by name.
@@ -127,6 +129,7 @@ class NodeAgent:
             self.config, self.identity, self._probes, drivers.infos, drivers.attributes, devices, problems
         )
         node = replace(node, meta=self._meta.current)
+        node = self._consul.advertise(node) if self._consul is not None else node
         return self._machine.networks.advertise(self._volumes.advertise(node))
 
     # start
@@ -157,7 +160,12 @@ class NodeAgent:
         await self._drivers.start()
         await self._loops.drain()
         if self.config.dns is not None:
-            await self.names.open(*self.config.dns, self._machine.networks, self._view().host_ip)
+            self.names.open(*self.config.dns, self._machine.networks, self._view().host_ip)
+        if self.config.consul.serve:
+            self._consul = ConsulFront(self.config, self.identity, self._server, self.names)
+            self._consul.open(self._lookup, self._machine.networks, self._view().host_ip)
+            self._consul.follow_drivers(self.node.attributes)
+            self._loops.spawn(self._consul.run(), "consul")
         await self._restore()
         for name, loop in (
             ("heartbeat", self._run_heartbeat()),
@@ -187,7 +195,8 @@ class NodeAgent:
         )
         self._probes = Fingerprints(config, self._probe_kinds, self._heartbeat.changed)
         self._migration = Migration(identity, self._server, self.runners, self._machine)
-        self.names = Responder(Lookup(identity, self._server))
+        self._lookup = Lookup(identity, self._server)
+        self.names = Responder(self._lookup)
         self._collector = Collector(
             self.runners,
             store=self._store,
@@ -204,7 +213,7 @@ class NodeAgent:
             config,
             self._driver_kinds,
             node_id=identity.node_id,
-            on_change=self._heartbeat.changed,
+            on_change=self._drivers_changed,
             on_event=self._allocations.driver_event,
             is_known=self._allocations.holds,
             heard=self.ready,
@@ -237,7 +246,7 @@ class NodeAgent:
             max_kill_timeout_ns=int(config.max_kill_timeout_s * 1e9),
             prober=self._machine.prober,
             watcher=self._watcher,
-            fetcher=Fetcher(config),
+            fetcher=Fetcher(config, lambda: self.names.local if config.consul.serve else None),
             rebooted=self._machine.rebooted,
             now_ns=self._machine.clock.now_ns,
             random_=self._random,
@@ -245,7 +254,13 @@ class NodeAgent:
         )
 
     def _view(self) -> NodeView:
-        return NodeView.of(self.node, self.config.region, self._host_env)
+        view = NodeView.of(self.node, self.config.region, self._host_env)
+        return replace(view, name_servers=self._consul.name_servers) if self._consul is not None else view
+
+    def _drivers_changed(self) -> None:
+        if self._consul is not None:
+            self._consul.follow_drivers(self.node.attributes)
+        self._heartbeat.changed()
 
     async def _restore(self) -> None:
         known = await self._store.load()
@@ -313,6 +328,8 @@ class NodeAgent:
         if self._has_parts:
             await self._allocations.close()
             await self.names.close()
+            if self._consul is not None:
+                self._consul.close()
             await self._volumes.close()
         await self._devices.close()
         if self._has_parts:

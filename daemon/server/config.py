@@ -72,6 +72,8 @@ class ServerConfig(msgspec.Struct, frozen=True, kw_only=True):
     audit: AuditSettings = AuditSettings()
     #: "": the identities of tasks have no issuer.
     oidc_issuer: str = ""
+    #: paths of the variables that nodes may show as Consul's keys.
+    public_kv_prefixes: tuple[str, ...] = ()
     #: seconds after which a worker that does not answer is replaced.
     hang_s: float = 30.0
     #: silence after which a node counts as gone.

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
+from itertools import takewhile
 from typing import TypeVar
 
 from msgspec.structs import replace
@@ -41,7 +42,7 @@ class ServiceTable:
         self._capitals: dict[ServiceKey, dict[str, None]] = {}
         #: node -> its allocations that have services.
         self._on_node: dict[str, dict[str, None]] = {}
-        #: by name in lower case.
+        #: by name in lower case, in the order of the changes.
         self._index: dict[ServiceKey, int] = {}
         #: for names without an index of their own.
         self._floor = 0
@@ -92,12 +93,24 @@ class ServiceTable:
         """Log index of the last change of a service."""
         return self._index.get(_folded((namespace, name)), self._floor)
 
+    def changed_since(self, index: int) -> tuple[bool, set[ServiceKey]]:
+        """The names, in lower case, of the services that have changed after an index; with True, of all services,
+        because the changes are not known so far back."""
+        if index < self._floor:
+            return True, set(map(_folded, self._names))
+        return False, set(takewhile(lambda key: self._index[key] > index, reversed(self._index)))
+
+    def _note(self, changed: Iterable[ServiceKey], index: int) -> None:
+        for key in map(_folded, changed):
+            self._index.pop(key, None)
+            self._index[key] = index
+
     def node_changed(self, before: Node, after: Node, index: int) -> set[ServiceKey]:
         """Note a new status of a node. Returns the services whose instances readers now get, or no longer get."""
         if (before.status == NodeStatus.READY) == (after.status == NodeStatus.READY):
             return set()
         changed = {each.key for row in self.of_node(after.id) for each in row}
-        self._index.update(dict.fromkeys(map(_folded, changed), index))
+        self._note(changed, index)
         return changed
 
     def put(self, alloc_id: str, instances: Sequence[ServiceInstance], index: int) -> set[ServiceKey]:
@@ -119,7 +132,7 @@ class ServiceTable:
         changed |= {each.key for each in before.values()}
         if changed:
             self._store(alloc_id, tuple(row))
-            self._index.update(dict.fromkeys(map(_folded, changed), index))
+            self._note(changed, index)
             self._forget_names()
         return changed
 

@@ -8,9 +8,6 @@ _CERTIFICATES = "store the certificate in a variable and read it with nomadVar"
 _SERVICES = "nomadServices lists the services of this namespace"
 #: functions of Nomad's templates that need Consul, Vault or the network.
 _INSTEAD = {
-    "node": 'env "node.unique.name", env "attr.NAME" and env "meta.NAME" describe the task\'s own node',
-    "nodes": 'register a service in a system job, and list its instances with nomadService "NAME"',
-    "datacenters": 'env "node.datacenter" is the task\'s own, and each instance of a service has .Datacenter',
     "connect": 'nomadService "NAME" lists the instances of a service',
     "sprig_getHostByName": 'write the name itself, or use nomadService "NAME" for the addresses of a service',
     **dict.fromkeys(("caRoots", "caLeaf", "pkiCert"), _CERTIFICATES),

@@ -31,6 +31,16 @@ class Service:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Machine:
+    """One node of the cluster."""
+
+    id: str
+    name: str
+    address: str
+    datacenter: str
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Interface:
     """One address of the machine. `is_default`: the default route leads through it."""
 
@@ -62,6 +72,9 @@ class Sources(Protocol):
 
     def service_tags(self) -> Mapping[str, Sequence[str]]:
         """All services with the tags of their instances."""
+
+    def nodes(self) -> Sequence[Machine]:
+        """All nodes, by name."""
 
     def variable(self, path: str, namespace: str, region: str) -> Mapping[str, str] | None:
         """The items of a variable."""

@@ -273,7 +273,7 @@ def _host_config(
         ("ReadonlyRootfs", config.readonly_rootfs or None),
         # in the network of the allocation they are in the file that the node has written
         ("ExtraHosts", [] if joins_allocation(task, config) else config.extra_hosts),
-        ("Dns", config.dns_servers),
+        ("Dns", config.dns_servers or _name_servers(task, mode)),
         ("DnsSearch", config.dns_search_domains),
         ("DnsOptions", config.dns_options),
         ("GroupAdd", config.group_add),
@@ -295,6 +295,13 @@ def _host_config(
     if devices := _devices(task, config):
         host["Devices"] = devices
     return host
+
+
+def _name_servers(task: TaskConfig, mode: str) -> list[str]:
+    """Those that the node proposes. A container in the network of another one can have none of its own."""
+    if mode == "none" or mode.startswith(("container:", "ns:")):
+        return []
+    return list(task.host_name_servers if mode == "host" else task.engine_name_servers)
 
 
 def _runtime(task: TaskConfig, settings: DockerSettings) -> str:

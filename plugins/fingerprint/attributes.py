@@ -16,6 +16,13 @@ ATTRIBUTES = {
         "attr.nomad.version": "The agent's version of encamp, under the name that Nomad's job files use.",
         "attr.encamp.feature_level": "The agent's feature level, which decides which job keys it understands.",
     },
+    "Consul, on nodes that serve its names and API": {
+        "attr.consul.namespaces": "The namespaces whose services are shown, separated by commas.",
+        "attr.consul.datacenter": "The node's datacenter.",
+        "attr.unique.consul.name": "The node's name.",
+        "attr.consul.http.port": "The port of Consul's API, unless it was taken.",
+        "attr.consul.dns.port": "The port for DNS queries, unless it was taken.",
+    },
     "Hardware": {
         "attr.cpu.arch": "The architecture by Go's name, such as `amd64` or `arm64`.",
         "attr.cpu.modelname": "The processor's model.",

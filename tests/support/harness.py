@@ -64,8 +64,10 @@ class Agent:
         #: words before its command, as those of `Network.at`.
         self.prefix: tuple[str, ...] = ()
         directory.mkdir(parents=True, exist_ok=True)
+        # agents of many tests run at the same time; a second `consul` block in `config` overrides this one
+        consul = 'consul {\n  http_port = 0\n  dns_port = 0\n  dns_address = ""\n}\n' if dev else ""
         self.config.write_text(
-            f'data_dir = "{self.data_dir}"\nports {{\n  rpc  = 0\n  http = 0\n}}\n{config}\n'
+            f'data_dir = "{self.data_dir}"\nports {{\n  rpc  = 0\n  http = 0\n}}\n{consul}{config}\n'
         )
 
     # ---- life ----

@@ -13,7 +13,7 @@ import pytest
 from daemon.node.templates.keys import generate
 from daemon.template.faults import TemplateFault
 from daemon.template.render import Options, read, render
-from daemon.template.sources import Interface, Service
+from daemon.template.sources import Interface, Machine, Service
 
 NOW = datetime(2026, 3, 4, 17, 6, 7, tzinfo=UTC)
 
@@ -53,6 +53,12 @@ class Data:
         for row in self._services:
             found[row.name].update(row.tags)
         return found
+
+    def nodes(self):
+        return [
+            Machine(id="n1", name="alpha", address="10.0.0.1", datacenter="dc1"),
+            Machine(id="n2", name="beta", address="10.0.0.2", datacenter="dc2"),
+        ]
 
     def variable(self, path, namespace, region):
         return self._vars.get(path)

@@ -29,6 +29,7 @@ UNITS = ("encamp.service", "encamp-leave.service", "encamp-tasks.service", "enca
 STARTED = UNITS[:2]
 #: what ProtectHome and PrivateTmp hide from a server.
 _HIDDEN = tuple(map(Path, ("/home", "/root", "/run/user", "/tmp", "/var/tmp")))
+_RESOLVED = "etc/systemd/resolved.conf.d/encamp.conf"
 CONFIGURATION = ("etc/encamp/encamp.hcl", "etc/default/encamp")
 
 
@@ -40,7 +41,7 @@ class File(msgspec.Struct, frozen=True):
     keep: bool = False
 
 
-def plan(role: str, program: str) -> list[File]:
+def plan(role: str, program: str, *, resolved: bool = False) -> list[File]:
     """The files of a role: server, node or both. `program`: path of the encamp command."""
     user = "encamp" if role == "server" else "root"
     kind = "server" if role == "server" else "node"
@@ -60,6 +61,8 @@ def plan(role: str, program: str) -> list[File]:
     found.append(
         File("etc/tmpfiles.d/encamp.conf", head + _template("encamp.tmpfiles").replace("@USER@", user))
     )
+    if resolved:
+        found.append(File(_RESOLVED, head + _template("resolved.conf")))
     found.append(File("etc/default/encamp", _template("encamp.default"), keep=True))
     found.append(File("etc/encamp/encamp.hcl", _template(f"{role}.hcl"), keep=True))
     return found
@@ -74,6 +77,7 @@ def _template(name: str) -> str:
     example="encamp operator install-service -role both -dry-run\nencamp operator install-service -role node",
 )
 @option("-role", "role", type=click.Choice(["server", "node", "both"]), help="Role of this machine.")
+@option("-resolved", "resolved", is_flag=True, help="Let systemd-resolved ask the agent for .consul names.")
 @option("-dry-run", "dry_run", is_flag=True, help="Show the files, and write nothing.")
 @option("-remove", "remove", is_flag=True, help="Remove the service; configuration and data stay.")
 @option(
@@ -85,7 +89,9 @@ def _template(name: str) -> str:
     help="Write the files under DIR, for building packages.",
 )
 @click.pass_context
-def install(ctx: click.Context, /, role: str | None, dry_run: bool, remove: bool, root: Path) -> int:
+def install(
+    ctx: click.Context, /, role: str | None, resolved: bool, dry_run: bool, remove: bool, root: Path
+) -> int:
     """Install the agent as a service that systemd starts at boot.
 
     Writes the units, an environment file and a first configuration in /etc/encamp. Existing configuration is kept. The
@@ -100,8 +106,12 @@ def install(ctx: click.Context, /, role: str | None, dry_run: bool, remove: bool
         return _remove(console, root)
     if role is None:
         raise click.UsageError("specify -role server, -role node or -role both", ctx=ctx)
+    if resolved and role == "server":
+        raise click.UsageError(
+            "-resolved needs -role node or -role both: only nodes answer .consul names", ctx=ctx
+        )
     program = _program()
-    found = plan(role, program)
+    found = plan(role, program, resolved=resolved)
     if dry_run:
         for each in found:
             console.lines([f"==> /{each.path}", *each.text.splitlines(), ""])
@@ -134,6 +144,11 @@ def install(ctx: click.Context, /, role: str | None, dry_run: bool, remove: bool
             "Edit /etc/encamp/encamp.hcl. Then start the agent:",
             "",
             f"systemctl enable --now {units}",
+            *(
+                ["systemctl restart systemd-resolved   # it needs consul { serve = true }"]
+                if resolved
+                else []
+            ),
         ]
     )
     return 0
@@ -192,6 +207,7 @@ def _remove(console: Console, root: Path) -> int:
         *(root / "etc/systemd/system" / unit for unit in UNITS),
         root / "etc/sysusers.d/encamp.conf",
         root / "etc/tmpfiles.d/encamp.conf",
+        root / _RESOLVED,
     ):
         if path.exists() and _MARK in path.read_text():
             path.unlink()

@@ -64,7 +64,11 @@ def downloader() -> tuple[int, int]:
 class Fetcher:
     """Owned by the node agent. Shared by all tasks."""
 
-    def __init__(self, config: NodeConfig) -> None:
+    def __init__(
+        self, config: NodeConfig, name_server: Callable[[], tuple[str, int] | None] = lambda: None
+    ) -> None:
+        """`name_server`: where the agent answers names below `consul.`; None: it does not."""
+        self._name_server = name_server
         self._limits = config.artifacts
         self._agent = f"encamp/{config.version or 'dev'}"
         self._cache = Cache(config.data_dir / "artifacts", self._limits.cache_bytes)
@@ -126,6 +130,7 @@ class Fetcher:
             insecure=artifact.insecure,
             refused=limits.refused_networks,
             allow_loopback=limits.allow_loopback,
+            name_server=self._name_server(),
             uid=uid,
             gid=gid,
         )

@@ -8,10 +8,12 @@ other.
 from __future__ import annotations
 
 import asyncio
+import math
 from collections import OrderedDict
 from dataclasses import dataclass, field
 
 from daemon.api.templates import NODE_SOURCES, Found, SourceKind, SourcesRequest, Want
+from daemon.model.consul import CatalogMember
 from daemon.model.errors import EncampError
 from daemon.model.service import ServiceInstance
 from daemon.node.identity import Identity
@@ -30,21 +32,38 @@ class _CacheEntry:
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
 
 
+@dataclass(slots=True)
+class Expiry:
+    """When the first of the things that were looked up for one answer must be looked up again."""
+
+    at_s: float = math.inf
+
+
 class Lookup:
     """The node's cache of service instances."""
 
     def __init__(self, identity: Identity, server: ServerPort) -> None:
         self._identity = identity
         self._server = server
-        #: an LRU cache by namespace and name.
+        #: an LRU cache by namespace and name; without a name, the members.
         self._cache: OrderedDict[tuple[str, str], _CacheEntry] = OrderedDict()
 
-    async def instances(self, namespace: str, name: str) -> tuple[ServiceInstance, ...] | None:
+    async def instances(
+        self, namespace: str, name: str, expiry: Expiry | None = None
+    ) -> tuple[ServiceInstance, ...] | None:
         """All instances of a service; None when no server has answered yet."""
-        # the second form is for servers before level 3, which find a name only in its exact spelling
-        return await self._cached(namespace.lower(), name.lower()) or await self._cached(namespace, name)
+        found = await self._cached(namespace.lower(), name.lower(), expiry)
+        if found is None or not found.instances:
+            # servers before level 3 find a name only in its exact spelling
+            found = await self._cached(namespace, name, expiry)
+        return found.instances if found is not None else None
 
-    async def _cached(self, namespace: str, name: str) -> tuple[ServiceInstance, ...] | None:
+    async def members(self, expiry: Expiry) -> tuple[CatalogMember, ...] | None:
+        """All nodes and servers; None when no server has named them yet."""
+        found = await self._cached("", "", expiry)
+        return found.members if found is not None and not found.is_refused else None
+
+    async def _cached(self, namespace: str, name: str, expiry: Expiry | None) -> Found | None:
         entry = self._cache.pop((namespace, name), None) or _CacheEntry()
         self._cache[namespace, name] = entry
         if len(self._cache) > NAMES_MAX:
@@ -55,11 +74,13 @@ class Lookup:
                 if now_s() >= entry.expires_s:
                     entry.found = await self._fetch(namespace, name, entry.found)
                     entry.expires_s = now_s() + TTL_S
-        return entry.found.instances if entry.found is not None else None
+        if expiry is not None:
+            expiry.at_s = min(expiry.at_s, entry.expires_s)
+        return entry.found
 
     async def _fetch(self, namespace: str, name: str, last: Found | None) -> Found | None:
         want = Want(
-            kind=SourceKind.SERVICE,
+            kind=SourceKind.SERVICE if name else SourceKind.MEMBERS,
             name=name,
             namespace=namespace,
             known_index=last.index if last else -1,

@@ -27,13 +27,16 @@ class Upstream:
     def __init__(self) -> None:
         #: server -> until when it is asked last.
         self._penalized_until_s: dict[str, float] = {}
+        #: the addresses at whose port 53 the agent itself answers; the machine's resolver may name them.
+        self.own: set[str] = set()
 
     async def forward(self, query: bytes, *, is_stream: bool) -> bytes | None:
         """The first useful answer, else the last failure; None when no server answers."""
         try:
-            servers = read_resolver(RESOLVER.read_text(errors="replace")).servers[:_SERVERS_MAX]
+            listed = read_resolver(RESOLVER.read_text(errors="replace")).servers[:_SERVERS_MAX]
         except OSError:
             return None
+        servers = [each for each in listed if each not in self.own]
         now_s = asyncio.get_running_loop().time()
         self._penalized_until_s = {each: at for each, at in self._penalized_until_s.items() if at > now_s}
         failure = None

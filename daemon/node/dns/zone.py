@@ -1,8 +1,11 @@
-"""The names below `encamp.` and their records. Pure.
+"""The names below `encamp.` and `consul.`, and their records. Pure.
 
     [TAG.]NAME.service[.NAMESPACE].encamp     A, AAAA and SRV records of the instances that work
     _NAME._TAG.service[.NAMESPACE].encamp     the same; `_tcp` and `_udp` stand for any tag
     HEX.addr.encamp                           this address, because an SRV record can only lead to a name
+    [TAG.]NAME.service[.DATACENTER].consul    as above, also with `_NAME._TAG` and `HEX.addr`
+    _NAME._tcp[.DATACENTER].consul            the same
+    NODE.node[.DATACENTER].consul             the address of a node
 
 Source: RFC 1035, RFC 2782 (SRV), RFC 2308 (negative answers), RFC 8020 (names that only have others below them),
 RFC 6891 (EDNS).
@@ -25,15 +28,24 @@ from dns.rcode import Rcode
 from dns.rdataclass import RdataClass
 from dns.rdatatype import RdataType
 
+from daemon.model.consul import status_of
 from daemon.model.service import ServiceInstance
 
 Address = ipaddress.IPv4Address | ipaddress.IPv6Address
 
-_ZONE = dns.name.from_text("encamp")
+_ENCAMP, _CONSUL = dns.name.from_text("encamp"), dns.name.from_text("consul")
 #: answers must not be cached: an instance may end at any moment.
 _TTL = 0
-_SOA = dns.rrset.from_text(_ZONE, _TTL, "IN", "SOA", "encamp. encamp. 1 3600 600 86400 0")
-_APEX = (_SOA, dns.rrset.from_text(_ZONE, _TTL, "IN", "NS", "encamp."))
+#: zone -> its SOA and NS records.
+_APEX = {
+    zone: (
+        dns.rrset.from_text(zone, _TTL, "IN", "SOA", f"{zone} {zone} 1 3600 600 86400 0"),
+        dns.rrset.from_text(zone, _TTL, "IN", "NS", str(zone)),
+    )
+    for zone in (_ENCAMP, _CONSUL)
+}
+_PROTOCOLS = ("_tcp", "_udp")
+_CONSUL_KINDS = ("service", "node", "addr", *_PROTOCOLS)
 _HEADER = struct.Struct("!HH8x")
 #: the most instances in one answer.
 INSTANCES_MAX = 64
@@ -58,7 +70,7 @@ class BadQuery(ValueError):
 class Question:
     """One query of a client, and the answers that can be made for it."""
 
-    def __init__(self, data: bytes, *, is_stream: bool) -> None:
+    def __init__(self, data: bytes, *, is_stream: bool, with_consul: bool = False) -> None:
         """Raises: BadQuery."""
         try:
             query = self._query = dns.message.from_wire(data)
@@ -70,10 +82,19 @@ class Question:
         asked = query.question[0]
         self._name = asked.name
         self._type = asked.rdtype if asked.rdclass == RdataClass.IN else RdataType.NONE
-        self.is_ours = self._name.is_subdomain(_ZONE)
+        self.is_consul = with_consul and self._name.is_subdomain(_CONSUL)
+        self._zone = _CONSUL if self.is_consul else _ENCAMP
+        self.is_ours = self._name.is_subdomain(self._zone)
         self._labels = [each.decode("latin-1") for each in self._name.labels[:-2]]
+        #: only below `consul.`, and in lower case; "": the name has none.
+        self.datacenter = self.node = ""
+        if self.is_consul:
+            self._labels, self.datacenter = _without_datacenter([each.lower() for each in self._labels])
+            self.node = ".".join(self._labels[:-1]) if self._labels[-1:] == ["node"] else ""
         #: "": the name is not that of a service.
         self.service, self.namespace, self._tag = _service_in(self._labels)
+        if self.is_consul and self._labels[-1:] != ["service"]:
+            self.service = self._tag = ""
 
     def refusal(self) -> bytes:
         """The client should ask another server."""
@@ -83,40 +104,49 @@ class Question:
         """The answer is not known at the moment."""
         return self._wire(self._response(Rcode.SERVFAIL))
 
+    def selected(self, instances: Sequence[ServiceInstance]) -> list[ServiceInstance]:
+        """The instances that have the tag, and whose checks pass or warn."""
+        return [
+            each
+            for each in instances
+            if status_of(each) != "critical" and (not self._tag or self._tag in map(str.lower, each.tags))
+        ]
+
     def answer(self, instances: Sequence[ServiceInstance]) -> bytes:
         """The answer for a name of ours. `instances`: those of its service; of many, the first ones are named."""
         if self._query.edns > 0:
             return self._wire(self._response(Rcode.BADVERS))
-        found = [
-            each
-            for each in instances
-            if each.is_usable and (not self._tag or self._tag in map(str.lower, each.tags))
-        ][:INSTANCES_MAX]
+        found = self.selected(instances)[:INSTANCES_MAX]
         addresses = [address for each in found if (address := _address(each.address))]
         labels = [each.lower() for each in self._labels]
         if labels[1:] == ["addr"]:
             with suppress(ValueError):
                 addresses.append(ipaddress.ip_address(bytes.fromhex(labels[0])))
-        is_branch = len(labels) < 2 or labels[0] in ("service", "_tcp", "_udp")
+        is_branch = len(labels) < 2 or labels[0] in ("service", *_PROTOCOLS)
+        if self.is_consul:
+            is_branch = len(labels) < 3 and all(each in _CONSUL_KINDS for each in labels)
         response = self._response(Rcode.NOERROR if found or addresses or is_branch else Rcode.NXDOMAIN)
         response.flags |= dns.flags.AA
-        if self._type in (RdataType.SRV, RdataType.ANY):
+        if self._type in (RdataType.SRV, RdataType.ANY) and not self.node:
             for each in found:
                 self._add_srv(response, each)
         records = (
-            _APEX if self._name == _ZONE else (_record(self._name, each) for each in dict.fromkeys(addresses))
+            _APEX[self._zone]
+            if self._name == self._zone
+            else (_record(self._name, each) for each in dict.fromkeys(addresses))
         )
         response.answer += [each for each in records if self._type in (each.rdtype, RdataType.ANY)]
         if not response.answer:
-            response.authority.append(_SOA)
+            response.authority.append(_APEX[self._zone][0])
         return self._wire(response)
 
     def _add_srv(self, response: dns.message.Message, instance: ServiceInstance) -> None:
         address = _address(instance.address)
         # a job may have any text as its address
         with suppress(dns.exception.DNSException, ValueError):
+            zone = f"{instance.datacenter}.consul".lstrip(".") if self.is_consul else "encamp"
             target = dns.name.from_text(
-                f"{address.packed.hex()}.addr.encamp" if address else instance.address
+                f"{address.packed.hex()}.addr.{zone}" if address else instance.address
             )
             response.answer.append(
                 dns.rrset.from_text(self._name, _TTL, "IN", "SRV", f"1 1 {instance.port} {target}")
@@ -135,6 +165,14 @@ class Question:
         return response.to_wire(max_size=self._max_size, prefer_truncation=True, want_shuffle=False)
 
 
+def _without_datacenter(labels: list[str]) -> tuple[list[str], str]:
+    """The labels of a name below `consul.` up to its kind, and its datacenter."""
+    datacenter = ""
+    if len(labels) > 1 and labels[-1] not in _CONSUL_KINDS and labels[-2] in _CONSUL_KINDS:
+        *labels, datacenter = labels
+    return ([*labels, "service"] if labels and labels[-1] in _PROTOCOLS else labels), datacenter
+
+
 def _service_in(labels: list[str]) -> tuple[str, str, str]:
     """Name, namespace and tag."""
     namespace = "default"
@@ -145,7 +183,7 @@ def _service_in(labels: list[str]) -> tuple[str, str, str]:
     *before, name, _ = labels
     tag = ".".join(before)
     if tag.startswith("_") and name.startswith("_"):
-        name, tag = tag[1:], "" if name.lower() in ("_tcp", "_udp") else name[1:]
+        name, tag = tag[1:], "" if name.lower() in _PROTOCOLS else name[1:]
     return name, namespace, tag.lower()
 
 

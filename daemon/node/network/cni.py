@@ -113,6 +113,12 @@ def address_in(result: dict[str, Any], *, ipv6: bool = False) -> str:
     )
 
 
+def router_in(result: dict[str, Any]) -> str:
+    """The allocation's first IPv4 gateway; "": none. Pure."""
+    gateways = (str(each.get("gateway") or "") for each in result.get("ips") or ())
+    return next((each for each in gateways if each and ":" not in each), "")
+
+
 def dns_in(result: dict[str, Any]) -> DNSConfig:
     """The resolver settings that the plugins gave. Pure."""
     dns = result.get("dns") or {}
@@ -197,6 +203,7 @@ class CniNetworks:
             address=address_in(lease.result or {}),
             address_ipv6=address_in(lease.result or {}, ipv6=True),
             dns=dns_in(lease.result or {}),
+            router=router_in(lease.result or {}),
             namespace=str(namespace),
             directory=str(self._directory / alloc_id),
         )

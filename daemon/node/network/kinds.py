@@ -6,6 +6,8 @@ import asyncio
 from collections.abc import Callable, Collection, Sequence
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from daemon.aio.batches import Batches
 from daemon.model.alloc import Allocation
 from daemon.model.job import Job, TaskGroup
@@ -37,6 +39,8 @@ class AllNetworks:
             path=config.cni_path,
             everywhere=everywhere,
         )
+        #: gets each network of CNI plugins, and None when it is removed. Returns its name server; "": none.
+        self.on_cni: Callable[[str, AllocNetwork | None], str] = lambda alloc_id, network: ""
         lock = asyncio.Lock()
         self._attaching = Batches(self._attach_all, lock, most=_BATCH_MAX)
         self._detaching = Batches(self._detach_all, lock, most=_BATCH_MAX)
@@ -59,6 +63,7 @@ class AllNetworks:
         if kind == "cni":
             cni_args = arguments(job, group, texts())
             network = await asyncio.to_thread(self._cni.attach, alloc.id, ports, name, cni_args)
+            network = replace(network, name_server=self.on_cni(alloc.id, network))
         else:
             network = await self._attaching.do((alloc.id, ports))
         modes = [each.address_mode for each in group.services]
@@ -90,6 +95,7 @@ class AllNetworks:
         """Remove the network of an allocation. Raises: NetworkProblem, OSError."""
         await self._detaching.do(alloc_id)
         await asyncio.to_thread(self._cni.detach, alloc_id)
+        self.on_cni(alloc_id, None)
 
     def keep_only(self, alloc_ids: Collection[str]) -> None:
         """Remove the networks of all other allocations."""

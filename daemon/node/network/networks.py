@@ -59,6 +59,8 @@ class AllocNetwork(msgspec.Struct, frozen=True, kw_only=True):
     name_server: str = ""
     #: the node's address on the bridge; "" for a network of CNI plugins.
     gateway: str = ""
+    #: the IPv4 gateway that CNI plugins have named, which may be another machine.
+    router: str = ""
     #: what CNI plugins have set for the resolver.
     dns: DNSConfig = DNSConfig()
 

@@ -26,6 +26,23 @@ _RESOLVER = Path("/etc/resolv.conf")
 _BEHIND = Path("/run/systemd/resolve/resolv.conf")
 
 
+class NameServers(msgspec.Struct, frozen=True):
+    """The addresses at whose port 53 the agent answers tasks that are not in a network of their allocation."""
+
+    #: for those in the host's network; "": none.
+    host: str = ""
+    #: driver -> the address for containers in its engine's networks.
+    engines: dict[str, str] = {}
+
+
+def name_servers(first: str, *, on_host: bool) -> tuple[str, ...]:
+    """This name server of the agent, and then those of the host, which answer while the agent is away; () for ""."""
+    if not first:
+        return ()
+    others = _resolver().servers if on_host else inherited(_resolver(), "").servers
+    return tuple(dict.fromkeys((first, *others)))
+
+
 def with_address(alloc: Allocation, network: AllocNetwork | None) -> Allocation:
     """The allocation with the address of its network, if it has one."""
     if network is None:
@@ -67,10 +84,18 @@ def task_network(
     )
 
 
-def resolver_mount(dns: DNSConfig, task_dir: Path, texts: Interpolator) -> Mount:
-    """Write /etc/resolv.conf for a task whose group names servers but has no network of its own. Raises: OSError."""
+def resolver_mount(
+    dns: DNSConfig, task_dir: Path, texts: Interpolator, servers: tuple[str, ...] = ()
+) -> Mount:
+    """Write /etc/resolv.conf for a task whose group has no network of its own. Raises: OSError.
+
+    `servers`: for a group that names none; (): those of the host.
+    """
+    usual = _resolver()
+    if servers:
+        usual = msgspec.structs.replace(inherited(usual, servers[0]), servers=servers)
     with Folder.at(task_dir.parent) as root, root.reach((task_dir.name, "private")) as private:
-        private.write(_RESOLVER.name, resolver_file(_filled(dns, texts), _resolver()).encode())
+        private.write(_RESOLVER.name, resolver_file(_filled(dns, texts), usual).encode())
     return Mount(
         host_path=str(task_dir / "private" / _RESOLVER.name), task_path=str(_RESOLVER), read_only=True
     )

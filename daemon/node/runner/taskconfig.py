@@ -17,14 +17,14 @@ from daemon.model.alloc import Allocation
 from daemon.model.errors import InvalidInput
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.node import HostVolume, Node
-from daemon.model.resources import AllocatedTask
+from daemon.model.resources import AllocatedTask, DNSConfig
 from daemon.node.disk.command import make_executable
 from daemon.node.disk.layout import AllocLayout
 from daemon.node.disk.volumes import show, volume_mounts
 from daemon.node.env.interpolate import Interpolator, NodeFacts
 from daemon.node.env.taskenv import INSIDE, EnvInput, TaskPaths, task_environment
 from daemon.node.network.networks import AllocNetwork
-from daemon.node.network.view import resolver_mount, task_network, with_address
+from daemon.node.network.view import NameServers, name_servers, resolver_mount, task_network, with_address
 from daemon.node.runner.delivered import Delivered
 from plugins.driver import Capabilities, DriverError, Limits, LogConfig, PortMapping, Reservation, TaskConfig
 
@@ -38,6 +38,7 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True):
     host_volumes: dict[str, HostVolume] = {}
     #: variables of the agent's environment for tasks in the host's file system.
     host_env: dict[str, str] = {}
+    name_servers: NameServers = NameServers()
 
     @classmethod
     def of(cls, node: Node, region: str, host_env: dict[str, str]) -> NodeView:
@@ -138,10 +139,18 @@ def build(
         make_executable(layout, name, config.get("command"), capabilities)
     mode = _network_mode(placed.group, task, capabilities)
     network = None
+    on_host = name_servers(node.name_servers.host, on_host=True)
+    on_engine = name_servers(node.name_servers.engines.get(task.driver, ""), on_host=False)
     if mode == "bridge":
         network = task_network(placed.network, placed.group.networks[0], name, config, interpolator)
-    elif capabilities.mounts and placed.group.networks and (dns := placed.group.networks[0].dns):
-        mounts += (resolver_mount(dns, layout.task(name), interpolator),)
+    elif capabilities.mounts:
+        dns = placed.group.networks[0].dns if placed.group.networks else None
+        # an engine writes the file itself, and knows which network its container is in
+        is_image = capabilities.fs_isolation == "image"
+        has_own = any(each.task_path.strip("/") in ("etc", "etc/resolv.conf") for each in mounts)
+        if dns or (on_host and mode == "host" and not is_image and not has_own):
+            servers = on_engine if is_image else on_host
+            mounts += (resolver_mount(dns or DNSConfig(), layout.task(name), interpolator, servers),)
     return TaskConfig(
         id=task_id(alloc.id, name, attempt),
         alloc_id=alloc.id,
@@ -157,6 +166,8 @@ def build(
         ports=port_mappings(placed, task),
         network_mode=mode,
         network=network,
+        host_name_servers=on_host,
+        engine_name_servers=on_engine,
         alloc_dir=str(layout.shared),
         task_dir=str(layout.task(name)),
         mounts=mounts,

@@ -12,10 +12,11 @@ from datetime import datetime
 from typing import Any
 
 from daemon.api.templates import Found, SourceKind
+from daemon.model.consul import by_name
 from daemon.model.service import Health, ServiceInstance, rank
 from daemon.model.variable import Variable, item_of_key, path_of_secret
 from daemon.node.templates.watcher import Key
-from daemon.template.sources import Interface, Service
+from daemon.template.sources import Interface, Machine, Service
 
 _STATUSES = {Health.FAILING: "critical", Health.PENDING: "critical", Health.WARNING: "warning"}
 
@@ -58,7 +59,9 @@ class Data:
     @property
     def refused(self) -> list[str]:
         """Paths of variables that exist and that the task may not read."""
-        return sorted(key.name for key in self.asked if key in self._known and self._known[key].is_refused)
+        return sorted(
+            key.name for key in self.asked if key.name and key in self._known and self._known[key].is_refused
+        )
 
     def _find(self, kind: SourceKind, name: str, namespace: str, region: str) -> Found | None:
         if region != self.region:
@@ -85,6 +88,18 @@ class Data:
         """All services with their tags."""
         found = self._find(SourceKind.SERVICES, "", self.namespace, self.region)
         return found.tags if found is not None else {}
+
+    def nodes(self) -> Sequence[Machine]:
+        """The nodes and servers of the region, by name."""
+        found = self._find(SourceKind.MEMBERS, "", "", self.region)
+        if found is not None and found.is_refused:
+            raise ValueError(
+                "with ACLs, templates may list nodes only on a node with `consul { serve = true }`"
+            )
+        return [
+            Machine(id=each.id, name=each.name, address=each.address, datacenter=each.datacenter)
+            for each in by_name(found.members if found is not None else ()).values()
+        ]
 
     # variables
 

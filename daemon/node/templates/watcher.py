@@ -233,7 +233,7 @@ def _content(found: Found) -> object:
     """The part of an answer that templates can see."""
     variables = [(each.namespace, each.path, each.items) for each in found.variables]
     instances = [replace(each, create_index=0, modify_index=0) for each in found.instances]
-    return variables, instances, dict(found.tags), found.is_refused
+    return variables, instances, dict(found.tags), found.members, found.is_refused
 
 
 def secrets_in(values: Mapping[Key, Found]) -> set[str]:

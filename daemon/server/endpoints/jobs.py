@@ -23,6 +23,7 @@ from daemon.model.round_trip import spelled_as, with_own_fields, without_nomad_o
 from daemon.rpc.dispatch import Call, handles, require
 from daemon.server.auth.acl import Acl
 from daemon.server.auth.authorize import require_volumes
+from daemon.server.consul_advice import consul_warnings
 from daemon.server.context import ServerContext, is_parent
 from daemon.server.endpoints.dry_run import DryRunner
 from daemon.server.launches.periodic import next_ns
@@ -100,7 +101,7 @@ class JobEndpoints:
 
     def _warnings(self, job: Job) -> tuple[str, ...]:
         """What only the servers can know to be wrong with a valid job."""
-        return access_warnings(
+        return consul_warnings(job, self._context.state.nodes()) + access_warnings(
             job,
             self._context.state.variables,
             self._acl.of_task,

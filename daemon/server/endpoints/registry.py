@@ -15,6 +15,7 @@ from daemon.server.endpoints.acl_policies import PolicyEndpoints
 from daemon.server.endpoints.acl_tokens import TokenEndpoints
 from daemon.server.endpoints.allocs import AllocEndpoints
 from daemon.server.endpoints.auth_methods import AuthMethodEndpoints
+from daemon.server.endpoints.consul import ConsulEndpoints
 from daemon.server.endpoints.deployments import DeploymentEndpoints
 from daemon.server.endpoints.disks import DiskEndpoints
 from daemon.server.endpoints.dry_run import DryRunner
@@ -78,6 +79,7 @@ def endpoints(parts: Parts) -> list[object]:
     return [
         AllocEndpoints(context, leader),
         AuthMethodEndpoints(context, parts.config.acl, parts.tokens),
+        ConsulEndpoints(context, parts.encrypter, parts.config.public_kv_prefixes),
         DeploymentEndpoints(context, leader),
         DiskEndpoints(context, parts.to_node),
         EvalEndpoints(context, leader),

@@ -28,6 +28,7 @@ from daemon.api.templates import (
 )
 from daemon.model.acl import Workload
 from daemon.model.alloc import Allocation
+from daemon.model.consul import NAMESPACES_ATTRIBUTE
 from daemon.model.errors import NotFound
 from daemon.model.levels import ATTRIBUTE
 from daemon.model.service import Health, ServiceInstance
@@ -41,6 +42,7 @@ from daemon.server.queries import WAIT_MAX_S
 from daemon.server.variables.encrypter import Encrypter
 from daemon.server.variables.tokens import claims
 from daemon.server.waiters import Topic
+from daemon.state.members import members_index, members_of
 
 #: interval of polls for a restart slot.
 _POLL_S = 1.0
@@ -134,6 +136,8 @@ class TemplateEndpoints:
                 return state.services.index(want.namespace, want.name)
             case SourceKind.SERVICES:
                 return state.table_index("services")
+            case SourceKind.MEMBERS:
+                return members_index(state)
             case SourceKind.VARIABLE:
                 return max(state.variables.index(want.namespace, want.name), state.table_index("policies"))
             case SourceKind.VARIABLES:
@@ -150,6 +154,12 @@ class TemplateEndpoints:
                 return Found(
                     at=at, index=index, tags={name: self._tags(want.namespace, name) for name in names}
                 )
+            case SourceKind.MEMBERS:
+                # with ACLs, submitting a job does not give the right to list nodes, unless an operator serves the list
+                node = state.node(node_id)
+                if self._context.has_acls and (node is None or NAMESPACES_ATTRIBUTE not in node.attributes):
+                    return Found(at=at, index=index, is_refused=True)
+                return Found(at=at, index=index, members=tuple(members_of(state)))
             case SourceKind.VARIABLE:
                 one = state.variables.get(want.namespace, want.name)
                 sealed = [one] if one is not None else []
@@ -201,5 +211,7 @@ def _topic(want: Want) -> Topic:
             return ("variables", (want.namespace, want.name))
         case SourceKind.SERVICES:
             return "services"
+        case SourceKind.MEMBERS:
+            return "nodes"
         case SourceKind.VARIABLES:
             return "variables"

@@ -16,10 +16,12 @@ from daemon.template.budget import bounded
 from daemon.template.calls import Functions
 from daemon.template.functions.maps import Scratch
 from daemon.template.functions.times import RFC_3339, written
-from daemon.template.sources import Service, Sources
+from daemon.template.sources import Machine, Service, Sources
 from daemon.template.values import Int64, Items, Number, Strings, Texts, Thing, as_text, type_name
 
 _SERVICE = re.compile(r"(?:(?P<tag>[\w=:.-]+)\.)?(?P<name>[\w-]+)(?:@(?P<place>[\w.-]+))?")
+_NODES = re.compile(r"(?:@(?P<place>[\w.-]+))?(?:~[\w.-]+)?")
+_NODE = re.compile(r"(?P<name>[^@]+)?(?:@(?P<place>[\w.-]+))?")
 _STATUSES = ("passing", "warning", "critical", "maintenance")
 _KEY = re.compile(r"/?(?P<path>[^@]+)(?:@[\w.-]+)?")
 _REFERENCE = re.compile(r"\$(\{[^{}]*\}|[-*#$@!?0-9]|\w+)", re.ASCII)
@@ -126,6 +128,31 @@ class Lookups:
         ]
         return list(map(_consul, found))
 
+    # nodes
+
+    def _nodes(self, *words: str) -> list[Any]:
+        place = _match(_NODES, "".join(words), "nodes: [@datacenter][~near]")["place"]
+        return [_node(each) for each in self._sources.nodes() if place in (None, each.datacenter)]
+
+    def _node(self, *words: str) -> Any:
+        match = _match(_NODE, "".join(words), "a node: [name][@datacenter]")
+        name = match["name"] or self._env("node.unique.name")
+        for each in self._sources.nodes():
+            if each.name == name and match["place"] in (None, each.datacenter):
+                return Thing("CatalogNode", {"Node": _node(each), "Services": self._services_on(each)})
+        return None
+
+    def _services_on(self, node: Machine) -> list[Any]:
+        rows = (
+            row
+            for name in sorted(self._sources.service_tags())
+            for row in self._sources.services(name, self._sources.region)
+        )
+        return [_node_service(row) for row in rows if row.node_id == node.id]
+
+    def _datacenters(self, *only_healthy: bool) -> Strings:
+        return Strings(sorted({each.datacenter for each in self._sources.nodes()}))
+
     # variables
 
     def _place(self, text: str) -> tuple[str, str, str]:
@@ -228,6 +255,7 @@ LOOKUPS: Functions = {
     "keyOrDefault": Lookups._key_or_default, "keyExists": Lookups._key_exists, "ls": Lookups._ls,
     "safeLs": Lookups._safe_ls, "tree": Lookups._tree, "safeTree": Lookups._safe_tree, "secret": Lookups._secret,
     "secrets": Lookups._secrets, "file": Lookups._file, "timestamp": Lookups._timestamp, "scratch": Lookups._scratch,
+    "nodes": Lookups._nodes, "node": Lookups._node, "datacenters": Lookups._datacenters,
     "sprig_env": Lookups._env, "sprig_expandenv": Lookups._expand_env,
 }  # fmt: skip
 
@@ -256,6 +284,22 @@ def _nomad(row: Service) -> Thing:
         "Datacenter": row.datacenter, "Tags": Strings(sorted(row.tags)), "JobID": row.job_id, "AllocID": row.alloc_id,
     }  # fmt: skip
     return Thing("NomadService", fields)
+
+
+def _node(row: Machine) -> Thing:
+    fields = {
+        "ID": row.id, "Node": row.name, "Address": row.address, "Datacenter": row.datacenter,
+        "TaggedAddresses": Texts(lan=row.address, wan=row.address), "Meta": Texts(),
+    }  # fmt: skip
+    return Thing("Node", fields)
+
+
+def _node_service(row: Service) -> Thing:
+    fields = {
+        "ID": row.id, "Service": row.name, "Tags": Strings(sorted(row.tags)), "Meta": Texts(row.meta),
+        "Port": row.port, "Address": row.address, "EnableTagOverride": False,
+    }  # fmt: skip
+    return Thing("CatalogNodeService", fields)
 
 
 def _consul(row: Service) -> Thing:

@@ -18,6 +18,7 @@ from daemon.model.job import Job
 from daemon.model.scheduler_config import SPREAD, SchedulerConfig
 from daemon.model.service import Check, Service
 from daemon.rpc.dispatch import Dispatcher
+from tests.meta.bench import consul
 from tests.meta.bench.fleet_site import Site, processor_s, site
 from tests.meta.bench.list import COUNT, make_job
 from tests.meta.bench.placing import register_jobs
@@ -35,8 +36,8 @@ def run(scale: float) -> list[Figure]:
 
 
 async def measure(scale: float) -> list[Figure]:
-    """Fill the cluster with services, and look at it in three ways."""
-    jobs = max(5, round(JOBS * scale))
+    """Fill the cluster with services, and look at it in several ways."""
+    jobs = max(8, round(JOBS * scale))
     count = jobs * COUNT
     async with site(NODES, 1) as here, asyncio.timeout(LIMIT_S):
         await here.let_in()
@@ -57,7 +58,10 @@ async def measure(scale: float) -> list[Figure]:
             phases={f"{name} (% of a core)": share for name, share in shares.items()},
         )
         followed = await _followed(here, min(FOLLOWERS, count // 2), jobs)
-        return [rest, followed, await _back(here, max(10.0, BACK_S * scale))]
+        # those of the last jobs are gone by now
+        names = [f"job-{at // COUNT:05d}-{at % COUNT}" for at in range(count - 2 * CHANGES)]
+        for_consul = await consul.measure(here, names[::-1], max(5.0, REST_S * scale), scale)
+        return [rest, followed, *for_consul, await _back(here, max(10.0, BACK_S * scale))]
 
 
 def _with_service(number: int) -> Job:

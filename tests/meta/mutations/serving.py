@@ -12,6 +12,9 @@ _REGISTRATIONS = ("daemon/node/services/registrations.py", ("tests/unit/node/run
 _FOUND = ("tests/unit/server/endpoints/test_services.py",)
 _DRAFT = ("daemon/state/apply/draft.py", _FOUND)
 _TABLE = ("daemon/state/service_table.py", _FOUND)
+_FEED = ("tests/unit/server/endpoints/test_consul_catalog.py",)
+_CATALOG = ("daemon/server/endpoints/consul.py", _FEED)
+_API = ("tests/unit/consul/test_consul_api.py",)
 
 _TEXTS: list[tuple[tuple[str, tuple[str, ...]], str, str]] = [
     (_RESTART, "now_ns - self.began_ns < rule.grace_ns", "False"),
@@ -20,6 +23,12 @@ _TEXTS: list[tuple[tuple[str, tuple[str, ...]], str, str]] = [
     (_CHECKS, "if all(times) else 0", "if any(times) else 0"),
     (_RESTART, " and rule.ignore_warnings", ""),
     (_CHECKS, "(state.good_since_ns or now_ns)", "now_ns"),
+    (_CATALOG, 'each.strip("/") + "/" for', 'each.strip("/") for'),
+    (_CATALOG, " if not each.nomad_only", ""),
+    (_CATALOG, "key[0] in request.namespaces and ", ""),
+    (("daemon/state/service_table.py", _FEED), "            self._index.pop(key, None)\n", ""),
+    (("daemon/consul/shapes.py", _API), "if instance.status == Health.UNCHECKED:", "if False:"),
+    (("daemon/consul/app.py", _API), "if index >= self", "if index > self"),
     (_PROBE, "0 < code < 400", "0 < code < 300"),
     (_REGISTRATIONS, "if is_canary and service.canary_tags", "if service.canary_tags"),
     (_REGISTRATIONS, "if duplicates else", "if False else"),

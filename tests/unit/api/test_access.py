@@ -132,6 +132,7 @@ Node.GetClientAllocs                -                            node
 Node.GetNode                        node:read                    operator reader node
 Node.Left                           -
 Node.List                           node:read                    operator reader
+Node.ReadCatalog                    -                            node
 Node.ReadSources                    -                            node
 Node.Register                       -                            node
 Node.ReportVolume                   -                            node

@@ -182,6 +182,7 @@ audit {
     operations = ["*"]
   }
 }
+consul { serve = true }
 telemetry {
   prometheus_metrics         = true
   address                    = "10.0.0.5"

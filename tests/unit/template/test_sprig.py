@@ -59,9 +59,6 @@ def test_a_look_up_of_an_empty_name_is_empty_and_waits_for_nothing():
 @pytest.mark.parametrize(
     ("text", "why"),
     [
-        ("{{ nodes }}", "not supported: register a service in a system job"),
-        ("{{ node }}", 'env "node.unique.name"'),
-        ("{{ datacenters }}", 'env "node.datacenter"'),
         ("{{ mulf 1 2 }}", "did you mean sprig_mulf?"),
         ("{{ sprig_divf 1 0 }}", "divided by 0"),
         ('{{ sprig_dateInZone "15" 0 "Mars/Base" }}', "no time zone 'Mars/Base'"),

@@ -33,6 +33,7 @@ LEAST = {
         ACL.DeleteAuthMethod ACL.DeleteBindingRule ACL.GetAuthMethod ACL.GetBindingRule ACL.ListBindingRules
         ACL.UpsertAuthMethod ACL.UpsertBindingRule Operator.ReadAudit""",
     "no token": """Alloc.GetAllocs Allocations.ReadDisk Key.Enrol Key.Revoked Node.FetchDisk Node.GetClientAllocs
+        Node.ReadCatalog
         Node.Left Node.ReadSources Node.Register Node.ReportVolume Node.SignIdentities Node.TakeTurn Node.UpdateAlloc
         Node.UpdateStatus Node.UpdateStatuses Raft.Snapshot Region.Ask Region.ReadShared Region.Stream Server.Pledge
         Server.Register Server.Relay Server.Status Worker.Lend Server.ReadAudit""",
@@ -91,7 +92,8 @@ LEAST = {
 }
 NEEDS = {name: least for least, names in LEAST.items() for name in names.split()}
 #: what only a node's own role calls: the agent of a node does not forward it.
-OF_NODES = """Alloc.GetAllocs Node.FetchDisk Node.GetClientAllocs Node.ReadSources Node.Register Node.ReportVolume
+OF_NODES = """Node.ReadCatalog
+    Alloc.GetAllocs Node.FetchDisk Node.GetClientAllocs Node.ReadSources Node.Register Node.ReportVolume
     Node.SignIdentities Node.TakeTurn Node.UpdateAlloc Node.UpdateStatus""".split()
 ACL = AclConfig(enabled=True, authoritative_region="global", token_min_expiration_ttl_s=1)
 

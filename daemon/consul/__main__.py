@@ -1,0 +1,75 @@
+"""`python -m daemon.consul`: answers Consul's HTTP API for an agent, which sends the catalog on standard input.
+
+The process ends when that pipe is closed, so it cannot outlive the agent.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+import sys
+from contextlib import suppress
+from functools import partial
+
+import msgspec
+import uvicorn
+
+from daemon.aio.scope import Scope
+from daemon.consul.app import ConsulApi
+from daemon.http.connections import CONNECTIONS_MAX, STALL_S, Connection, Limits
+from daemon.node.consul.clients import Clients
+from daemon.node.consul.feed import ApiSetup, Update, read_frame
+from plugins import openfiles
+
+_BACKLOG = 4096
+
+
+async def serve() -> None:
+    """Answer requests until the agent ends. Raises: EOFError."""
+    loop, pipe = asyncio.get_running_loop(), asyncio.StreamReader()
+    await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(pipe), sys.stdin)
+    setup = msgspec.msgpack.decode(await read_frame(pipe), type=ApiSetup)
+    clients = Clients()
+    clients.containers = setup.containers
+    api = ConsulApi(setup.agent, clients)
+    # warnings are about bad requests, with which any client could fill the agent's log
+    config = uvicorn.Config(
+        api,
+        proxy_headers=False,
+        ws="none",
+        lifespan="off",
+        log_level="error",
+        access_log=False,
+        server_header=False,
+    )
+    config.load()
+    state = uvicorn.server.ServerState()
+    limits = Limits(min(CONNECTIONS_MAX, openfiles.raise_own(2 * CONNECTIONS_MAX) * 7 // 8))
+    for number in setup.sockets:
+        await loop.create_server(
+            partial(Connection, config, state, limits), sock=socket.socket(fileno=number), backlog=_BACKLOG
+        )
+    async with Scope("consul api") as scope:
+        scope.spawn(_sweep(limits, state), "sweep")
+        try:
+            while True:
+                update = msgspec.msgpack.decode(await read_frame(pipe), type=Update)
+                clients.containers = update.containers or clients.containers
+                if update.catalog is not None:
+                    api.apply(update.catalog)
+        finally:
+            for connection in list(state.connections):
+                connection.transport.abort()
+            if state.tasks:
+                await asyncio.wait(state.tasks, timeout=1)
+
+
+async def _sweep(limits: Limits, state: uvicorn.server.ServerState) -> None:
+    while True:
+        await asyncio.sleep(STALL_S)
+        limits.sweep(state.connections)
+
+
+if __name__ == "__main__":
+    with suppress(KeyboardInterrupt, EOFError):
+        asyncio.run(serve())

@@ -1,0 +1,129 @@
+"""Listens at the port of Consul's HTTP API, and starts the process that answers when the first client comes.
+
+Theory: the process (daemon.consul) has no connection to the servers and no key. The agent sends it the catalog and its
+changes on standard input, and it ends when that is closed.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import socket
+import sys
+from collections.abc import AsyncIterator, Callable
+from contextlib import suppress
+
+from daemon.aio.scope import Scope
+from daemon.aio.signal import Signal
+from daemon.api.consul import CatalogResponse
+from daemon.model.consul import LocalAgent
+from daemon.node.consul.clients import Containers
+from daemon.node.consul.feed import ApiSetup, Update, framed
+from daemon.node.network.sockets import bound
+
+log = logging.getLogger("encamp.consul")
+
+#: time until another process may start after one has ended by itself.
+_AGAIN_S = 5.0
+
+
+class ApiListener:
+    """`run` is its loop. `catalog`: starts to follow the catalog."""
+
+    def __init__(self, catalog: Callable[[], AsyncIterator[CatalogResponse]]) -> None:
+        self._catalog = catalog
+        self._sockets: list[socket.socket] = []
+        self._containers = Containers()
+        #: notified when the sockets or the containers have changed.
+        self._changed = Signal()
+
+    def listen(self, address: str, port: int) -> int:
+        """Listen at one more address. Returns the port; 0: it is taken, which is only logged."""
+        try:
+            listening = bound(socket.SOCK_STREAM, address, port)
+        except OSError as error:
+            why = error.strerror
+            log.warning("cannot serve Consul's API at %s:%d: %s; set consul.http_port", address, port, why)
+            return 0
+        self._sockets.append(listening)
+        self._changed.notify()
+        port = int(listening.getsockname()[1])
+        log.info("Consul's API is answered at http://%s:%d", address, port)
+        return port
+
+    def admit(self, containers: Containers) -> None:
+        """Answer these containers."""
+        self._containers = containers
+        self._changed.notify()
+
+    async def run(self, agent: LocalAgent) -> None:
+        """Serve until cancelled."""
+        while True:
+            await self._first_client()
+            try:
+                code = await self._serve(agent)
+            except OSError as error:
+                log.error("the process of Consul's API failed to start, and will be retried: %s", error)
+            else:
+                if code is None:
+                    continue
+                log.error(
+                    "the process of Consul's API exited with %d; the next request starts a new one", code
+                )
+            await asyncio.sleep(_AGAIN_S)
+
+    async def _first_client(self) -> None:
+        loop, is_wanted = asyncio.get_running_loop(), asyncio.Event()
+
+        def connected() -> None:
+            is_wanted.set()
+            self._changed.notify()
+
+        try:
+            while not is_wanted.is_set():
+                for each in self._sockets:
+                    loop.add_reader(each, connected)
+                await self._changed.wait_past(self._changed.value)
+        finally:
+            for each in self._sockets:
+                loop.remove_reader(each)
+
+    async def _serve(self, agent: LocalAgent) -> int | None:
+        """Run one process. Returns its exit code; None: it was ended because it lacks a new socket."""
+        numbers = tuple(each.fileno() for each in self._sockets)
+        process = await asyncio.create_subprocess_exec(
+            *(sys.executable, "-P", "-m", "daemon.consul"), stdin=asyncio.subprocess.PIPE, pass_fds=numbers
+        )
+        pipe = process.stdin
+        assert pipe is not None
+        try:
+            pipe.write(framed(ApiSetup(agent=agent, sockets=numbers, containers=self._containers)))
+            async with Scope("consul api") as scope:
+                parts = (process.wait(), self._send_catalog(pipe), self._send_containers(pipe, len(numbers)))
+                tasks = [scope.spawn(each, "process") for each in parts]
+                await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            pipe.close()
+            with suppress(ProcessLookupError):
+                process.kill()
+            code = await process.wait()
+        return code if len(numbers) == len(self._sockets) else None
+
+    async def _send_catalog(self, pipe: asyncio.StreamWriter) -> None:
+        with suppress(ConnectionError):
+            async for change in self._catalog():
+                pipe.write(framed(Update(catalog=change)))
+                await pipe.drain()
+
+    async def _send_containers(self, pipe: asyncio.StreamWriter, sockets: int) -> None:
+        with suppress(ConnectionError):
+            while len(self._sockets) == sockets:
+                seen = self._changed.value
+                pipe.write(framed(Update(containers=self._containers)))
+                await pipe.drain()
+                await self._changed.wait_past(seen)
+
+    def close(self) -> None:
+        """Stop listening, after `run` has ended. Idempotent."""
+        while self._sockets:
+            self._sockets.pop().close()
