@@ -45,6 +45,7 @@ def server_config(config: AgentConfig, data_dir: Path) -> ServerConfig:
         ),
         oidc_issuer=server.oidc_issuer,
         public_kv_prefixes=config.consul.public_kv_prefixes,
+        vaults=config.vaults,
         backups=BackupConfig(
             directory=Path(server.snapshot.directory),
             interval_s=server.snapshot.interval_s,
@@ -117,6 +118,7 @@ def node_config(config: AgentConfig, data_dir: Path) -> NodeConfig:
         host_env=client.host_env,
         plugins_may_replace=client.plugins_may_replace,
         plugin_config=config.plugins,
+        vaults=config.vaults,
         dev=config.dev,
         version=encamp.__version__,
     )

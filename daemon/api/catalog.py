@@ -35,5 +35,6 @@ from daemon.api.services import *
 from daemon.api.snapshots import *
 from daemon.api.templates import *
 from daemon.api.variables import *
+from daemon.api.vault import *
 from daemon.api.views import *
 from daemon.api.volumes import *

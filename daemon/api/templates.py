@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from enum import StrEnum
+from typing import ClassVar
 
 from daemon.api.access import OwnNode
 from daemon.api.base import Answer, Query
@@ -45,6 +46,8 @@ class Want(Wire, frozen=True, kw_only=True):
 class Found(Wire, frozen=True, kw_only=True):
     """What is there now. `at`: the position of the want in the request."""
 
+    newer: ClassVar[dict[str, int]] = {"shared_with": 3}
+
     at: int
     index: int
     instances: tuple[ServiceInstance, ...] = ()
@@ -53,6 +56,8 @@ class Found(Wire, frozen=True, kw_only=True):
     variables: tuple[Variable, ...] = ()
     #: the variable exists, and the task may not read it.
     is_refused: bool = False
+    #: the jobs that a refused variable is shared with, for the command that adds one.
+    shared_with: tuple[str, ...] = ()
 
 
 class SourcesRequest(Query, frozen=True, kw_only=True):
@@ -76,11 +81,15 @@ class SourcesResponse(Answer, frozen=True, kw_only=True):
 class TokensRequest(Query, frozen=True, kw_only=True):
     """Ask for new tokens for the identities of a task. `state_index`: as in `SourcesRequest`."""
 
+    newer: ClassVar[dict[str, int]] = {"for_vault": 3}
+
     node_id: str
     secret_id: str
     state_index: int = 0
     alloc_id: str
     task: str
+    #: only the identity with which the task logs in to Vault; the job need not list it.
+    for_vault: bool = False
 
 
 class TokensResponse(Answer, frozen=True, kw_only=True):

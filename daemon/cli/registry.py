@@ -69,6 +69,16 @@ TABLE: tuple[Entry, ...] = (
     Entry("var purge", "var:purge", "Remove a variable."),
     Entry("var init", "var:init", "Write an example of a variable to a file."),
     Entry("var lock", "var_lock:lock", "Run a command while holding the lock on a variable."),
+    Entry("var import", "var_import:import_", "Copy secrets from Vault, or keys from an export of Consul."),
+    Entry("vault", "", "Let jobs with a vault block read secrets and get certificates without Vault."),
+    Entry("vault grant", "vault:grant", "Grant secrets or names of certificates to a policy."),
+    Entry("vault revoke", "vault:revoke", "Remove grants of a policy."),
+    Entry("vault grants", "vault:grants", "List the grants."),
+    Entry("vault ca", "vault:ca", "Print the root certificate of a mount."),
+    Entry("setup", "", "Prepare other programs for encamp."),
+    Entry(
+        "setup vault", "setup_vault:setup", "Print the commands that prepare a real Vault. Needs no agent."
+    ),
     Entry("service", "", "Find services and their instances."),
     Entry("service list", "services:list_", "List the services."),
     Entry("service info", "services:info", "Show where the instances of a service can be reached."),
@@ -273,7 +283,7 @@ _NO_CSI = "encamp has no CSI; `encamp volume` manages host volumes"
 #: Nomad's commands that encamp lacks -> what to do instead.
 MISSING = {
     "ui": "there is no web page; use `encamp tui`",
-    "setup": "encamp needs neither Consul nor Vault; see `encamp help compatibility`",
+    "setup consul": "encamp needs no Consul; see `encamp help compatibility`",
     "license": "encamp needs no licence key",
     "sentinel": "limit jobs with a restricted namespace; see `encamp help namespaces`",
     "recommendation": "`encamp alloc status -stats` shows what tasks use",

@@ -43,6 +43,7 @@ from daemon.config.tables import (
     SNAPSHOT,
     TELEMETRY,
 )
+from daemon.config.vault import vault_settings
 from daemon.jobspec.body import wrap
 from daemon.jobspec.diagnostics import Diagnostic, error, nearest
 from daemon.jobspec.schema.blocks import BlockDef
@@ -96,6 +97,7 @@ def build_config(layers: Layers, *, dev: bool) -> tuple[AgentConfig, list[Diagno
         tls=tls,
         acl=AclSettings(**_seconds(_group(layers, ("acl",), ACL), ACL)),
         audit=audit_settings(layers, found),
+        vaults=vault_settings(layers, found),
         telemetry=TelemetrySettings(**_group(layers, ("telemetry",), TELEMETRY)),
         consul=ConsulSettings(**{"serve": dev, **_group(layers, ("consul",), CONSUL)}),
         plugins={name: _plugin(layers, name) for name in layers.names("plugin")},

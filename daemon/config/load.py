@@ -24,6 +24,7 @@ from daemon.config.options import apply_options
 from daemon.config.rules import PluginCheck, check_config, check_plugins, doubtful
 from daemon.config.settings import AgentConfig
 from daemon.config.tables import AGENT
+from daemon.config.vault import add_vaults, vault_warnings
 from daemon.jobspec.body import Block
 from daemon.jobspec.diagnostics import Diagnostic, ordered, render
 from daemon.jobspec.read import Document, decode_text, read_plain
@@ -93,7 +94,8 @@ def load_config(
     _refuse(found)
     # without the lines themselves, which may have the tokens of other products
     ignored = (f"{each.range}: {each.summary}" if each.range else each.summary for each in ordered(found))
-    return msgspec.structs.replace(config, warnings=(*ignored, *doubtful(config)))
+    of_vaults = vault_warnings(config.vaults) if config.client.enabled else ()
+    return msgspec.structs.replace(config, warnings=(*ignored, *doubtful(config), *of_vaults))
 
 
 def _refuse(found: list[Diagnostic]) -> None:
@@ -105,7 +107,10 @@ def _refuse(found: list[Diagnostic]) -> None:
 
 def _read(name: str, data: bytes) -> Document:
     source, found = decode_text(data, name)
-    return Document(source, found=found) if found else read_plain(source)
+    # the values of this block refer to each task, as in "${job.id}"
+    return (
+        Document(source, found=found) if found else read_plain(source, runtime="extra_claims" in source.text)
+    )
 
 
 def _add(layers: Layers, document: Document) -> list[Diagnostic]:
@@ -114,6 +119,7 @@ def _add(layers: Layers, document: Document) -> list[Diagnostic]:
     body = take_consul(layers, document.body, reader)
     fields = reader.block(AGENT, Block("configuration", document.source.whole(), [], body), ())
     add_fields(layers, fields, reader)
+    add_vaults(layers, fields, reader)
     return [*document.found, *map(_without_secret, reader.found)]
 
 

@@ -18,7 +18,9 @@ _RETRY_JOIN = "write server { retry_join = [...] }, with the RPC addresses of ot
 
 #: why they have no effect -> keys, as `block.key`; a key without a block is at the top level.
 _IGNORED = {
-    "secrets are read from variables": "vault",
+    "tasks log in to Vault with their own identities": """vault.token vault.allow_unauthenticated vault.task_token_ttl
+        vault.connection_retry_interval default_identity.name default_identity.filepath default_identity.change_mode
+        default_identity.change_signal""",
     "encamp has no web UI; `encamp tui` shows the cluster": "ui",
     "`encamp operator autopilot set-config` changes these settings": "autopilot",
     "`encamp operator scheduler set-config` changes these settings": "server.default_scheduler_config",
@@ -47,7 +49,8 @@ _IGNORED = {
         client.fingerprint client.gc_volumes_on_node_gc client.no_host_uuid""",
     "bandwidth is not scheduled": "client.network_speed",
     "the servers push changes to templates": """template.block_query_wait template.consul_retry template.max_stale
-        template.nomad_retry template.vault_retry template.vault_default_lease_duration""",
+        template.nomad_retry""",
+    "the timing of requests to Vault is fixed": "template.vault_retry template.vault_default_lease_duration",
     "the `wait` block of a template sets its pace": "template.wait template.wait_bounds",
     "metrics are collected on each request": """telemetry.collection_interval telemetry.in_memory_collection_interval
         telemetry.in_memory_retention_period""",

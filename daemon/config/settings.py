@@ -9,6 +9,7 @@ from typing import Any
 
 import msgspec
 
+from daemon.config.vault import VaultSettings
 from daemon.model.consul import ConsulSettings
 
 
@@ -364,6 +365,8 @@ class AgentConfig(Settings, frozen=True, kw_only=True):
     audit: AuditSettings = AuditSettings()
     telemetry: TelemetrySettings = TelemetrySettings()
     consul: ConsulSettings = ConsulSettings()
+    #: the real Vaults by name; none: secrets are variables.
+    vaults: dict[str, VaultSettings] = {}
     #: plugin name -> its `config` block, which the plugin checks.
     plugins: dict[str, dict[str, Any]] = {}
     #: warnings that do not prevent the start.

@@ -10,6 +10,7 @@ from __future__ import annotations
 from daemon.config.audit import AUDIT
 from daemon.config.consul import CONSUL
 from daemon.config.http import HEADERS, HTTP, TLS
+from daemon.config.vault import VAULT
 from daemon.jobspec.schema.blocks import Child, Key, block
 
 # fmt: off
@@ -200,6 +201,7 @@ AGENT = block("configuration", "The keys at the top level of an agent's configur
     Child("client", CLIENT), Child("http", HTTP), Child("acl", ACL), Child("telemetry", TELEMETRY),
     Child("audit", AUDIT), Child("plugin", PLUGIN, many=True, labels=1), Child("tls", TLS),
     Child("consul", CONSUL),
+    Child("vault", VAULT, many=True),
     Child(HEADERS, None, doc="Headers that are added to every HTTP answer."),
 )
 # fmt: on

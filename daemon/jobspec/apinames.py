@@ -187,7 +187,20 @@ BLOCKS: dict[str, ApiBlock] = {
         {"Config": ("config", "secret_config", "")},
         {"Env": "env", "Name": ""},
     ),
-    "secret_config": ApiBlock({"Namespace": "namespace"}),
+    "secret_config": ApiBlock({"Namespace": "namespace", "Engine": "engine"}),
+    "vault": ApiBlock(
+        {
+            "Role": "role",
+            "Policies": "policies",
+            "Namespace": "namespace",
+            "Cluster": "cluster",
+            "Env": "env",
+            "DisableFile": "disable_file",
+            "ChangeMode": "change_mode",
+            "ChangeSignal": "change_signal",
+            "AllowTokenExpiration": "allow_token_expiration",
+        }
+    ),
     "identity": ApiBlock(
         {
             "Name": "name",
@@ -317,11 +330,11 @@ BLOCKS: dict[str, ApiBlock] = {
             "Actions": ("action", "action", "Name"),
             "Identity": ("identity", "identity", ""),
             "Identities": ("identity", "identity", ""),
+            "Vault": ("vault", "vault", ""),
             "ScalingPolicies": ("scaling", "scaling", "Type"),
         },
         {
             "Name": "",
-            "Vault": "vault",
             "CSIPluginConfig": "csi_plugin",
             "Schedule": "schedule",
             "Kind": "kind",

@@ -7,8 +7,10 @@ are dropped. Any other constraint on these attributes was written by a person, a
 
 from __future__ import annotations
 
+import re
 from typing import Any
 
+_OF_NAMED_VAULT = re.compile(r"\$\{attr\.vault\.[\w-]+\.version\}")
 _AT_LEAST = {
     "nomad.version": ("1.4.0", "1.6.3-dev", "1.8.0-dev"),
     "consul.version": ("1.7.0", "1.8.0"),
@@ -30,4 +32,5 @@ _IMPLIED = [
 
 def is_implied(constraint: dict[str, Any]) -> bool:
     """Whether Nomad has added this constraint, given as an object of its JSON."""
-    return tuple(constraint.get(key) for key in ("LTarget", "Operand", "RTarget")) in _IMPLIED
+    target, *rest = (constraint.get(key) for key in ("LTarget", "Operand", "RTarget"))
+    return (_OF_NAMED_VAULT.sub("${attr.vault.version}", str(target)), *rest) in _IMPLIED

@@ -71,7 +71,7 @@ IGNORED: dict[tuple[str, str], str] = {
     ("check", "initial_status"): "a check is pending until it has run",
     ("check", "failures_before_warning"): "a check warns only when its script exits with 1",
     ("check", "notes"): "check notes are not stored; use a comment instead",
-    ("template", "vault_grace"): "secrets are read from variables",
+    ("template", "vault_grace"): "a lease is replaced shortly before its end",
     ("mount_options", "fs_type"): "a host volume is already formatted",
     ("consul", "namespace"): "a service is in the namespace of its job",
     ("consul", "cluster"): "a region has one service catalog",
@@ -83,16 +83,12 @@ SILENT: dict[tuple[str, str], Any] = {
     ("consul", key): "default" for key in ("namespace", "cluster", "partition")
 }
 
-_VAULT = "store the secrets in encamp's variables instead: see `encamp help templates`"
 #: (block, key or inner block) -> what to write instead.
 REFUSED: dict[tuple[str, str], str] = {
     ("constraint", "set_contains_any"): 'write operator = "set_contains_any" and value = "a,b"',
     ("constraint", "set_contains_all"): 'write operator = "set_contains_all" and value = "a,b"',
     ("constraint", "is_set"): 'write operator = "is_set"',
     ("constraint", "is_not_set"): 'write operator = "is_not_set"',
-    ("job", "vault"): _VAULT,
-    ("group", "vault"): _VAULT,
-    ("task", "vault"): _VAULT,
 }
 
 

@@ -29,6 +29,7 @@ from daemon.model.resources import Network, Resources
 from daemon.model.scaling import ScalingPolicy, TaskScaling
 from daemon.model.service import Service
 from daemon.model.template import Action, Identity, Secret, Template
+from daemon.model.vault import Vault
 
 
 class VolumeMount(Wire, frozen=True, kw_only=True):
@@ -89,6 +90,7 @@ class Task(Wire, frozen=True, kw_only=True):
         "identities": 2,
         "artifacts": 2,
         "scaling_policies": 2,
+        "vault": 3,
     }
 
     name: str
@@ -119,6 +121,7 @@ class Task(Wire, frozen=True, kw_only=True):
     identities: tuple[Identity, ...] = ()
     artifacts: tuple[Artifact, ...] = ()
     scaling_policies: tuple[TaskScaling, ...] = ()
+    vault: Vault | None = None
 
 
 class JobLink(Wire, frozen=True, kw_only=True):

@@ -103,6 +103,7 @@ class EventType:
     FAILED_DOWNLOAD = "Failed Artifact Download"
     DRIVER = "Driver"
     TEMPLATE = "Template"
+    VAULT = "Vault"
     DRIVER_FAILURE = "Driver Failure"
     STARTED = "Started"
     TERMINATED = "Terminated"
@@ -134,5 +135,5 @@ START_FAILURES = frozenset(
     }
 )
 #: events of a task that has not started yet; they say what it waits for.
-WAITS = frozenset({EventType.TEMPLATE, EventType.DOWNLOADING})
+WAITS = frozenset({EventType.TEMPLATE, EventType.VAULT, EventType.DOWNLOADING})
 _ENDS = START_FAILURES | {EventType.TERMINATED}

@@ -30,7 +30,11 @@ class TemplateWait(Wire, frozen=True, kw_only=True):
 class SecretConfig(Wire, frozen=True, kw_only=True):
     """Where a secret is read. "": in the namespace of the job."""
 
+    newer: ClassVar[dict[str, int]] = {"engine": 3}
+
     namespace: str = ""
+    #: for the provider `vault`; "kv_v2": the items are in `data` of the answer.
+    engine: str = ""
 
 
 class Secret(Wire, frozen=True, kw_only=True):

@@ -7,6 +7,7 @@ key. A `RootKey` is stored too, but only encrypted ("wrapped") with keys that fo
 from __future__ import annotations
 
 import re
+import shlex
 from collections.abc import Iterable, Mapping
 from typing import ClassVar
 
@@ -18,7 +19,7 @@ from daemon.model.errors import InvalidInput
 PATH_MAX = 128
 #: bytes of all keys and values together.
 ITEMS_BYTES_MAX = 65_536
-_PATH = re.compile(rf"[A-Za-z0-9_~/-]{{1,{PATH_MAX}}}")
+_PATH = re.compile(rf"[A-Za-z0-9_.~/-]{{1,{PATH_MAX}}}")
 #: paths below `nomad/` have a meaning for encamp, and other ones may get one.
 _RESERVED = re.compile(r"nomad(/(?!jobs(/|$)|job-templates/[^/]+$|sentinel(/|$)).*)?")
 #: the paths that jobs may read begin with it.
@@ -130,8 +131,11 @@ def index_of(keys: Iterable[RootKey]) -> int:
 def check_path(path: str) -> str:
     """The path without slashes at its ends. Raises: InvalidInput."""
     path = path.strip("/")
-    if not _PATH.fullmatch(path):
-        message = f"{path!r} is not a valid variable path: use 1 to {PATH_MAX} letters, digits, and - _ ~ /"
+    if not _PATH.fullmatch(path) or not {".", ".."}.isdisjoint(path.split("/")):
+        message = (
+            f"{path!r} is not a valid variable path: use 1 to {PATH_MAX} letters, digits, and - _ . ~ /, and no "
+            "segments . and .."
+        )
         if path.startswith(f"{JOBS}/"):
             job_id = path.split("/")[2]
             message += (
@@ -181,7 +185,25 @@ def item_of_key(key: str) -> tuple[str, str]:
     return path or JOBS, item
 
 
-def path_of_secret(path: str) -> str:
-    """The variable that stands for a secret of Vault."""
+def path_of_secret(path: str, api: str = "data") -> str:
+    """The variable that stands for a secret of Vault. `api`: the segment that version 2 has after the mount."""
+    mount, *rest = path.strip("/").split("/")
+    if rest[:1] == [api] and (len(rest) > 1 or api != "data"):
+        del rest[0]
+    # paths below nomad/ are reserved
+    return "/".join(["vault-nomad" if mount == "nomad" else mount, *rest])
+
+
+def former_path_of_secret(path: str) -> str:
+    """The variable that level 2 read for a secret. Tasks without a `vault` block still read it, if it exists."""
     mount, _, rest = path.strip("/").partition("/data/")
     return f"{mount}/{rest}" if rest else mount
+
+
+def put_command(namespace: str, path: str, jobs: Iterable[str], *, exists: bool, force: bool = False) -> str:
+    """The command that shares a variable with exactly these jobs, and creates it unless it `exists`."""
+    place = [] if namespace == "default" else ["-namespace", namespace]
+    shared = [word for job in jobs for word in ("-job", job)]
+    if exists:
+        return f"encamp var get {shlex.join([*place, path])} | encamp var put {shlex.join([*shared, '-'])}"
+    return shlex.join(["encamp", "var", "put", *place, *["-force"] * force, *shared, path, "KEY=VALUE"])

@@ -50,6 +50,7 @@ from daemon.node.runner.taskconfig import NodeView
 from daemon.node.serve.endpoints import NodeEndpoints
 from daemon.node.servers import KnownServers
 from daemon.node.templates.watcher import Watcher
+from daemon.node.vault.vaults import Vaults
 from daemon.node.volumes.manager import VolumeManager
 from daemon.node.watch import Watch
 from plugins.device import DevicePlugin
@@ -96,6 +97,7 @@ class NodeAgent:
         self._servers = KnownServers(self._store, on_servers)
         self._devices = DeviceManager(config, devices, self._machine, lambda: self._heartbeat.changed())
         self._meta = NodeMeta(config.meta, self._store, lambda: self._heartbeat.changed())
+        self._vaults = Vaults(config.vaults, self._store, lambda: self._heartbeat.changed())
         self._loops = Scope("node", on_failure=self._loop_failed)
         self._failure: asyncio.Future[None] | None = None
         self._stopped = False
@@ -128,7 +130,7 @@ class NodeAgent:
         node = make_node(
             self.config, self.identity, self._probes, drivers.infos, drivers.attributes, devices, problems
         )
-        node = replace(node, meta=self._meta.current)
+        node = replace(node, meta=self._meta.current, attributes=node.attributes | self._vaults.attributes)
         node = self._consul.advertise(node) if self._consul is not None else node
         return self._machine.networks.advertise(self._volumes.advertise(node))
 
@@ -151,8 +153,10 @@ class NodeAgent:
         self.identity = await in_thread(self._machine.open)
         await self._servers.load()
         await self._meta.load()
+        await self._vaults.load()
         self._make_parts()
         self._has_parts = True
+        self._vaults.start()
         self._loops.spawn(self._probes.start(), "first probes")
         self._loops.spawn(self._devices.start(), "first devices")
         self._loops.spawn(in_thread(self._machine.networks.open), "bridge")
@@ -246,6 +250,7 @@ class NodeAgent:
             max_kill_timeout_ns=int(config.max_kill_timeout_s * 1e9),
             prober=self._machine.prober,
             watcher=self._watcher,
+            vaults=self._vaults,
             fetcher=Fetcher(config, lambda: self.names.local if config.consul.serve else None),
             rebooted=self._machine.rebooted,
             now_ns=self._machine.clock.now_ns,
@@ -331,6 +336,7 @@ class NodeAgent:
             if self._consul is not None:
                 self._consul.close()
             await self._volumes.close()
+        await self._vaults.scope.close()
         await self._devices.close()
         if self._has_parts:
             await self._drivers.close(end_supervisor=kill_tasks)

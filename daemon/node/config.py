@@ -7,6 +7,7 @@ from typing import Any
 
 import msgspec
 
+from daemon.config.vault import VaultSettings
 from daemon.model.consul import ConsulSettings
 from daemon.model.node import HostVolume, NodeReserved
 from daemon.node.network.plan import Bridge
@@ -98,6 +99,8 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     #: built-in drivers, attributes and resources that plugins of third parties may replace.
     plugins_may_replace: tuple[str, ...] = ()
     disable_remote_exec: bool = False
+    #: the real Vaults by name; none: secrets are variables.
+    vaults: dict[str, VaultSettings] = {}
     dev: bool = False
     #: seconds between two health checks of a driver.
     driver_period_s: float = 30.0

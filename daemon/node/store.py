@@ -196,6 +196,14 @@ class NodeStore:
         """Store the dynamic metadata. Raises sqlite3.Error; Unavailable when too many writes wait."""
         await self._write([_put("servers", "meta", meta)])
 
+    async def load_vault_versions(self) -> dict[str, str]:
+        """The version of each Vault that the node has reached."""
+        return await asyncio.to_thread(self._known, "vaults", dict[str, str]) or {}
+
+    async def put_vault_versions(self, versions: dict[str, str]) -> None:
+        """Store them. Raises sqlite3.Error; Unavailable when too many writes wait."""
+        await self._write([_put("servers", "vaults", versions)])
+
     async def load_volumes(self) -> list[DynamicVolume]:
         """The dynamic volumes that this node has made; none when they cannot be read: the servers know them, too."""
         return list((await asyncio.to_thread(self._dispensable, "volumes", DynamicVolume)).values())

@@ -7,6 +7,7 @@ from pathlib import Path
 import msgspec
 
 from daemon.config.settings import AuditSettings
+from daemon.config.vault import VaultSettings
 from daemon.rpc.timeouts import EXPIRY_S
 from daemon.server.admission import Limits
 from daemon.server.gc.rules import Ages
@@ -74,6 +75,8 @@ class ServerConfig(msgspec.Struct, frozen=True, kw_only=True):
     oidc_issuer: str = ""
     #: paths of the variables that nodes may show as Consul's keys.
     public_kv_prefixes: tuple[str, ...] = ()
+    #: the real Vaults by name; none: secrets are variables.
+    vaults: dict[str, VaultSettings] = {}
     #: seconds after which a worker that does not answer is replaced.
     hang_s: float = 30.0
     #: silence after which a node counts as gone.

@@ -29,6 +29,7 @@ from daemon.model.server import ServerRecord
 from daemon.model.service import ServiceInstance
 from daemon.model.summary import JobSummary
 from daemon.model.variable import RootKey, SealedVariable
+from daemon.model.vault import VaultGrant
 from daemon.model.volume import DynamicVolume, VolumeClaim
 from daemon.model.write import Written
 from daemon.state.allocs.node_codes import GONE, NodeCodes
@@ -168,6 +169,7 @@ class Tables:
         self.bootstrapped = table("acl_bootstrap", Bootstrapped, lambda row: "", "tokens", _FEW)
         self.auth_methods = table("acl_auth_methods", SealedAuthMethod, lambda row: row.name, "policies", _FEW)
         self.binding_rules = table("acl_binding_rules", BindingRule, lambda row: row.id, "policies", _FEW)
+        self.vault_grants = table("vault_grants", VaultGrant, lambda row: row.key, "policies", _FEW)
         self.authorities = table("authorities", Authority, lambda row: row.name, "authorities", _FEW)
         #: tables whose rows have a `secret` that a root key has encrypted.
         self.with_secrets: list[Table[str, Any]] = [self.tokens, self.auth_methods, self.authorities]

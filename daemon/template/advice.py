@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Container
 
-_CERTIFICATES = "store the certificate in a variable and read it with nomadVar"
+_CERTIFICATES = "pkiCert issues certificates; see `encamp help vault`"
 _SERVICES = "nomadServices lists the services of this namespace"
 #: functions of Nomad's templates that need Consul, Vault or the network.
 _INSTEAD = {
     "connect": 'nomadService "NAME" lists the instances of a service',
     "sprig_getHostByName": 'write the name itself, or use nomadService "NAME" for the addresses of a service',
-    **dict.fromkeys(("caRoots", "caLeaf", "pkiCert"), _CERTIFICATES),
+    **dict.fromkeys(("caRoots", "caLeaf"), _CERTIFICATES),
     **dict.fromkeys(("exportedServices", "importedServices", "partitions", "peerings"), _SERVICES),
 }
 

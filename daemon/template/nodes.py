@@ -142,13 +142,22 @@ def functions_of(tree: Tree) -> set[str]:
     return {each.name for each in _walk(tree) if isinstance(each, Function)}
 
 
-def literal_calls(tree: Tree) -> Iterator[tuple[str, str]]:
-    """(function, its first argument) of the calls where that is a string as written: `f "a"`, or `"a" | f`."""
+class Called(NamedTuple):
+    """A call of a function. Each argument is a string as written, or None if it is anything else."""
+
+    at: int
+    function: str
+    arguments: tuple[str | None, ...]
+
+
+def calls(tree: Tree) -> Iterator[Called]:
+    """The calls of a template. What a pipe passes to a function is its last argument."""
     for pipe in (each for each in _walk(tree) if isinstance(each, Pipe)):
-        for before, command in zip(((), *pipe.commands), pipe.commands, strict=False):
-            match (*command, *(before if len(before) == 1 else ())):
-                case (Function(name=name), Text(value=value), *_):
-                    yield name, value
+        for before, (first, *rest) in zip(((), *pipe.commands), pipe.commands, strict=False):
+            if isinstance(first, Function):
+                given: list[Node | None] = [*rest, *(before if len(before) <= 1 else [None])]
+                texts = tuple(each.value if isinstance(each, Text) else None for each in given)
+                yield Called(first.at, first.name, texts)
 
 
 def _walk(tree: Tree) -> Iterator[object]:

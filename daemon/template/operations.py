@@ -10,7 +10,7 @@ from daemon.template.calls import Functions
 from daemon.template.constants import bytes_of, text_of
 from daemon.template.faults import TemplateFault
 from daemon.template.show import formatted, several
-from daemon.template.values import AnyMap, Groups, as_text, is_integer, missing, truth, type_name
+from daemon.template.values import AnyMap, Groups, as_text, is_integer, missing, searched, truth, type_name
 
 
 def _sort(value: Any) -> str:
@@ -79,7 +79,8 @@ def index(value: Any, *keys: Any) -> Any:
         if isinstance(value, dict):
             if not isinstance(value, AnyMap | Groups) and type(key) is not str:
                 raise TemplateFault("operand-type", f"the keys of this map are strings, not {type_name(key)}")
-            value = value[key] if key in value else missing(value)
+            found = searched(value, key)
+            value = found[key] if key in found else missing(value)
             continue
         if not isinstance(value, list | str):
             raise TemplateFault(

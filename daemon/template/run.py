@@ -20,6 +20,7 @@ from daemon.template.values import (
     in_order,
     is_integer,
     missing,
+    searched,
     truth,
     type_name,
 )
@@ -278,9 +279,10 @@ class Run:
             self._fail("not-a-function", f"{name} is a value, and takes no arguments", at)
         if isinstance(value, Thing):
             return value.fields[name]
-        if name not in value and self._strict:
+        found = searched(value, name)
+        if name not in found and self._strict:
             self._fail("missing-key", f'the map has no key "{name}"', at)
-        return value[name] if name in value else missing(value)
+        return found[name] if name in found else missing(value)
 
     def _fail(self, kind: Kind, message: str, at: int) -> None:
         raise TemplateFault(kind, message, at)

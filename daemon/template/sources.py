@@ -94,7 +94,12 @@ class Sources(Protocol):
     def secret(self, path: str) -> Mapping[str, Any] | None:
         """The fields of a secret, for files that were written for Vault: Data, LeaseDuration and so on."""
 
-    def secrets(self, path: str) -> Sequence[str]:
+    def written_secret(
+        self, function: str, path: str, arguments: Mapping[str, str]
+    ) -> Mapping[str, Any] | None:
+        """The same for a call of `secret` or `pkiCert` with arguments. Equal calls get the same answer."""
+
+    def secrets(self, path: str) -> Sequence[str] | None:
         """The names below a path."""
 
     def file(self, path: str) -> str:

@@ -45,6 +45,19 @@ class Texts(dict[str, str]):
     """A map from strings to strings. A missing key is ""."""
 
 
+class SecretData(dict[str, Any]):
+    """The items of a variable that stands for a secret. `hidden`: further keys, which only a lookup finds."""
+
+    def __init__(self, items: Mapping[str, str], hidden: Mapping[str, Any]) -> None:
+        super().__init__(items)
+        self.hidden = hidden
+
+
+def searched(table: dict[Any, Any], key: Any) -> Mapping[Any, Any]:
+    """The map in which a key is looked up."""
+    return table.hidden if isinstance(table, SecretData) and key in table.hidden else table
+
+
 class AnyMap(dict[Any, Any]):
     """A map whose keys may be anything, as YAML has them."""
 
@@ -143,6 +156,7 @@ _NAMES: dict[type, str] = {
     Strings: "[]string",
     Ints: "[]int",
     dict: "map[string]interface {}",
+    SecretData: "map[string]interface {}",
     Texts: "map[string]string",
     AnyMap: "map[interface {}]interface {}",
     Groups: "map[string][]interface {}",

@@ -85,6 +85,9 @@ class Data:
         found = self._secrets.get(path) or self._secrets.get(f"{mount}/data/{rest}")
         return found and {"Data": found, "LeaseDuration": 3600, "LeaseID": "", "Renewable": False}
 
+    def written_secret(self, function, path, arguments):
+        raise ValueError("secrets are only read")
+
     def secrets(self, path):
         return [name.removeprefix(path + "/") for name in self._secrets if name.startswith(path + "/")]
 

@@ -38,7 +38,8 @@ def _check_identity(task: Task, identity: Identity, report: Report) -> None:
         report.need(identity.file, "filepath", "filepath requires file = true", "file = true")
         check_path(task, identity.filepath, "filepath", report)
         warn_if_hidden(task, identity.filepath, "filepath", report)
-    if not identity.env and not identity.file:
+    is_for_login = task.vault is not None and identity.name == task.vault.identity
+    if not identity.env and not identity.file and not is_for_login:
         report.warn("", f'the task does not get the identity "{identity.name}"', "file = true or env = true")
     elif not identity.audience:
         report.warn(

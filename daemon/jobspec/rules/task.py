@@ -15,6 +15,7 @@ from daemon.jobspec.rules.preferences import check_affinities
 from daemon.jobspec.rules.problem import Report, step
 from daemon.jobspec.rules.signals import check_signal
 from daemon.jobspec.rules.templates import check_secrets_and_actions, check_templates
+from daemon.jobspec.rules.vault import check_vault
 from daemon.model.job import Task, TaskGroup
 from daemon.model.resources import DeviceRequest, Resources
 
@@ -40,6 +41,8 @@ def check_task(task: Task, group: TaskGroup, report: Report) -> None:
     check_templates(task, report)
     check_secrets_and_actions(task, report)
     check_identities(task, report)
+    if task.vault is not None:
+        check_vault(task.vault, report.below("vault"))
     for key, value in task.env.items():
         report.need(
             bool(key) and "=" not in key and "\0" not in key,

@@ -11,12 +11,12 @@ from daemon.jobspec.rules.policies import one_of
 from daemon.jobspec.rules.problem import Report, step
 from daemon.jobspec.rules.signals import check_signal
 from daemon.model.job import Task
-from daemon.model.template import Action, Template
+from daemon.model.template import Action, Secret, SecretConfig, Template
 
 _NAME = re.compile(r"[A-Za-z0-9_-]{1,128}")
 _LETTERS = "use 1 to 128 letters, digits, _ and -"
 #: functions that give values of variables.
-_OF_SECRETS = {"nomadVar", "secret", "key"}
+_OF_SECRETS = {"nomadVar", "secret", "pkiCert", "key"}
 _ON_DISK = re.compile(r"(?!/?secrets/|\$\{NOMAD_SECRETS_DIR\}/).")
 _MODES = ("restart", "signal", "script", "noop")
 
@@ -48,11 +48,21 @@ def check_secrets_and_actions(task: Task, report: Report) -> None:
             if isinstance(each, Action):
                 inner.need(bool(each.command), "command", "an action needs a command")
                 continue
-            message = f'secrets are read from variables, not from "{each.provider}"'
-            inner.need(each.provider == "nomad", "provider", message, 'provider = "nomad"')
-            inner.need(bool(each.path.strip("/")), "path", "a secret needs the path of a variable")
-            is_name = each.config is None or _NAME.fullmatch(each.config.namespace) is not None
-            inner.below("config").need(is_name, "namespace", "this is not the name of a namespace")
+            _check_secret(task, each, inner)
+
+
+def _check_secret(task: Task, secret: Secret, report: Report) -> None:
+    config, is_vault = secret.config or SecretConfig(), secret.provider == "vault"
+    message = f'secrets are read from variables or from Vault, not from "{secret.provider}"'
+    report.need(is_vault or secret.provider == "nomad", "provider", message, 'provider = "nomad" or "vault"')
+    message = 'the provider "vault" needs a vault block in the task, its group or its job'
+    report.need(not is_vault or task.vault is not None, "provider", message, "vault {}")
+    report.need(bool(secret.path.strip("/")), "path", "a secret needs the path of a variable")
+    inner = report.below("config")
+    is_name = not config.namespace or _NAME.fullmatch(config.namespace) is not None
+    inner.need(is_name, "namespace", "this is not the name of a namespace")
+    inner.need(not (is_vault and config.namespace), "namespace", "set Vault's namespace in the vault block")
+    inner.need(is_vault or not config.engine, "engine", 'engine belongs to the provider "vault"')
 
 
 def _check_template(task: Task, template: Template, report: Report) -> None:

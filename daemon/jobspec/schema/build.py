@@ -12,6 +12,7 @@ from daemon.jobspec.schema.ports import group_networks, move_task_ports
 from daemon.jobspec.schema.reader import Fields, Reader
 from daemon.jobspec.schema.services import services
 from daemon.jobspec.schema.templates import actions, artifacts, identities, secrets, templates
+from daemon.jobspec.schema.vault import vault
 from daemon.model.enums import JobType
 from daemon.model.job import (
     DispatchPayload,
@@ -155,6 +156,7 @@ def build_task(fields: Fields, group: Fields, job: Fields, job_type: JobType, re
         scaling_policies=tuple(map(policies.task_scaling, fields.blocks.get("scaling", []))),
         actions=actions(fields),
         identities=identities(fields),
+        vault=vault(fields, group, job),
         **{"driver": "", **given},
     )
 

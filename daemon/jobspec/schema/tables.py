@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from daemon.jobspec.schema.blocks import Child, Key, block
+from daemon.jobspec.schema.vault import VAULT
 from daemon.jobspec.schema.volume_tables import VOLUME, VOLUME_MOUNT
 
 # fmt: off
@@ -249,12 +250,13 @@ ARTIFACT = block("artifact", "A file, archive or git repository that the node do
 SECRET_CONFIG = block("config", "Where a secret is read.",
     Key("namespace", "string", "that of the job",
         "The namespace of the variable. For another one, a policy attached to the job must allow reading it."),
+    Key("engine", "string", "none", 'For the provider `vault`: `"kv_v2"` if the secret is in a mount of version 2.'),
 )
 SECRET = block("secret",
     "Reads a variable, whose items `config` and `env` can use as `${secret.NAME.KEY}`. In a job or group it "
     "applies to all tasks.",
-    Key("provider", "string", '`"nomad"`', "Only `nomad` is supported, which means encamp's own variables."),
-    Key("path", "string", "required", "The path of the variable."),
+    Key("provider", "string", '`"nomad"`', "`nomad` for encamp's own variables, or `vault` with a `vault` block."),
+    Key("path", "string", "required", "The path of the variable or secret."),
     Child("config", SECRET_CONFIG),
 )
 IDENTITY = block("identity", "A signed token (JWT) with which the task proves its identity to other programs.",
@@ -335,7 +337,7 @@ TASK = block("task", "One program. Directly inside a job, it gets a group of its
     Child("lifecycle", LIFECYCLE), Child("dispatch_payload", DISPATCH_PAYLOAD), Child("service", SERVICE, many=True),
     Child("artifact", ARTIFACT, many=True), Child("template", TEMPLATE, many=True),
     Child("secret", SECRET, many=True, labels=1), Child("action", ACTION, many=True, labels=1),
-    Child("consul", CONSUL),
+    Child("consul", CONSUL), Child("vault", VAULT),
     Child("identity", IDENTITY, many=True), Child("scaling", SCALING, many=True, labels=1),
 )
 GROUP = block("group", "Tasks that run together on one node. Each copy of the group is an allocation.",
@@ -353,6 +355,7 @@ GROUP = block("group", "Tasks that run together on one node. Each copy of the gr
     Child("reschedule", RESCHEDULE), Child("update", UPDATE), Child("migrate", MIGRATE),
     Child("disconnect", DISCONNECT), Child("scaling", SCALING), Child("ephemeral_disk", EPHEMERAL_DISK),
     Child("secret", SECRET, many=True, labels=1), Child("service", SERVICE, many=True), Child("consul", CONSUL),
+    Child("vault", VAULT),
     Child("meta", None, doc="Values that the group's tasks get as `NOMAD_META_<key>`. They override those of the job."),
 )
 LINK = block("link", "A link that is shown with the job.",
@@ -383,6 +386,7 @@ JOB = block("job", "The outermost block. Its label is the job's id.",
     Child("affinity", AFFINITY, many=True), Child("spread", SPREAD, many=True),
     Child("group", GROUP, many=True, labels=1), Child("task", TASK, many=True, labels=1, within="group"),
     Child("update", UPDATE), Child("migrate", MIGRATE), Child("reschedule", RESCHEDULE), Child("consul", CONSUL),
+    Child("vault", VAULT),
     Child("meta", None, doc="Values that all tasks get as `NOMAD_META_<key>`."),
 )
 # fmt: on

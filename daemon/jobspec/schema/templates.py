@@ -37,7 +37,7 @@ def secrets(task: Fields, *outer: Fields) -> tuple[Secret, ...]:
 def _secret(fields: Fields) -> Secret:
     config = fields.one("config")
     # without an empty config, which older nodes and servers could not be given
-    given = SecretConfig(**config.values) if config is not None and config.values.get("namespace") else None
+    given = SecretConfig(**config.values) if config is not None and any(config.values.values()) else None
     return Secret(name=fields.label, config=given, **fields.pick("provider", "path"))
 
 

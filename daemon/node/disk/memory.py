@@ -1,34 +1,38 @@
-"""A file in memory for each task, which no task can read: for secrets that must outlive the agent. Blocking.
+"""Files in memory for each task, which no task can read: for secrets that must outlive the agent. Blocking.
 
-Theory: it lives as long as the task's `secrets` directory: until the allocation is torn down, or the machine restarts.
+Theory: they live as long as the task's `secrets` directory: until the allocation is torn down, or the machine restarts.
 """
 
 from __future__ import annotations
 
 import os
 from contextlib import suppress
+from itertools import product
 from pathlib import Path
 
 from daemon.node.disk.layout import AllocLayout
 from plugins.folder import Folder
 from plugins.memory_files import memory_path
 
+#: the kinds of files: what the task was given, and its token and leases of Vault.
+GIVEN, VAULT = "given", "vault"
 
-def _path(layout: AllocLayout, task: str) -> Path:
+
+def _path(layout: AllocLayout, task: str, kind: str) -> Path:
     # a later directory may get the same inode, so the name has the allocation's id
-    return Path(memory_path(str(layout.task(task) / "private"), f"{layout.root.name}-given"))
+    return Path(memory_path(str(layout.task(task) / "private"), f"{layout.root.name}-{kind}"))
 
 
-def read(layout: AllocLayout, task: str) -> bytes:
+def read(layout: AllocLayout, task: str, kind: str = GIVEN) -> bytes:
     """What was written last. Raises: OSError."""
-    path = _path(layout, task)
+    path = _path(layout, task, kind)
     with Folder.at(path.parent) as folder, open(folder.file(path.name), "rb") as file:
         return file.read()
 
 
-def write(layout: AllocLayout, task: str, data: bytes) -> None:
+def write(layout: AllocLayout, task: str, data: bytes, kind: str = GIVEN) -> None:
     """Replace it. Raises: OSError."""
-    path = _path(layout, task)
+    path = _path(layout, task, kind)
     with Folder.at(path.parent) as folder:
         folder.write(path.name, data, 0o600)
 
@@ -36,8 +40,8 @@ def write(layout: AllocLayout, task: str, data: bytes) -> None:
 def forget(layout: AllocLayout) -> None:
     """Remove those of all tasks. Raises: OSError."""
     with suppress(FileNotFoundError), Folder.at(layout.root) as root:
-        for task in root.names():
+        for task, kind in product(root.names(), (GIVEN, VAULT)):
             with suppress(FileNotFoundError, NotADirectoryError):
-                path = _path(layout, task)
+                path = _path(layout, task, kind)
                 with Folder.at(path.parent) as folder:
                     os.unlink(path.name, dir_fd=folder.fd)

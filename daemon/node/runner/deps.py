@@ -22,6 +22,7 @@ from daemon.node.runner.taskconfig import NodeView, Placed
 from daemon.node.services.prober import Prober
 from daemon.node.store import NodeStore
 from daemon.node.templates.watcher import Watcher
+from daemon.node.vault.vaults import Vaults
 from daemon.node.volumes.manager import VolumeManager
 
 #: takes over the listening socket of a task, and returns a function that closes it.
@@ -49,6 +50,7 @@ class RunnerDeps(msgspec.Struct, frozen=True, kw_only=True):
     prober: Prober
     #: watches the variables and services that templates read.
     watcher: Watcher
+    vaults: Vaults
     #: downloads artifacts.
     fetcher: Fetcher
     #: events that must be set before the allocation may start.

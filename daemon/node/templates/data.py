@@ -14,7 +14,8 @@ from typing import Any
 from daemon.api.templates import Found, SourceKind
 from daemon.model.consul import by_name
 from daemon.model.service import Health, ServiceInstance, rank
-from daemon.model.variable import Variable, item_of_key, path_of_secret
+from daemon.model.variable import Variable, item_of_key
+from daemon.node.templates.secrets import Secrets, VaultView
 from daemon.node.templates.watcher import Key
 from daemon.template.sources import Interface, Machine, Service
 
@@ -37,6 +38,7 @@ class Data:
         reader: tuple[str, ...],
         read_file: Callable[[str], str],
         interfaces: Callable[[], Sequence[Interface]],
+        vault: VaultView | None = None,
     ) -> None:
         self.env = env
         self.now = now
@@ -50,6 +52,9 @@ class Data:
         self._interfaces = interfaces
         #: all that the template has asked for.
         self.asked: set[Key] = set()
+        self.of_vault = Secrets(
+            lambda kind, name: self._find(kind, name, namespace, region), vault, *reader[:2]
+        )
 
     @property
     def is_complete(self) -> bool:
@@ -136,18 +141,18 @@ class Data:
         return {path: value for path, value in found.items() if path.startswith(prefix)}
 
     def secret(self, path: str) -> Mapping[str, Any] | None:
-        """A variable in the form of a secret, for both versions of Vault's key-value store."""
-        found = self.variable(path_of_secret(path), self.namespace, self.region)
-        if found is None:
-            return None
-        data = {**found, "data": dict(found), "metadata": {}}
-        return {"Data": data, "LeaseDuration": 0, "LeaseID": "", "Renewable": False, "RequestID": _id(path)}
+        """A secret of Vault, or the variable that stands for it."""
+        return self.of_vault.read(path)
 
-    def secrets(self, path: str) -> Sequence[str]:
+    def written_secret(
+        self, function: str, path: str, arguments: Mapping[str, str]
+    ) -> Mapping[str, Any] | None:
+        """The answer to a write, such as a certificate."""
+        return self.of_vault.write(function, path, arguments)
+
+    def secrets(self, path: str) -> Sequence[str] | None:
         """The names below a path."""
-        prefix = path.replace("/metadata", "", 1).strip("/") + "/"
-        names = (each.path.removeprefix(prefix) for each in self._below(prefix, self.namespace, self.region))
-        return sorted({name.partition("/")[0] + ("/" if "/" in name else "") for name in names})
+        return self.of_vault.names(path)
 
     # the machine
 
@@ -175,10 +180,6 @@ def _metadata(variable: Variable) -> dict[str, Any]:
         "CreateTime": variable.create_time_ns,
         "ModifyTime": variable.modify_time_ns,
     }
-
-
-def _id(path: str) -> str:
-    return hashlib.sha256(path.encode()).hexdigest()[:32]
 
 
 def _service(instance: ServiceInstance) -> Service:

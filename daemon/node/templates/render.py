@@ -12,14 +12,14 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from datetime import UTC, datetime
 from functools import partial
 from types import MappingProxyType
-from typing import Any, Generic, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar
 
 from msgspec.structs import replace
 
 from daemon.api.templates import Found
 from daemon.model.errors import EncampError
 from daemon.model.template import Secret, Template
-from daemon.model.variable import item_of_key, path_of_secret
+from daemon.model.variable import item_of_key
 from daemon.node.disk.layout import AllocLayout
 from daemon.node.runner.delivered import Delivered
 from daemon.node.runner.hooks.base import HookError, TaskContext
@@ -29,12 +29,17 @@ from daemon.node.templates.data import Data
 from daemon.node.templates.files import read_file
 from daemon.node.templates.machine import interfaces
 from daemon.node.templates.own_services import OwnServices
+from daemon.node.templates.secrets import VaultView
 from daemon.node.templates.watcher import Key, Reader, secrets_in
+from daemon.node.vault.core import Call
 from daemon.template import envfile
 from daemon.template.faults import TemplateFault, Waits
 from daemon.template.render import Options, read, render
 from daemon.template.sources import Interface
 from plugins.driver import Capabilities
+
+if TYPE_CHECKING:
+    from daemon.node.vault.session import Session
 
 T = TypeVar("T")
 
@@ -47,7 +52,6 @@ _KINDS = {
     "nomad.var.list": "variables below",
     "kv.block": "key",
     "kv.list": "keys below",
-    "vault.read": "secret",
 }
 
 
@@ -56,7 +60,7 @@ class RenderInputs(NamedTuple):
 
     layout: AllocLayout
     task: str
-    #: (namespace, job, group, task), whose rights count for variables.
+    #: namespace, job, group, task and the policies of its `vault` block, which decide about its right to variables.
     reader: tuple[str, ...]
     region: str
     env: Mapping[str, str]
@@ -74,6 +78,8 @@ class RenderInputs(NamedTuple):
     addresses: Mapping[str, str] = MappingProxyType({})
     #: destination -> the time to render it with, if that is not now.
     rendered_ns: Mapping[str, int] = MappingProxyType({})
+    #: None: the task has no `vault` block.
+    vault: VaultView | None = None
 
 
 #: renders a template or reads a secret. Raises: Waits, HookError.
@@ -89,6 +95,8 @@ class _Outcome(NamedTuple, Generic[T]):
     #: names of what does not exist yet.
     missing: Sequence[str] = ()
     error: HookError | None = None
+    #: what it has asked of the task's Vault session.
+    calls: frozenset[Call] = frozenset()
 
 
 class Renderer:
@@ -104,10 +112,18 @@ class Renderer:
         context.secret_sources.append(self.values)
         #: the keys that each template and secret read last. They stay subscribed, so that a restart needs no server.
         self._asked: dict[str, frozenset[Key]] = {}
+        self._vault: Session | None = None
+        if context.task.vault is not None:
+            from daemon.node.vault import session
+
+            self._vault = context.shared(session.Session)
+            self._vault.on_change = self.changed.notify
 
     def values(self) -> set[str]:
-        """The values of all variables that the task reads."""
-        return secrets_in(self._watcher.values(self._reader))
+        """The values of all variables and secrets that the task reads."""
+        return secrets_in(self._watcher.values(self._reader)) | (
+            self._vault.values() if self._vault else set()
+        )
 
     def close(self) -> None:
         """Stop watching the task's data. Idempotent."""
@@ -123,10 +139,11 @@ class Renderer:
             replace(each, source=names.text(each.source), destination=names.text(each.destination))
             for each in context.task.templates
         ]
+        reader = (placed.alloc.namespace, job.parent_id or job.id, placed.alloc.task_group, context.name)
         return templates, RenderInputs(
             layout=context.layout,
             task=context.name,
-            reader=(placed.alloc.namespace, job.parent_id or job.id, placed.alloc.task_group, context.name),
+            reader=(*reader, *(context.task.vault.names if context.task.vault else ())),
             region=node.facts.region,
             env={**names.names(), **delivered.tokens},
             now_ns=context.deps.now_ns(),
@@ -195,20 +212,36 @@ class Renderer:
                 for key, found in self._watcher.values(self._reader).items()
             }
             pinned = self._own.pinned(known, inputs.own_services, inputs.job_version)
+            if self._vault is not None:
+                inputs = inputs._replace(
+                    vault=VaultView(self._vault.remote is not None, self._vault.answers())
+                )
             found = await asyncio.to_thread(_render_pass, works, inputs, known, pinned)
             unknown = {key for each in found.values() for key in each.asked} - known.keys()
             for name, each in found.items():
                 self._asked[name] = each.asked.union(self._asked.get(name, ()) if unknown else ())
             self._watcher.subscribe(self._reader, frozenset().union(*self._asked.values()))
-            if not unknown:
+            waits_for_vault = self._ask_vault(found, inputs, is_complete=not unknown)
+            if not unknown and not waits_for_vault:
                 return found
             if unknown & self._watcher.values(self._reader).keys():
                 # another task has asked for it before
                 continue
             if not await self.changed.wait_past(seen, timeout_s=wait_s):
                 wait_s = None
-                self._context.note(_missing_message(()))
+                is_vault = not unknown and inputs.vault is not None and inputs.vault.is_real
+                self._context.note("Missing: a response from Vault" if is_vault else _missing_message(()))
         return {}
+
+    def _ask_vault(
+        self, found: Mapping[str, _Outcome[T]], inputs: RenderInputs, *, is_complete: bool
+    ) -> bool:
+        """Tell the session what the works have asked of it. True while it has not answered all of that."""
+        if self._vault is None or inputs.vault is None:
+            return False
+        for name, each in found.items():
+            self._vault.want(name, each.calls, is_complete=is_complete and each.result is not None)
+        return any(call not in inputs.vault.answers for each in found.values() for call in each.calls)
 
 
 def _texts(templates: Sequence[Template], inputs: RenderInputs) -> dict[str, Work[str]]:
@@ -239,20 +272,30 @@ def _render_pass(
             reader=inputs.reader,
             read_file=lambda path: read_file(inputs.layout, inputs.task, path),
             interfaces=inputs.interfaces,
+            vault=inputs.vault,
         )
         try:
             found[name] = _Outcome(work(data), frozenset(data.asked))
         except Waits as waits:
-            missing = [_missing(each, data.refused) for each in waits.names]
+            missing = [_missing(each, data.refused, data.of_vault.reasons) for each in waits.names]
             found[name] = _Outcome(None, frozenset(data.asked), missing)
         except HookError as error:
             found[name] = _Outcome(None, frozenset(data.asked), error=error)
+        found[name] = found[name]._replace(calls=frozenset(data.of_vault.calls))
     return found
 
 
 def _items(secret: Secret, data: Data) -> Mapping[str, str]:
-    """The items of a secret. Raises: Waits."""
+    """The items of a secret. Raises: Waits, HookError."""
     path = secret.path.strip("/")
+    if secret.provider == "vault":
+        try:
+            items = data.of_vault.items(path, secret.config.engine if secret.config else "")
+        except (ValueError, EncampError) as error:
+            raise HookError(f'the secret "{secret.name}": {error}', recoverable=False) from None
+        if items is None:
+            raise Waits([f"vault.read({path})"])
+        return items
     namespace = secret.namespace(data.namespace)
     found = data.variable(path, namespace, data.region)
     if found is None:
@@ -291,8 +334,11 @@ def _text(template: Template, inputs: RenderInputs, data: Data) -> str:
     return text
 
 
-def _missing(name: str, refused: Collection[str]) -> str:
-    """Describes a missing dependency to users."""
+def _missing(name: str, refused: Collection[str], reasons: Mapping[str, str] = MappingProxyType({})) -> str:
+    """Describes a missing dependency to users. `reasons`: why secrets are missing, by their paths."""
+    if name.startswith("vault."):
+        path = name.partition("(")[2].removesuffix(")")
+        return f"secret {path} ({reasons.get(path, '')})"
     found = _DEPENDENCY.fullmatch(name)
     if found is None:
         return name
@@ -301,9 +347,6 @@ def _missing(name: str, refused: Collection[str]) -> str:
     if kind == "key":
         path, item = item_of_key(named)
         notes.append(f"the item {item} of the variable {path}")
-    elif kind == "secret":
-        path = path_of_secret(named)
-        notes.append(f"the variable {path}")
     if path in refused:
         notes.append("it exists, but this job may not read it: `encamp var put -job` allows that")
     return f"{kind} {named} ({'; '.join(notes)})" if notes else f"{kind} {named}"

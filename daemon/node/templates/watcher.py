@@ -31,6 +31,7 @@ from daemon.api.templates import (
     TokensRequest,
     Want,
 )
+from daemon.api.vault import NODE_ISSUE, IssueRequest, IssueResponse
 from daemon.model.errors import EncampError
 from daemon.node.identity import Identity
 from daemon.node.ports import ServerPort
@@ -45,7 +46,7 @@ _PAUSE_S = 0.1
 
 
 class Key(NamedTuple):
-    """A variable, service or list to watch. `reader`: the job, group and task whose permissions apply; () if public."""
+    """A variable, service or list to watch. `reader`: all that decides about the permissions; () if public."""
 
     kind: SourceKind
     namespace: str
@@ -141,16 +142,33 @@ class Watcher:
                 del self._subscriptions[key]
         reader.keys = keys
 
-    async def tokens(self, alloc_id: str, task: str) -> dict[str, str]:
-        """New tokens for the identities of a task. Raises: EncampError."""
+    async def tokens(self, alloc_id: str, task: str, *, for_vault: bool = False) -> dict[str, str]:
+        """New tokens for the identities of a task, or for its login to Vault. Raises: EncampError."""
         request = TokensRequest(
             node_id=self._identity.node_id,
             secret_id=self._identity.secret_id,
             state_index=self._state_index(),
             alloc_id=alloc_id,
             task=task,
+            for_vault=for_vault,
         )
         return (await self._server.call(NODE_TOKENS, request, timeout_s=_TOKENS_TIMEOUT_S)).tokens
+
+    async def certificate(
+        self, alloc_id: str, task: str, path: str, arguments: dict[str, str], public_key: str
+    ) -> IssueResponse:
+        """A certificate for a task, from `MOUNT/issue/ROLE`. Raises: EncampError."""
+        request = IssueRequest(
+            node_id=self._identity.node_id,
+            secret_id=self._identity.secret_id,
+            state_index=self._state_index(),
+            alloc_id=alloc_id,
+            task=task,
+            path=path,
+            arguments=arguments,
+            public_key=public_key,
+        )
+        return await self._server.call(NODE_ISSUE, request, timeout_s=_TOKENS_TIMEOUT_S)
 
     async def acquire_restart_slot(self, alloc_id: str) -> None:
         """Wait until the leader lets the allocation restart for its new files. Retries while no server answers."""
@@ -233,7 +251,7 @@ def _content(found: Found) -> object:
     """The part of an answer that templates can see."""
     variables = [(each.namespace, each.path, each.items) for each in found.variables]
     instances = [replace(each, create_index=0, modify_index=0) for each in found.instances]
-    return variables, instances, dict(found.tags), found.members, found.is_refused
+    return variables, instances, dict(found.tags), found.members, found.is_refused, found.shared_with
 
 
 def secrets_in(values: Mapping[Key, Found]) -> set[str]:

@@ -33,6 +33,7 @@ def _task_facts(task: Task) -> tuple[Any, ...]:
         task.templates,
         task.secrets,
         task.identities,
+        task.vault,
         task.port_labels,
         task.log_config.disabled,
         task.restart_policy.render_templates if task.restart_policy else False,

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Mapping
 from itertools import pairwise
 
 from msgspec.structs import replace
 
 from daemon.aio.threads import in_thread
 from daemon.api import catalog as api
+from daemon.config.vault import VaultSettings
 from daemon.jobspec.diff import annotate, diff_jobs
 from daemon.jobspec.rules.problem import Problem
 from daemon.jobspec.validate import JOB_COUNT_MAX, PRIORITY_MAX, SoundJobs, validate_job
@@ -30,6 +32,7 @@ from daemon.server.launches.periodic import next_ns
 from daemon.server.places import check_places
 from daemon.server.queries import namespace_of
 from daemon.server.variables.access import access_warnings
+from daemon.server.vault import admission as vault
 from daemon.server.why.job import why
 from daemon.state.apply.jobs import changed_kind
 from daemon.state.changes import JobRegistered
@@ -41,7 +44,10 @@ SOURCE_BYTES_MAX = 1_000_000
 class JobEndpoints:
     """Handlers of Job.*."""
 
-    def __init__(self, context: ServerContext, dry_runner: DryRunner, acl: Acl) -> None:
+    def __init__(
+        self, context: ServerContext, dry_runner: DryRunner, acl: Acl, vaults: Mapping[str, VaultSettings]
+    ) -> None:
+        self._vaults = vaults
         self._context = context
         self._acl = acl
         self._dry_runner = dry_runner
@@ -101,12 +107,11 @@ class JobEndpoints:
 
     def _warnings(self, job: Job) -> tuple[str, ...]:
         """What only the servers can know to be wrong with a valid job."""
-        return consul_warnings(job, self._context.state.nodes()) + access_warnings(
-            job,
-            self._context.state.variables,
-            self._acl.of_task,
-            reads_all=self._context.jobs_read_all_variables,
+        state, reads_all = self._context.state, self._context.jobs_read_all_variables
+        found = consul_warnings(job, state.nodes()) + access_warnings(
+            job, state, self._acl.of_task, reads_all=reads_all
         )
+        return found if self._vaults else (*found, *vault.warnings(job, state))
 
     def _admit(self, request: api.JobRequest, call: Call) -> Job:
         """The job with defaults filled in. Raises InvalidInput with all that is wrong with it."""
@@ -123,6 +128,7 @@ class JobEndpoints:
             dispatched=False,
             dispatch_idempotency_token="",
         )
+        job = vault.prepared(job, self._vaults)
         before = self._context.state.job(job.namespace, job.id)
         if before is not None and request.is_spelled_out:
             job = spelled_as(with_own_fields(job, before) if request.keep_own_fields else job, before)
@@ -137,6 +143,7 @@ class JobEndpoints:
         if sum(group.count for group in job.task_groups) > JOB_COUNT_MAX:
             problems.append(f"group: the counts of all groups exceed {JOB_COUNT_MAX}")
         problems += check_places(self._context.state, job, call.rights)
+        problems += vault.problems(job, self._context.state, self._vaults)
         if before is not None and (refused := changed_kind(before, job)) is not None:
             problems.append(refused.message)
         if problems:

@@ -39,6 +39,7 @@ from daemon.server.endpoints.search import SearchEndpoints
 from daemon.server.endpoints.services import ServiceEndpoints
 from daemon.server.endpoints.templates import TemplateEndpoints
 from daemon.server.endpoints.variables import VariableEndpoints
+from daemon.server.endpoints.vault import VaultEndpoints
 from daemon.server.endpoints.versions import VersionEndpoints
 from daemon.server.endpoints.volumes import VolumeEndpoints
 from daemon.server.events.buffer import ChangeBuffer
@@ -85,7 +86,7 @@ def endpoints(parts: Parts) -> list[object]:
         EvalEndpoints(context, leader),
         EventEndpoints(context, parts.changes),
         HeartbeatEndpoints(context, leader, parts.connections),
-        JobEndpoints(context, DryRunner(context, leader), parts.acl),
+        JobEndpoints(context, DryRunner(context, leader), parts.acl, parts.config.vaults),
         JobListEndpoints(context),
         KeyEndpoints(context, parts.keyring),
         LaunchEndpoints(context, leader),
@@ -100,10 +101,11 @@ def endpoints(parts: Parts) -> list[object]:
         ScalingPolicyEndpoints(context, leader),
         SearchEndpoints(context, leader),
         ServiceEndpoints(context, leader),
-        TemplateEndpoints(context, parts.encrypter, leader, parts.acl),
+        TemplateEndpoints(context, parts.encrypter, leader, parts.acl, parts.config.vaults),
         TokenEndpoints(context, parts.config, parts.tokens),
         OneTimeEndpoints(context, parts.tokens),
         VariableEndpoints(context, parts.encrypter, leader),
+        VaultEndpoints(context, parts.authorities),
         VersionEndpoints(context, leader),
         VolumeEndpoints(context),
     ]

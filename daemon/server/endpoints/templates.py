@@ -8,7 +8,7 @@ a variable only for an allocation that it runs.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 
 from msgspec.structs import replace
 
@@ -26,6 +26,7 @@ from daemon.api.templates import (
     TokensResponse,
     Want,
 )
+from daemon.config.vault import VaultSettings
 from daemon.model.acl import Workload
 from daemon.model.alloc import Allocation
 from daemon.model.consul import NAMESPACES_ATTRIBUTE
@@ -39,8 +40,10 @@ from daemon.server.auth.node_secret import authenticate, own_alloc, runs_on
 from daemon.server.context import ServerContext
 from daemon.server.leader import Leader
 from daemon.server.queries import WAIT_MAX_S
+from daemon.server.variables.access import shared_by_vault
 from daemon.server.variables.encrypter import Encrypter
 from daemon.server.variables.tokens import claims
+from daemon.server.vault.identity import identity_of, vault_claims
 from daemon.server.waiters import Topic
 from daemon.state.members import members_index, members_of
 
@@ -54,8 +57,14 @@ class TemplateEndpoints:
     """Handlers for nodes."""
 
     def __init__(
-        self, context: ServerContext, encrypter: Encrypter, leader: Callable[[], Leader], acl: Acl
+        self,
+        context: ServerContext,
+        encrypter: Encrypter,
+        leader: Callable[[], Leader],
+        acl: Acl,
+        vaults: Mapping[str, VaultSettings],
     ) -> None:
+        self._vaults = vaults
         self._context = context
         self._acl = acl
         self._encrypter = encrypter
@@ -76,7 +85,10 @@ class TemplateEndpoints:
             await self._leader().key_rotation.ensure_key()
         now_ns = self._context.clock.wall_ns()
         tokens = {}
-        for each in task.identities:
+        identities = task.identities
+        if request.for_vault:
+            identities = (identity_of(task, task.vault, self._vaults),) if task.vault else ()
+        for each in identities:
             said = claims(
                 self._context.region,
                 alloc,
@@ -86,6 +98,8 @@ class TemplateEndpoints:
                 now_ns=now_ns,
                 token_id=self._context.ids.new(),
             )
+            if task.vault is not None and each.name == task.vault.identity:
+                said = vault_claims(self._vaults, job, alloc, task, state.node(alloc.node_id)) | said
             if self._context.oidc_issuer:
                 said["iss"] = self._context.oidc_issuer
             tokens[each.name] = self._encrypter.sign(said, self._context.clock.now_ns())
@@ -173,7 +187,13 @@ class TemplateEndpoints:
         is_own = alloc is None or alloc.namespace == want.namespace
         is_refused = want.kind == SourceKind.VARIABLE and len(may) < len(sealed) and is_own
         return Found(
-            at=at, index=index, variables=tuple(map(self._encrypter.open, may)), is_refused=is_refused
+            at=at,
+            index=index,
+            variables=tuple(map(self._encrypter.open, may)),
+            is_refused=is_refused,
+            shared_with=sealed[0].jobs
+            if is_refused and alloc is not None and runs_on(alloc, node_id)
+            else (),
         )
 
     def _readable(self, instances: Iterable[ServiceInstance], node_id: str) -> Iterable[ServiceInstance]:
@@ -197,10 +217,15 @@ class TemplateEndpoints:
         job = self._context.state.job(alloc.namespace, alloc.job_id)
         # children of periodic and parameterized jobs read what their parent may
         own = (job.parent_id if job is not None else "") or alloc.job_id
-        rights = self._acl.of_task(
-            Workload(namespace=alloc.namespace, job_id=own, group=alloc.task_group, task=task)
-        )
-        return rights.has_variable("read-variables", variable.namespace, variable.path, variable.jobs)
+        workload = Workload(namespace=alloc.namespace, job_id=own, group=alloc.task_group, task=task)
+        rights = self._acl.of_task(workload)
+        if rights.has_variable("read-variables", *variable.key, variable.jobs):
+            return True
+        # the block of the version that runs counts, not that of the newest
+        running = self._context.state.job_version(alloc.namespace, alloc.job_id, alloc.job_version)
+        group = running.group(alloc.task_group) if running is not None else None
+        shared_with = shared_by_vault(self._context.state, workload, group, variable.path) if group else ()
+        return rights.has_variable("read-variables", *variable.key, shared_with)
 
 
 def _topic(want: Want) -> Topic:

@@ -16,6 +16,7 @@ from urllib.parse import urlencode, urlsplit
 import h11
 
 import encamp
+from daemon.aio.http_client import exchange
 from daemon.aio.threads import in_thread
 from daemon.model.errors import Unavailable
 from plugins.tls import client_context
@@ -24,7 +25,6 @@ log = logging.getLogger("encamp.login")
 
 FETCH_S = 5.0
 BYTES_MAX = 1 << 20
-_PIECE = 1 << 16
 
 
 def failure(what: str, why: str) -> Unavailable:
@@ -71,41 +71,13 @@ def _tls(ca_pem: str) -> ssl.SSLContext:
 async def _exchange(
     url: str, ca_pem: str, authorization: str, form: dict[str, str] | None
 ) -> tuple[int, bytes]:
-    parts, body = urlsplit(url), urlencode(form or {}).encode()
     headers = {
-        "Host": parts.netloc,
         "User-Agent": f"encamp/{encamp.__version__}",
         "Accept": "application/json",
-        "Connection": "close",
         "Authorization": authorization,
         "Content-Type": "application/x-www-form-urlencoded" if form else "",
-        "Content-Length": str(len(body)) if form else "",
     }
-    request = h11.Request(
-        method="POST" if form else "GET",
-        target=(parts.path or "/") + (f"?{parts.query}" if parts.query else ""),
-        headers=[each for each in headers.items() if each[1]],
-    )
-    tls = await in_thread(_tls, ca_pem) if parts.scheme == "https" else None
-    reader, writer = await asyncio.open_connection(
-        parts.hostname, parts.port or (443 if tls else 80), ssl=tls
-    )
-    try:
-        connection = h11.Connection(h11.CLIENT)
-        for sent in (request, h11.Data(data=body), h11.EndOfMessage()):
-            writer.write(connection.send(sent) or b"")
-        status, content, received = 0, bytearray(), 0
-        while not isinstance(event := connection.next_event(), h11.EndOfMessage | h11.ConnectionClosed):
-            if event is h11.NEED_DATA:
-                data = await reader.read(_PIECE)
-                received += len(data)
-                if received > BYTES_MAX:
-                    raise OverflowError
-                connection.receive_data(data)
-            elif isinstance(event, h11.Response):
-                status = event.status_code
-            elif isinstance(event, h11.Data):
-                content += event.data
-        return status, bytes(content)
-    finally:
-        writer.transport.abort()
+    tls = await in_thread(_tls, ca_pem) if urlsplit(url).scheme == "https" else None
+    body = urlencode(form or {}).encode()
+    response = await exchange("POST" if form else "GET", url, headers, body, bytes_max=BYTES_MAX, tls=tls)
+    return response.status, response.body

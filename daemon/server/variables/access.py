@@ -1,4 +1,4 @@
-"""Warnings about the variables that a job names and may not read. Pure."""
+"""What a `vault` block lets a task read, and warnings about the variables that a job names and cannot read. Pure."""
 
 from __future__ import annotations
 
@@ -9,9 +9,10 @@ from functools import lru_cache
 
 from daemon.api.rights import Rights
 from daemon.model.acl import Workload
-from daemon.model.job import Job, Task
-from daemon.model.variable import SealedVariable, item_of_key, path_of_secret
-from daemon.state.variables import Variables
+from daemon.model.job import Job, Task, TaskGroup
+from daemon.model.variable import JOBS, former_path_of_secret, item_of_key, path_of_secret, put_command
+from daemon.model.vault import grants_for, may_read, placement
+from daemon.state.state import State
 
 #: functions that read one variable -> whether a task waits for it.
 _READERS = {
@@ -26,40 +27,59 @@ _MAY_READ_ONE = re.compile("nomadVar|key|secret")
 _WARNINGS_MAX = 20
 
 
+def shared_by_vault(state: State, task: Workload, group: TaskGroup, path: str) -> tuple[str, ...]:
+    """The task's job, if its `vault` block lets it read this path of its own namespace; else nothing."""
+    found = group.task(task.task)
+    if found is None or found.vault is None or placement(found.vault) in group.constraints:
+        return ()
+    grants = grants_for(state.table("vault_grants").values(), found.vault, task.namespace, task.job_id)
+    return (task.job_id,) if may_read(grants, path, task.namespace, task.job_id) else ()
+
+
 def access_warnings(
-    job: Job, variables: Variables, rights_of: Callable[[Workload], Rights], *, reads_all: bool
+    job: Job, state: State, rights_of: Callable[[Workload], Rights], *, reads_all: bool
 ) -> tuple[str, ...]:
-    """One line for each variable that the job names literally and has no right to. `reads_all`: it gets them anyway."""
+    """One line for each variable that the job names literally and has no right to, and for each missing secret.
+
+    `reads_all`: it gets all variables anyway.
+    """
     found: dict[tuple[str, str], str] = {}
-    for group in job.task_groups:
-        for task in group.tasks:
-            for named, path, waits in _paths(task):
-                namespace = named or job.namespace
-                own = Workload(namespace=job.namespace, job_id=job.id, group=group.name, task=task.name)
-                # without what `reads_all` adds, so that development shows what production will refuse
-                rights = Rights(policies=rights_of(own).policies, workload=own)
-                # the warning must not reveal what exists in another namespace
-                variable = variables.get(namespace, path) if namespace == job.namespace else None
-                shared_with = variable.jobs if variable is not None else ()
-                if (namespace, path) in found or rights.has_variable(
-                    "read-variables", namespace, path, shared_with
-                ):
-                    continue
-                if namespace != job.namespace:
-                    found[namespace, path] = (
-                        f'task "{task.name}" reads the variable "{path}" of namespace "{namespace}", and no policy of '
-                        f"its job allows that: {_result(waits=waits, reads_all=False)}. To allow it, enable ACLs and "
-                        f"attach such a policy: encamp acl policy apply -namespace {job.namespace} "
-                        f"-job {shlex.quote(job.id)} NAME FILE"
-                    )
-                elif waits or variable is not None:
-                    result = _result(waits=waits, reads_all=reads_all)
-                    found[namespace, path] = (
-                        f'task "{task.name}" reads the variable "{path}", which is not shared with it: {result}. '
-                        f"To allow it: {_command(job.id, path, variable)}"
-                    )
-                if len(found) == _WARNINGS_MAX:
-                    return tuple(found.values())
+    for group, task in ((each, one) for each in job.task_groups for one in each.tasks):
+        for named, path, function in _paths(job, group, task, state):
+            namespace, waits = named or job.namespace, _READERS[function]
+            if (namespace, path) in found:
+                continue
+            own = Workload(namespace=job.namespace, job_id=job.id, group=group.name, task=task.name)
+            # without what `reads_all` adds, so that development shows what production will refuse
+            rights = Rights(policies=rights_of(own).policies, workload=own)
+            # the warning must not reveal what exists in another namespace
+            variable = state.variables.get(namespace, path) if namespace == job.namespace else None
+            jobs, exists = (variable.jobs, bool(variable.data)) if variable is not None else ((), False)
+            may = rights.has_variable(
+                "read-variables", namespace, path, (*jobs, *shared_by_vault(state, own, group, path))
+            )
+            # -job replaces the list
+            command = put_command(
+                namespace, path, jobs if may else (*jobs, job.id), exists=exists, force=variable is not None
+            )
+            reads = f'task "{task.name}" reads the variable "{path}"'
+            if function == "secret" and task.vault is not None and not exists:
+                found[namespace, path] = (
+                    f"{reads}, which does not exist: the task will wait. To create it: {command}"
+                )
+            elif not may and namespace != job.namespace:
+                found[namespace, path] = (
+                    f'{reads} of namespace "{namespace}", and no policy of its job allows that: '
+                    f"{_result(waits=waits, reads_all=False)}. To allow it, enable ACLs and attach such a policy: "
+                    f"encamp acl policy apply -namespace {job.namespace} -job {shlex.quote(job.id)} NAME FILE"
+                )
+            elif not may and (waits or variable is not None):
+                result = _result(waits=waits, reads_all=reads_all)
+                found[namespace, path] = (
+                    f"{reads}, which is not shared with it: {result}. To allow it: {command}"
+                )
+            if len(found) == _WARNINGS_MAX:
+                return tuple(found.values())
     return tuple(found.values())
 
 
@@ -69,38 +89,39 @@ def _result(*, waits: bool, reads_all: bool) -> str:
     return "the task will wait until it may read it" if waits else "the task will not see it"
 
 
-def _command(job_id: str, path: str, variable: SealedVariable | None) -> str:
-    # -job replaces the list
-    jobs = " ".join(f"-job {shlex.quote(each)}" for each in (*(variable.jobs if variable else ()), job_id))
-    if variable is None or not variable.data:
-        return f"encamp var put {'-force ' if variable else ''}{jobs} {shlex.quote(path)} KEY=VALUE"
-    return f"encamp var get {path} | encamp var put {jobs} -"
-
-
-def _paths(task: Task) -> Iterator[tuple[str, str, bool]]:
-    """The variables that a task names literally: namespace ("": its own), path, and whether the task waits for it."""
-    yield from (
-        (each.namespace(""), each.path.strip("/"), True) for each in task.secrets if "${" not in each.path
-    )
+def _paths(job: Job, group: TaskGroup, task: Task, state: State) -> Iterator[tuple[str, str, str]]:
+    """The variables that a task names literally: namespace ("": its own), path, and the function that reads it."""
+    named = [
+        (each.namespace(""), each.path.strip("/"), "secret" if each.provider == "vault" else "nomadVar")
+        for each in task.secrets
+        if "${" not in each.path
+    ]
     for each in task.templates:
         if _MAY_READ_ONE.search(each.data):
-            yield from _paths_in(each.data, each.left_delimiter, each.right_delimiter)
+            named += _paths_in(each.data, each.left_delimiter, each.right_delimiter)
+    for namespace, path, function in named:
+        if function != "secret":
+            yield namespace, path, function
+        elif task.vault is None:
+            former = former_path_of_secret(path)
+            is_former = former.startswith(JOBS) or state.variables.get(job.namespace, former) is not None
+            yield "", former if is_former else path_of_secret(path), function
+        elif placement(task.vault) not in group.constraints:
+            yield "", path_of_secret(path), function
 
 
 @lru_cache(maxsize=8)
-def _paths_in(text: str, left: str, right: str) -> tuple[tuple[str, str, bool], ...]:
-    """The variable paths that a validated template names. Cached, as the groups of a job often share a template."""
+def _paths_in(text: str, left: str, right: str) -> tuple[tuple[str, str, str], ...]:
+    """The paths that a validated template names. Cached, as the groups of a job often share a template."""
     # most jobs have no template, and this is much code to load
-    from daemon.template.nodes import literal_calls
+    from daemon.template.nodes import calls
     from daemon.template.render import Options, read
 
     found = []
-    for function, argument in literal_calls(read(text, Options(left=left, right=right))):
-        name, _, place = argument.partition("@")
+    for _, function, arguments in calls(read(text, Options(left=left, right=right))):
+        name, _, place = (arguments[0] or "" if arguments else "").partition("@")
         name, namespace = name.strip("/"), place.partition(".")[0] if function.startswith("nomadVar") else ""
-        if function in _READERS and name:
-            path = item_of_key(name)[0] if function.startswith("key") else name
-            found.append(
-                (namespace, path_of_secret(name) if function == "secret" else path, _READERS[function])
-            )
+        is_write = function == "secret" and len(arguments) > 1
+        if function in _READERS and name and not is_write:
+            found.append((namespace, item_of_key(name)[0] if function.startswith("key") else name, function))
     return tuple(sorted(found))

@@ -24,6 +24,7 @@ from daemon.state.apply import (  # noqa: F401
     settings,
     tags,
     variables,
+    vault,
     volumes,
 )
 from daemon.state.apply.draft import APPLY as APPLY

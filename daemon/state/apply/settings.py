@@ -11,6 +11,7 @@ from daemon.model.scopes import BUILT_IN_POOLS, DEFAULT
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.apply.nodes import lock_out
 from daemon.state.apply.quotas import put_namespace
+from daemon.state.apply.vault import forget_namespace
 from daemon.state.commands import (
     NamespaceDelete,
     NamespaceUpsert,
@@ -78,7 +79,9 @@ def apply_namespace_delete(draft: Draft, command: NamespaceDelete) -> None:
             namespace=name,
             reason="namespace_has_allocs" if contents["allocations of jobs"] else "",
         )
-    elif not draft.remove(draft.tables.namespaces, name):
+    elif draft.remove(draft.tables.namespaces, name):
+        forget_namespace(draft, name)
+    else:
         draft.drop(name, "there is no such namespace")
 
 

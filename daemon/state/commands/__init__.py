@@ -28,6 +28,7 @@ from daemon.state.commands.quotas import *
 from daemon.state.commands.scopes import *
 from daemon.state.commands.services import *
 from daemon.state.commands.variables import *
+from daemon.state.commands.vault import *
 from daemon.state.commands.volumes import *
 
 if TYPE_CHECKING:

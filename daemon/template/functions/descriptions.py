@@ -27,8 +27,13 @@ DESCRIPTIONS = {
         "safeLs PATH": "The same, but rendering waits until there is at least one.",
         "tree PATH": "All keys and values below a path.",
         "safeTree PATH": "The same, but rendering waits until there is at least one.",
-        "secret PATH": "A variable, in the form of a Vault secret.",
-        "secrets PATH": "The names of the variables below a path.",
+        "secret PATH [KEY=VALUE]...":
+            "A secret of Vault, or the variable that stands for it. With arguments, the answer to a write, such as a "
+            "certificate. Rendering waits until it exists.",
+        "secrets PATH": "The names of the secrets below a path.",
+        "pkiCert PATH [KEY=VALUE]...":
+            "A certificate as `.Cert`, `.Key`, `.CA` and `.CAChain`. One that the destination has already is kept for "
+            "about 90% of its life.",
         "env NAME":
             "A variable of the task's environment, or a node property such as `node.datacenter` or `meta.rack`.",
         "envOrDefault NAME DEFAULT": "The same, or the default if it is not set.",

@@ -17,7 +17,18 @@ from daemon.template.calls import Functions
 from daemon.template.functions.maps import Scratch
 from daemon.template.functions.times import RFC_3339, written
 from daemon.template.sources import Machine, Service, Sources
-from daemon.template.values import Int64, Items, Number, Strings, Texts, Thing, as_text, type_name
+from daemon.template.values import (
+    Int64,
+    Items,
+    Number,
+    SecretData,
+    Strings,
+    Texts,
+    Thing,
+    always,
+    as_text,
+    type_name,
+)
 
 _SERVICE = re.compile(r"(?:(?P<tag>[\w=:.-]+)\.)?(?P<name>[\w-]+)(?:@(?P<place>[\w.-]+))?")
 _NODES = re.compile(r"(?:@(?P<place>[\w.-]+))?(?:~[\w.-]+)?")
@@ -231,20 +242,45 @@ class Lookups:
     def _safe_tree(self, path: str) -> list[Any]:
         return self._pairs(path, direct=False, waits=True)
 
-    def _secret(self, *words: str) -> Any:
+    def _fetch(self, function: str, words: Sequence[str]) -> Mapping[str, Any] | None:
         path, *written = words or ("",)
+        path, pairs = path.strip().strip("/"), [each.partition("=") for each in written if each.strip()]
         if not path:
             return None
-        if written:
-            raise ValueError("secrets are only read: nothing here issues certificates or passwords")
-        found = self._sources.secret(path.strip("/"))
+        if not all(equals for _, equals, _ in pairs):
+            raise ValueError(f"after the path, {function} takes arguments of the form KEY=VALUE")
+        is_write = bool(pairs) or function == "pkiCert"
+        arguments = {key.strip(): value.strip() for key, _, value in pairs}
+        found = (
+            self._sources.written_secret(function, path, arguments)
+            if is_write
+            else self._sources.secret(path)
+        )
         if found is None:
-            self._lack(f"vault.read({path})")
+            self._lack(f"vault.{'write' if is_write else 'read'}({path})")
+        return found
+
+    def _secret(self, *words: str) -> Any:
+        found = self._fetch("secret", words)
+        return found and Thing("Secret", {name: _numbers(value) for name, value in found.items()})
+
+    def _certificate(self, *words: str) -> Any:
+        found = self._fetch("pkiCert", words)
+        if found is None:
             return None
-        return Thing("Secret", {name: _numbers(value) for name, value in found.items()})
+        data, names = found["Data"], {"Cert": "certificate", "Key": "private_key", "CA": "issuing_ca"}
+        fields: dict[str, Any] = {
+            name: f"{data[key]}\n" if data.get(key) else "" for name, key in names.items()
+        }
+        fields["CAChain"] = Strings(f"{each}\n" for each in data.get("ca_chain") or ())
+        return Thing("PemEncoded", fields, {"Data": always(Thing("PemEncoded", fields))})
 
     def _secrets(self, path: str) -> Strings:
-        return Strings(sorted(self._sources.secrets(path.strip("/"))) if path else ())
+        path = path.strip("/")
+        found = self._sources.secrets(path) if path else ()
+        if found is None:
+            self._lack(f"vault.list({path})")
+        return Strings(sorted(found or ()))
 
 
 LOOKUPS: Functions = {
@@ -256,7 +292,7 @@ LOOKUPS: Functions = {
     "safeLs": Lookups._safe_ls, "tree": Lookups._tree, "safeTree": Lookups._safe_tree, "secret": Lookups._secret,
     "secrets": Lookups._secrets, "file": Lookups._file, "timestamp": Lookups._timestamp, "scratch": Lookups._scratch,
     "nodes": Lookups._nodes, "node": Lookups._node, "datacenters": Lookups._datacenters,
-    "sprig_env": Lookups._env, "sprig_expandenv": Lookups._expand_env,
+    "sprig_env": Lookups._env, "sprig_expandenv": Lookups._expand_env, "pkiCert": Lookups._certificate,
 }  # fmt: skip
 
 
@@ -269,6 +305,8 @@ def _match(pattern: re.Pattern[str], text: str, what: str) -> re.Match[str]:
 
 def _numbers(value: Any) -> Any:
     """Numbers within the data of a secret stay as they are written."""
+    if isinstance(value, SecretData | Strings):
+        return value
     if isinstance(value, Mapping):
         return {
             key: Number(each) if type(each) in (int, float) else _numbers(each) for key, each in value.items()

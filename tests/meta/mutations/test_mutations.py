@@ -21,6 +21,7 @@ from tests.meta.mutations import (
     scheduling,
     serving,
     streams,
+    vault,
     writes,
 )
 from tests.meta.mutations.mutate import Mutation, copy_sources, run_tests, survives
@@ -38,6 +39,7 @@ ALL = [
     *artifacts.MUTATIONS,
     *access.MUTATIONS,
     *quotas.MUTATIONS,
+    *vault.MUTATIONS,
     *namespaces.MUTATIONS,
     *login.MUTATIONS,
     *streams.MUTATIONS,

@@ -130,6 +130,7 @@ Node.Evaluate                       node:write                   operator
 Node.FetchDisk                      -                            node
 Node.GetClientAllocs                -                            node
 Node.GetNode                        node:read                    operator reader node
+Node.IssueCertificate               -                            node
 Node.Left                           -
 Node.List                           node:read                    operator reader
 Node.ReadCatalog                    -                            node
@@ -198,6 +199,10 @@ Variables.List                      list-variables               operator reader
 Variables.Read                      read-variables               operator
 Variables.ReleaseLock               write-variables              operator
 Variables.RenewLock                 write-variables              operator
+Vault.GetAuthority                  read-job                     operator reader
+Vault.Grant                         cluster:manage               operator
+Vault.ListGrants                    read-job                     operator reader
+Vault.Revoke                        cluster:manage               operator
 View.Stream                         self:read                    operator reader
 Worker.Lend                         -
 """

@@ -25,6 +25,7 @@ PAGES = (
     "simulate.md",
     "troubleshooting.md",
     "updates.md",
+    "vault.md",
 )
 BLOCK = re.compile(r"^```(\w+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 

@@ -22,6 +22,10 @@ from tests import ROOT
 MINIMAL = 'data_dir = "/var/lib/x"\nserver { enabled = true }\n'
 
 FULL = """
+vault {
+  enabled = true
+  address = "https://vault.example.com:8200"
+}
 data_dir   = "/var/lib/encamp"
 bind_addr  = "127.0.0.2"
 key_file   = "/etc/encamp/cluster.key"

@@ -146,10 +146,6 @@ def test_the_provider_of_a_service_is_stored(line, stored):
     assert (service.provider, service.nomad_only) == stored
 
 
-def test_a_vault_block_is_refused():
-    assert "store the secrets in encamp's variables" in refusal(task="vault {}")
-
-
 def test_the_default_identity_may_have_a_ttl():
     assert task_of(task='identity {\nfile = true\nttl = "1s"\n}').identities[0].ttl_ns == 10**9
 

@@ -30,6 +30,7 @@ TASK_HOOKS = [
     HookEntry(".resources:DeviceHook", lambda c: c.resources.devices),
     HookEntry(".resources:VolumeHook", lambda c: c.placed().group.volumes),
     HookEntry(".identity:IdentityHook", lambda c: c.task.identities, delivers=True),
+    HookEntry(".vault:VaultHook", lambda c: c.task.vault is not None, delivers=True),
     HookEntry(".secrets:SecretHook", lambda c: c.task.secrets, delivers=True),
     HookEntry(".payload:PayloadHook", lambda c: c.task.dispatch_payload is not None),
     HookEntry(".artifacts:ArtifactHook", lambda c: c.task.artifacts),

@@ -256,10 +256,9 @@ async def test_each_token_is_renewed_at_its_own_time(tmp_path):
     [
         ("kv.block(app/db/pass)", "key app/db/pass (the item pass of the variable app/db; it exists, but"),
         ("kv.block(domain)", "key domain (the item domain of the variable nomad/jobs)"),
-        ("vault.read(kv/data/app)", "secret kv/data/app (the variable kv/app; it exists, but"),
     ],
 )
-def test_a_missing_key_or_secret_names_the_variable_to_write(lack, words):
+def test_a_missing_key_names_the_variable_to_write(lack, words):
     assert _missing(lack, ["app/db", "kv/app"]).startswith(words)
 
 

@@ -31,19 +31,19 @@ LEAST = {
         Operator.SnapshotRestore Operator.TransferLeadershipToPeer System.GarbageCollect
         Namespace.DeleteNamespace Namespace.UpsertNamespace
         ACL.DeleteAuthMethod ACL.DeleteBindingRule ACL.GetAuthMethod ACL.GetBindingRule ACL.ListBindingRules
-        ACL.UpsertAuthMethod ACL.UpsertBindingRule Operator.ReadAudit""",
+        ACL.UpsertAuthMethod ACL.UpsertBindingRule Operator.ReadAudit Vault.Grant Vault.Revoke""",
     "no token": """Alloc.GetAllocs Allocations.ReadDisk Key.Enrol Key.Revoked Node.FetchDisk Node.GetClientAllocs
         Node.ReadCatalog
         Node.Left Node.ReadSources Node.Register Node.ReportVolume Node.SignIdentities Node.TakeTurn Node.UpdateAlloc
         Node.UpdateStatus Node.UpdateStatuses Raft.Snapshot Region.Ask Region.ReadShared Region.Stream Server.Pledge
-        Server.Register Server.Relay Server.Status Worker.Lend Server.ReadAudit""",
+        Server.Register Server.Relay Server.Status Worker.Lend Server.ReadAudit Node.IssueCertificate""",
     "list-jobs": "Job.List",
     "parse-job": "Job.Parse",
     "read-job": """Alloc.GetServiceRegistrations Job.GetServiceRegistrations
         Alloc.GetAlloc Alloc.List Allocations.Checks Allocations.Stats Deployment.Allocations
         Deployment.GetDeployment Deployment.List Eval.GetEval Eval.List Event.Stream Job.Deployments Job.GetJob
         Job.GetJobSubmission Job.GetJobSummary Job.GetJobVersions
-        Job.LatestDeployment Job.Validate Job.Why Service.Get Service.List""",
+        Job.LatestDeployment Job.Validate Job.Why Service.Get Service.List Vault.GetAuthority Vault.ListGrants""",
     "read-job-scaling": "Job.ScaleStatus",
     "list-scaling-policies": "Scaling.ListPolicies",
     "read-scaling-policy": "Scaling.GetPolicy",
@@ -92,7 +92,7 @@ LEAST = {
 }
 NEEDS = {name: least for least, names in LEAST.items() for name in names.split()}
 #: what only a node's own role calls: the agent of a node does not forward it.
-OF_NODES = """Node.ReadCatalog
+OF_NODES = """Node.IssueCertificate Node.ReadCatalog
     Alloc.GetAllocs Node.FetchDisk Node.GetClientAllocs Node.ReadSources Node.Register Node.ReportVolume
     Node.SignIdentities Node.TakeTurn Node.UpdateAlloc Node.UpdateStatus""".split()
 ACL = AclConfig(enabled=True, authoritative_region="global", token_min_expiration_ttl_s=1)

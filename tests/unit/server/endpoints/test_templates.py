@@ -164,5 +164,5 @@ async def test_a_setting_lets_jobs_read_all_variables_of_their_namespace_with_a_
 
 
 async def test_a_job_whose_name_cannot_be_a_path_is_told_the_other_way(kit):
-    with pytest.raises(InvalidInput, match=r"var put -job wiki\.example PATH"):
-        await put(kit, "nomad/jobs/wiki.example/g")
+    with pytest.raises(InvalidInput, match=r"var put -job wiki:example PATH"):
+        await put(kit, "nomad/jobs/wiki:example/g")

@@ -254,6 +254,8 @@ async def requests_of_teams(kit: Kit) -> dict[str, api.Write]:
         "NodePool.DeleteNodePool": api.NameWrite(name="team"),
         "Quota.UpsertQuotaSpec": api.QuotaPutRequest(quota=quota(cpu=1)),
         "Quota.DeleteQuotaSpec": api.NameWrite(name="team"),
+        "Vault.Grant": api.VaultGrantRequest(policy="team", path="pki/issue/web", names=("web",)),
+        "Vault.Revoke": api.VaultGrantRequest(policy="team"),
     }
 
 

@@ -70,7 +70,7 @@ async def test_slashes_at_the_ends_of_a_path_do_not_count(kit):
 
 
 @pytest.mark.parametrize(
-    "path", ["nomad", "nomad/x", "nomad/job-templates", "a b", "a.b", "", "/", "x" * 129]
+    "path", ["nomad", "nomad/x", "nomad/job-templates", "a b", "a/../b", "./a", "", "/", "x" * 129]
 )
 async def test_paths_that_no_variable_can_have(kit, path):
     with pytest.raises(InvalidInput):

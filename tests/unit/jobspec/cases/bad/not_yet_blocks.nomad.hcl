@@ -4,7 +4,7 @@ job "a" {
     value     = "x"
   }
   spread { attribute = "${node.datacenter}" }
-  vault { role = "x" }
+
 
   multiregion {}
   ui {}

@@ -1,0 +1,147 @@
+"""The `vault` blocks of the agent's configuration: their keys, and the settings that they make. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from urllib.parse import urlsplit
+
+import msgspec
+
+from daemon.config.merge import Layers
+from daemon.jobspec.diagnostics import Diagnostic, error
+from daemon.jobspec.rules.vault import CLUSTER_NAME, NAMESPACE
+from daemon.jobspec.schema.blocks import Child, Key, block
+from daemon.jobspec.schema.reader import Fields, Reader
+from daemon.model.base import NS_PER_S
+
+# fmt: off
+DEFAULT_IDENTITY = block("default_identity",
+    "The identity with which tasks log in, unless they have one named `vault_CLUSTER`. Only servers use it.",
+    Key("aud", "strings", '`["vault.io"]`', "The audiences of the token."),
+    Key("ttl", "duration", '`"1h"`', "The token's lifetime."),
+    Key("env", "bool", "`false`", "Also pass it to the task, as `NOMAD_TOKEN_vault_CLUSTER`."),
+    Key("file", "bool", "`false`", "Also write it to `secrets/nomad_vault_CLUSTER.jwt`."),
+    Child("extra_claims", None, doc=
+        "Further claims. Their values may contain `${job.id}`, `${job.namespace}`, `${group.name}`, `${task.name}`, "
+        "`${node.pool}` and the like."),
+)
+VAULT = block("vault",
+    "A real Vault or OpenBao for the tasks with a `vault` block; see `encamp help vault`. Set it on servers and nodes.",
+    Key("enabled", "bool", "`false`", "Use this Vault. Without any, such tasks read variables."),
+    Key("name", "string", '`"default"`', "The name by which jobs select it with `cluster`."),
+    Key("address", "string", "required on nodes", 'Its URL, such as `"https://vault.example.com:8200"`.'),
+    Key("jwt_auth_backend_path", "string", '`"jwt-nomad"`', "The mount of the auth method for logins."),
+    Key("create_from_role", "string", "Vault's default", "The role for jobs that name none."),
+    Key("namespace", "string", "none", "The namespace in Vault for jobs that name none."),
+    Key("ca_file", "string", "the machine's CAs", "A file with the CAs of Vault's certificate."),
+    Key("ca_path", "string", "none", "A directory of such files."),
+    Key("cert_file", "string", "none", "A client certificate for Vault."),
+    Key("key_file", "string", "none", "The key of that certificate."),
+    Key("tls_server_name", "string", "the host of `address`", "The name that Vault's certificate must have."),
+    Key("tls_skip_verify", "bool", "`false`", "Accept any certificate."),
+    Child("default_identity", DEFAULT_IDENTITY),
+)
+# fmt: on
+
+
+class DefaultIdentity(msgspec.Struct, frozen=True, kw_only=True):
+    """The keys of `default_identity`."""
+
+    aud: tuple[str, ...] = ("vault.io",)
+    #: a token is still accepted after its job was purged, so it must expire.
+    ttl_ns: int = 3600 * NS_PER_S
+    env: bool = False
+    file: bool = False
+    extra_claims: dict[str, str] = {}
+
+
+class VaultSettings(msgspec.Struct, frozen=True, kw_only=True):
+    """The keys of one `vault` block that is enabled."""
+
+    address: str = ""
+    jwt_auth_backend_path: str = "jwt-nomad"
+    create_from_role: str = ""
+    namespace: str = ""
+    ca_file: str = ""
+    ca_path: str = ""
+    cert_file: str = ""
+    key_file: str = ""
+    tls_server_name: str = ""
+    tls_skip_verify: bool = False
+    default_identity: DefaultIdentity = DefaultIdentity()
+
+
+def add_vaults(layers: Layers, fields: Fields, reader: Reader) -> None:
+    """Add the blocks of one file. Those with the same name are merged."""
+    for each in fields.blocks.get("vault", []):
+        path = ("vault", each.values.get("name") or "default")
+        layers.put((*path, "is_set"), True, each.range)
+        identity = each.one("default_identity")
+        for inner, below in ((each, path), (identity, (*path, "default_identity"))):
+            for key, value in inner.values.items() if inner else ():
+                layers.put((*below, key), value, reader.places.get((*inner.path, key)) if inner else None)
+        for key, text in reader.text_map(identity, "extra_claims").items() if identity else ():
+            layers.put((*path, "extra_claims", key), text, each.range)
+
+
+def vault_settings(layers: Layers, found: list[Diagnostic]) -> dict[str, VaultSettings]:
+    """The blocks that are enabled, by name; their mistakes are added to `found`."""
+    vaults = {}
+    for name in layers.names("vault"):
+        if not layers.get("vault", name, "enabled"):
+            continue
+        given = {
+            key: value for key in VaultSettings.__struct_fields__ if (value := layers.get("vault", name, key))
+        }
+        identity = {
+            "ttl_ns" if key == "ttl" else key: value
+            for (key,), value in layers.below("vault", name, "default_identity")
+            if value
+        }
+        claims = {key: text for (key,), text in layers.below("vault", name, "extra_claims")}
+        vault = VaultSettings(**given, default_identity=DefaultIdentity(**identity, extra_claims=claims))
+        for key, holds, message in (
+            (
+                "name",
+                CLUSTER_NAME.fullmatch(name),
+                "the name of a vault block has only letters, digits, _ and -",
+            ),
+            ("address", not vault.address or is_url(vault.address), 'write address = "https://HOST:8200"'),
+            (
+                "namespace",
+                NAMESPACE.fullmatch(vault.namespace),
+                "a namespace has only ASCII characters, and no spaces",
+            ),
+            (
+                "default_identity",
+                vault.default_identity.ttl_ns > 0,
+                "the ttl of default_identity cannot be negative",
+            ),
+        ):
+            if not holds:
+                found.append(error(message, layers.place("vault", name, key)))
+        vaults[name] = vault
+    return vaults
+
+
+def is_url(address: str) -> bool:
+    """Whether this is an HTTP URL of a host, without a password."""
+    try:
+        parts = urlsplit(address)
+        return (
+            parts.scheme in ("http", "https")
+            and bool(parts.hostname)
+            and parts.port != 0
+            and "@" not in address
+        )
+    except ValueError:
+        return False
+
+
+def vault_warnings(vaults: Mapping[str, VaultSettings]) -> list[str]:
+    """What is doubtful in the blocks of a node."""
+    return [
+        f'the vault block "{name}" has no address, so this node runs no task that needs it'
+        for name, vault in vaults.items()
+        if not vault.address
+    ]

@@ -1,0 +1,111 @@
+"""The task hook for the `vault` block: gives the task its token, and applies `change_mode` when there is a new one.
+
+Not here: when the token and the secrets are renewed (`daemon/node/vault/core.py`).
+"""
+
+from __future__ import annotations
+
+import asyncio
+
+from daemon.model.errors import EncampError
+from daemon.model.tasks import EventType
+from daemon.model.template import Template
+from daemon.node.runner.delivered import Delivered
+from daemon.node.runner.hooks.base import HookError, Running, TaskContext, TaskHook
+from daemon.node.runner.hooks.change_notify import send_signal
+from daemon.node.runner.taskconfig import Start
+from daemon.node.templates.files import write_file
+from daemon.node.vault.session import Session
+from plugins.driver import Capabilities
+
+_FILE = "secrets/vault_token"
+_REASON = "Vault: new Vault token acquired"
+#: interval of retries when the token cannot be written.
+_RETRY_S = 10.0
+
+
+class VaultHook(TaskHook):
+    """Keeps the task's session alive. Without a real Vault there is no token, and the session only has certificates."""
+
+    def __init__(self, context: TaskContext) -> None:
+        super().__init__(context)
+        assert context.task.vault is not None
+        self._vault = context.task.vault
+        self._session = context.shared(Session)
+
+    async def prestart(self, start: Start) -> None:
+        """Wait for a token. A restart keeps the one that the task had."""
+        session, record = self._session, self._session.core.record
+        session.resume(is_start=True)
+        if session.remote is None:
+            return
+        while not (token := session.token):
+            if record.is_refused:
+                session.pause()
+                raise HookError(f"the login to Vault was refused: {record.problem}", recoverable=False)
+            await session.stepped.wait_past(session.stepped.value)
+        await self._deliver(token, start.capabilities, start.delivered)
+        start.delivered.first.append(token)
+        record.delivered = token
+        session.save()
+
+    async def poststart(self, running: Running) -> None:
+        """Pass each new token on to the task."""
+        session = self._session
+        session.resume(is_start=False)
+        try:
+            while True:
+                seen, token, retry_s = session.stepped.value, session.token, None
+                if token and token != session.core.record.delivered:
+                    try:
+                        await self._replace(token, running)
+                    except HookError as error:
+                        self.context.note(str(error), EventType.VAULT)
+                        retry_s = _RETRY_S
+                await session.stepped.wait_past(seen, retry_s)
+        finally:
+            session.pause()
+
+    async def stop(self) -> None:
+        """Let the token and its leases expire."""
+        await self._session.close()
+
+    async def _replace(self, token: str, running: Running) -> None:
+        """Raises: HookError."""
+        context, session, mode = self.context, self._session, self._vault.change_mode
+        if token not in context.delivered.later:
+            await self._deliver(token, running.driver.capabilities, context.delivered)
+            context.delivered.add([token])
+            context.save()
+            session.on_change()
+        if mode == "restart":
+            answers = session.answers()
+            if not all(
+                each.call in answers and answers[each.call].text for each in session.core.record.entries
+            ):
+                # the task could not start yet; this is tried again after the next step
+                return
+            context.restart(_REASON)
+        elif mode == "signal":
+            await send_signal(context, running, self._vault.change_signal, _REASON)
+        else:
+            context.note(_REASON, EventType.VAULT)
+        session.core.record.delivered = token
+        session.save()
+
+    async def _deliver(self, token: str, capabilities: Capabilities, delivered: Delivered) -> None:
+        """Raises: HookError."""
+        context, remote = self.context, self._session.remote
+        assert remote is not None
+        if not self._vault.disable_file:
+            owner = await context.owner(capabilities)
+            try:
+                await asyncio.to_thread(
+                    write_file, context.layout, context.name, _FILE, token, Template(), owner
+                )
+            except (OSError, EncampError) as error:
+                raise HookError(f"{_FILE} cannot be written: {error}") from None
+        if self._vault.env:
+            delivered.tokens["VAULT_TOKEN"] = token
+            if remote.namespace:
+                delivered.tokens["VAULT_NAMESPACE"] = remote.namespace

@@ -1,0 +1,1 @@
+"""What the servers decide about tasks with a `vault` block, with a real Vault and without. Pure."""
