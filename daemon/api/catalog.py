@@ -11,6 +11,7 @@ from daemon.api.audit import *
 from daemon.api.autopilot import *
 from daemon.api.base import *
 from daemon.api.cluster import *
+from daemon.api.connect import *
 from daemon.api.consul import *
 from daemon.api.deployments import *
 from daemon.api.devices import *

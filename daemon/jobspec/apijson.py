@@ -14,7 +14,7 @@ from typing import Any
 from daemon.jobspec.apinames import BLOCKS, DROPPED, NEUTRAL, ApiBlock
 from daemon.jobspec.body import Attribute, Block, Body, Value
 from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, error, nearest, warning
-from daemon.jobspec.implied import is_implied
+from daemon.jobspec.implied import is_implied, is_proxy
 from daemon.jobspec.source import Range
 
 
@@ -122,7 +122,9 @@ class _Translator:
             if not isinstance(item.data, dict):
                 self.found.append(error(f'"{key}" must contain objects, not {item.kind}', item.range))
                 continue
-            if kind == "constraint" and is_implied(item.plain()):
+            if (kind == "constraint" and is_implied(item.plain())) or (
+                kind == "task" and is_proxy(item.data)
+            ):
                 continue
             labels: list[tuple[str, Range]] = []
             if label:

@@ -8,6 +8,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Any
 
+from daemon.model.base import wire_name
+
 
 @dataclass(frozen=True, slots=True)
 class ApiBlock:
@@ -27,6 +29,15 @@ class ApiBlock:
     def all_keys(self) -> list[str]:
         """All known API names."""
         return [*self.attributes, *self.blocks, *self.unused]
+
+
+def _inner(name: str, kind: str = "") -> tuple[str, str, str]:
+    return name, kind or name, ""
+
+
+def _names(keys: str) -> dict[str, str]:
+    """API name -> key, for keys whose API name follows the usual rule."""
+    return {wire_name(key): key for key in keys.split()}
 
 
 _CHECK_RESTART = ("check_restart", "check_restart", "")
@@ -87,6 +98,7 @@ BLOCKS: dict[str, ApiBlock] = {
         },
         {
             "Checks": ("check", "check", ""),
+            "Connect": _inner("connect"),
             "CheckRestart": _CHECK_RESTART,
             "Meta": ("meta", "free", ""),
             "CanaryMeta": ("canary_meta", "free", ""),
@@ -97,7 +109,6 @@ BLOCKS: dict[str, ApiBlock] = {
             "EnableTagOverride": "enable_tag_override",
             "TaggedAddresses": "tagged_addresses",
             "Weights": "weights",
-            "Connect": "connect",
             "Identity": "identity",
             "Cluster": "cluster",
             "Kind": "kind",
@@ -123,18 +134,54 @@ BLOCKS: dict[str, ApiBlock] = {
             "Args": "args",
             "GRPCService": "grpc_service",
             "GRPCUseTLS": "grpc_use_tls",
+            "Expose": "expose",
             "TLSServerName": "tls_server_name",
             "TaskName": "task",
         },
         {"Header": ("header", "free", ""), "CheckRestart": _CHECK_RESTART},
         {
             "Id": "",
-            "Expose": "expose",
             "FailuresBeforeWarning": "failures_before_warning",
             "InitialStatus": "initial_status",
             "Notes": "notes",
             "Advertise": "advertise",
         },
+    ),
+    "connect": ApiBlock(
+        {},
+        {"SidecarService": _inner("sidecar_service"), "Gateway": _inner("gateway")},
+        _names("native sidecar_task"),
+    ),
+    "sidecar_service": ApiBlock(
+        _names("port tags"),
+        {"Proxy": _inner("proxy"), "Meta": _META},
+        {"DisableDefaultTCPCheck": "disable_default_tcp_check"},
+    ),
+    "proxy": ApiBlock(
+        _names("local_service_address local_service_port"),
+        {"Upstreams": _inner("upstreams"), "Expose": _inner("expose"), "ExposeConfig": _inner("expose")},
+        _names("config transparent_proxy"),
+    ),
+    "upstreams": ApiBlock(
+        _names("destination_name destination_namespace datacenter local_bind_address local_bind_port"),
+        {},
+        _names("destination_peer destination_partition destination_type mesh_gateway config")
+        | _names("local_bind_socket_path local_bind_socket_mode"),
+    ),
+    "expose": ApiBlock({}, {"Paths": _inner("path"), "Path": _inner("path")}),
+    "path": ApiBlock(_names("path protocol local_path_port listener_port")),
+    "gateway": ApiBlock(
+        {}, {"Ingress": _inner("ingress"), "Terminating": _inner("terminating")}, _names("proxy mesh")
+    ),
+    "ingress": ApiBlock({}, {"Listeners": _inner("listener")}, _names("tls")),
+    "listener": ApiBlock(_names("port protocol"), {"Services": _inner("service", "gateway service")}),
+    "terminating": ApiBlock({}, {"Services": _inner("service", "gateway service")}),
+    "gateway service": ApiBlock(
+        _names("name"),
+        {},
+        _names("hosts tls request_headers response_headers cert_file key_file")
+        | _names("max_connections max_pending_requests max_concurrent_requests")
+        | {"CAFile": "ca_file", "SNI": "sni"},
     ),
     "check_restart": ApiBlock({"Limit": "limit", "Grace": "grace", "IgnoreWarnings": "ignore_warnings"}),
     "artifact": ApiBlock(

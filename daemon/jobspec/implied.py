@@ -1,4 +1,4 @@
-"""Recognises the constraints that Nomad's servers add to a job by themselves. Pure.
+"""Recognises the constraints and tasks that Nomad's servers add to a job by themselves. Pure.
 
 Theory: they ask for a version of Nomad, Consul, Vault or a CNI plugin that has a feature which the job uses, and they
 are part of the JSON that Nomad prints. No encamp node meets them. encamp has its own checks for these features, so they
@@ -9,6 +9,8 @@ from __future__ import annotations
 
 import re
 from typing import Any
+
+from daemon.jobspec.body import Value
 
 _OF_NAMED_VAULT = re.compile(r"\$\{attr\.vault\.[\w-]+\.version\}")
 _AT_LEAST = {
@@ -28,6 +30,14 @@ _IMPLIED = [
         for version in known
     ),
 ]
+
+
+def is_proxy(task: dict[str, Value]) -> bool:
+    """Whether this task of Nomad's JSON is the Envoy of a `connect` block, whose work the node's proxy does."""
+    kind = task["Kind"].data if "Kind" in task else ""
+    return isinstance(kind, str) and kind.startswith(
+        ("connect-proxy:", "connect-ingress:", "connect-terminating:")
+    )
 
 
 def is_implied(constraint: dict[str, Any]) -> bool:

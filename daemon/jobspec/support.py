@@ -14,6 +14,8 @@ from typing import Any
 
 MESSAGE = "{what} is not supported by this version of encamp; see `encamp help compatibility`"
 
+_UPSTREAM_KEYS = "destination_peer destination_partition local_bind_socket_path local_bind_socket_mode"
+_ENVOY = "it configures Envoy, and the node's own proxy does that work"
 #: (block, key or inner block) -> values that are accepted.
 UNSUPPORTED: dict[tuple[str, str], tuple[Any, ...]] = {
     ("job", "multiregion"): (),
@@ -45,10 +47,17 @@ UNSUPPORTED: dict[tuple[str, str], tuple[Any, ...]] = {
     ("resources", "secrets"): (0,),
     ("resources", "numa"): (),
     ("logs", "enabled"): (True,),
-    ("service", "connect"): (),
+    ("connect", "native"): (False,),
+    ("proxy", "transparent_proxy"): (),
+    ("gateway", "mesh"): (),
+    ("ingress", "tls"): (),
+    **{("upstreams", key): ("",) for key in _UPSTREAM_KEYS.split()},
+    ("upstreams", "destination_type"): ("", "service"),
+    **{("gateway service", key): ("",) for key in ("ca_file", "cert_file", "key_file", "sni")},
+    **{("gateway service", key): () for key in ("tls", "request_headers", "response_headers")},
+    ("gateway service", "hosts"): ([],),
     ("service", "cluster"): ("", "default"),
     ("service", "kind"): ("",),
-    ("check", "expose"): (False,),
     ("check", "advertise"): ("",),
 }
 
@@ -67,6 +76,16 @@ IGNORED: dict[tuple[str, str], str] = {
     ("update", "stagger"): "max_parallel and min_healthy_time control the pace of a deployment",
     ("service", "enable_tag_override"): "only the job file sets tags",
     ("service", "tagged_addresses"): "tagged addresses are a Consul feature",
+    ("connect", "sidecar_task"): f"{_ENVOY}, with no resources of the job",
+    ("proxy", "config"): _ENVOY,
+    ("upstreams", "config"): _ENVOY,
+    ("gateway", "proxy"): _ENVOY,
+    **{
+        ("gateway service", f"max_{key}"): _ENVOY
+        for key in ("connections", "pending_requests", "concurrent_requests")
+    },
+    ("upstreams", "mesh_gateway"): "proxies connect to each other directly",
+    ("sidecar_service", "disable_default_tcp_check"): "a sidecar has the checks of its service, and no other",
     ("service", "weights"): "service weights are a Consul feature",
     ("check", "initial_status"): "a check is pending until it has run",
     ("check", "failures_before_warning"): "a check warns only when its script exits with 1",

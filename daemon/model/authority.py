@@ -17,6 +17,10 @@ class Root(Strict, frozen=True, kw_only=True):
     #: both by the time of day.
     create_time_ns: int = 0
     expires_ns: int = 0
+    #: the same key and name, signed by the root before it.
+    cross_certificate: str = ""
+    #: for a root that was replaced: when it stops being trusted, by the time of day.
+    retires_ns: int = 0
 
 
 class Authority(Strict, frozen=True, kw_only=True):
@@ -24,9 +28,7 @@ class Authority(Strict, frozen=True, kw_only=True):
 
     name: str
     roots: tuple[Root, ...]
-    #: id of the root that signs.
-    signing_id: str
-    #: the private keys of the roots, as a JSON object by their ids.
+    #: the private key of the newest root, in PEM.
     secret: Sealed
     create_index: int = 0
     modify_index: int = 0
@@ -34,7 +36,11 @@ class Authority(Strict, frozen=True, kw_only=True):
     @property
     def signing_root(self) -> Root:
         """The root that signs new certificates."""
-        return next(root for root in self.roots if root.id == self.signing_id)
+        return self.roots[-1]
+
+    def trusted(self, now_ns: int) -> tuple[Root, ...]:
+        """The roots that have not retired by this time of day."""
+        return tuple(root for root in self.roots if not root.retires_ns or now_ns < root.retires_ns)
 
     @property
     def bundle(self) -> str:

@@ -14,6 +14,7 @@ from typing import Literal, NamedTuple, get_args
 ReadCapability = Literal[
     "list-jobs", "read-job", "parse-job", "plan-job", "read-job-scaling", "read-logs", "list-fs", "read-services",
     "list-variables", "host-volume-read", "read-node-pool", "list-scaling-policies", "read-scaling-policy",
+    "read-intentions",
     "status:read", "self:read", "metrics:read", "keyring:read", "node:read", "agent:read", "agent:debug",
     "operator:read", "quota:read",
 ]
@@ -23,7 +24,7 @@ Capability = Literal[
     "dispatch-job", "force-periodic-job", "scale-job", "fail-deployment", "pause-deployment", "promote-deployment",
     "set-alloc-health-deployment", "delete-service-registration", "alloc-lifecycle", "alloc-exec", "alloc-node-exec",
     "read-fs", "host-volume-create", "host-volume-register", "host-volume-delete",
-    "read-variables", "write-variables", "destroy-variables",
+    "read-variables", "write-variables", "destroy-variables", "write-intentions",
     "write-node-pool", "delete-node-pool", "mount-readonly", "mount-readwrite",
     "node:write", "agent:write", "operator:write", "quota:write", "snapshot:save", "keyring:rotate", "keyring:delete",
     "cluster:manage",
@@ -70,9 +71,9 @@ _SUBMIT = """register-job revert-job deregister-job purge-job evaluate-job plan-
 fail-deployment pause-deployment promote-deployment unblock-deployment cancel-deployment set-alloc-health-deployment
 gc-allocation pause-allocation force-periodic-job delete-service-registration scale-job parse-job"""
 _SCALING = "list-scaling-policies read-scaling-policy read-job-scaling"
-_READ = f"list-jobs parse-job read-job csi-list-volume csi-read-volume host-volume-read {_SCALING}"
+_READ = f"list-jobs parse-job read-job csi-list-volume csi-read-volume host-volume-read read-intentions {_SCALING}"
 _WRITE = f"""{_READ} scale-job submit-job dispatch-job read-logs read-fs alloc-exec alloc-lifecycle csi-mount-volume
-csi-write-volume submit-recommendation host-volume-create"""
+csi-write-volume submit-recommendation host-volume-create write-intentions"""
 _KEYRING = "keyring:rotate keyring:delete"
 
 KINDS = {
@@ -81,6 +82,7 @@ KINDS = {
             f"{_WRITE} {_SUBMIT} alloc-node-exec sentinel-override csi-register-plugin host-volume-delete",
             read_job=f"read-services {_SCALING}",
             submit_job=_SUBMIT,
+            write_intentions="read-intentions",
             purge_job="deregister-job",
             dispatch_job="force-periodic-job",
             read_fs="list-fs read-logs",

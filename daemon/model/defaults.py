@@ -12,6 +12,7 @@ import msgspec
 from daemon.model.enums import JobType
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.policies import HOUR, SECOND, ReschedulePolicy, RestartPolicy, UpdateStrategy
+from daemon.model.resources import Port
 from daemon.model.service import Check, Service
 
 _BATCH = (JobType.BATCH, JobType.SYSBATCH)
@@ -67,13 +68,31 @@ def _group(job: Job, group: TaskGroup) -> TaskGroup:
     update = group.update
     if update is None and job.type not in _BATCH:
         update = job.update or UpdateStrategy()
-    return msgspec.structs.replace(
+    group = msgspec.structs.replace(
         group,
         update=update,
         reschedule_policy=group.reschedule_policy or default_reschedule(job.type),
         tasks=tuple(_task(job, group, task) for task in group.tasks),
         services=tuple(_service(job, group, "", service) for service in group.services),
     )
+    return _with_proxy_ports(group) if group.services and group.networks else group
+
+
+def _with_proxy_ports(group: TaskGroup) -> TaskGroup:
+    """The group with a dynamic port for each service that accepts connections from the mesh, and names none."""
+    network = group.networks[0]
+    taken = {"", *(port.label for port in (*network.reserved_ports, *network.dynamic_ports))}
+    labels = dict.fromkeys(
+        connect.port_label(name)
+        for name, connect in group.connects
+        if connect.sidecar_service is None or not connect.sidecar_service.port
+    )
+    if not (
+        added := [Port(label=label, to=-1 if network.is_own else 0) for label in labels if label not in taken]
+    ):
+        return group
+    network = msgspec.structs.replace(network, dynamic_ports=(*network.dynamic_ports, *added))
+    return msgspec.structs.replace(group, networks=(network, *group.networks[1:]))
 
 
 def _task(job: Job, group: TaskGroup, task: Task) -> Task:

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from daemon.model.artifact import Artifact
 from daemon.model.base import NS_PER_S, Wire
+from daemon.model.connect import Connect
 from daemon.model.enums import JobStatus, JobType
 from daemon.model.policies import (
     Affinity,
@@ -193,6 +194,11 @@ class TaskGroup(Wire, frozen=True, kw_only=True):
     def all_services(self) -> tuple[Service, ...]:
         """Its own services, and those of its tasks."""
         return (*self.services, *(service for task in self.tasks for service in task.services))
+
+    @property
+    def connects(self) -> tuple[tuple[str, Connect], ...]:
+        """The names and `connect` blocks of its services that are in the mesh."""
+        return tuple((each.name, each.connect) for each in self.services if each.connect is not None)
 
     @property
     def has_checks(self) -> bool:

@@ -8,6 +8,7 @@ from enum import StrEnum
 from typing import ClassVar
 
 from daemon.model.base import NS_PER_S, Wire
+from daemon.model.connect import Connect
 from daemon.model.errors import InvalidInput
 
 #: address modes that mean an address in the allocation's own network.
@@ -31,7 +32,7 @@ class Check(Wire, frozen=True, kw_only=True):
     """One test of a service, which its node repeats: `http`, `tcp`, `grpc` or `script`. Only a script can warn."""
 
     newer: ClassVar[dict[str, int]] = dict.fromkeys(
-        ("tls_server_name", "command", "args", "task_name", "grpc_service", "grpc_use_tls"), 3
+        ("tls_server_name", "command", "args", "task_name", "grpc_service", "grpc_use_tls", "expose"), 3
     )
 
     name: str = ""
@@ -62,6 +63,8 @@ class Check(Wire, frozen=True, kw_only=True):
     #: set for every gRPC check, and only for those, so that it needs the feature level; "": the whole server.
     grpc_service: str | None = None
     grpc_use_tls: bool = False
+    #: it runs inside the allocation's network, against the service's own port.
+    expose: bool = False
 
     @property
     def may_fail(self) -> bool:
@@ -71,6 +74,8 @@ class Check(Wire, frozen=True, kw_only=True):
 
 class Service(Wire, frozen=True, kw_only=True):
     """A name under which other programs find an address and a port of the allocation."""
+
+    newer: ClassVar[dict[str, int]] = {"connect": 3}
 
     name: str = ""
     #: a label or a number; "": none.
@@ -89,6 +94,7 @@ class Service(Wire, frozen=True, kw_only=True):
     address: str = ""
     address_mode: str = "auto"
     checks: tuple[Check, ...] = ()
+    connect: Connect | None = None
 
 
 class Health(StrEnum):

@@ -17,12 +17,14 @@ import os
 import random
 from collections.abc import Callable, Mapping, Sequence
 from types import MappingProxyType
+from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
 from daemon.aio.scope import Scope
 from daemon.aio.threads import in_thread
 from daemon.api.nodes import NodeHeartbeatResponse
+from daemon.model.connect import Traffic
 from daemon.model.errors import Unavailable
 from daemon.model.node import Node
 from daemon.node.allocations import Allocations
@@ -57,7 +59,13 @@ from plugins.device import DevicePlugin
 from plugins.driver import Driver
 from plugins.fingerprint.base import Fingerprinter
 
+if TYPE_CHECKING:
+    from daemon.node.connect.mesh import Mesh
+
 log = logging.getLogger("encamp.node")
+
+#: the directory of the service mesh's proxy.
+_PROXY = "proxy"
 
 
 class NodeAgent:
@@ -103,6 +111,7 @@ class NodeAgent:
         self._stopped = False
         self._has_parts = False
         self._consul: ConsulFront | None = None
+        self._mesh: Mesh | None = None
         #: set after a server has accepted the registration and a heartbeat.
         self.ready = asyncio.Event()
         #: handlers of the methods that a node serves, by name.
@@ -114,6 +123,7 @@ class NodeAgent:
             read_disk=lambda request: self._migration.read(request),
             meta=self._meta,
             collect_all=self.collect_all,
+            traffic=self.traffic,
             exec_disabled=config.disable_remote_exec,
         )
 
@@ -240,6 +250,7 @@ class NodeAgent:
             devices=self._devices,
             disk=self._machine.disk,
             networks=self._machine.networks,
+            mesh=self._use_mesh,
             volumes=self._volumes,
             fetch_disk=self._migration.fetch,
             holds=self.runners.__contains__,
@@ -258,6 +269,18 @@ class NodeAgent:
             serve_api=self._serve_api,
         )
 
+    def _use_mesh(self) -> Mesh:
+        if self._mesh is None:
+            from daemon.node.connect.mesh import Mesh
+
+            parts = self.identity, self._server, self._watcher
+            self._mesh = Mesh(self.config.state_path / _PROXY, *parts, lambda: self._watch.state_index)
+        return self._mesh
+
+    async def traffic(self, alloc_id: str = "") -> tuple[Traffic, ...]:
+        """The counters of the service mesh, for one allocation or for all. Raises: Unavailable."""
+        return await self._mesh.traffic(alloc_id) if self._mesh is not None else ()
+
     def _view(self) -> NodeView:
         view = NodeView.of(self.node, self.config.region, self._host_env)
         return replace(view, name_servers=self._consul.name_servers) if self._consul is not None else view
@@ -271,6 +294,8 @@ class NodeAgent:
         known = await self._store.load()
         await in_thread(self._machine.networks.keep_only, {stored.alloc.id for stored in known})
         self._machine.clock.reach(max((stored.record.told_ns for stored in known), default=0))
+        if (self.config.state_path / _PROXY).exists():
+            self._use_mesh().keep_only({stored.alloc.id for stored in known})
         self._allocations.restore(known)
         await self._drivers.destroy_orphans()
         await self._client_stop.begin()
@@ -337,6 +362,8 @@ class NodeAgent:
                 self._consul.close()
             await self._volumes.close()
         await self._vaults.scope.close()
+        if self._mesh is not None:
+            await self._mesh.close()
         await self._devices.close()
         if self._has_parts:
             await self._drivers.close(end_supervisor=kill_tasks)

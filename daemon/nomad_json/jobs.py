@@ -109,9 +109,9 @@ shape(Task, finish=_task, constants=_nulls("Consul CSIPluginConfig Schedule") | 
 shape(Resources, constants=_nulls("NUMA Networks") | {"DiskMB": 0, "IOPS": 0})
 shape(Network, constants=_texts("CIDR Device IP"))
 shape(VolumeMount, constants=_texts("SELinuxLabel"))
-shape(Service, constants=_nulls("CheckRestart Connect Identity TaggedAddresses Weights") | _texts("Kind TaskName")
+shape(Service, constants=_nulls("CheckRestart Identity TaggedAddresses Weights") | _texts("Kind TaskName")
       | {"EnableTagOverride": False, "Cluster": "default", "OnUpdate": "require_healthy"})
-shape(Check, constants=_texts("Advertise InitialStatus Notes") | {"Expose": False, "FailuresBeforeWarning": 0},
+shape(Check, constants=_texts("Advertise InitialStatus Notes") | {"FailuresBeforeWarning": 0},
       finish=lambda check, found: found.update(GRPCService=check.grpc_service or ""))
 shape(Template, constants={"VaultGrace": 0}, keys={
     "data": "EmbeddedTmpl", "source": "SourcePath", "destination": "DestPath", "env": "Envvars", "uid": "Uid",

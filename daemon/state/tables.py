@@ -16,6 +16,7 @@ from daemon.model.authority import Authority
 from daemon.model.autopilot import AutopilotConfig
 from daemon.model.deployment import Deployment
 from daemon.model.evaluation import Evaluation
+from daemon.model.intention import Intention
 from daemon.model.job import Job, JobSource
 from daemon.model.key import EnrolledKey
 from daemon.model.launch import Launches
@@ -175,6 +176,7 @@ class Tables:
         self.with_secrets: list[Table[str, Any]] = [self.tokens, self.auth_methods, self.authorities]
         self.root_keys = table("root_keys", RootKey, lambda row: row.id, "variables", _FEW)
         self.variables = table("variables", SealedVariable, lambda row: row.key, "variables")
+        self.intentions = table("intentions", Intention, lambda row: row.key, "intentions")
         self.jobs = table("jobs", Job, lambda row: row.key, "jobs", load=Tables.put_job)
         #: earlier versions, newest first, without the latest.
         self.old_versions = table("old_versions", tuple[Job, ...], lambda row: row[0].key, "jobs")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
+from collections.abc import Callable
 
 _LINES_A_SECOND = 50
 _LINE_MAX = 1000
@@ -15,7 +16,8 @@ _LEVELS = {"DEBUG": logging.DEBUG, "INFO": logging.INFO, "WARNING": logging.WARN
 class PluginOutput:
     """The output of one process. `last` is its last line."""
 
-    def __init__(self, logger: logging.Logger) -> None:
+    def __init__(self, logger: logging.Logger, clock: Callable[[], float] = time.monotonic) -> None:
+        self._clock = clock
         self._logger = logger
         self._second = 0
         self._count = self._dropped = 0
@@ -41,7 +43,7 @@ class PluginOutput:
         if not text:
             return
         self.last = text
-        second = int(time.monotonic())
+        second = int(self._clock())
         if second != self._second:
             self._report_dropped()
             self._second, self._count = second, 0

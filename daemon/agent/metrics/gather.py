@@ -8,12 +8,15 @@ import resource
 import time
 from collections import Counter
 from collections.abc import AsyncIterator, Iterable, Iterator
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from daemon.agent.loop_lag import LoopLag
 from daemon.agent.metrics.names import METRICS
 from daemon.api.agent import Figure
+from daemon.model.connect import Traffic
+from daemon.model.errors import Unavailable
 from daemon.node.runner.alloc_runner import AllocRunner
 from daemon.node.runner.status import client_status
 from daemon.node.serve.stats import host_usage, task_usage
@@ -134,12 +137,28 @@ async def of_node(node: NodeAgent, *, with_tasks: bool) -> list[Figure]:
         figure("encamp_node_disk_bytes", host.disk_total_bytes, "total"),
         figure("encamp_node_disk_bytes", host.disk_used_bytes, "used"),
     ]
+    with suppress(Unavailable):  # the proxy is being restarted, and its counters with it
+        found += _of_mesh(await node.traffic())
     if with_tasks:
         turns = asyncio.Semaphore(_AT_ONCE)
         alive = [runner for runner in runners if not runner.done.is_set()]
         for each in await asyncio.gather(*(_of_tasks(runner, turns) for runner in alive)):
             found += each
     return found
+
+
+def _of_mesh(traffic: Iterable[Traffic]) -> Iterator[Figure]:
+    for each in traffic:
+        labels = each.direction, each.source, each.destination, each.alloc_id
+        yield figure("encamp_connect_open_connections", each.open, *labels)
+        for result, count in (
+            ("accepted", each.connections),
+            ("denied", each.denied),
+            ("failed", each.failed),
+        ):
+            yield figure("encamp_connect_connections_total", count, *labels, result)
+        yield figure("encamp_connect_sent_bytes_total", each.sent_bytes, *labels)
+        yield figure("encamp_connect_received_bytes_total", each.received_bytes, *labels)
 
 
 async def _of_tasks(runner: AllocRunner, turns: asyncio.Semaphore) -> list[Figure]:

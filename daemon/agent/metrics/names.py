@@ -17,6 +17,7 @@ class Metric(NamedTuple):
 
 
 _TASK = ("namespace", "job", "group", "task", "alloc_id")
+_LINK = ("direction", "source", "destination", "alloc_id")
 
 METRICS: dict[str, Metric] = {
     # every agent
@@ -81,4 +82,12 @@ METRICS: dict[str, Metric] = {
     "encamp_task_cpu_percent": Metric("gauge", "CPU use of a running task, in percent of one core", _TASK),
     "encamp_task_memory_bytes": Metric("gauge", "Resident memory of a running task", _TASK),
     "encamp_task_restarts_total": Metric("counter", "Restarts of a task", _TASK),
+    "encamp_connect_open_connections": Metric("gauge", "Open connections in the service mesh", _LINK),
+    "encamp_connect_connections_total": Metric(
+        "counter", "Connections in the service mesh: `accepted`, `denied` or `failed`", (*_LINK, "result")
+    ),
+    "encamp_connect_sent_bytes_total": Metric("counter", "Data from the source to the destination", _LINK),
+    "encamp_connect_received_bytes_total": Metric(
+        "counter", "Data from the destination to the source", _LINK
+    ),
 }

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections import Counter
 
+from daemon.jobspec.rules.connect import check_connect
 from daemon.jobspec.rules.constraints import check_constraints
 from daemon.jobspec.rules.policies import (
     check_disconnect,
@@ -49,6 +50,7 @@ def check_group(job: Job, group: TaskGroup, report: Report) -> None:
     )
     _check_networks(group, report)
     check_group_services(group, report)
+    check_connect(job, group, report)
     _check_volumes(job, group, report)
 
 
@@ -81,7 +83,8 @@ def _check_volumes(job: Job, group: TaskGroup, report: Report) -> None:
 
 def _check_tasks(group: TaskGroup, report: Report) -> None:
     if not group.tasks:
-        report.error("task", "a group needs at least one task", 'task "name" { driver = ... }')
+        is_gateway = any(connect.gateway is not None for _, connect in group.connects)
+        report.need(is_gateway, "task", "a group needs at least one task", 'task "name" { driver = ... }')
     elif all(task.lifecycle is not None for task in group.tasks):
         report.error("", "a group needs at least one task without a lifecycle block")
     leaders = [task for task in group.tasks if task.leader]
@@ -167,7 +170,7 @@ def _check_names(network: Network, group: TaskGroup, report: Report) -> None:
     dns = (*network.dns.servers, *network.dns.searches, *network.dns.options) if network.dns else ()
     for value in dns:
         report.need(value.isprintable(), "dns", f"{value!r} has a line break or another control character")
-    if network.dns is not None and all(task.driver == "raw_exec" for task in group.tasks):
+    if network.dns is not None and group.tasks and all(task.driver == "raw_exec" for task in group.tasks):
         report.warn("dns", "dns has no effect: raw_exec tasks use the node's nameservers")
     for task in group.tasks:
         if network.hostname and task.driver == "raw_exec":

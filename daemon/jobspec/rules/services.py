@@ -13,7 +13,7 @@ from daemon.model.job import TaskGroup
 from daemon.model.policies import SECOND
 from daemon.model.service import ALLOC_MODES, Check, Service
 
-_NAME = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9-]{0,61}[A-Za-z0-9])?\Z")
+SERVICE_NAME = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9-]{0,61}[A-Za-z0-9])?\Z")
 _TYPES = ("http", "tcp", "grpc", "script")
 _METHODS = ("GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS", "TRACE", "CONNECT")
 _PROTOCOLS = ("http", "https")
@@ -34,7 +34,7 @@ def check_group_services(group: TaskGroup, report: Report) -> None:
         _check_services(task.services, known, ("auto", "host", "driver"), inner)
         _check_script_tasks(task.services, [task.name], inner)
     waits = group.shutdown_delay_ns or any(task.shutdown_delay_ns for task in group.tasks)
-    if group.all_services and not waits:
+    if group.all_services and group.tasks and not waits:
         message = "tasks are stopped as soon as their services are deregistered, while clients may still send requests"
         report.warn("", message, 'shutdown_delay = "5s" gives clients time to notice')
 
@@ -68,7 +68,7 @@ def _check_services(
 
 def _check_service(service: Service, labels: Collection[str], modes: tuple[str, ...], report: Report) -> None:
     one_of(report, "provider", service.provider, ("consul", "nomad"))
-    if "${" not in service.name and not _NAME.match(service.name):
+    if "${" not in service.name and not SERVICE_NAME.match(service.name):
         message = f'"{service.name}" is not a valid service name'
         report.error("name", message, "1 to 63 letters, digits and dashes, with no dash at either end")
     if service.address_mode in ALLOC_MODES and "alloc" not in modes:
@@ -116,10 +116,17 @@ def _check_check(
         given = f'"{check.type}"' if check.type else "without a type"
         report.error("type", f"there is no check {given}", 'types: "http", "tcp", "grpc" and "script"')
     _check_port(check.port_label, labels, report)
+    if check.expose:
+        has_sidecar = service.connect is not None and service.connect.sidecar_service is not None
+        report.need(
+            has_sidecar, "expose", "only the checks of a service with a sidecar_service can be exposed"
+        )
     if check.type == "script":
         report.need(bool(check.command), "command", "a script check needs a command")
     else:
-        report.need(bool(check.port_label or service.port_label), "port", "a check needs a port")
+        report.need(
+            bool(check.port_label or service.port_label or check.expose), "port", "a check needs a port"
+        )
         report.need(not check.command and not check.args, "command", "only a script check runs a command")
     one_of(
         report,

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from daemon.jobspec.schema.connect import connect
 from daemon.jobspec.schema.reader import Fields, Reader
 from daemon.model.service import Check, CheckRestart, Service
 
@@ -24,6 +25,7 @@ def _service(fields: Fields, reader: Reader) -> Service:
     nomad_only = fields.values.get("nomad_only", not reader.api and given.get("provider") == "nomad")
     return Service(
         nomad_only=nomad_only,
+        connect=connect(fields.one("connect"), reader),
         meta=reader.text_map(fields, "meta"),
         canary_meta=reader.text_map(fields, "canary_meta"),
         checks=tuple(_check(each, fields, reader) for each in fields.blocks.get("check", [])),
@@ -46,6 +48,7 @@ def _check(fields: Fields, service: Fields, reader: Reader) -> Check:
         "args",
         "grpc_service",
         "grpc_use_tls",
+        "expose",
         "success_before_passing",
         "failures_before_critical",
         port_label="port",

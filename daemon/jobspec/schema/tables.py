@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from daemon.jobspec.schema.blocks import Child, Key, block
+from daemon.jobspec.schema.connect import CONNECT
 from daemon.jobspec.schema.vault import VAULT
 from daemon.jobspec.schema.volume_tables import VOLUME, VOLUME_MOUNT
 
@@ -168,6 +169,7 @@ CHECK = block("check", "A health check of the service, which the node repeats.",
     Key("timeout", "duration", "required", "The longest wait for an answer; at least 1s."),
     Key("tls_skip_verify", "bool", "`false`", "Accept any certificate."),
     Key("tls_server_name", "string", "the address", "The name to ask for, and to expect in the certificate."),
+    Key("expose", "bool", "`false`", "Check a service of the mesh from inside its allocation, at its own port."),
     Key("grpc_service", "string", "the whole server", "The service about which a `grpc` check asks."),
     Key("grpc_use_tls", "bool", "`false`", "Make a `grpc` check over TLS."),
     Key("command", "string", "required for `script`", "The program that a `script` check runs inside the task."),
@@ -198,7 +200,7 @@ SERVICE = block("service", "Registers an address and a port under a name, by whi
     Key("on_update", "string", '`"require_healthy"`',
         "The default for its checks; with `ignore`, their failures do not block a deployment."),
     Key("task", "string", "the enclosing or only task", "The task in which its `script` checks run."),
-    Child("check", CHECK, many=True), Child("check_restart", CHECK_RESTART),
+    Child("connect", CONNECT), Child("check", CHECK, many=True), Child("check_restart", CHECK_RESTART),
     Child("meta", None, doc="Key-value pairs that are registered with the service."),
     Child("canary_meta", None, doc="The `meta` of canaries until they are promoted."),
 )

@@ -98,6 +98,8 @@ def task_environment(source: EnvInput) -> tuple[dict[str, str], Interpolator]:
         **_ports(source),
         **source.devices,
     }
+    upstreams = _upstreams(source, ours) if source.group.services else {}
+    ours |= upstreams
     known = {**source.host_env, **{clean(name): value for name, value in ours.items()}, **ours}
     meta = _meta(source, known)
     known.update(meta)
@@ -106,6 +108,7 @@ def task_environment(source: EnvInput) -> tuple[dict[str, str], Interpolator]:
     env = {
         **source.host_env,
         **{clean(name): value for name, value in ours.items()},
+        **upstreams,
         **meta,
         **{_IMPOSSIBLE.sub("_", name): value for name, value in own.items()},
     }
@@ -216,6 +219,22 @@ def _port(source: EnvInput, label: str, port: AllocatedPort) -> dict[str, str]:
         f"NOMAD_ALLOC_PORT_{label}": inside,
         **of_alloc,
     }
+
+
+def _upstreams(source: EnvInput, known: Mapping[str, str]) -> dict[str, str]:
+    """NOMAD_UPSTREAM_{IP,PORT,ADDR}_name. As in Nomad, tasks also get these under the service's unchanged name."""
+    found = {}
+    for _, connect in source.group.connects:
+        for each in connect.upstreams if connect.sidecar_service is not None else ():
+            name, ip, port = each.destination_name, each.local_bind_address, each.local_bind_port
+            if "${" in name:
+                name = _IMPOSSIBLE.sub(
+                    "_", Interpolator({**known, **_meta(source, known)}, source.facts).text(name)
+                )
+            found[f"NOMAD_UPSTREAM_IP_{name}"] = ip
+            found[f"NOMAD_UPSTREAM_PORT_{name}"] = str(port)
+            found[f"NOMAD_UPSTREAM_ADDR_{name}"] = _address(ip, port)
+    return found
 
 
 def _inside(source: EnvInput, label: str, port: AllocatedPort) -> int:

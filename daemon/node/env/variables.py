@@ -45,6 +45,11 @@ VARIABLES = {
         "NOMAD_IP_<task>_<label>": "The node's IP address for such a port.",
         "NOMAD_ADDR_<task>_<label>": "The node's `IP:port` for such a port.",
     },
+    "Service mesh": {
+        "NOMAD_UPSTREAM_ADDR_<service>": "The `IP:port` of an upstream; also with `_` for each dash in the name.",
+        "NOMAD_UPSTREAM_IP_<service>": "Its IP address.",
+        "NOMAD_UPSTREAM_PORT_<service>": "Its port.",
+    },
     "Identities": {
         "NOMAD_TOKEN": "The token of the default `identity`, with `env = true`.",
         "NOMAD_TOKEN_<name>": "The token of a named `identity`, with `env = true`.",

@@ -118,7 +118,8 @@ class AllocCore:
             case i.Prepared():
                 if phase != AllocPhase.PREPARING:
                     return []
-                self._set(phase=AllocPhase.RUNNING)
+                # a gateway of the service mesh has no task, and runs as soon as it is prepared
+                self._set(phase=AllocPhase.RUNNING, started=self.record.started or not self.tasks)
                 return self._arm(now_ns)
             case i.PrepareFailed():
                 if phase == AllocPhase.PREPARING:
@@ -299,7 +300,7 @@ class AllocCore:
             self._begin_kill(task_events.sibling_failed(now_ns, failed.spec.name), why="")
         elif leader is not None:
             self._begin_kill(task_events.leader_dead(now_ns, leader.spec.name), why="")
-        elif all(task.record.phase == Phase.DEAD for task in self._of(Role.MAIN)):
+        elif self.tasks and all(task.record.phase == Phase.DEAD for task in self._of(Role.MAIN)):
             self._begin_kill(task_events.main_dead(now_ns), why="")
 
     def _take_down(self, round: Round, now_ns: int) -> list[Effect]:
@@ -375,7 +376,7 @@ class AllocCore:
             self._unhealthy(now_ns, "The allocation has failed before it was healthy")
             return
         since_ns = self._healthy_since_ns() if self._judging else None
-        at_ns = 0 if since_ns is None else since_ns + health.min_healthy_ns
+        at_ns = 0 if since_ns is None else (since_ns or self.record.begun_ns) + health.min_healthy_ns
         if at_ns == self._healthy_at_ns:
             return
         self._healthy_at_ns = at_ns

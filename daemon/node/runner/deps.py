@@ -7,6 +7,7 @@ import random
 import socket
 from collections.abc import Awaitable, Callable
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -25,6 +26,9 @@ from daemon.node.templates.watcher import Watcher
 from daemon.node.vault.vaults import Vaults
 from daemon.node.volumes.manager import VolumeManager
 
+if TYPE_CHECKING:
+    from daemon.node.connect.mesh import Mesh
+
 #: takes over the listening socket of a task, and returns a function that closes it.
 ServeApi = Callable[[socket.socket], Callable[[], None]]
 
@@ -37,6 +41,8 @@ class RunnerDeps(msgspec.Struct, frozen=True, kw_only=True):
     devices: DeviceManager
     disk: AllocDisk
     networks: AllNetworks
+    #: the node's part of the service mesh, which the first call creates.
+    mesh: Callable[[], Mesh]
     volumes: VolumeManager
     #: fetches the data of an allocation's predecessor from its node, and reports progress to the callback.
     fetch_disk: Callable[[Placed, AllocLayout, Callable[[str], None]], Awaitable[None]]

@@ -12,6 +12,7 @@ from pathlib import Path
 import msgspec
 
 from daemon.api import catalog as api
+from daemon.model.connect import Traffic
 from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
 from daemon.node.devices.manager import DeviceManager
 from daemon.node.disk.contain import list_directory
@@ -38,6 +39,7 @@ class NodeEndpoints:
         read_disk: Callable[[api.ReadDiskRequest], Awaitable[api.DiskPage]],
         meta: NodeMeta,
         collect_all: Callable[[], Awaitable[int]],
+        traffic: Callable[[str], Awaitable[tuple[Traffic, ...]]],
         exec_disabled: bool = False,
     ) -> None:
         self._runners = runners
@@ -48,6 +50,7 @@ class NodeEndpoints:
         self._read_disk = read_disk
         self._meta = meta
         self._collect_all = collect_all
+        self._traffic = traffic
 
     def _runner(self, alloc_id: str) -> AllocRunner:
         """The runner of an allocation, by id or unique prefix. Raises NotFound, InvalidInput."""
@@ -91,6 +94,11 @@ class NodeEndpoints:
     async def checks(self, request: api.IdQuery, call: Call) -> api.AllocChecksResponse:
         """Allocations.Checks."""
         return api.AllocChecksResponse(checks=results(self._runner(request.id).checks))
+
+    @handles(api.MESH_TRAFFIC)
+    async def traffic(self, request: api.IdQuery, call: Call) -> api.MeshTrafficResponse:
+        """Allocations.Traffic."""
+        return api.MeshTrafficResponse(traffic=await self._traffic(self._runner(request.id).alloc_id))
 
     @handles(api.NODE_STATS)
     async def host_stats(self, request: api.IdQuery, call: Call) -> api.HostStatsResponse:

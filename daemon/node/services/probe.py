@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import ssl
 import string
+from concurrent.futures import ThreadPoolExecutor
 from functools import cache
 from urllib.parse import quote, urljoin, urlsplit
 
@@ -18,6 +19,7 @@ from msgspec.structs import replace
 
 import encamp
 from daemon.node.services.probes import Probe, Result
+from plugins.syscalls import CLONE_NEWNET, setns
 from plugins.tls import client_context
 
 #: bytes of an answer that are kept.
@@ -31,6 +33,8 @@ _REDIRECTS = {301: False, 302: False, 303: False, 307: True, 308: True}
 async def run(probe: Probe) -> Result:
     """Test once. Whatever goes wrong is a result."""
     try:
+        if probe.network:
+            return await _in_namespace(probe)
         async with asyncio.timeout(probe.timeout_s):
             return await {"http": _http, "grpc": _grpc}.get(probe.type, _tcp)(probe)
     except TimeoutError:
@@ -38,6 +42,21 @@ async def run(probe: Probe) -> Result:
     except (OSError, ValueError, h11.ProtocolError) as error:
         # ValueError: a path or a header that cannot be sent, after interpolation
         return Result(good=False, output=str(error) or type(error).__name__)
+
+
+async def _in_namespace(probe: Probe) -> Result:
+    """A namespace belongs to a thread, so the check gets one that ends with it."""
+
+    def work() -> Result:
+        with open(probe.network) as namespace:  # path: only the agent can write its directory
+            setns(namespace.fileno(), CLONE_NEWNET)
+        return asyncio.run(run(replace(probe, network="")))
+
+    thread = ThreadPoolExecutor(1, "check")
+    try:
+        return await asyncio.wrap_future(thread.submit(work))
+    finally:
+        thread.shutdown(wait=False)
 
 
 async def _tcp(probe: Probe) -> Result:

@@ -25,6 +25,8 @@ class Probe(msgspec.Struct, frozen=True, kw_only=True):
     #: the name that the certificate must have; "": the host.
     server_name: str = ""
     grpc_service: str = ""
+    #: path of the network namespace from which it connects; "": the node's.
+    network: str = ""
     #: for a script: its task and its command line.
     task: str = ""
     argv: tuple[str, ...] = ()

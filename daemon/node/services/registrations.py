@@ -7,12 +7,13 @@ computes the rest, once for each version of the allocation.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
 from daemon.model.base import NS_PER_S
+from daemon.model.connect import PROXY_SUFFIX, SidecarService
 from daemon.model.job import Task
 from daemon.model.resources import AllocatedPort
 from daemon.model.service import ALLOC_MODES, Check, Service, ServiceInstance
@@ -49,11 +50,41 @@ def registrations_of(
 ) -> tuple[Registration, ...]:
     """All services of the group and of its tasks. `rendered`: by task, the variables that its templates have set."""
     found = [_registration(placed, None, each, node, {}) for each in placed.group.services]
+    for service, own in list(zip(placed.group.services, found, strict=True)):
+        found += _of_proxy(placed, service, own, node)
     for task in placed.group.tasks:
         found += [
             _registration(placed, task, each, node, rendered.get(task.name, {})) for each in task.services
         ]
     return tuple(found)
+
+
+def _of_proxy(placed: Placed, service: Service, own: Registration, node: NodeView) -> Iterator[Registration]:
+    """Where the proxy accepts connections from the mesh. These instances share the checks of the service's own."""
+    if (connect := service.connect) is None:
+        return
+    label, names = connect.port_label(service.name), interpolator_of(placed, None, node)
+    port, sidecar = _port(placed, None, label), connect.sidecar_service or SidecarService()
+    for name in connect.accepted(service.name):
+        instance = replace(
+            own.instance,
+            id=f"{own.instance.id}-{name}{PROXY_SUFFIX}",
+            service_name=name + PROXY_SUFFIX,
+            # not those of the service: a load balancer would send plain requests to this port
+            tags=tuple(map(names.text, sidecar.tags)),
+            meta={names.text(key): names.text(value) for key, value in sidecar.meta.items()},
+            address=_host_ip(port, node),
+            port=_number(port, label),
+        )
+        yield Registration(instance, own.checks)
+
+
+def local_endpoint(placed: Placed, service: Service, names: Interpolator) -> tuple[str, int]:
+    """The address and port at which a service with a sidecar listens, inside its allocation."""
+    assert service.connect is not None and service.connect.sidecar_service is not None
+    proxy, label = service.connect.sidecar_service.proxy, names.text(service.port_label)
+    port = proxy.local_service_port or _number(_port(placed, None, label), label, inside=True)
+    return proxy.local_service_address, port
 
 
 def still_listed(before: Collection[ServiceInstance], after: Collection[Registration]) -> set[str]:
@@ -133,6 +164,9 @@ def _registration(
             if check.address_mode == "driver"
             else _number(tested, check_label or label, inside=inside),
         )
+        if check.expose and placed.network is not None:
+            host, number = local_endpoint(placed, service, names)
+            probe = replace(probe, host=host, port=number, network=placed.network.namespace)
         if check.type == "script":
             runs_in = task or placed.group.task(check.task_name) or placed.group.tasks[0]
             own = names if task is not None else interpolator_of(placed, runs_in, node)

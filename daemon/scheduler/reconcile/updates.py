@@ -48,6 +48,19 @@ def _network_facts(network: Network) -> tuple[Any, ...]:
     return (network.mode, network.hostname, network.dns, network.cni, network.mbits, ports)
 
 
+def _mesh_facts(group: TaskGroup) -> dict[str, Any]:
+    """What the proxy's listeners and the tasks' variables are made from."""
+    return {
+        each.name: (
+            each.port_label,
+            each.connect.gateway,
+            (sidecar := each.connect.sidecar_service) and (sidecar.port, sidecar.proxy),
+        )
+        for each in group.services
+        if each.connect is not None
+    }
+
+
 def _merged_meta(job: Job, group: TaskGroup, task: Task) -> dict[str, str]:
     return {**job.meta, **group.meta, **task.meta}
 
@@ -61,6 +74,8 @@ def is_destructive(old_job: Job | None, new_job: Job, group_name: str) -> bool:
     if [_network_facts(n) for n in old.networks] != [_network_facts(n) for n in new.networks]:
         return True
     if old.ephemeral_disk != new.ephemeral_disk or old.volumes != new.volumes:
+        return True
+    if _mesh_facts(old) != _mesh_facts(new):
         return True
     if old.restart_policy.render_templates != new.restart_policy.render_templates:
         return True

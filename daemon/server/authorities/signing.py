@@ -56,7 +56,7 @@ class Signed(NamedTuple):
 
 
 def new_root(names: Names, *, seed: bytes, serial: bytes, now_ns: int, ttl_ns: int) -> Signer:
-    """A self-signed root. It can sign certificates of servers and clients, but no other authority."""
+    """A self-signed root."""
     key = ec.derive_private_key(int.from_bytes(seed, "big") + 1, ec.SECP256R1())
     builder = _builder(key.public_key(), names, serial, now_ns, now_ns + ttl_ns, is_ca=True)
     certificate = builder.issuer_name(_subject(names)).sign(key, hashes.SHA256())
@@ -69,9 +69,7 @@ def sign(signer: Signer, public_key: str, names: Names, *, serial: bytes, now_ns
 
     Raises: InvalidInput, for a key of another kind, a malformed name, or a root that has expired.
     """
-    root = x509.load_pem_x509_certificate(signer.certificate.encode())
-    key = serialization.load_pem_private_key(signer.key.encode(), None)
-    assert isinstance(key, ec.EllipticCurvePrivateKey)
+    root, key = _loaded(signer)
     expires_s = min((now_ns + ttl_ns) // NS_PER_S, int(root.not_valid_after_utc.timestamp()))
     if expires_s <= now_ns // NS_PER_S:
         raise InvalidInput("the certificate would never be valid: its lifetime is 0, or its root has expired")
@@ -84,6 +82,28 @@ def sign(signer: Signer, public_key: str, names: Names, *, serial: bytes, now_ns
         .sign(key, hashes.SHA256())
     )
     return Signed(certificate.public_bytes(_PEM).decode(), expires_s * NS_PER_S)
+
+
+def cross_sign(signer: Signer, successor: str, *, serial: bytes) -> str:
+    """The name and key of another root, certified by this one: whoever trusts this root can then verify the other's."""
+    root, key = _loaded(signer)
+    new = x509.load_pem_x509_certificate(successor.encode())
+    builder = x509.CertificateBuilder(
+        issuer_name=root.subject,
+        subject_name=new.subject,
+        public_key=new.public_key(),
+        serial_number=int.from_bytes(serial, "big") or 1,
+        not_valid_before=new.not_valid_before_utc,
+        not_valid_after=new.not_valid_after_utc,
+        extensions=list(new.extensions),
+    ).add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(key.public_key()), critical=False)
+    return builder.sign(key, hashes.SHA256()).public_bytes(_PEM).decode()
+
+
+def _loaded(signer: Signer) -> tuple[x509.Certificate, ec.EllipticCurvePrivateKey]:
+    key = serialization.load_pem_private_key(signer.key.encode(), None)
+    assert isinstance(key, ec.EllipticCurvePrivateKey)
+    return x509.load_pem_x509_certificate(signer.certificate.encode()), key
 
 
 def _public(text: str) -> ec.EllipticCurvePublicKey:
@@ -123,7 +143,7 @@ def _builder(
         .serial_number(int.from_bytes(serial, "big") or 1)
         .not_valid_before(datetime.fromtimestamp((now_ns - EARLY_NS) // NS_PER_S, UTC))
         .not_valid_after(datetime.fromtimestamp(expires_ns // NS_PER_S, UTC))
-        .add_extension(x509.BasicConstraints(is_ca, 0 if is_ca else None), critical=True)
+        .add_extension(x509.BasicConstraints(is_ca, None), critical=True)
         .add_extension(usage, critical=True)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key), critical=False)
     )

@@ -1,8 +1,8 @@
 """Creates, rotates and opens the certificate authorities in the state.
 
-Theory: an authority is created when it is first used. Its private keys are encrypted with a root key, like variables,
-and move to the next root key with them. Every server can sign; only the leader can change an authority. A rotation has
-three steps, so that peers trust a root before they meet its certificates: `add_root`, `switch` and `drop_root`.
+Theory: an authority is created when it is first used. Its private key is encrypted with a root key, like variables,
+and moves to the next root key with them. Every server can sign; only the leader can change an authority. In a rotation
+the old root cross-signs the new one, so peers that have not heard of the new root accept its certificates too.
 
 Blocking queries follow an authority with the topic `("authorities", name)`.
 """
@@ -10,10 +10,11 @@ Blocking queries follow an authority with the topic `("authorities", name)`.
 from __future__ import annotations
 
 import asyncio
-import json
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING
+
+from msgspec.structs import replace
 
 from daemon.model.authority import ROOTS_MAX, Authority, Root
 from daemon.model.base import NS_PER_S
@@ -23,7 +24,7 @@ from daemon.server.variables.encrypter import Encrypter
 from daemon.state.commands.authorities import AuthorityPut
 
 if TYPE_CHECKING:
-    from daemon.server.authorities.signing import Names, Signed
+    from daemon.server.authorities.signing import Names, Signed, Signer
 
 ROOT_TTL_NS = 10 * 365 * 24 * 3600 * NS_PER_S
 _TABLE = "authorities"
@@ -55,37 +56,31 @@ class Authorities:
         """A certificate from the signing root. The caller has checked the names. Raises: NotFound, InvalidInput."""
         from daemon.server.authorities import signing
 
-        authority = self._existing(name)
-        signer = signing.Signer(
-            authority.signing_root.certificate, self._keys(authority)[authority.signing_id]
-        )
+        signer = self._signer(self._existing(name))
         serial, now_ns = self._context.ids.secret(signing.SERIAL_BYTES), self._context.clock.wall_ns()
         return signing.sign(signer, public_key, names, serial=serial, now_ns=now_ns, ttl_ns=ttl_ns)
 
-    async def add_root(self, name: str, uris: Sequence[str] = ()) -> Root:
-        """Add a root that is trusted but does not sign yet. Raises: NotFound, Conflict."""
-        before = self._existing(name)
-        if len(before.roots) >= ROOTS_MAX:
+    async def rotate(self, name: str, *, overlap_ns: int) -> Root:
+        """Sign with a new root. The earlier ones stay trusted for `overlap_ns` at most. Raises: NotFound, Conflict."""
+        from daemon.server.authorities import signing
+
+        before, now_ns = self._existing(name), self._context.clock.wall_ns()
+        kept = [
+            replace(each, retires_ns=each.retires_ns or now_ns + overlap_ns)
+            for each in (before.trusted(now_ns) if overlap_ns else ())
+        ]
+        if len(kept) >= ROOTS_MAX:
             raise Conflict(
-                f"the certificate authority {name!r} has {ROOTS_MAX} roots already; drop one first"
+                f"the certificate authority {name!r} still trusts {ROOTS_MAX} roots; wait until the oldest has "
+                "retired, or revoke them"
             )
-        root, key = self._new_root(name, uris)
-        keys = {**self._keys(before), root.id: key}
-        await self._put(name, (*before.roots, root), keys, before.signing_id, before.modify_index)
+        root, key = self._new_root(name, ())
+        if kept:
+            serial = self._context.ids.secret(signing.SERIAL_BYTES)
+            cross = signing.cross_sign(self._signer(before), root.certificate, serial=serial)
+            root = replace(root, cross_certificate=cross)
+        await self._put(name, (*kept, root), key, before.modify_index)
         return root
-
-    async def switch(self, name: str, root_id: str) -> None:
-        """Sign with this root from now on. Raises: NotFound, Conflict."""
-        before = self._with_root(name, root_id)
-        await self._put(name, before.roots, self._keys(before), root_id, before.modify_index)
-
-    async def drop_root(self, name: str, root_id: str) -> None:
-        """Stop trusting a root, and forget its key. Raises: NotFound; Conflict, when it signs."""
-        before = self._with_root(name, root_id)
-        if root_id == before.signing_id:
-            raise Conflict(f"this root signs the certificates of {name!r}; switch to another one first")
-        roots = [root for root in before.roots if root.id != root_id]
-        await self._put(name, roots, self._keys(before), before.signing_id, before.modify_index)
 
     async def _create(self, name: str, uris: Sequence[str]) -> None:
         if not self._context.state.variables.root_keys:
@@ -93,7 +88,7 @@ class Authorities:
         root, key = self._new_root(name, uris)
         # of simultaneous first uses, one wins
         with suppress(Conflict):
-            await self._put(name, (root,), {root.id: key}, root.id, 0)
+            await self._put(name, (root,), key, 0)
 
     def _new_root(self, name: str, uris: Sequence[str]) -> tuple[Root, str]:
         from daemon.server.authorities import signing
@@ -114,31 +109,19 @@ class Authorities:
         )
         return root, signer.key
 
-    async def _put(
-        self, name: str, roots: Sequence[Root], keys: Mapping[str, str], signing_id: str, index: int
-    ) -> None:
-        secret = self._encrypter.seal_secret(
-            _TABLE, name, json.dumps({root.id: keys[root.id] for root in roots})
-        )
-        authority = Authority(
-            name=name, roots=tuple(roots), signing_id=signing_id, secret=secret, modify_index=index
-        )
+    async def _put(self, name: str, roots: Sequence[Root], key: str, index: int) -> None:
+        secret = self._encrypter.seal_secret(_TABLE, name, key)
+        authority = Authority(name=name, roots=tuple(roots), secret=secret, modify_index=index)
         await self._context.propose(AuthorityPut(time_ns=self._context.clock.now_ns(), authority=authority))
 
-    def _keys(self, authority: Authority) -> dict[str, str]:
-        keys: dict[str, str] = json.loads(
-            self._encrypter.open_secret(_TABLE, authority.name, authority.secret)
-        )
-        return keys
+    def _signer(self, authority: Authority) -> Signer:
+        from daemon.server.authorities.signing import Signer
+
+        key = self._encrypter.open_secret(_TABLE, authority.name, authority.secret)
+        return Signer(authority.signing_root.certificate, key)
 
     def _existing(self, name: str) -> Authority:
         found = self.get(name)
         if found is None:
             raise NotFound(f"there is no certificate authority {name!r}; it is created when it is first used")
-        return found
-
-    def _with_root(self, name: str, root_id: str) -> Authority:
-        found = self._existing(name)
-        if all(root.id != root_id for root in found.roots):
-            raise NotFound(f"the certificate authority {name!r} has no root {root_id!r}")
         return found

@@ -15,6 +15,7 @@ from daemon.server.endpoints.acl_policies import PolicyEndpoints
 from daemon.server.endpoints.acl_tokens import TokenEndpoints
 from daemon.server.endpoints.allocs import AllocEndpoints
 from daemon.server.endpoints.auth_methods import AuthMethodEndpoints
+from daemon.server.endpoints.connect import ConnectEndpoints
 from daemon.server.endpoints.consul import ConsulEndpoints
 from daemon.server.endpoints.deployments import DeploymentEndpoints
 from daemon.server.endpoints.disks import DiskEndpoints
@@ -81,6 +82,7 @@ def endpoints(parts: Parts) -> list[object]:
         AllocEndpoints(context, leader),
         AuthMethodEndpoints(context, parts.config.acl, parts.tokens),
         ConsulEndpoints(context, parts.encrypter, parts.config.public_kv_prefixes),
+        ConnectEndpoints(context, parts.authorities),
         DeploymentEndpoints(context, leader),
         DiskEndpoints(context, parts.to_node),
         EvalEndpoints(context, leader),

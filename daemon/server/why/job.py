@@ -18,6 +18,7 @@ from daemon.model.tasks import TaskState
 from daemon.scheduler.explain.explain import explain_metric
 from daemon.server.context import is_parent, is_system
 from daemon.server.job_health import counts_of, health_of, revert_notice
+from daemon.server.mesh import upstream_lines
 from daemon.server.why.reasons import (
     current_deployment,
     driver_lines,
@@ -66,7 +67,11 @@ def why(state: State, job: Job, now_ns: int) -> JobWhyResponse:
     for group in job.task_groups:
         found = with_deployment(state, job, _group(job, group, evals, allocs, due), allocs, now_ns)
         found = with_held(state, job, _with_nodes(state, job, found, allocs), allocs)
-        groups.append(found if job.stop else with_checks(state, found, allocs))
+        if not job.stop:
+            found = with_checks(state, found, allocs)
+            if group.connects and group.count and job.status != JobStatus.DEAD:
+                found = replace(found, lines=(*found.lines, *upstream_lines(state, job.namespace, group)))
+        groups.append(found)
     queued = queued_reason(state, job)
     deployment = current_deployment(state, job)
     if deployment is not None and not deployment.active:

@@ -10,6 +10,7 @@ from daemon.state.apply import (  # noqa: F401
     deployments,
     drains,
     evals,
+    intentions,
     jobs,
     keys,
     launches,

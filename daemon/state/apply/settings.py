@@ -9,6 +9,7 @@ from daemon.model.errors import Conflict, EncampError, InvalidInput
 from daemon.model.scheduler_config import ALGORITHMS, QUARANTINE_MODES, QuarantineConfig
 from daemon.model.scopes import BUILT_IN_POOLS, DEFAULT
 from daemon.state.apply.draft import Draft, applies
+from daemon.state.apply.intentions import forget_intentions
 from daemon.state.apply.nodes import lock_out
 from daemon.state.apply.quotas import put_namespace
 from daemon.state.apply.vault import forget_namespace
@@ -81,6 +82,7 @@ def apply_namespace_delete(draft: Draft, command: NamespaceDelete) -> None:
         )
     elif draft.remove(draft.tables.namespaces, name):
         forget_namespace(draft, name)
+        forget_intentions(draft, name)
     else:
         draft.drop(name, "there is no such namespace")
 

@@ -22,6 +22,7 @@ WORKLOADS = (
     "gossip",
     "fleet",
     "services",
+    "mesh",
     "templates",
     "list",
     "full",

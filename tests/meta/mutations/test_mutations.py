@@ -15,6 +15,7 @@ from tests.meta.mutations import (
     leading,
     lives,
     login,
+    mesh,
     namespaces,
     quotas,
     reconciling,
@@ -43,6 +44,7 @@ ALL = [
     *namespaces.MUTATIONS,
     *login.MUTATIONS,
     *streams.MUTATIONS,
+    *mesh.MUTATIONS,
 ]
 QUICK = ALL[3::50]
 

@@ -68,7 +68,10 @@ Allocations.ReadDisk                -
 Allocations.Restart                 alloc-lifecycle              operator
 Allocations.Signal                  alloc-lifecycle              operator
 Allocations.Stats                   read-job                     operator reader
+Allocations.Traffic                 read-job                     operator reader
 ClientStats.Stats                   node:read                    operator reader
+Connect.Rotate                      keyring:rotate               operator
+Connect.Status                      read-job                     operator reader
 Deployment.Allocations              read-job                     operator reader
 Deployment.Fail                     fail-deployment              operator
 Deployment.GetDeployment            read-job                     operator reader
@@ -91,6 +94,10 @@ HostVolume.Get                      host-volume-read             operator reader
 HostVolume.List                     host-volume-read             operator reader
 HostVolume.ListClaims               host-volume-read             operator reader
 HostVolume.Put                      host-volume-create           operator
+Intention.Check                     read-intentions              operator reader
+Intention.Delete                    write-intentions             operator
+Intention.List                      read-intentions              operator reader
+Intention.Upsert                    write-intentions             operator
 Job.Deployments                     read-job                     operator reader
 Job.Deregister                      deregister-job               operator
 Job.Dispatch                        dispatch-job                 operator
@@ -138,12 +145,14 @@ Node.ReadSources                    -                            node
 Node.Register                       -                            node
 Node.ReportVolume                   -                            node
 Node.SignIdentities                 -                            node
+Node.SignMesh                       -                            node
 Node.TakeTurn                       -                            node
 Node.UpdateAlloc                    -                            node
 Node.UpdateDrain                    node:write                   operator node
 Node.UpdateEligibility              node:write                   operator
 Node.UpdateStatus                   -                            node
 Node.UpdateStatuses                 -
+Node.WatchMesh                      -                            node
 NodeMeta.Apply                      node:write                   operator
 NodeMeta.Read                       node:read                    operator reader
 NodePool.DeleteNodePool             delete-node-pool             operator

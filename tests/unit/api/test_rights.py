@@ -12,7 +12,7 @@ from daemon.model.capabilities import ALL, KIND_OF, KINDS
 from tests.support.aclkit import parsed
 
 READ = """host-volume-read list-jobs read-job read-job-scaling read-services
-list-scaling-policies read-scaling-policy parse-job"""
+list-scaling-policies read-scaling-policy parse-job read-intentions"""
 SUBMIT = """delete-service-registration deregister-job evaluate-job fail-deployment force-periodic-job pause-deployment
     plan-job promote-deployment purge-job register-job revert-job scale-job set-alloc-health-deployment stable-job
     tag-job-version"""
@@ -30,7 +30,8 @@ def rights(*texts, **more):
         ('policy = "deny"\ncapabilities = ["read-job"]', ""),
         (
             'policy = "write"',
-            f"{READ} {SUBMIT} alloc-exec alloc-lifecycle dispatch-job host-volume-create list-fs read-fs read-logs",
+            f"{READ} {SUBMIT} alloc-exec alloc-lifecycle dispatch-job host-volume-create list-fs read-fs read-logs "
+            "write-intentions",
         ),
         ('policy = "read"\ncapabilities = ["read-logs"]', f"{READ} read-logs"),
         ('capabilities = ["submit-job"]', f"{SUBMIT} parse-job"),
@@ -47,7 +48,7 @@ def test_what_a_namespace_rule_grants(rule, granted):
 
 def test_every_capability_but_management_can_be_granted():
     assert ALL - set(KIND_OF) == {"cluster:manage", "self:read", "status:read"}
-    assert len(KINDS["namespace"].words) == 44, "those of Nomad, besides deny"
+    assert len(KINDS["namespace"].words) == 46, "those of Nomad, besides deny, and two for intentions"
 
 
 def test_the_closest_label_decides_alone():

@@ -1,4 +1,4 @@
-"""Sets up and tears down what the tasks of an allocation share: directories, migrated data, the network."""
+"""Sets up and tears down what the tasks of an allocation share: directories, migrated data, network, service mesh."""
 
 from __future__ import annotations
 
@@ -67,11 +67,21 @@ class AllocSetupHook:
             raise self._failure
         node = self._deps.view()
         await asyncio.to_thread(self._prepare_disk, placed, self._task_dirs(placed, node), again)
-        if not placed.group.has_own_network:
-            return None
-        return await self._deps.networks.attach(
-            placed.alloc, placed.job, placed.group, lambda: interpolator_of(placed, None, node)
-        )
+        network = None
+        if placed.group.has_own_network:
+            network = await self._deps.networks.attach(
+                placed.alloc, placed.job, placed.group, lambda: interpolator_of(placed, None, node)
+            )
+        if placed.group.connects:
+            placed = placed.connected(network)
+            try:
+                await self._deps.mesh().join(placed, interpolator_of(placed, None, node), wait=not again)
+            except NetworkProblem as problem:
+                if not again:
+                    raise
+                # its tasks need their network in any case, and the mesh keeps trying
+                log.error("allocation %s: %s", placed.alloc.id, problem)
+        return network
 
     def _task_dirs(self, placed: Placed, node: NodeView) -> tuple[TaskDirs, ...]:
         found = []
@@ -110,6 +120,11 @@ class AllocSetupHook:
                 await asyncio.to_thread(self._deps.disk.remove, self._layout.incoming)
         except OSError as error:
             log.error("allocation %s: its directory cannot be cleared: %s", placed.alloc.id, error)
+        if placed.group.connects:
+            try:
+                await self._deps.mesh().leave(placed.alloc.id)
+            except OSError as error:
+                log.error("allocation %s: the proxy cannot be told of its end: %s", placed.alloc.id, error)
         if placed.group.has_own_network:
             try:
                 await self._deps.networks.detach(placed.alloc.id)

@@ -15,7 +15,7 @@ from tests.support.requests import least_answer
 TASK = {"Name": "t", "Driver": "raw_exec", "Config": {"command": "/bin/true"}}
 JOBS = {
     "web": {"ID": "web", "Region": "eu", "Version": 4, "TaskGroups": [{"Name": "g", "Tasks": [TASK]}]},
-    "mesh": {"ID": "mesh", "TaskGroups": [{"Name": "g", "Tasks": [TASK | {"Kind": "connect-proxy:a"}]}]},
+    "mesh": {"ID": "mesh", "TaskGroups": [{"Name": "g", "Tasks": [TASK | {"Kind": "connect-native:a"}]}]},
     "there": {},
 }
 ANSWERS = {

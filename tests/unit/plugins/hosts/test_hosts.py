@@ -182,10 +182,10 @@ async def test_a_flood_of_output_is_cut_short(caplog):
     stream = asyncio.StreamReader()
     stream.feed_data(b"".join(b"WARNING line %d\n" % number for number in range(500)) + b"x" * 5000)
     stream.feed_eof()
-    plugin_output = PluginOutput(QUIET)
+    plugin_output = PluginOutput(QUIET, clock=lambda: 7.0)
     with caplog.at_level(logging.INFO):
         await plugin_output.read(stream)
-    assert caplog.messages[0] == "line 0" and len(caplog.messages) < 110
+    assert caplog.messages[0] == "line 0" and len(caplog.messages) == 51
     assert "more lines of its output were left out" in caplog.messages[-1]
     assert plugin_output.last == "x" * 1000
 

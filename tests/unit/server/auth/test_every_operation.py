@@ -35,15 +35,19 @@ LEAST = {
     "no token": """Alloc.GetAllocs Allocations.ReadDisk Key.Enrol Key.Revoked Node.FetchDisk Node.GetClientAllocs
         Node.ReadCatalog
         Node.Left Node.ReadSources Node.Register Node.ReportVolume Node.SignIdentities Node.TakeTurn Node.UpdateAlloc
-        Node.UpdateStatus Node.UpdateStatuses Raft.Snapshot Region.Ask Region.ReadShared Region.Stream Server.Pledge
+        Node.UpdateStatus Node.UpdateStatuses Node.SignMesh Node.WatchMesh
+        Raft.Snapshot Region.Ask Region.ReadShared Region.Stream Server.Pledge
         Server.Register Server.Relay Server.Status Worker.Lend Server.ReadAudit Node.IssueCertificate""",
+    "read-intentions": "Intention.Check Intention.List",
+    "write-intentions": "Intention.Delete Intention.Upsert",
     "list-jobs": "Job.List",
     "parse-job": "Job.Parse",
     "read-job": """Alloc.GetServiceRegistrations Job.GetServiceRegistrations
         Alloc.GetAlloc Alloc.List Allocations.Checks Allocations.Stats Deployment.Allocations
         Deployment.GetDeployment Deployment.List Eval.GetEval Eval.List Event.Stream Job.Deployments Job.GetJob
         Job.GetJobSubmission Job.GetJobSummary Job.GetJobVersions
-        Job.LatestDeployment Job.Validate Job.Why Service.Get Service.List Vault.GetAuthority Vault.ListGrants""",
+        Job.LatestDeployment Job.Validate Job.Why Service.Get Service.List
+        Allocations.Traffic Connect.Status Vault.GetAuthority Vault.ListGrants""",
     "read-job-scaling": "Job.ScaleStatus",
     "list-scaling-policies": "Scaling.ListPolicies",
     "read-scaling-policy": "Scaling.GetPolicy",
@@ -87,14 +91,15 @@ LEAST = {
     "operator: write": "Operator.AutopilotSetConfiguration Operator.SchedulerSetConfiguration",
     "operator: snapshot-save": "Operator.SnapshotSave",
     "operator: keyring-read": "Keyring.List",
-    "operator: keyring-rotate": "Keyring.Rotate",
+    "operator: keyring-rotate": "Connect.Rotate Keyring.Rotate",
     "operator: keyring-delete": "Keyring.Delete",
 }
 NEEDS = {name: least for least, names in LEAST.items() for name in names.split()}
 #: what only a node's own role calls: the agent of a node does not forward it.
 OF_NODES = """Node.IssueCertificate Node.ReadCatalog
     Alloc.GetAllocs Node.FetchDisk Node.GetClientAllocs Node.ReadSources Node.Register Node.ReportVolume
-    Node.SignIdentities Node.TakeTurn Node.UpdateAlloc Node.UpdateStatus""".split()
+    Node.SignIdentities Node.TakeTurn Node.UpdateAlloc Node.UpdateStatus
+    Node.SignMesh Node.WatchMesh""".split()
 ACL = AclConfig(enabled=True, authoritative_region="global", token_min_expiration_ttl_s=1)
 
 

@@ -44,11 +44,12 @@ def policy(kit, bundle):
     return PolicyBuilder().store(Store(x509.load_pem_x509_certificates(bundle.encode()))).time(now)
 
 
-def verifies(kit, signed, bundle, name=x509.DNSName("web.example.com")):  # noqa: B008
+def verifies(kit, signed, bundle, name=x509.DNSName("web.example.com"), through=()):  # noqa: B008
     leaf = x509.load_pem_x509_certificate(signed.certificate.encode())
+    between = [x509.load_pem_x509_certificate(root.cross_certificate.encode()) for root in through]
     try:
-        policy(kit, bundle).build_server_verifier(name).verify(leaf, [])
-        policy(kit, bundle).build_client_verifier().verify(leaf, [])
+        policy(kit, bundle).build_server_verifier(name).verify(leaf, between)
+        policy(kit, bundle).build_client_verifier().verify(leaf, between)
     except VerificationError:
         return False
     return True
@@ -91,25 +92,19 @@ async def test_bad_requests_are_refused(kit):
             kit.cas.sign("one", key, names, ttl_ns)
 
 
-async def test_a_rotation_trusts_the_new_root_before_it_signs(kit):
+async def test_peers_that_have_missed_rotations_accept_the_new_certificates(kit):
     cas, first = kit.cas, await kit.cas.ensure("one")
-    root = await cas.add_root("one")
     old = cas.sign("one", public_key(), WEB, HOUR_NS)
-    assert verifies(kit, old, first.bundle)
-    await cas.switch("one", root.id)
+    roots = [await cas.rotate("one", overlap_ns=HOUR_NS) for _ in range(ROOTS_MAX - 1)]
     new = cas.sign("one", public_key(), WEB, HOUR_NS)
-    assert not verifies(kit, new, first.bundle)
+    assert verifies(kit, new, first.bundle, through=roots) and not verifies(kit, new, first.bundle)
     assert verifies(kit, new, cas.get("one").bundle) and verifies(kit, old, cas.get("one").bundle)
-    with pytest.raises(Conflict, match="switch to another"):
-        await cas.drop_root("one", root.id)
-    await cas.drop_root("one", first.signing_id)
-    assert verifies(kit, new, cas.get("one").bundle) and not verifies(kit, old, cas.get("one").bundle)
-    with pytest.raises(NotFound):
-        await cas.switch("one", first.signing_id)
-    for _ in range(ROOTS_MAX - 1):
-        await cas.add_root("one")
-    with pytest.raises(Conflict, match="drop one first"):
-        await cas.add_root("one")
+    assert cas.get("one").trusted(kit.server.context.clock.wall_ns() + HOUR_NS) == (roots[-1],)
+    with pytest.raises(Conflict, match="wait until the oldest has retired"):
+        await cas.rotate("one", overlap_ns=HOUR_NS)
+    root = await cas.rotate("one", overlap_ns=0)
+    assert cas.get("one").roots == (root,) and not root.cross_certificate
+    assert not verifies(kit, new, cas.get("one").bundle)
 
 
 async def test_the_keys_are_stored_encrypted_and_outlive_their_root_key(kit):

@@ -58,6 +58,7 @@ async def test_files_and_logs_of_a_real_node(kit, tmp_path, monkeypatch):
             read_disk=None,
             meta=None,
             collect_all=None,
+            traffic=None,
         ),
     )
     tasks = {

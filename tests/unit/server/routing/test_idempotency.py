@@ -17,6 +17,7 @@ from daemon.model.acl import AclRole, Link, Policy
 from daemon.model.autopilot import AutopilotConfig
 from daemon.model.deployment import Deployment
 from daemon.model.errors import Unavailable
+from daemon.model.intention import Intention
 from daemon.model.job import ParameterizedConfig, VolumeRequest
 from daemon.model.policies import PeriodicConfig, UpdateStrategy
 from daemon.model.scheduler_config import SchedulerConfig
@@ -252,6 +253,10 @@ async def requests_of_teams(kit: Kit) -> dict[str, api.Write]:
         "Namespace.DeleteNamespace": api.NameWrite(name="team"),
         "NodePool.UpsertNodePool": api.NodePoolPutRequest(pool=NodePool(name="team")),
         "NodePool.DeleteNodePool": api.NameWrite(name="team"),
+        "Intention.Upsert": api.IntentionPutRequest(
+            intention=Intention(source_name="a", destination_name="b")
+        ),
+        "Intention.Delete": api.IntentionDeleteRequest(source="a", destination="b"),
         "Quota.UpsertQuotaSpec": api.QuotaPutRequest(quota=quota(cpu=1)),
         "Quota.DeleteQuotaSpec": api.NameWrite(name="team"),
         "Vault.Grant": api.VaultGrantRequest(policy="team", path="pki/issue/web", names=("web",)),

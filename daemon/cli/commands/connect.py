@@ -1,0 +1,58 @@
+"""`encamp connect ...`: shows the traffic of the service mesh, and rotates its certificate authority."""
+
+from __future__ import annotations
+
+import click
+
+from daemon.api import connect as api
+from daemon.cli import complete
+from daemon.cli.framework import command, json_option, option
+from daemon.cli.session import Session
+from daemon.cli.views import connect as view
+from daemon.cli.with_session import with_session
+from daemon.model.base import to_json
+from daemon.model.connect import Traffic
+from daemon.model.errors import DeadlineExceeded, NotFound, Unavailable
+from daemon.model.intention import parts
+
+
+@command("status", example="encamp connect status\nencamp connect status db")
+@click.argument("service", default="", shell_complete=complete.services)
+@json_option
+@with_session
+def status(session: Session, service: str, as_json: bool) -> None:
+    """Show which services connect to which, or only the connections of SERVICE.
+
+    The counters are those of the allocations that run now.
+    """
+    answer = session.call(api.MESH_STATUS)
+    traffic: list[Traffic] = []
+    for alloc_id in answer.alloc_ids:
+        try:
+            traffic += session.call(api.MESH_TRAFFIC, id=alloc_id).traffic
+        except NotFound:
+            pass  # it has not reached its node yet
+        except (Unavailable, DeadlineExceeded) as error:
+            session.console.warn(f"the counters of allocation {alloc_id[:8]} are missing: {error}")
+    rows = [
+        row
+        for row in view.links(answer.upstreams, traffic)
+        if service in ("", row.source, row.destination, parts(row.source)[1], parts(row.destination)[1])
+    ]
+    if as_json:
+        session.console.json(to_json(rows, indent=2))
+    else:
+        session.console.lines(view.status(rows, session.settings.namespace, color=session.console.color))
+
+
+@command("rotate", example="encamp connect rotate")
+@option("-revoke", is_flag=True, help="Stop trusting the earlier roots at once, because a key has leaked.")
+@with_session
+def rotate(session: Session, revoke: bool) -> None:
+    """Replace the root certificate of the service mesh.
+
+    Nodes get new certificates at once, and no connection is interrupted. The earlier root stays trusted for 72 hours.
+    With -revoke, new connections to and from a node fail until it has its new certificates.
+    """
+    answer = session.call(api.MESH_ROTATE, revoke=revoke)
+    session.console.line(f"The root {answer.root_id[:8]} signs the certificates of the service mesh now.")

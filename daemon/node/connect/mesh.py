@@ -1,0 +1,260 @@
+"""Keeps the proxy's table up to date: allocations, instances of upstreams, certificates, roots and intentions.
+
+Theory: the table is the only state, and it is on disk. Each loop follows one part of it and replaces that part; one
+more loop gives every new table to the proxy, and starts a proxy when there is none. While no server answers, the last
+values stay. The node creates this object when the first allocation needs it, or when it finds a table.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import random
+import time
+from collections.abc import Awaitable, Callable, Collection
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+from msgspec.structs import replace
+
+from daemon.aio.retry import backoff_s
+from daemon.aio.scope import Scope
+from daemon.aio.signal import Signal
+from daemon.api.connect import NODE_MESH_SIGN, NODE_MESH_TRUST, MeshSignRequest, MeshTrustRequest
+from daemon.api.templates import SourceKind
+from daemon.model.connect import Traffic
+from daemon.model.errors import EncampError, Unavailable
+from daemon.model.intention import identity, parts
+from daemon.node.connect.process import ProxyProcess
+from daemon.node.connect.routing import endpoints, member_of, needs_of, renewals, with_members
+from daemon.node.env.interpolate import Interpolator
+from daemon.node.identity import Identity
+from daemon.node.network.programs import NetworkProblem
+from daemon.node.ports import ServerPort
+from daemon.node.runner.taskconfig import Placed
+from daemon.node.templates.watcher import Key, Reader, Watcher
+from daemon.proxy.table import Certificate, Report, Table
+from daemon.rpc.timeouts import NODE_WATCH_CALL_S, NODE_WATCH_S
+
+log = logging.getLogger("encamp.connect")
+
+#: how long a new allocation waits for certificates and routes. After that its tasks start without them.
+READY_S = 15.0
+_SIGN_S = 10.0
+_RETRY_MAX_S = 15.0
+#: the longest time between two looks at the clock, which may jump, and at the proxy, which may hang.
+_RECHECK_S = 60.0
+
+
+class Mesh:
+    """Owned by the node agent."""
+
+    def __init__(
+        self,
+        directory: Path,
+        node: Identity,
+        server: ServerPort,
+        watcher: Watcher,
+        state_index: Callable[[], int],
+    ) -> None:
+        self._node = node
+        self._server = server
+        self._watcher = watcher
+        self._state_index = state_index
+        self._proxy = ProxyProcess(directory)
+        self._table = self._proxy.stored()
+        #: notified when the table has changed, and when its allocations have.
+        self._changed, self._members_changed = Signal(), Signal()
+        self._loading = asyncio.Lock()
+        #: the table that the proxy has, and its answer.
+        self._loaded: tuple[Table | None, Report] = None, Report()
+        self._reader = Reader("", "")
+        self._scope = Scope("mesh")
+        for name, step in (
+            ("proxy", self._keep_proxy),
+            ("instances", self._follow_instances),
+            ("trust", self._follow_trust),
+            ("certificates", self._renew),
+        ):
+            self._scope.spawn(_repeat(name, step), name)
+
+    def _set(self, **changes: Any) -> None:
+        table = replace(self._table, **changes)
+        table = with_members(table, table.members)
+        if table != self._table:
+            before, self._table = self._table, table
+            self._changed.notify()
+            if table.members != before.members:
+                self._members_changed.notify()
+
+    def keep_only(self, alloc_ids: Collection[str]) -> None:
+        """Forget all other allocations."""
+        self._set(members={id_: each for id_, each in self._table.members.items() if id_ in alloc_ids})
+
+    async def join(self, placed: Placed, texts: Interpolator, *, wait: bool) -> None:
+        """Listen for an allocation. `wait`: until connections can be made. Raises: NetworkProblem."""
+        alloc_id, member = placed.alloc.id, member_of(placed, texts)
+        self._set(members={**self._table.members, alloc_id: member})
+        needs = needs_of({alloc_id: member})
+        with suppress(TimeoutError):
+            async with asyncio.timeout(READY_S):
+                while wait and not needs.are_met(self._table):
+                    await self._changed.wait_past(self._changed.value)
+        try:
+            # a network that was made again has the same path, so the table alone does not tell
+            problem = (await self._load(force=not wait)).problems.get(alloc_id)
+        except OSError as error:
+            problem = str(error)
+        if problem:
+            raise NetworkProblem(f"the proxy of the service mesh: {problem}")
+
+    async def leave(self, alloc_id: str) -> None:
+        """Close the listeners and connections of an allocation. Raises: OSError."""
+        self.keep_only(self._table.members.keys() - {alloc_id})
+        await self._load()
+
+    async def traffic(self, alloc_id: str) -> tuple[Traffic, ...]:
+        """The counters of an allocation; "": of all. Raises: Unavailable."""
+        try:
+            found = (await self._proxy.stats()).traffic if self._table.members else ()
+            return tuple(each for each in found if alloc_id in ("", each.alloc_id))
+        except OSError as error:
+            raise Unavailable(f"the proxy of the service mesh does not answer: {error!r}") from error
+
+    async def _load(self, *, force: bool = False) -> Report:
+        async with self._loading:
+            table = self._table
+            if force or table is not self._loaded[0] or (table.members and self._proxy.has_ended.is_set()):
+                self._loaded = table, await self._proxy.load(table)
+            return self._loaded[1]
+
+    # each of these is repeated for ever
+
+    async def _keep_proxy(self) -> None:
+        seen = self._changed.value
+        await self._load()
+        if not self._table.members:
+            await self._changed.wait_past(seen)
+        elif await _first(self._changed.wait_past(seen, _RECHECK_S), self._proxy.has_ended.wait()) is False:
+            await self._load(force=True)
+        elif self._proxy.has_ended.is_set() and self._table.members:
+            raise OSError("the proxy has ended, and its connections with it; starting another")
+
+    async def _follow_instances(self) -> None:
+        seen = self._members_changed.value, self._reader.changed.value
+        names = needs_of(self._table.members).services
+        self._watcher.subscribe(
+            self._reader, frozenset(Key(SourceKind.SERVICE, *parts(each)) for each in names)
+        )
+        values = self._watcher.values(self._reader).items()
+        known = {identity(key.namespace, key.name): endpoints(found.instances) for key, found in values}
+        self._set(instances=self._table.instances | known)
+        await _first(self._members_changed.wait_past(seen[0]), self._reader.changed.wait_past(seen[1]))
+
+    async def _follow_trust(self) -> None:
+        seen, table = self._members_changed.value, self._table
+        if not table.members:
+            await self._members_changed.wait_past(seen)
+            return
+        namespaces = needs_of(table.members).namespaces
+        request = MeshTrustRequest(
+            node_id=self._node.node_id,
+            secret_id=self._node.secret_id,
+            state_index=self._state_index(),
+            namespaces=tuple(sorted(namespaces)),
+            min_query_index=table.index if namespaces <= table.intentions.keys() else 0,
+            max_query_time_ns=int(NODE_WATCH_S * 1e9),
+        )
+        call = self._server.call(NODE_MESH_TRUST, request, timeout_s=NODE_WATCH_CALL_S)
+        answer = await _first(call, self._members_changed.wait_past(seen))
+        if answer is True:
+            return
+        if answer.index < table.index:
+            raise Unavailable("the server that has answered is behind")
+        intentions = {
+            name: tuple(each for each in answer.intentions if each.namespace == name) for name in namespaces
+        }
+        self._set(index=answer.index, roots=answer.roots, root_id=answer.root_id, intentions=intentions)
+
+    async def _renew(self) -> None:
+        seen, now_ns = self._changed.value, time.time_ns()
+        due, next_ns = renewals(self._table, now_ns)
+        failure = None
+        for name, alloc_ids in due.items():
+            try:
+                # the newest allocation is the last that the servers consider ended
+                certificate = await self._sign(parts(name)[1], alloc_ids[-1])
+                self._set(certificates={**self._table.certificates, name: certificate})
+            except EncampError as error:
+                failure = error
+        if failure is not None:
+            raise failure
+        if not due:
+            await self._changed.wait_past(
+                seen, min(_RECHECK_S, (next_ns - now_ns) / 1e9) if next_ns else None
+            )
+
+    async def _sign(self, service: str, alloc_id: str) -> Certificate:
+        private, public = await asyncio.to_thread(_new_key)
+        request = MeshSignRequest(
+            node_id=self._node.node_id,
+            secret_id=self._node.secret_id,
+            alloc_id=alloc_id,
+            service=service,
+            public_key=public,
+        )
+        answer = await self._server.call(NODE_MESH_SIGN, request, timeout_s=_SIGN_S)
+        # spread out, so that certificates of one rotation are not all renewed at once
+        renew_at_ns = time.time_ns() + int(answer.ttl_ns * random.uniform(0.4, 0.5))
+        return Certificate(
+            chain=answer.chain,
+            key=private,
+            root_id=answer.root_id,
+            index=answer.index,
+            renew_at_ns=renew_at_ns,
+        )
+
+    async def close(self) -> None:
+        """Stop following. The proxy keeps its last table."""
+        await self._scope.close()
+        self._watcher.subscribe(self._reader, frozenset())
+        self._proxy.close()
+
+
+async def _repeat(name: str, step: Callable[[], Awaitable[None]]) -> None:
+    """Repeat a step, with growing pauses while it fails."""
+    failures, random_ = 0, random.Random()
+    while True:
+        began_s = time.monotonic()
+        try:
+            await step()
+            failures = 0
+        except (EncampError, OSError) as error:
+            failures = 1 if time.monotonic() - began_s > _RETRY_MAX_S else failures + 1
+            log.log(logging.WARNING if failures == 1 else logging.DEBUG, "service mesh, %s: %s", name, error)
+            await asyncio.sleep(backoff_s(failures, first_s=0.05, max_s=_RETRY_MAX_S, random_=random_))
+
+
+async def _first(*waits: Awaitable[Any]) -> Any:
+    """The result of the first that ends; the others are cancelled."""
+    tasks = [asyncio.ensure_future(each) for each in waits]
+    try:
+        await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+        return next(task for task in tasks if task.done()).result()
+    finally:
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+
+
+def _new_key() -> tuple[str, str]:
+    """A private key and its public key, in PEM."""
+    import cryptography  # noqa: F401 - the package first, as other threads may import it too
+    from cryptography.hazmat.primitives import serialization as forms
+    from cryptography.hazmat.primitives.asymmetric import ec
+
+    key = ec.generate_private_key(ec.SECP256R1())
+    private = key.private_bytes(forms.Encoding.PEM, forms.PrivateFormat.PKCS8, forms.NoEncryption())
+    public = key.public_key().public_bytes(forms.Encoding.PEM, forms.PublicFormat.SubjectPublicKeyInfo)
+    return private.decode(), public.decode()

@@ -1,0 +1,157 @@
+"""Starts the node's proxy, gives it its table, and notices its end."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import os
+import signal
+import socket
+import struct
+import subprocess
+import sys
+from contextlib import suppress
+from pathlib import Path
+
+import daemon
+from daemon.model.base import decode, encode
+from daemon.model.errors import InvalidInput
+from daemon.proxy.table import LOG, RELOAD, SOCKET, STATS, TABLE, Report, Table
+from plugins.private import private_directory
+from plugins.syscalls import P_PIDFD, pidfd_open, pidfd_send_signal
+
+log = logging.getLogger("encamp.connect")
+
+#: time for the proxy to start and answer. One that takes longer counts as hung, and is killed.
+ANSWER_S = 30.0
+_POLL_S = 0.02
+_LOG_MAX_BYTES = 1024 * 1024
+
+
+class ProxyProcess:
+    """The proxy of one directory, whether this agent has started it or an earlier one."""
+
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
+        self._pidfd: int | None = None
+        #: set while no proxy is known to run.
+        self.has_ended = asyncio.Event()
+        self.has_ended.set()
+
+    def stored(self) -> Table:
+        """The table that an earlier agent has written. Blocking."""
+        try:
+            return decode((self._directory / TABLE).read_bytes(), Table)
+        except FileNotFoundError:
+            return Table()
+        except (OSError, InvalidInput) as error:
+            log.warning(
+                "the routes of the proxy are built again, because its table cannot be read: %s", error
+            )
+            return Table()
+
+    def _store(self, table: Table) -> None:
+        if not table.members:
+            (self._directory / TABLE).unlink(missing_ok=True)
+            return
+        private_directory(self._directory)
+        fresh = self._directory / "new"
+        with open(fresh, "wb", opener=lambda path, flags: os.open(path, flags, 0o600)) as file:
+            file.write(encode(table))
+        fresh.replace(self._directory / TABLE)
+
+    async def load(self, table: Table) -> Report:
+        """Let the proxy use this table; start one if it is needed. Calls must not overlap. Raises: OSError."""
+        await asyncio.to_thread(self._store, table)
+        try:
+            async with asyncio.timeout(ANSWER_S):
+                return await self._reload(may_start=bool(table.members))
+        except TimeoutError:
+            if self._pidfd is not None:
+                with suppress(ProcessLookupError):
+                    pidfd_send_signal(self._pidfd, signal.SIGKILL)
+            raise OSError(
+                f"the proxy did not answer within {ANSWER_S:g} s; see {self._directory / LOG}"
+            ) from None
+
+    async def _reload(self, *, may_start: bool) -> Report:
+        starts = 0
+        while True:
+            try:
+                report = await self._ask(RELOAD)
+            except (FileNotFoundError, ConnectionError):
+                if self.has_ended.is_set():
+                    if not may_start:
+                        return Report()
+                    # the first one may have found the lock of a proxy that was just exiting
+                    if (starts := starts + 1) > 3:
+                        raise OSError(f"the proxy does not start; see {self._directory / LOG}") from None
+                    self._watch(self._spawn())
+                await asyncio.sleep(_POLL_S)
+                continue
+            if not may_start:
+                await self.has_ended.wait()
+            return report
+
+    async def stats(self) -> Report:
+        """The counters. Raises: OSError."""
+        async with asyncio.timeout(ANSWER_S):
+            return await self._ask(STATS)
+
+    async def _ask(self, request: bytes) -> Report:
+        loop = asyncio.get_running_loop()
+        with socket.socket(socket.AF_UNIX) as sock:
+            sock.setblocking(False)
+            # through the descriptor of the directory, because the path of a socket may have at most 107 bytes
+            base = os.open(self._directory, os.O_PATH)
+            try:
+                await loop.sock_connect(sock, f"/proc/self/fd/{base}/{SOCKET}")
+            finally:
+                os.close(base)
+            if self._pidfd is None:
+                self._watch(
+                    struct.unpack("3i", sock.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))[0]
+                )
+            await loop.sock_sendall(sock, request)
+            chunks = []
+            while chunk := await loop.sock_recv(sock, 1 << 16):
+                chunks.append(chunk)
+        try:
+            return decode(b"".join(chunks), Report)
+        except InvalidInput:
+            raise ConnectionResetError("the proxy has ended while it answered") from None
+
+    def _spawn(self) -> int:
+        path = self._directory / LOG
+        if path.exists() and path.stat().st_size > _LOG_MAX_BYTES:
+            path.replace(path.with_suffix(".log.old"))
+        # none of the agent's environment, which may have secrets; a session of its own, so that it outlives the agent
+        env = {"PYTHONPATH": str(Path(daemon.__file__).parent.parent)}
+        argv = [sys.executable, "-P", "-m", "daemon.proxy", str(self._directory)]
+        with path.open("ab") as errors:
+            process = subprocess.Popen(
+                argv, env=env, stdin=subprocess.DEVNULL, stdout=errors, stderr=errors, start_new_session=True
+            )
+        process.returncode = 0  # keeps `subprocess` from reaping it, and from warning that it still runs
+        log.info("started the proxy of the service mesh (pid %d)", process.pid)
+        return process.pid
+
+    def _watch(self, pid: int) -> None:
+        with suppress(ProcessLookupError):
+            self._pidfd = pidfd_open(pid)
+            self.has_ended.clear()
+            asyncio.get_running_loop().add_reader(self._pidfd, self._ended)
+
+    def _ended(self) -> None:
+        assert self._pidfd is not None
+        with suppress(ChildProcessError):  # an earlier agent has started it
+            os.waitid(P_PIDFD, self._pidfd, os.WEXITED | os.WNOHANG)
+        self.close()
+        self.has_ended.set()
+
+    def close(self) -> None:
+        """Stop watching; the proxy continues. Idempotent."""
+        if self._pidfd is not None:
+            asyncio.get_running_loop().remove_reader(self._pidfd)
+            os.close(self._pidfd)
+            self._pidfd = None

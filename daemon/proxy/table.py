@@ -1,0 +1,111 @@
+"""The routing table that the agent writes for the proxy, and what the proxy reports back. Pure.
+
+Theory: the table is complete, so a new proxy or a new agent needs nothing else to continue. A proxy may be older than
+its agent: add fields only with defaults that mean "as before". Services are named by their identities.
+"""
+
+from __future__ import annotations
+
+from daemon.model.base import Wire
+from daemon.model.connect import Traffic
+from daemon.model.intention import Intention
+
+#: files in the proxy's directory.
+TABLE, SOCKET, LOCK, LOG = "table", "proxy.sock", "proxy.lock", "proxy.log"
+#: requests on the socket, which are one byte each. The answer is a `Report`, and ends with the connection.
+RELOAD, STATS = b"r", b"s"
+
+
+class Endpoint(Wire, frozen=True, kw_only=True):
+    """An address to connect to."""
+
+    host: str
+    port: int
+    datacenter: str = ""
+
+
+class Outbound(Wire, frozen=True, kw_only=True, tag=True):
+    """Accepts plain connections, and leads them into the mesh as `source`."""
+
+    host: str
+    port: int
+    source: str
+    destination: str
+    #: the key in `Table.instances`.
+    proxies: str
+    #: only instances in this datacenter; "": in any.
+    datacenter: str = ""
+
+
+class Inbound(Wire, frozen=True, kw_only=True, tag=True):
+    """Accepts connections from the mesh, for one of `services`."""
+
+    host: str
+    port: int
+    services: tuple[str, ...]
+    #: where the service listens inside the allocation; None: at its own instances, behind a terminating gateway.
+    local: Endpoint | None = None
+
+
+class Exposed(Wire, frozen=True, kw_only=True, tag=True):
+    """Accepts plain HTTP requests for a few paths."""
+
+    host: str
+    port: int
+    #: path -> port inside the allocation.
+    paths: dict[str, int]
+
+
+Listener = Outbound | Inbound | Exposed
+
+
+class Member(Wire, frozen=True, kw_only=True):
+    """The listeners of one allocation."""
+
+    #: path of its network namespace; "": the node's.
+    network: str = ""
+    listeners: tuple[Listener, ...] = ()
+
+
+class Certificate(Wire, frozen=True, kw_only=True):
+    """The certificate of one identity, with its private key."""
+
+    #: PEM: the certificate, then any intermediate ones.
+    chain: str
+    key: str
+    #: id of the root that has signed it, and the log index at which that root was the newest.
+    root_id: str = ""
+    index: int = 0
+    #: by the wall clock.
+    renew_at_ns: int = 0
+
+    def __repr__(self) -> str:
+        """Without the key."""
+        return f"Certificate(root_id={self.root_id!r})"
+
+
+class Table(Wire, frozen=True, kw_only=True):
+    """All that the proxy knows."""
+
+    #: by allocation.
+    members: dict[str, Member] = {}
+    #: the healthy instances of services.
+    instances: dict[str, tuple[Endpoint, ...]] = {}
+    #: by identity.
+    certificates: dict[str, Certificate] = {}
+    #: PEM: the trusted roots.
+    roots: str = ""
+    #: id of the root that signs.
+    root_id: str = ""
+    #: by the namespace of their destination. Connections to a namespace that is missing here are refused.
+    intentions: dict[str, tuple[Intention, ...]] = {}
+    #: log index of the roots and intentions.
+    index: int = 0
+
+
+class Report(Wire, frozen=True, kw_only=True):
+    """The proxy's answer."""
+
+    #: allocation -> why it cannot listen.
+    problems: dict[str, str] = {}
+    traffic: tuple[Traffic, ...] = ()
