@@ -6,6 +6,7 @@ The process ends when that pipe is closed, so it cannot outlive the agent.
 from __future__ import annotations
 
 import asyncio
+import ipaddress
 import socket
 import sys
 from contextlib import suppress
@@ -22,6 +23,19 @@ from daemon.node.consul.feed import ApiSetup, Update, read_frame
 from plugins import openfiles
 
 _BACKLOG = 4096
+
+
+class _Limits(Limits):
+    """All other machines together get only as many connections as one task, so that they cannot use up the rest."""
+
+    def __init__(self, clients: Clients) -> None:
+        super().__init__(min(CONNECTIONS_MAX, openfiles.raise_own(2 * CONNECTIONS_MAX) * 7 // 8))
+        self._clients = clients
+
+    def admit(self, client: str | int, transport: asyncio.Transport, total: int) -> bool:
+        """Count a new connection, unless there are too many."""
+        is_ours = bool(client) and ipaddress.IPv4Address(client) in self._clients
+        return super().admit(client if is_ours else 1, transport, total)
 
 
 async def serve() -> None:
@@ -44,7 +58,7 @@ async def serve() -> None:
     )
     config.load()
     state = uvicorn.server.ServerState()
-    limits = Limits(min(CONNECTIONS_MAX, openfiles.raise_own(2 * CONNECTIONS_MAX) * 7 // 8))
+    limits = _Limits(clients)
     for number in setup.sockets:
         await loop.create_server(
             partial(Connection, config, state, limits), sock=socket.socket(fileno=number), backlog=_BACKLOG

@@ -12,6 +12,7 @@ import pytest
 from daemon.cli.commands.install_service import check_reachable, plan
 from daemon.cli.main import main
 from daemon.config.load import load_config
+from daemon.model.consul import ConsulSettings
 from daemon.model.errors import Conflict
 
 ROLES = ("server", "node", "both")
@@ -56,6 +57,17 @@ def test_what_people_have_changed_is_kept_and_the_way_back_leaves_it(tmp_path: P
     assert install(tmp_path, "-remove") == 0
     left = {str(path.relative_to(tmp_path)) for path in tmp_path.rglob("*") if path.is_file()}
     assert left == {"etc/encamp/encamp.hcl", "etc/default/encamp"}
+
+
+def test_the_file_for_systemd_resolved_is_written_only_on_request_and_removed_again(tmp_path: Path) -> None:
+    file = tmp_path / "etc/systemd/resolved.conf.d/encamp.conf"
+    assert install(tmp_path, "-role", "node") == 0 and not file.exists()
+    assert install(tmp_path, "-role", "server", "-resolved") != 0 and not file.exists()
+    assert install(tmp_path, "-role", "node", "-resolved") == 0
+    assert {f"DNS=127.0.0.1:{ConsulSettings().dns_port}", "Domains=~consul"} <= set(
+        file.read_text().splitlines()
+    )
+    assert install(tmp_path, "-remove") == 0 and not file.exists()
 
 
 def test_a_unit_that_somebody_else_has_written_is_left_alone(

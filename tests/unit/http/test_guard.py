@@ -66,6 +66,13 @@ async def test_a_host_name_needs_to_be_listed_or_a_token_that_acls_accept(kit):
         )
 
 
+@pytest.mark.parametrize("kit", ["basic"], indirect=True)
+async def test_names_of_consul_are_allowed_where_the_agent_serves_them(kit):
+    named = {"host": "nomad.service.consul:4646"}
+    assert (await http(kit).send("GET", "/v1/status/leader", headers=named)).status == 403
+    await http(kit, has_consul_names=True).get("/v1/status/leader", headers=named)
+
+
 @pytest.mark.parametrize("kit", ["acl"], indirect=True)
 async def test_a_token_from_another_machine_needs_tls(kit):
     token = (await new_token(kit, type="management")).secret_id
