@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 
 import msgspec
 
@@ -68,12 +68,15 @@ def by_name(members: Iterable[CatalogMember]) -> dict[str, CatalogMember]:
     return {each.name: each for each in ranked}
 
 
-def own_services(agent: LocalAgent, members: Iterable[CatalogMember]) -> Iterator[ServiceInstance]:
+def own_services(agent: LocalAgent, members: Sequence[CatalogMember]) -> Iterator[ServiceInstance]:
     """The services that Consul, Nomad and Vault would have registered for themselves."""
     yield _instance(agent.member, "consul", agent.api_port)
     if agent.vault is not None:
         host, port = agent.vault
         yield _instance(msgspec.structs.replace(agent.member, address=host), "vault", port, "active")
+    if members and not any(each.rpc_port for each in members):
+        # a server without keys has no address in the state, and its nodes are on its own machine
+        yield _instance(agent.member, "nomad", agent.http_port, "http")
     for each in members:
         if each.rpc_port:
             yield _instance(each, "nomad", agent.http_port, "http")

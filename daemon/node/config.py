@@ -74,11 +74,9 @@ class NodeConfig(msgspec.Struct, frozen=True, kw_only=True):
     #: address and port of the name server; None: there is none.
     dns: tuple[str, int] | None = None
     consul: ConsulSettings = ConsulSettings()
-    #: for Consul's names and API: the agent's address on the loopback interface, the port of its own HTTP API, and the
-    #: host and port of a configured Vault.
+    #: for Consul's names and API: the agent's address on the loopback interface, and the port of its own HTTP API.
     loopback_address: str = "127.0.0.1"
     http_port: int = 4646
-    vault_at: tuple[str, int] | None = None
     #: for the networks of allocations.
     bridge: Bridge = Bridge()
     #: files that define networks of CNI plugins, and the plugins' directories.

@@ -1,17 +1,20 @@
 """Programs that were written for Consul use encamp's API, and its answers are compared with those of a real Consul."""
 
+import http.client
 import json
 import re
 import socket
 import sys
 import urllib.error
 import urllib.request
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 
 import dns.message
 import dns.query
 import pytest
 
+from tests import ROOT
+from tests.interop.conftest import installed
 from tests.interop.test_prometheus import read
 from tests.interop.test_traefik import SERVER, Visitor, deploy, get, wait_for_routes
 from tests.support.dnskit import told
@@ -66,6 +69,23 @@ def test_traefik_reads_its_configuration_from_public_keys(agent, start):
     wait_for_routes(traefik, "first", {(200, answer)})
     agent.run("var", "put", "-force", "traefik/http/routers/shop", "rule=Host(`second`)", "service=shop")
     wait_for("the changed route", lambda: get(traefik, "second") == (200, answer), detail=traefik.log)
+
+
+def test_the_example_stack_serves_whoever_knows_its_secret(agent):
+    [port] = free_ports(1)
+    agent.run("var", "put", "secret/default/stack/web", "password=sesame")
+    variables = ("-var", f"traefik={installed('traefik')}", "-var", f"port={port}")
+    agent.run("job", "run", *variables, str(ROOT / "contrib/jobs/stack.nomad.hcl"), limit_s=120)
+
+    def visit(password):
+        with closing(http.client.HTTPConnection("127.0.0.1", port, timeout=LIMIT_S)) as connection:
+            connection.request("GET", "/", headers={"X-Password": password})
+            response = connection.getresponse()
+            return response.status, response.read().decode()
+
+    both = {(200, f"Hello from stack.web[{at}]\n") for at in range(2)}
+    wait_for("both servers", lambda: {visit("sesame") for _ in range(4)} == both, detail=agent.tail)
+    assert visit("guess") == (403, "")
 
 
 PROMETHEUS = """
@@ -185,14 +205,14 @@ def test_the_answers_agree_with_those_of_a_real_consul(agent, start):
         "job", "run", agent.job(service(command=sys.executable, args=f'["{script}", "x"]', group=group))
     )
     agent.run("var", "put", "app/x", "a=1", "b=two")
-    http, names, lan, wan, raft = free_ports(5)
+    api, names, lan, wan, raft = free_ports(5)
     node_id = agent.running("web")[0]["NodeID"]
     start(
-        "consul", "agent", "-dev", "-node=alpha", f"-node-id={node_id}", "-bind=127.0.0.1", f"-http-port={http}",
+        "consul", "agent", "-dev", "-node=alpha", f"-node-id={node_id}", "-bind=127.0.0.1", f"-http-port={api}",
         f"-dns-port={names}", f"-serf-lan-port={lan}", f"-serf-wan-port={wan}", f"-server-port={raft}",
         "-grpc-port=-1", "-hcl=disable_update_check = true",
     )  # fmt: skip
-    real = f"127.0.0.1:{http}"
+    real = f"127.0.0.1:{api}"
     wait_for("Consul's leader", lambda: fetch(real, "catalog/nodes")[1])
     # what Nomad would register
     for name in ("web", "plain"):

@@ -11,6 +11,7 @@ import hashlib
 import logging
 import re
 from collections.abc import Mapping
+from urllib.parse import urlsplit
 
 from msgspec.structs import replace
 
@@ -58,7 +59,9 @@ class ConsulFront:
     def open(self, lookup: Lookup, networks: AllNetworks, host_ip: str) -> None:
         """Start to listen. `host_ip`: the address at which the node registers its services."""
         member = replace(self._agent.member, address=host_ip, datacenter=self._config.datacenter)
-        self._agent = LocalAgent(member=member, http_port=self._config.http_port, vault=self._config.vault_at)
+        self._agent = LocalAgent(
+            member=member, http_port=self._config.http_port, vault=_vault_at(self._config)
+        )
         loopback = self._config.loopback_address
         self._addresses.add(loopback)
         self._http_port = self._api.listen(loopback, self._settings.http_port)
@@ -145,3 +148,11 @@ class ConsulFront:
     def close(self) -> None:
         """Close the API's sockets; those for DNS belong to the responder. Idempotent."""
         self._api.close()
+
+
+def _vault_at(config: NodeConfig) -> tuple[str, int] | None:
+    """Host and port of the default Vault; None: there is none, or it is itself a service with a `.consul` name."""
+    url = urlsplit(config.vaults["default"].address if "default" in config.vaults else "")
+    if not url.hostname or url.hostname.removesuffix(".").endswith(".consul"):
+        return None
+    return url.hostname, url.port or (443 if url.scheme == "https" else 80)

@@ -68,12 +68,10 @@ class ConsulNames:
 
 async def _resolved(instance: ServiceInstance) -> ServiceInstance:
     """The instance with an IP address, where the agent's configuration has a host name."""
-    # asking for a name of our own would lead back here
-    if not instance.address.endswith(".consul"):
-        with suppress(OSError, UnicodeError):
-            async with asyncio.timeout(_RESOLVE_S):
-                found = await asyncio.get_running_loop().getaddrinfo(
-                    instance.address, None, family=socket.AF_INET
-                )
-            return replace(instance, address=str(found[0][4][0]))
+    with suppress(OSError, UnicodeError):
+        async with asyncio.timeout(_RESOLVE_S):
+            found = await asyncio.get_running_loop().getaddrinfo(
+                instance.address, None, family=socket.AF_INET
+            )
+        return replace(instance, address=str(found[0][4][0]))
     return instance

@@ -137,7 +137,7 @@ async def test_a_query_is_woken_only_by_its_own_service():
     assert not await is_answered(web) and not await is_answered(new)
     api.apply(CatalogResponse(index=13, is_whole=True, services=(service("new", {}),)))
     assert ((await web).value, (await web).index, len((await new).value)) == ([], 13, 1)
-    assert sorted((await ask(api, "catalog/services")).value) == ["consul", "new", "nomad-client"]
+    assert sorted((await ask(api, "catalog/services")).value) == ["consul", "new", "nomad", "nomad-client"]
     assert (await ask(api, "health/service/web?index=10")).value == [], (
         "a client that was away sees the removal"
     )

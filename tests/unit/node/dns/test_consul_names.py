@@ -8,6 +8,7 @@ import dns.asyncquery
 import dns.message
 
 from daemon.api.templates import Found, SourceKind, SourcesResponse
+from daemon.config.vault import VaultSettings
 from daemon.model.consul import CatalogMember, ConsulSettings
 from daemon.model.service import Health
 from daemon.node.dns import lookup
@@ -44,7 +45,7 @@ ANSWERS = {
     ("consul.service.consul", "A"): ["127.0.0.1"],
     ("nomad.service.consul", "A"): ["10.1.0.3"],
     ("http.nomad-client.service.consul", "A"): ["10.1.0.1"],
-    ("active.vault.service.consul", "A"): ["10.2.0.1"],
+    ("active.vault.service.consul", "A"): ["127.0.0.1"],
     ("web.service.consul", "AAAA"): "NOERROR",
     ("service.consul", "A"): "NOERROR",
     ("nosuch.consul", "A"): "NXDOMAIN",
@@ -69,7 +70,7 @@ def serving(**changes):
     return {
         "consul": ConsulSettings(serve=True, **settings | changes),
         "overrides": {"network_interface": "lo"},
-        "vault_at": ("10.2.0.1", 8200),
+        "vaults": {"default": VaultSettings(address="http://localhost:8200")},
     }
 
 
