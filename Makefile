@@ -55,7 +55,7 @@ test-system: $(VENV)/.dev  ## engines, namespaces, systemd, upgrades and planted
 	@$(PYTEST) -m "not long" tests/system tests/released tests/meta
 
 test-interop: $(VENV)/.test  ## against other people's programs, which micromamba installs; SHORT=1: the selection for CI
-	@contrib/dev/interop-tools "$(CACHE)/interop" $(if $(SHORT),,vault=2 nomad=1 consul=1 -- python-nomad ansible schemathesis)
+	@contrib/dev/interop-tools "$(CACHE)/interop" $(if $(SHORT),,vault=2 redis-server nomad=1 consul=1 -- python-nomad ansible schemathesis)
 	@ENCAMP_TEST_CACHE="$(CACHE)" $(BIN)/python -m pytest -q -rsfE $(if $(SHORT),-m "not long") tests/interop
 
 test-guest: $(VENV)/.dev  ## the service on Debian 13 with cgroup v2, under QEMU; needs root on Debian

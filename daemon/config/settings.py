@@ -9,8 +9,8 @@ from typing import Any
 
 import msgspec
 
-from daemon.config.vault import VaultSettings
 from daemon.model.consul import ConsulSettings
+from daemon.model.vault import VaultSettings
 
 
 class Settings(msgspec.Struct, frozen=True, kw_only=True):

@@ -5,14 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 from urllib.parse import urlsplit
 
-import msgspec
-
 from daemon.config.merge import Layers
 from daemon.jobspec.diagnostics import Diagnostic, error
 from daemon.jobspec.rules.vault import CLUSTER_NAME, NAMESPACE
 from daemon.jobspec.schema.blocks import Child, Key, block
 from daemon.jobspec.schema.reader import Fields, Reader
-from daemon.model.base import NS_PER_S
+from daemon.model.vault import DefaultIdentity, VaultSettings
 
 # fmt: off
 DEFAULT_IDENTITY = block("default_identity",
@@ -42,33 +40,6 @@ VAULT = block("vault",
     Child("default_identity", DEFAULT_IDENTITY),
 )
 # fmt: on
-
-
-class DefaultIdentity(msgspec.Struct, frozen=True, kw_only=True):
-    """The keys of `default_identity`."""
-
-    aud: tuple[str, ...] = ("vault.io",)
-    #: a token is still accepted after its job was purged, so it must expire.
-    ttl_ns: int = 3600 * NS_PER_S
-    env: bool = False
-    file: bool = False
-    extra_claims: dict[str, str] = {}
-
-
-class VaultSettings(msgspec.Struct, frozen=True, kw_only=True):
-    """The keys of one `vault` block that is enabled."""
-
-    address: str = ""
-    jwt_auth_backend_path: str = "jwt-nomad"
-    create_from_role: str = ""
-    namespace: str = ""
-    ca_file: str = ""
-    ca_path: str = ""
-    cert_file: str = ""
-    key_file: str = ""
-    tls_server_name: str = ""
-    tls_skip_verify: bool = False
-    default_identity: DefaultIdentity = DefaultIdentity()
 
 
 def add_vaults(layers: Layers, fields: Fields, reader: Reader) -> None:

@@ -43,7 +43,7 @@ _SUPPORT = Support(
     unsupported={},
     values={},
     ignored={
-        ("namespace", "vault"): "secrets are read from variables",
+        ("namespace", "vault"): "grants, or the roles in a real Vault, limit which secrets a job reads",
         ("namespace", "consul"): "services are registered with the servers",
         ("node_pool", "node_identity_ttl"): "a node proves its identity with its key",
     },

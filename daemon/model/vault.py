@@ -12,7 +12,9 @@ from collections.abc import Iterable
 from contextlib import suppress
 from ipaddress import ip_address, ip_network
 
-from daemon.model.base import Wire
+import msgspec
+
+from daemon.model.base import NS_PER_S, Wire
 from daemon.model.policies import Constraint
 
 DEFAULT = "default"
@@ -68,6 +70,33 @@ class VaultGrant(Wire, frozen=True, kw_only=True):
     def key(self) -> tuple[str, str, str, str, str]:
         """All its fields: grants are added and removed, but never changed."""
         return self.namespace, self.policy, self.path, self.job, self.name
+
+
+class DefaultIdentity(msgspec.Struct, frozen=True, kw_only=True):
+    """The keys of `vault.default_identity` in the agent's configuration."""
+
+    aud: tuple[str, ...] = ("vault.io",)
+    #: a token is still accepted after its job was purged, so it must expire.
+    ttl_ns: int = 3600 * NS_PER_S
+    env: bool = False
+    file: bool = False
+    extra_claims: dict[str, str] = {}
+
+
+class VaultSettings(msgspec.Struct, frozen=True, kw_only=True):
+    """The keys of one `vault` block of the agent's configuration that is enabled."""
+
+    address: str = ""
+    jwt_auth_backend_path: str = "jwt-nomad"
+    create_from_role: str = ""
+    namespace: str = ""
+    ca_file: str = ""
+    ca_path: str = ""
+    cert_file: str = ""
+    key_file: str = ""
+    tls_server_name: str = ""
+    tls_skip_verify: bool = False
+    default_identity: DefaultIdentity = DefaultIdentity()
 
 
 def version_attribute(cluster: str) -> str:

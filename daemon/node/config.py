@@ -7,9 +7,9 @@ from typing import Any
 
 import msgspec
 
-from daemon.config.vault import VaultSettings
 from daemon.model.consul import ConsulSettings
 from daemon.model.node import HostVolume, NodeReserved
+from daemon.model.vault import VaultSettings
 from daemon.node.network.plan import Bridge
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import msgspec
 
 from daemon.config.settings import AuditSettings
-from daemon.config.vault import VaultSettings
+from daemon.model.vault import VaultSettings
 from daemon.rpc.timeouts import EXPIRY_S
 from daemon.server.admission import Limits
 from daemon.server.gc.rules import Ages

@@ -13,10 +13,9 @@ import urllib.request
 import pytest
 
 from tests.interop.conftest import installed
-from tests.support.agent_fixtures import BOTH_ROLES, WITH_RAW_EXEC
 from tests.support.harness import LIMIT_S, wait_for
 from tests.support.jobs import pid_of, service, with_pid
-from tests.support.vaultkit import Task, key_line, leaks, shop, template, verify
+from tests.support.vaultkit import CONFIG, Task, key_line, leaks, shop, template, verify
 
 pytestmark = pytest.mark.long
 
@@ -45,6 +44,7 @@ class Vault:
         options = ("-dev-no-store-token", "-dev-root-token-id=root", f"-dev-listen-address={self.url[7:]}")
         program = start("vault", "server", "-dev", *options)
         wait_for("Vault", lambda: "Development mode should NOT" in program.log(), detail=program.log)
+        self.kill = program._process.kill
         self._key = re.search(r"Unseal Key: (\S+)", program.log())[1]
 
     def __call__(self, path, method="", **body):
@@ -77,8 +77,8 @@ def vault(start):
 @pytest.fixture
 def agent(vault, make_agent, tmp_path):
     """An agent that keeps its data, and a Vault that the script of `encamp setup vault` has prepared for it."""
-    block = f'vault {{\nenabled = true\naddress = "{vault.url}"\n}}\nlog_level = "DEBUG"\n'
-    agent, port = make_agent(block + BOTH_ROLES + WITH_RAW_EXEC, dev=False), free_port()
+    block = f'vault {{\nenabled = true\naddress = "{vault.url}"\n}}\n'
+    agent, port = make_agent(block + CONFIG, dev=False), free_port()
     agent.config.write_text(agent.config.read_text().replace("http = 0", f"http = {port}"))
     agent.start()
     script = agent.run("setup", "vault", "-jwks-url", f"http://127.0.0.1:{port}/.well-known/jwks.json").stdout
@@ -162,7 +162,7 @@ def test_a_password_is_renewed_and_replaced_and_outlives_a_killed_agent_and_a_se
     vault, agent, users
 ):
     vault.role(token_period=60)
-    vault("database/roles/app", default_ttl=9, max_ttl=24)
+    vault("database/roles/app", default_ttl=20, max_ttl=30)
     task = run(agent, "vault {}", template("creds", CREDS, 'change_mode = "signal"'))
     first = task.until("a password", lambda: task.read("creds"))
     wait_for("the task", lambda: agent.running("shop"))
@@ -187,7 +187,6 @@ def test_a_password_is_renewed_and_replaced_and_outlives_a_killed_agent_and_a_se
     task.event("Vault is sealed")
     agent.kill()
     agent.start()
-    assert '"vault.version"' in agent.run("node", "status", "-self", "-json").stdout
     vault.unseal()
     third = task.until("a password after the seal", lambda: (now := task.read("creds")) != second and now)
     assert users(third)
@@ -244,6 +243,37 @@ def test_the_events_tell_a_wrong_role_from_a_missing_and_a_forbidden_secret(vaul
         "hosts": ["a", 1],
     }
     assert not missing.read("vault_token")
+
+
+def test_a_task_uses_the_token_of_its_role_itself(vault, agent):
+    vault("secret/data/shared", data={"password": DB})
+    vault("sys/policies/acl/shared", policy='path "secret/data/shared" { capabilities = ["read"] }')
+    vault("auth/jwt-nomad/role/own", role_type="jwt", user_claim="sub", bound_audiences=["vault.io"],
+          bound_claims={"vault_role": "own"}, token_policies=["shared"], token_type="batch")  # fmt: skip
+    script = f"{installed('vault')} kv get -address={vault.url} -field=password secret/shared > secrets/got"
+    text = service(
+        "shop", args=with_pid(f"{script}; exec sleep 300"), task='vault { role = "own" }', memory=512
+    )
+    agent.run("job", "run", "-detach", agent.job(text))
+    task = Task(agent, "shop")
+    assert task.until("the secret", lambda: task.read("got")) == DB
+
+
+def test_a_system_job_outlives_a_vault_that_is_gone_when_the_agent_restarts(vault, agent):
+    vault.role(token_period=4)
+    vault("secret/data/default/shop/db", data={"password": DB})
+    reads = template("a", '{{ with secret "secret/default/shop/db" }}{{ .Data.data.password }}{{ end }}')
+    agent.run(
+        "job", "run", agent.job(service("shop", args=COUNTS, task=f"vault {{}}\n{reads}", type_="system"))
+    )
+    task, pid = Task(agent, "shop"), pid_of(agent, "shop")
+    vault.kill()
+    agent.kill()
+    agent.start()
+    assert "Connection refused" in task.event("The Vault token cannot be renewed")
+    agent.run("job", "eval", "shop")
+    assert '"vault.version"' in agent.run("node", "status", "-self", "-json").stdout
+    assert (pid_of(agent, "shop"), task.read("a")) == (pid, DB)
 
 
 def test_import_copies_both_versions_of_the_store_and_an_export_of_consul(

@@ -14,10 +14,26 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 from cryptography.x509.verification import PolicyBuilder, Store
 
+from tests.support.agent_fixtures import BOTH_ROLES, WITH_RAW_EXEC
 from tests.support.harness import LIMIT_S, wait_for
 from tests.support.jobs import service, with_pid
 
 NAME = "shop.example.com"
+#: of an agent that keeps its data, logs all it can, and serves Consul's API with one public key.
+CONFIG = (
+    BOTH_ROLES
+    + WITH_RAW_EXEC
+    + """
+log_level = "DEBUG"
+consul {
+  serve              = true
+  http_port          = 0
+  dns_port           = 0
+  dns_address        = ""
+  public_kv_prefixes = ["public"]
+}
+"""
+)
 ISSUE = f'"pki/issue/web" "common_name={NAME}" "ip_sans=127.0.0.1" "ttl=1h"'
 #: the same call, as a second template may write it.
 REORDERED = f'"pki/issue/web" "ttl=1h" "ip_sans=127.0.0.1" "common_name={NAME}"'
@@ -38,6 +54,7 @@ def shop(vault='policies = ["shop"]', more=""):
         f"vault {{\n{vault}\n}}\n",
         'secret "db" {\nprovider = "vault"\npath = "secret/data/default/shop/db"\nconfig { engine = "kv_v2" }\n}\n',
         'env { FROM_BLOCK = "${secret.db.password}" }\nrestart { delay = "100ms" }\n',
+        'service { name = "shop" }\n',
         template("env", 'V2={{ with secret "secret/data/default/shop/db" }}{{ .Data.data.password }}{{ end }}\n'
                  'SHORT={{ with secret "secret/default/shop/db" }}{{ .Data.data.password }}{{ end }}\n'
                  'V1={{ with secret "old.example/mail" }}{{ .Data.password }}{{ end }}\n'
@@ -103,7 +120,27 @@ def key_line(pem):
     return re.search(r"PRIVATE KEY-----\n(.*)", pem)[1]
 
 
-def leaks(agent, task, planted, urls=()):
+def _of_consul(agent):
+    """All that Consul's API tells about services and keys."""
+    url = re.findall(r"Consul's API is answered at (http://127[\d.:]+)", agent.log.read_text())[-1]
+
+    def get(path):
+        try:
+            with urllib.request.urlopen(f"{url}/v1/{path}", timeout=LIMIT_S) as response:
+                return response.read()
+        except urllib.error.HTTPError as error:
+            with error:
+                return error.read()
+
+    agent.run("var", "put", "public/shown", "word=anybody may read this")
+    wait_for("the public key", lambda: b"public/shown/word" in get("kv/?recurse"))
+    paths = """kv/?recurse kv/secret/?recurse kv/secret/default/shop/db/password?raw kv/old.example/mail/password?raw
+        kv/public/../old.example/mail/password?raw agent/self agent/services catalog/nodes catalog/service/shop
+        health/service/shop health/state/any"""
+    return {path: get(path) for path in paths.split()}
+
+
+def leaks(agent, task, planted):
     """The places that have one of these values in clear text or in base64.
 
     The task's own `secrets/` and its own output are where they belong.
@@ -124,13 +161,7 @@ def leaks(agent, task, planted, urls=()):
             with suppress(FileNotFoundError):
                 places[str(path)] = path.read_bytes()
     assert any(name.endswith("state.db") for name in places)
-    for url in urls:
-        try:
-            with urllib.request.urlopen(url, timeout=LIMIT_S) as response:
-                places[url] = response.read()
-        except urllib.error.HTTPError as error:
-            with error:
-                places[url] = error.read()
+    places |= _of_consul(agent)
     assert all(len(each) > 8 for each in planted)
     forms = {form: each for each in planted for form in (each.encode(), base64.b64encode(each.encode())[:-4])}
     return [(name, each) for name, data in places.items() for form, each in forms.items() if form in data]

@@ -10,8 +10,9 @@ import click
 
 from daemon.cli.console import Console
 from daemon.cli.framework import command, option, settings_of
-from daemon.config.vault import DefaultIdentity, VaultSettings, is_url
+from daemon.config.vault import is_url
 from daemon.model.errors import InvalidInput
+from daemon.model.vault import DefaultIdentity, VaultSettings
 
 _NAME = "nomad-workloads"
 _MOUNT = re.compile(r"[\w.-]+(/[\w.-]+)*", re.ASCII)

@@ -14,10 +14,11 @@ from daemon.cli.migration.secret_stores import Source, VaultTree, consul_export
 from daemon.cli.session import Session
 from daemon.cli.text import table
 from daemon.cli.with_session import with_session
-from daemon.config.vault import VaultSettings, is_url
+from daemon.config.vault import is_url
 from daemon.model.base import to_json
 from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied
 from daemon.model.variable import JOBS, check_items, check_path
+from daemon.model.vault import VaultSettings
 from daemon.node.vault.client import Client
 
 INCOMPLETE = 2

@@ -6,8 +6,10 @@ Theory: a task without a `vault` block always reads variables, and one that is m
 from __future__ import annotations
 
 import hashlib
+import re
 from collections.abc import Callable, Mapping, Sequence
 from datetime import UTC, datetime
+from itertools import chain
 from types import MappingProxyType
 from typing import Any, NamedTuple
 
@@ -19,6 +21,8 @@ from daemon.node.vault.core import CALLS_MAX, Answer, Call
 from daemon.template.values import Number, SecretData, Strings, Thing
 
 _NEEDS_VAULT = "needs a real Vault; see `encamp help vault`"
+#: how the template language holds bytes that are not UTF-8.
+_NOT_TEXT = re.compile("[\\ud800-\\udfff]")
 
 
 class VaultView(NamedTuple):
@@ -111,6 +115,10 @@ class Secrets:
         assert self._vault is not None
         if call not in self.calls and len(self.calls) == CALLS_MAX:
             raise ValueError(f"a template can read at most {CALLS_MAX} secrets")
+        if _NOT_TEXT.search("".join((call.path, *chain(*call.arguments)))):
+            raise ValueError(
+                "the path and the arguments of a secret must be UTF-8 text; encode them with base64Encode"
+            )
         self.calls.add(call)
         answer = self._vault.answers.get(call, Answer())
         if answer.text:

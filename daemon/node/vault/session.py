@@ -142,7 +142,13 @@ class Session:
             before = self.answers()
             try:
                 await self._take(step, now_s)
-            except Failure as failure:
+            except Exception as error:
+                if not isinstance(error, Failure):
+                    # a bug in one step must not end the renewals of all others
+                    log.exception("task %s: the step %s failed", self._context.name, step.action.name)
+                failure = (
+                    error if isinstance(error, Failure) else Failure(0, f"unexpected {type(error).__name__}")
+                )
                 self.core.failed(step, failure, self._now(), self._context.deps.random_.random())
             self.save()
             self._report()

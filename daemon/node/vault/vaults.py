@@ -14,10 +14,9 @@ from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING
 
 from daemon.aio.scope import Scope
-from daemon.config.vault import VaultSettings
 from daemon.model.errors import Unavailable
 from daemon.model.node import PLUGIN_PROBLEM
-from daemon.model.vault import version_attribute
+from daemon.model.vault import VaultSettings, version_attribute
 from daemon.node.store import NodeStore
 
 if TYPE_CHECKING:

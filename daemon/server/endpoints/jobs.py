@@ -10,7 +10,6 @@ from msgspec.structs import replace
 
 from daemon.aio.threads import in_thread
 from daemon.api import catalog as api
-from daemon.config.vault import VaultSettings
 from daemon.jobspec.diff import annotate, diff_jobs
 from daemon.jobspec.rules.problem import Problem
 from daemon.jobspec.validate import JOB_COUNT_MAX, PRIORITY_MAX, SoundJobs, validate_job
@@ -22,6 +21,7 @@ from daemon.model.job import Job, TaskGroup
 from daemon.model.metrics import AllocMetric
 from daemon.model.plan import GroupAnnotation
 from daemon.model.round_trip import spelled_as, with_own_fields, without_nomad_only
+from daemon.model.vault import VaultSettings
 from daemon.rpc.dispatch import Call, handles, require
 from daemon.server.auth.acl import Acl
 from daemon.server.auth.authorize import require_volumes

@@ -26,7 +26,6 @@ from daemon.api.templates import (
     TokensResponse,
     Want,
 )
-from daemon.config.vault import VaultSettings
 from daemon.model.acl import Workload
 from daemon.model.alloc import Allocation
 from daemon.model.consul import NAMESPACES_ATTRIBUTE
@@ -34,6 +33,7 @@ from daemon.model.errors import NotFound
 from daemon.model.levels import ATTRIBUTE
 from daemon.model.service import Health, ServiceInstance
 from daemon.model.variable import SealedVariable
+from daemon.model.vault import VaultSettings
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.acl import Acl
 from daemon.server.auth.node_secret import authenticate, own_alloc, runs_on

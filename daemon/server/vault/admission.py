@@ -15,11 +15,18 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from daemon.config.vault import VaultSettings
 from daemon.model.errors import InvalidInput
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.variable import path_of_secret
-from daemon.model.vault import grant_command, grants_for, mount_of_issue, names_of, not_granted, placement
+from daemon.model.vault import (
+    VaultSettings,
+    grant_command,
+    grants_for,
+    mount_of_issue,
+    names_of,
+    not_granted,
+    placement,
+)
 from daemon.server.vault.grants import check_arguments
 from daemon.server.vault.identity import identity_of
 from daemon.state.state import State

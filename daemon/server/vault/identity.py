@@ -5,12 +5,11 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
-from daemon.config.vault import VaultSettings
 from daemon.model.alloc import Allocation
 from daemon.model.job import Job, Task
 from daemon.model.node import Node
 from daemon.model.template import Identity
-from daemon.model.vault import Vault
+from daemon.model.vault import Vault, VaultSettings
 
 _REFERENCE = re.compile(r"\$\{([\w.]+)\}")
 

@@ -4,16 +4,17 @@ import os
 import re
 import signal
 
-from tests.support.agent_fixtures import BOTH_ROLES, WITH_RAW_EXEC
+from daemon.node.disk import memory
+from daemon.node.disk.layout import AllocLayout
 from tests.support.harness import wait_for
 from tests.support.jobs import pid_of
-from tests.support.vaultkit import NAME, Task, key_line, leaks, shop, verify
+from tests.support.vaultkit import CONFIG, NAME, Task, key_line, leaks, shop, verify
 
 DB, MAIL = "planted-password-of-db", "planted-password-of-mail"
 
 
 def test_the_printed_commands_let_it_run_and_its_secrets_appear_nowhere(make_agent):
-    agent = make_agent(f'log_level = "DEBUG"\n{BOTH_ROLES}{WITH_RAW_EXEC}', dev=False).start()
+    agent = make_agent(CONFIG, dev=False).start()
     submitted = agent.run("job", "run", "-detach", agent.job(shop()))
     assert sorted(re.findall(r": (encamp va.*)", submitted.stdout + submitted.stderr)) == [
         "encamp var put -job shop old.example/mail KEY=VALUE",
@@ -37,7 +38,6 @@ def test_the_printed_commands_let_it_run_and_its_secrets_appear_nowhere(make_age
     verify(certificate, task.read("key.pem"), root)
     verify(task.read("both.pem"), task.read("both.pem"), root)
 
-    pid = pid_of(agent, "shop")
     agent.kill()
     agent.start()
     agent.run("var", "put", "-force", "old.example/mail", f"password={MAIL}2")
@@ -45,6 +45,15 @@ def test_the_printed_commands_let_it_run_and_its_secrets_appear_nowhere(make_age
     assert task.read("cert.pem") == certificate, (
         "neither a new agent nor a restart of the task issues anything"
     )
+
+    # as after a reboot, the node has forgotten what it was issued
+    both, pid = task.read("both.pem"), pid_of(agent, "shop")
+    agent.kill()
+    memory.write(AllocLayout(agent.data_dir / "alloc", task.alloc), "t", b"", memory.VAULT)
+    agent.start()
+    task.until("a new certificate for `secret`", lambda: task.read("cert.pem") != certificate)
+    task.event("secrets/cert.pem")
+    assert task.read("both.pem") == both, "pkiCert keeps the one in its destination"
 
     os.kill(wait_for("its pid", lambda: (now := pid_of(agent, "shop")) != pid and now), signal.SIGUSR1)
     task.event("[secret]")

@@ -8,9 +8,8 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.api.templates import Found, SourceKind
-from daemon.config.vault import VaultSettings
 from daemon.model.variable import Variable
-from daemon.model.vault import Vault, placement
+from daemon.model.vault import Vault, VaultSettings, placement
 from daemon.node.templates.data import Data
 from daemon.node.templates.secrets import VaultView
 from daemon.template.faults import TemplateFault, Waits
@@ -91,3 +90,8 @@ async def test_a_task_for_a_real_vault_waits_for_it_and_reads_no_variable(tmp_pa
             "The Vault token cannot be obtained: the configuration of this node has no vault block"
         )
         assert not server.asked and server.allocs[alloc].client_status == "pending"
+
+
+def test_arguments_that_are_not_text_are_an_error():
+    with pytest.raises(TemplateFault, match="must be UTF-8 text"):
+        rendered(r'{{ secret "pki/issue/a" "common_name=\xff" }}')

@@ -13,7 +13,6 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
-from daemon.config.vault import DefaultIdentity, VaultSettings
 from daemon.model.acl import Policy, Workload
 from daemon.model.enums import JobType
 from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
@@ -21,7 +20,7 @@ from daemon.model.levels import ATTRIBUTE, LEVEL
 from daemon.model.policies import ParameterizedConfig
 from daemon.model.scopes import Namespace
 from daemon.model.template import Identity, Template
-from daemon.model.vault import Vault, covers
+from daemon.model.vault import DefaultIdentity, Vault, VaultSettings, covers
 from daemon.server.config import AclConfig, ServerConfig
 from tests.support.serverkit import Kit, make_job, make_node
 
