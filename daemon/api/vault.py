@@ -57,6 +57,8 @@ class IssueResponse(Answer, frozen=True, kw_only=True):
 
     certificate: str = ""
     issuing_ca: str = ""
+    #: why there is none: names are not granted. It is no error, or the retries of a task would fill the audit log.
+    refusal: str = ""
 
 
 #: a grant gives rights to jobs, as a policy that is attached to one does.

@@ -14,6 +14,8 @@ ATTRIBUTES = {
         "node.region": "Its region; only in tasks, not in constraints.",
         "meta.<key>": "A value of `client.meta` in the agent's configuration.",
         "attr.nomad.version": "The agent's version of encamp, under the name that Nomad's job files use.",
+        "attr.vault.version":
+            "The version of the real Vault, once the node has reached it; `attr.vault.NAME.version` for a named one.",
         "attr.encamp.feature_level": "The agent's feature level, which decides which job keys it understands.",
     },
     "Consul, on nodes that serve its names and API": {

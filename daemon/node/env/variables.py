@@ -53,5 +53,7 @@ VARIABLES = {
     "Identities": {
         "NOMAD_TOKEN": "The token of the default `identity`, with `env = true`.",
         "NOMAD_TOKEN_<name>": "The token of a named `identity`, with `env = true`.",
+        "VAULT_TOKEN": "The task's token of a real Vault, unless its `vault` block has `env = false`.",
+        "VAULT_NAMESPACE": "The namespace of that token, if it has one.",
     },
 }

@@ -35,6 +35,8 @@ async def issue(context: TaskContext, call: Call) -> str:
         raise Failure(400, error.message) from None
     except EncampError as error:
         raise Failure(0, f"no server has issued it: {error}") from None
+    if issued.refusal:
+        raise Failure(403, issued.refusal)
     forms = serialization.PrivateFormat
     form = forms.PKCS8 if arguments.get("private_key_format") == "pkcs8" else forms.TraditionalOpenSSL
     private = key.private_bytes(_PEM, form, serialization.NoEncryption()).decode().strip()

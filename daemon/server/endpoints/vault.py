@@ -104,10 +104,9 @@ class VaultEndpoints:
         names, job_id = rules.certified_names(request.arguments), job.parent_id or job.id
         grants = grants_for(self._grants(), task.vault, job.namespace, job_id)
         if lacking := not_granted(grants, path, names_of(request.arguments)):
-            raise PermissionDenied(
-                f"this job may not have a certificate for {', '.join(lacking)}; to allow it: "
-                + grant_command(task.vault, job.namespace, job_id, path, lacking)
-            )
+            command = grant_command(task.vault, job.namespace, job_id, path, lacking)
+            refusal = f"this job may not have a certificate for {', '.join(lacking)}; to allow it: {command}"
+            return api.IssueResponse(index=state.index, refusal=refusal)
         name = authority_name(job.namespace, mount_of_issue(path))
         signed = self._authorities.sign(name, request.public_key, names, rules.lifetime_ns(request.arguments))
         authority = self._authorities.get(name)

@@ -182,8 +182,11 @@ async def test_a_certificate_has_only_names_that_are_granted_at_its_path(kit):
         "11.0.0.1": {"ip_sans": "11.0.0.1"},
         "a.example.com": {"path": "pki/issue/admin"},
     }.items():
-        with pytest.raises(PermissionDenied, match=f"encamp vault grant -job web -name {name} p pki/issue/"):
-            await issue(kit, alloc, **{"common_name": "a.example.com", **arguments})
+        refused = await issue(kit, alloc, **{"common_name": "a.example.com", **arguments})
+        assert (
+            not refused.certificate
+            and f"encamp vault grant -job web -name {name} p pki/issue/" in refused.refusal
+        )
     for arguments in (
         {"common_name": ""},
         {"uri_sans": "spiffe://a"},
@@ -192,9 +195,11 @@ async def test_a_certificate_has_only_names_that_are_granted_at_its_path(kit):
     ):
         with pytest.raises(InvalidInput):
             await issue(kit, alloc, **{"common_name": "a.example.com", **arguments})
-    for other in (await runs(kit, None, "plain"), await runs(kit, Vault(), "without-policy")):
-        with pytest.raises(PermissionDenied):
-            await issue(kit, other, common_name="a.example.com")
+    assert not (
+        await issue(kit, await runs(kit, Vault(), "without-policy"), common_name="a.example.com")
+    ).certificate
+    with pytest.raises(PermissionDenied):
+        await issue(kit, await runs(kit, None, "plain"), common_name="a.example.com")
 
 
 @pytest.mark.parametrize(
