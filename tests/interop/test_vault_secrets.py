@@ -220,6 +220,22 @@ def test_a_new_token_brings_new_passwords_whatever_the_change_mode(vault, agent,
         task.until("its change_mode", lambda m=mode, old=pid: (pid_of(agent, m) != old) == (m == "restart"))
 
 
+def test_a_new_token_with_a_new_password_restarts_the_task_once(vault, agent, users):
+    vault.role(token_period=4)
+    vault("database/roles/app", default_ttl=600, max_ttl=600)
+    script = with_pid("cat secrets/creds >> secrets/starts; exec sleep 300")
+    agent.run(
+        "job", "run", agent.job(service("shop", args=script, task="vault {}\n" + template("creds", CREDS)))
+    )
+    task = Task(agent, "shop")
+    first = task.until("its first start", lambda: task.read("starts"))
+    vault("auth/token/revoke", token=task.read("vault_token"))
+    task.until("its next start", lambda: task.read("starts") != first)
+    token = task.read("vault_token")
+    task.until("a renewal", lambda: vault("auth/token/lookup", token=token)["data"].get("last_renewal"))
+    assert [users(each) for each in task.read("starts").splitlines()] == [False, True]
+
+
 def test_a_token_is_replaced_before_its_maximum_age(vault, agent):
     vault.role(token_period=0, token_ttl=8, token_max_ttl=10)
     task = run(agent, 'vault { change_mode = "noop" }')

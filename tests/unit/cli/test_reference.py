@@ -17,6 +17,7 @@ from daemon.jobspec import support
 from daemon.jobspec.hcl.functions import registry
 from daemon.jobspec.parse import parse_job
 from daemon.jobspec.schema.tables import JOB
+from daemon.model.vault import version_attribute
 from daemon.template.render import NAMES
 from plugins.manager import PluginManager
 from tests import ROOT
@@ -83,7 +84,10 @@ def test_every_built_in_plugin_is_listed_with_its_own_structs() -> None:
 
 def test_every_variable_that_the_node_sets_is_listed_and_no_other() -> None:
     text = source("daemon/node/env/taskenv.py", "daemon/model/template.py", "plugins/nvidia/gpus.py")
-    found = {re.sub(r"\{[^}]*\}", "<>", each) for each in re.findall(r'"((?:NOMAD|NVIDIA)_[^" ]+)"', text)}
+    text += source("daemon/node/runner/hooks/vault.py")
+    found = {
+        re.sub(r"\{[^}]*\}", "<>", each) for each in re.findall(r'"((?:NOMAD|NVIDIA|VAULT)_[^" ]+)"', text)
+    }
     assert found - {"NOMAD_LICENSE"} == {re.sub(r"<\w+>", "<>", each) for each in names("environment")}
 
 
@@ -99,6 +103,7 @@ def test_every_attribute_that_the_node_sets_is_listed_and_no_other() -> None:
     found = {
         each if each.startswith("node.") else f"attr.{each}" for each in found - {"unique.network.interface"}
     }
+    found.add(f"attr.{version_attribute('default')}")
     listed = names("node-attributes")
     assert {each for each in found if not pattern(listed).fullmatch(each)} == set()
     assert {each for each in listed if "<" not in each and not each.startswith("device.")} <= found

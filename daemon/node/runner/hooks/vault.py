@@ -32,6 +32,8 @@ class VaultHook(TaskHook):
         assert context.task.vault is not None
         self._vault = context.task.vault
         self._session = context.shared(Session)
+        #: the token that this agent has last put into the task's file and environment.
+        self._written = ""
 
     async def prestart(self, start: Start) -> None:
         """Wait for a token. A restart keeps the one that the task had."""
@@ -73,7 +75,7 @@ class VaultHook(TaskHook):
     async def _replace(self, token: str, running: Running) -> None:
         """Raises: HookError."""
         context, session, mode = self.context, self._session, self._vault.change_mode
-        if token not in context.delivered.later:
+        if token != self._written:
             await self._deliver(token, running.driver.capabilities, context.delivered)
             context.delivered.add([token])
             context.save()
@@ -109,3 +111,4 @@ class VaultHook(TaskHook):
             delivered.tokens["VAULT_TOKEN"] = token
             if remote.namespace:
                 delivered.tokens["VAULT_NAMESPACE"] = remote.namespace
+        self._written = token
