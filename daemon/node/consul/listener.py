@@ -43,7 +43,7 @@ class ApiListener:
             listening = bound(socket.SOCK_STREAM, address, port)
         except OSError as error:
             why = error.strerror
-            log.warning("cannot serve Consul's API at %s:%d: %s; set consul.http_port", address, port, why)
+            log.info("cannot serve Consul's API at %s:%d: %s; set consul.http_port", address, port, why)
             return 0
         self._sockets.append(listening)
         self._changed.notify()

@@ -30,6 +30,8 @@ T = TypeVar("T")
 #: services, and roughly instances, in one answer.
 PAGE_MAX = 2000
 _KEYS_BYTES_MAX = 8 * 2**20
+#: interval of looks at the servers, whose topic would wake the query at every write.
+_SERVERS_S = 10.0
 #: a list is made again after this many times the time that it took, so that it costs at most a twentieth of a core.
 _REST = 20
 
@@ -101,7 +103,7 @@ class ConsulEndpoints:
             if answer.has_news or now_s() >= until:
                 return answer
             if not self._members.is_stale:
-                await self._context.waiters.wait(self._topics, until - now_s())
+                await self._context.waiters.wait(self._topics, min(_SERVERS_S, until - now_s()))
 
     def _changes(self, request: CatalogRequest) -> CatalogResponse:
         state = self._context.state

@@ -6,15 +6,18 @@ from __future__ import annotations
 import json
 import shutil
 import subprocess
+from contextlib import contextmanager
 
 import pytest
 
+from contrib.cluster.local import LocalCluster
 from tests.support.agent_fixtures import BOTH_ROLES, WITH_RAW_EXEC, make_agent, private_runtime_directory
 from tests.support.engine import private_engine
 from tests.support.harness import wait_for, with_word
 from tests.support.images import BUSYBOX
 from tests.support.jobs import service
 from tests.support.own_network import HERE, needs_networks, neighbour, own_network, run
+from tests.support.podman import podman_engine
 
 __all__ = ["make_agent", "private_engine", "private_runtime_directory"]
 pytestmark = [pytest.mark.root, pytest.mark.runc, needs_networks]
@@ -197,3 +200,49 @@ def test_containers_in_every_network(private_engine, make_agent, tmp_path):
     assert in_docker("gateway", "wget -qO- http://172.17.0.1:8500/v1/kv/public/word?raw") == "public "
     own = in_docker("own", "grep ^nameserver /etc/resolv.conf", 'dns_servers = ["192.0.2.1"]')
     assert own == "nameserver 192.0.2.1\n"
+
+
+@pytest.mark.long
+def test_podman_containers_in_the_default_and_the_host_network(machine, make_agent, tmp_path):
+    # started here, so that it is on the test's machine
+    with contextmanager(podman_engine.__wrapped__)() as podman:
+        plugin = f'plugin "podman" {{\n config {{ socket_path = "{podman.endpoint}" }}\n}}'
+        agent = with_web(make_agent(CONFIG % tmp_path + WITH_RAW_EXEC + plugin, dev=False))
+        for name, line in (("default", ""), ("host", 'network_mode = "host"')):
+            assert output(agent, name, driver="podman", config=f'image = "{BUSYBOX}"\n{line}') == USED, name
+        agent.clean_up()
+
+
+@pytest.mark.long
+def test_a_node_answers_without_its_servers_and_follows_the_next_leader(machine, tmp_path):
+    cluster = LocalCluster(tmp_path, nodes=1)
+    node = cluster.nodes["node1"]
+    cluster.write()
+    with (node.place / "agent.hcl").open("a") as config:
+        config.write("\nconsul { serve = true }\n")
+
+    def services():
+        text = fetch("http://127.0.0.1:8500/v1/catalog/services")
+        return json.loads(text) if text.startswith("{") else {}
+
+    def register(name):
+        (tmp_path / "job.hcl").write_text(service(name, group=f'service {{ name = "{name}" }}'))
+        cluster.run("job", "run", "-detach", str(tmp_path / "job.hcl"))
+        wait_for(name, lambda: name in services(), detail=(node.place / "agent.log").read_text)
+
+    try:
+        for member in cluster.members.values():
+            member.start()
+        wait_for("the node", lambda: cluster.ready_nodes() == 1)
+        register("first")
+        url = "http://127.0.0.1:8500/v1/catalog/service/nomad?tag=rpc"
+        wait_for("all servers", lambda: len(json.loads(fetch(url))) == 3)
+        for server in cluster.servers.values():
+            server.kill()
+        assert "first" in services()
+        for server in cluster.servers.values():
+            server.start()
+        wait_for("a leader", lambda: cluster.ready_nodes() == 1)
+        register("second")
+    finally:
+        cluster.stop()

@@ -95,6 +95,7 @@ async def test_without_the_setting_the_names_are_not_ours(data_dir):
 
 
 async def test_taken_ports_are_logged_and_stop_nothing(data_dir, caplog):
+    caplog.set_level("INFO", "encamp.consul")
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
         settings = serving(http_port=port, dns_port=port)

@@ -67,11 +67,14 @@ def test_what_does_not_fit_into_a_datagram_comes_over_tcp():
 
 @settings(max_examples=examples(160, 500))
 @given(st.dictionaries(st.integers(0, 46), st.integers(0, 255), max_size=4), st.binary(max_size=20))
-def test_a_damaged_query_gets_a_whole_answer_or_none(changes, tail):
-    good = dns.message.make_query("web.service.encamp", "SRV", use_edns=0, id=7).to_wire()
+@pytest.mark.parametrize("name", ["web.service.encamp", "_w._tcp.dc1.consul"])
+def test_a_damaged_query_gets_a_whole_answer_or_none(name, changes, tail):
+    good = dns.message.make_query(name, "SRV", use_edns=0, id=7).to_wire()
     try:
         question = Question(
-            bytes(changes.get(at, byte) for at, byte in enumerate(good)) + tail, is_stream=False
+            bytes(changes.get(at, byte) for at, byte in enumerate(good)) + tail,
+            is_stream=False,
+            with_consul=True,
         )
     except BadQuery as bad:
         assert not bad.answer or dns.message.from_wire(bad.answer).flags & dns.flags.QR
