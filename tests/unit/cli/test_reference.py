@@ -96,8 +96,9 @@ def test_every_attribute_that_the_node_sets_is_listed_and_no_other() -> None:
         *(f"plugins/fingerprint/{name}.py" for name in "cgroup cpu host memory network signals storage".split()),
         "plugins/*/facts.py", "plugins/*/driver.py", "plugins/*/jvm.py", "daemon/node/fingerprint.py",
         "daemon/node/network/networks.py", "daemon/node/env/interpolate.py", "daemon/model/levels.py",
+        "daemon/node/consul/front.py", "daemon/model/consul.py",
     )  # fmt: skip
-    kinds = "cpu|numa|memory|unique|kernel|os|network|driver|nomad|node"
+    kinds = "consul|cpu|numa|memory|unique|kernel|os|network|driver|nomad|node"
     found = set(re.findall(rf'"((?:{kinds})\.[\w.-]+|encamp\.feature_level)"(?:: |\] = |\n)', text))
     # this one is a link of the probe, and no attribute
     found = {
