@@ -227,6 +227,10 @@ class GroupWhy(Wire, frozen=True, kw_only=True):
     canaries: int = 0
     lines: tuple[str, ...] = ()
     metric: AllocMetric | None = None
+    #: the unmet `depends_on` that holds it back, then what that waits for, down to the first cause.
+    waits_for: tuple[str, ...] = ()
+    #: why it has given up waiting, and will not run.
+    abandoned: str = ""
 
 
 class JobWhyResponse(Answer, frozen=True, kw_only=True):

@@ -171,7 +171,7 @@ class BlockedEvals:
         if evaluation.node_id:
             _note(self._by_node, evaluation.node_id, evaluation.id, sign)
             return
-        if evaluation.waits_only_for_quota:
+        if evaluation.needs_no_node:
             return
         self._hearing += sign
         if evaluation.escaped_computed_class:
@@ -218,7 +218,7 @@ def _age(evaluation: Evaluation) -> int:
 
 
 def _hears_class(evaluation: Evaluation, computed_class: str) -> bool:
-    if evaluation.node_id or evaluation.waits_only_for_quota:
+    if evaluation.node_id or evaluation.needs_no_node:
         return False
     if evaluation.escaped_computed_class:
         return True

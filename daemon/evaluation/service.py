@@ -18,8 +18,11 @@ import asyncio
 import logging
 from collections.abc import Callable, Sequence
 
+from msgspec.structs import replace
+
 from daemon.aio.scope import Scope
 from daemon.aio.signal import Signal
+from daemon.dependencies.gates import holds
 from daemon.evaluation.blocked import BlockedEvals
 from daemon.evaluation.broker import Broker
 from daemon.evaluation.commits import Commits, Propose, nodes_of
@@ -315,6 +318,8 @@ class EvaluationService:
                 failed_on=self._failed_on,
             )
         )
+        if item.job is not None and item.job.has_dependencies:
+            item = replace(item, holds=holds(self._state, item.job, now_ns))
         return seeing(self._state, item, sorted(flight.seeing)) if flight.seeing else item
 
     async def dry_run(self, item: EvalInput) -> Attempt:

@@ -147,6 +147,7 @@ BLOCKS: dict[str, ApiBlock] = {
             "Advertise": "advertise",
         },
     ),
+    "depends_on": ApiBlock(_names("job group condition timeout")),
     "connect": ApiBlock(
         {},
         {"SidecarService": _inner("sidecar_service"), "Gateway": _inner("gateway")},
@@ -288,6 +289,7 @@ BLOCKS: dict[str, ApiBlock] = {
             "MaxRunning": "max_running",
         },
         {
+            "DependsOn": _inner("depends_on"),
             "Constraints": _CONSTRAINT,
             "Affinities": ("affinity", "affinity", ""),
             "Spreads": ("spread", "spread", ""),
@@ -320,10 +322,12 @@ BLOCKS: dict[str, ApiBlock] = {
             "ShutdownDelay": "shutdown_delay",
             "MaxRunDuration": "max_run_duration",
             "MaxRunning": "max_running",
+            "Once": "once",
             "MaxClientDisconnect": "max_client_disconnect",
             "StopAfterClientDisconnect": "stop_after_client_disconnect",
         },
         {
+            "DependsOn": _inner("depends_on"),
             "Tasks": ("task", "task", "Name"),
             "Constraints": _CONSTRAINT,
             "Affinities": ("affinity", "affinity", ""),

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from daemon.jobspec.driverconfig import check_task_config, like_known_driver
 from daemon.jobspec.rules.constraints import check_constraints
+from daemon.jobspec.rules.dependencies import check_dependencies
 from daemon.jobspec.rules.group import check_group
 from daemon.jobspec.rules.launches import check_launches
 from daemon.jobspec.rules.preferences import check_preferences
@@ -54,7 +55,8 @@ class SoundJobs:
 
     def key(self, job: Job) -> bytes:
         """Everything that the rules check, except the names."""
-        return encode(replace(job, id="", name="", submit_time_ns=0))
+        # a job may depend on itself by its id
+        return encode(replace(job, id=job.id if job.has_dependencies else "", name="", submit_time_ns=0))
 
     def add(self, key: bytes) -> None:
         """Add a job without problems."""
@@ -92,6 +94,7 @@ def _check_all(job: Job, report: Report, check_config: ConfigCheck | None) -> No
     check_constraints(job.constraints, report, in_task=False)
     check_preferences(job, report)
     check_launches(job, report)
+    check_dependencies(job, report)
     seen: Counter[str] = Counter()
     #: contents of groups without problems. The groups of a large job have mostly the same one.
     sound: set[bytes | None] = set()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from typing import ClassVar
 
 from daemon.model.base import Wire
 from daemon.model.enums import DeploymentStatus
@@ -20,6 +21,8 @@ PROMOTES_ITSELF = "in progress; once healthy, its canaries are promoted automati
 class GroupDeployment(Wire, frozen=True, kw_only=True):
     """State of the deployment of one group."""
 
+    newer: ClassVar[dict[str, int]] = {"waiting": 3}
+
     auto_revert: bool = False
     auto_promote: bool = False
     progress_deadline_ns: int = 0
@@ -32,6 +35,8 @@ class GroupDeployment(Wire, frozen=True, kw_only=True):
     placed_allocs: int = 0
     healthy_allocs: int = 0
     unhealthy_allocs: int = 0
+    #: not in Nomad: the group waits for its `depends_on`, and has no deadline meanwhile.
+    waiting: bool = False
 
 
 class Deployment(Wire, frozen=True, kw_only=True):

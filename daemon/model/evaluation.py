@@ -32,6 +32,9 @@ class Evaluation(Wire, frozen=True, kw_only=True):
     quota_limit_reached: str = ""
     failed_tg_allocs: dict[str, AllocMetric] = {}
     queued_allocations: dict[str, int] = {}
+    #: group -> why its `depends_on` holds placements back: for now, and for good. Not in `newer` either.
+    awaited: dict[str, str] = {}
+    abandoned: dict[str, str] = {}
     annotate_plan: bool = False
     snapshot_index: int = 0
     job_modify_index: int = 0
@@ -47,8 +50,8 @@ class Evaluation(Wire, frozen=True, kw_only=True):
 
     @property
     def placed(self) -> bool:
-        """True when everything was placed: the status is complete and no group failed to place."""
-        return self.status == EvalStatus.COMPLETE and not self.failed_tg_allocs
+        """True when everything was placed: the status is complete and no group failed to place or waits."""
+        return self.status == EvalStatus.COMPLETE and not self.failed_tg_allocs and not self.awaited
 
     @property
     def only_node(self) -> str:
@@ -57,8 +60,13 @@ class Evaluation(Wire, frozen=True, kw_only=True):
 
     @property
     def waits_only_for_quota(self) -> bool:
-        """True when room on nodes cannot unblock it."""
+        """True when only the quota has refused placements."""
         return bool(self.quota_limit_reached) and not (self.class_eligibility or self.escaped_computed_class)
+
+    @property
+    def needs_no_node(self) -> bool:
+        """True when room on nodes cannot unblock it."""
+        return self.waits_only_for_quota or (bool(self.awaited) and not self.failed_tg_allocs)
 
     def covers(self, other: Evaluation) -> bool:
         """True when this evaluation includes everything that the other evaluation of the same job is about."""

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from daemon.model.artifact import Artifact
 from daemon.model.base import NS_PER_S, Wire
 from daemon.model.connect import Connect
+from daemon.model.dependency import Dependency
 from daemon.model.enums import JobStatus, JobType
 from daemon.model.policies import (
     Affinity,
@@ -150,7 +151,7 @@ class VersionTag(Wire, frozen=True, kw_only=True):
 class TaskGroup(Wire, frozen=True, kw_only=True):
     """Tasks that run together on one node, in `count` allocations."""
 
-    newer: ClassVar[dict[str, int]] = {"services": 2}
+    newer: ClassVar[dict[str, int]] = {"services": 2, "depends_on": 3, "once": 3}
 
     name: str
     count: int = 1
@@ -173,6 +174,10 @@ class TaskGroup(Wire, frozen=True, kw_only=True):
     #: not in Nomad, batch only: how many allocations of the group run at once; 0: all.
     max_running: int = 0
     services: tuple[Service, ...] = ()
+    #: not in Nomad.
+    depends_on: tuple[Dependency, ...] = ()
+    #: not in Nomad, in a service job: its allocations end, and run again only when the group changes.
+    once: bool = False
 
     @property
     def stop_limit_ns(self) -> int:
@@ -235,7 +240,7 @@ SUBMITTER_SINCE = 3
 class Job(Wire, frozen=True, kw_only=True):
     """A job as the user describes it: groups of tasks, with rules. (namespace, id) identifies it."""
 
-    newer: ClassVar[dict[str, int]] = {"ui": 2}
+    newer: ClassVar[dict[str, int]] = {"ui": 2, "depends_on": 3}
 
     id: str
     name: str = ""
@@ -262,6 +267,8 @@ class Job(Wire, frozen=True, kw_only=True):
     dispatch_idempotency_token: str = ""
     #: not in Nomad, for a periodic or parameterized job: how many of its children run at once; 0: all.
     max_running: int = 0
+    #: not in Nomad: the dependencies of all groups.
+    depends_on: tuple[Dependency, ...] = ()
     stop: bool = False
     stable: bool = False
     version: int = 0
@@ -286,6 +293,19 @@ class Job(Wire, frozen=True, kw_only=True):
         if len(self.task_groups) > _FEW:
             return _by_name(_Groups(self.task_groups)).get(name)
         return next((group for group in self.task_groups if group.name == name), None)
+
+    def dependencies(self, group: TaskGroup) -> tuple[Dependency, ...]:
+        """All that one of its groups waits for."""
+        return self.depends_on + group.depends_on
+
+    @property
+    def has_dependencies(self) -> bool:
+        """True when any group waits for something."""
+        return bool(self.depends_on) or any(group.depends_on for group in self.task_groups)
+
+    def ends(self, group: TaskGroup) -> bool:
+        """Whether the allocations of one of its groups are meant to complete."""
+        return group.once or self.type in (JobType.BATCH, JobType.SYSBATCH)
 
     @property
     def key(self) -> tuple[str, str]:

@@ -143,6 +143,13 @@ class Neighbour(Wire, frozen=True, kw_only=True):
         return (self.namespace, self.job_id, self.task_group)
 
 
+class Hold(Wire, frozen=True, kw_only=True):
+    """Why a group gets no new allocation. `is_final`: it does not wait for that to change."""
+
+    reason: str
+    is_final: bool = False
+
+
 class EvalInput(Wire, frozen=True, kw_only=True):
     """All data for the scheduler besides the fleet, taken at one index."""
 
@@ -172,6 +179,8 @@ class EvalInput(Wire, frozen=True, kw_only=True):
     claims: tuple[VolumeClaim, ...] = ()
     #: the quota of the job's namespace, if it limits anything in this region.
     quota: QuotaView | None = None
+    #: the groups whose `depends_on` is not met.
+    holds: dict[str, Hold] = {}
     #: node pools that the job's namespace may not use; an explanation names neither them nor their nodes.
     forbidden_pools: tuple[str, ...] = ()
     #: the settings for the job's node pool.

@@ -15,7 +15,13 @@ def with_own_fields(job: Job, stored: Job) -> Job:
     if periodic is not None and stored.periodic is not None:
         periodic = replace(periodic, missed=stored.periodic.missed)
     groups = tuple(_group(group, stored.group(group.name)) for group in job.task_groups)
-    return replace(job, max_running=stored.max_running, periodic=periodic, task_groups=groups)
+    return replace(
+        job,
+        max_running=stored.max_running,
+        depends_on=stored.depends_on,
+        periodic=periodic,
+        task_groups=groups,
+    )
 
 
 def spelled_as(job: Job, stored: Job) -> Job:
@@ -48,6 +54,8 @@ def _group(group: TaskGroup, stored: TaskGroup | None) -> TaskGroup:
     return replace(
         group,
         max_running=stored.max_running,
+        depends_on=stored.depends_on,
+        once=stored.once,
         tasks=tasks,
         services=_services(group.services, stored.services),
     )

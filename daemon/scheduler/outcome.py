@@ -19,6 +19,7 @@ from daemon.model.plan import (
     Attempt,
     EvalInput,
     GroupAnnotation,
+    Hold,
     InPlaceUpdate,
     Plan,
 )
@@ -44,6 +45,8 @@ class Outcome(msgspec.Struct):
     annotations: dict[str, GroupAnnotation] = {}
     failed: dict[str, AllocMetric] = {}
     queued: dict[str, int] = {}
+    #: the groups whose placements `depends_on` has held back.
+    held: dict[str, Hold] = {}
     later: list[tuple[int, Allocation]] = []
     #: (when, allocation): marked unknown now, and lost at that time.
     unknown: list[tuple[int, Allocation]] = []
@@ -60,6 +63,8 @@ class Outcome(msgspec.Struct):
     def waits(self, decision: GroupDecision) -> None:
         """Add the parts of a group's decision that wait, and the allocations that are back."""
         self.later.extend(decision.later)
+        if decision.is_gated:
+            self.held[decision.name] = self.input.holds[decision.name]
         self.unknown.extend(decision.unknown)
         self.delayed.extend(decision.delayed)
         self.marks.extend(AllocMark(alloc_id=alloc.id, reconnected=True) for alloc in decision.reconnected)
@@ -138,8 +143,10 @@ class Outcome(msgspec.Struct):
             class_eligibility={},
             escaped_computed_class=False,
             quota_limit_reached="",
+            awaited={name: each.reason for name, each in self.held.items() if not each.is_final},
+            abandoned={name: each.reason for name, each in self.held.items() if each.is_final},
         )
-        if not self.failed:
+        if not self.failed and not done.awaited:
             return done, following
         quota = self._quota_reached()
         if source.status == EvalStatus.BLOCKED:
@@ -160,6 +167,8 @@ class Outcome(msgspec.Struct):
                 status_description=self._waiting_for("" if node else quota),
                 failed_tg_allocs=self.failed,
                 queued_allocations=self.queued,
+                awaited=done.awaited,
+                abandoned=done.abandoned,
                 snapshot_index=self.input.index,
                 node_id=node,
                 **self._blocked_facts("" if node else quota),
@@ -181,6 +190,8 @@ class Outcome(msgspec.Struct):
         return quota.name if quota and any(metric.quota_exhausted for metric in self.failed.values()) else ""
 
     def _waiting_for(self, quota: str) -> str:
+        if not self.failed:
+            return "waiting for the dependencies of " + ", ".join(f'"{name}"' for name in list(self.held)[:5])
         if not quota:
             return "waiting for a node that can run the remaining allocations"
         return f'waiting for room in quota "{quota}"' + (" and on nodes" if self.eligibility else "")

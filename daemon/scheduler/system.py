@@ -213,6 +213,11 @@ class _System:
             )
         member = self.placer.plan.deployment_id = self.deployments.member(group.name, self.new_id)
         self.outcome.in_place.extend(in_place(self.job, alloc, member) for alloc in decision.in_place)
+        if group.name in self.input.holds and (rows or decision.destructive):
+            decision.gate()
+            decision.held += len(rows)
+            self.outcome.held[group.name] = self.input.holds[group.name]
+            return
         for request in decision.destructive:
             row = self.placer.plan.working.row(request.previous.node_id)
             if not changing.replace_at(request, row):

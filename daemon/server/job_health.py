@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from daemon.model.deployment import Deployment
-from daemon.model.enums import DeploymentStatus, JobHealth, JobStatus, JobType
+from daemon.model.enums import DeploymentStatus, EvalStatus, JobHealth, JobStatus, JobType
 from daemon.model.job import Job
 from daemon.model.summary import JobSummary
 from daemon.server.context import is_parent, is_system
@@ -40,7 +40,7 @@ def counts_of(state: State, job: Job, summary: JobSummary, now_ns: int) -> Count
         failed += group.failed + group.lost
         unknown += group.unknown
         complete += group.complete
-    wanted = 0 if job.stop or is_parent(job) else sum(group.count for group in job.task_groups)
+    wanted = 0 if job.stop or is_parent(job) else sum(each.count for each in job.task_groups if not each.once)
     if wanted and is_system(job):
         # its count is that of each node, and a group may have no node at all
         wanted = max(1, running + queued + starting)
@@ -57,7 +57,8 @@ def health_of(state: State, job: Job, counts: Counts) -> JobHealth:
         children = state.children(*job.key)
         return JobHealth.ACTIVE if children is not None and children.active else JobHealth.IDLE
     if _is_batch(job) and job.status == JobStatus.DEAD:
-        return JobHealth.FAILED if counts.wanted and counts.failed else JobHealth.COMPLETE
+        has_failed = (counts.wanted and counts.failed) or (job.has_dependencies and _has_given_up(state, job))
+        return JobHealth.FAILED if has_failed else JobHealth.COMPLETE
     latest = state.latest_deployment(*job.key)
     status = latest.status if latest is not None and latest.job_version == job.version else None
     if not counts.running:
@@ -87,11 +88,18 @@ def _when_nothing_runs(job: Job, counts: Counts, *, has_failed: bool) -> JobHeal
         return JobHealth.PENDING
     if counts.queued:
         return JobHealth.BLOCKED
-    if not any(group.count for group in job.task_groups):
+    if not any(group.count and not group.once for group in job.task_groups):
         return JobHealth.IDLE
     if counts.unknown:
         return JobHealth.DEGRADED
     return JobHealth.FAILED if counts.failed or job.status == JobStatus.DEAD else JobHealth.PENDING
+
+
+def _has_given_up(state: State, job: Job) -> bool:
+    """Whether a group will not run, because of its `depends_on`."""
+    evals = (each for each in state.evals_by_job(*job.key) if each.status == EvalStatus.COMPLETE)
+    latest = max(evals, key=lambda each: each.modify_index, default=None)
+    return latest is not None and bool(latest.abandoned)
 
 
 def _is_batch(job: Job) -> bool:

@@ -24,6 +24,7 @@ from daemon.server.cluster.member import MemberInfo
 from daemon.server.config import ServerConfig
 from daemon.server.context import ServerContext
 from daemon.server.controller import Controller
+from daemon.server.dependencies import DependencyController
 from daemon.server.deployments.controller import DeploymentController
 from daemon.server.deployments.rolling_restart import RollingRestarts
 from daemon.server.drain.controller import DrainController
@@ -74,6 +75,7 @@ class Leader:
         self.gc = add(GcController(context, config.collect_interval_s, config.ages))
         add(DrainController(context))
         add(DeploymentController(context))
+        add(DependencyController(context))
         add(QuotaRegion(context))
         add(Revocations(context, regions))
         if config.acl.enabled:

@@ -30,6 +30,7 @@ from daemon.node.runner.hooks import services
 from daemon.node.store import NodeStore
 from daemon.node.volumes.manager import VolumeManager
 from daemon.rpc.failover import Failover
+from daemon.scheduler.reconcile.decision import GroupDecision
 from daemon.server.auth.acl import Acl
 from daemon.server.clock import Clock
 from daemon.server.cluster.gossip_pool import GossipPool
@@ -179,6 +180,7 @@ BUGS = {
     ),
     "take a copy for a new write": Bug(WriteTable, "fault", _all_new, "took effect twice", 5, "late_copies"),
     "trust the scheduler with a quota": Bug(QuotaLedger, "budget", _drop, "is exceeded", 3, "quotas_short"),
+    "ignore depends_on": Bug(GroupDecision, "gate", _drop, "placed too early", 1, "dependencies"),
     "count only blocks in a quota": Bug(Draft, "_charge", _drop, "is in use", 1, "quotas_short"),
     "wake nothing that waits for a quota": Bug(
         BlockedEvals, "unblock_quota", lambda real: lambda *_: [], "waits for quota", 5, "quotas"

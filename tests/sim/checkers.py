@@ -20,6 +20,7 @@ from daemon.state.commands import JobRegister
 from daemon.state.state import State
 from daemon.state.write_table import Repeated, WriteTable
 from tests.sim.catalog import Catalog
+from tests.sim.dependencies import DependencyRules
 from tests.sim.process import CURRENT
 from tests.sim.quotas import QuotaRules
 from tests.sim.tell import tell
@@ -47,6 +48,7 @@ class Checkers:
         #: set by scenarios that harm only servers.
         self.nodes_are_healthy = False
         self.catalog = Catalog(world)
+        self.dependencies = DependencyRules(world)
         self.quotas = QuotaRules(world)
 
     @contextlib.contextmanager
@@ -108,6 +110,7 @@ class Checkers:
             self._check_losses(changes)
             self._check_held(state, changes)
             self.catalog.check(state, changes)
+            self.dependencies.check(state, changes)
             self.quotas.check(state, command, changes)
 
     def _check_region(self, region, command):

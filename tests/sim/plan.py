@@ -35,6 +35,7 @@ PLANS = {
     **{name: Plan(scenario=name, faults=3) for name in SCENARIOS},
     **{f"{name}_light": Plan(scenario=name, faults=3, operations=60, users=2) for name in LIGHT},
     "catalog": Plan(scenario="catalog", faults=0, operations=0),
+    "dependencies": Plan(scenario="dependencies", nodes=3, virtual_s=50.0, faults=6, operations=0),
     "quotas_short": Plan(scenario="quotas", virtual_s=24.0, faults=1, operations=50),
     "tokens_short": Plan(scenario="tokens", nodes=2, virtual_s=40.0, faults=6, operations=10),
     "mass_loss": Plan(scenario="mass_loss", nodes=12, faults=0, operations=60),

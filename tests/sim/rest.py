@@ -6,6 +6,7 @@ import itertools
 
 from daemon.model.enums import ClientStatus, EvalStatus, JobType, NodeStatus
 from gossip import Status
+from tests.sim.dependencies import waiting_for_nothing
 from tests.sim.quotas import waiting_in_vain
 
 #: no policy of the jobs here says that anything waits for longer.
@@ -26,7 +27,7 @@ def unrest(state, nodes, day_ns):
         for e in state.evals()
         if e.status == EvalStatus.PENDING and e.wait_until_ns - state.time_ns > WAIT_MAX_NS
     ]
-    found += _of_times(state, day_ns) + waiting_in_vain(state)
+    found += _of_times(state, day_ns) + waiting_in_vain(state) + waiting_for_nothing(state)
     blocked = {(e.namespace, e.job_id): e for e in state.evals() if e.status == EvalStatus.BLOCKED}
     for job in state.jobs():
         found += _of_job(state, job, blocked.get(job.key))
@@ -83,7 +84,7 @@ def overdue(state, since_ns):
 
 def _of_job(state, job, blocked):
     live = [alloc for alloc in state.allocs_by_job(*job.key) if not alloc.terminal]
-    wanted = 0 if job.stop else job.task_groups[0].count
+    wanted = 0 if job.stop else sum(group.count for group in job.task_groups if not group.once)
     if job.type == JobType.SYSTEM and wanted:
         wanted = len(list(state.nodes()))
     if blocked is not None and not (blocked.failed_tg_allocs or blocked.status_description):

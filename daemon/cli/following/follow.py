@@ -14,7 +14,7 @@ from typing import Any, TypeVar
 
 from daemon.api.allocs import ALLOC_CHECKS, ALLOC_LIST, EVAL_GET
 from daemon.api.deployments import DEPLOYMENT_GET, JOB_DEPLOYMENTS
-from daemon.api.jobs import JOB_GET
+from daemon.api.jobs import JOB_GET, JOB_WHY, GroupWhy
 from daemon.api.operation import Operation
 from daemon.cli.following.checks import CheckWatch
 from daemon.cli.following.deployment_watch import DeploymentWatch
@@ -25,10 +25,11 @@ from daemon.cli.following.judge import (
     judge_complete,
     judge_stopped,
     stop_limit_s,
+    with_abandoned,
 )
 from daemon.cli.following.watch import AllocWatch, EvalWatch, Line
 from daemon.cli.session import Session
-from daemon.cli.text import iso, many, short, span
+from daemon.cli.text import clean, iso, many, short, span
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import DeadlineExceeded, EncampError, NotFound, NotLeader, Unavailable
@@ -57,6 +58,8 @@ class Follower:
         self._evaluated_ns = 0
         self.allocs: tuple[Allocation, ...] = ()
         self._watch = AllocWatch(verbose=verbose)
+        #: group -> what it was last said to wait for.
+        self._waiting: dict[str, str] = {}
 
     def say(self, lines: Iterable[Line]) -> None:
         """Print lines with the time of day."""
@@ -146,6 +149,17 @@ class Follower:
             if time.monotonic() > until:
                 return None
 
+    def _dependencies(self, job: Job) -> list[GroupWhy]:
+        """Say what groups have begun to wait for. Returns the state of all groups, if the job has dependencies."""
+        groups = list(self.fetch(JOB_WHY, id=job.id).groups) if job.has_dependencies else []
+        before, self._waiting = (
+            self._waiting,
+            {each.group: each.waits_for[0] for each in groups if each.waits_for},
+        )
+        news = (item for item in self._waiting.items() if item[1] != before.get(item[0]))
+        self.say(Line(clean(f'Group "{group}" waits: {reason}')) for group, reason in news)
+        return groups
+
     def health(
         self, job: Job, version: int, limit_s: float, *, since_index: int, until_healthy: bool = False
     ) -> Verdict:
@@ -172,7 +186,9 @@ class Follower:
                 None,
             )
             news, ended = deployment.step(row, self.allocs)
-            lines, verdict = judge.step(time.monotonic(), self.allocs, ruled=deployment.ruled(row))
+            self._dependencies(job)
+            ruled = deployment.ruled(row)
+            lines, verdict = judge.step(time.monotonic(), self.allocs, ruled=ruled, waiting=self._waiting)
             self.say([*news, *lines, *self._poll(checks)])
             if (
                 ended is None
@@ -232,7 +248,9 @@ class Follower:
             status = self.fetch(JOB_GET, id=job.id).job.status
             if status == "dead":
                 self.allocs = self.fetch(ALLOC_LIST, job=job.id).allocations
-            return judge_complete(job, status, version, self.allocs)
+            groups = self._dependencies(job)
+            verdict = judge_complete(job, status, version, self.allocs)
+            return verdict and with_abandoned(job, verdict, groups)
 
         return self._until(job.id, step, limit_s) or self._late(job.id, "complete", limit_s)
 

@@ -10,10 +10,11 @@ allocations; during a deployment, a failure is therefore only reported, and does
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
 
+from daemon.api.jobs import GroupWhy
 from daemon.cli.following.watch import Line
 from daemon.cli.text import clean, iso, span
 from daemon.cli.views.allocs import last_words
@@ -86,12 +87,17 @@ class HealthJudge:
     _told: set[str] = field(default_factory=set)
 
     def step(
-        self, now_s: float, allocs: Sequence[Allocation], *, ruled: Mapping[str, int] | None = None
+        self,
+        now_s: float,
+        allocs: Sequence[Allocation],
+        *,
+        ruled: Mapping[str, int] | None = None,
+        waiting: Collection[str] = (),
     ) -> tuple[list[Line], Verdict | None]:
         """Lines for what has changed, and the verdict when there is one.
 
         `ruled`: groups whose deadlines and failures are decided by a deployment, each with the time by which it must
-        make progress, or 0.
+        make progress, or 0. `waiting`: groups that wait for their dependencies, and have no deadline meanwhile.
         """
         ruled = ruled or {}
         current = [
@@ -110,6 +116,13 @@ class HealthJudge:
         for group in self.job.task_groups:
             mine = [each for each in current if each.task_group == group.name]
             wanted = len(mine) if self.job.type == JobType.SYSTEM else group.count
+            if group.name in waiting:
+                self._groups[group.name], complete = _Progress(since_s=now_s), False
+                continue
+            if group.once and group.name not in ruled:
+                # it may have completed in an earlier version
+                complete = complete and all(each.client_terminal for each in mine)
+                continue
             if group.name in ruled:
                 # the deployment counts only the nodes' health reports
                 healthy = sum(_said(each) is True for each in mine)
@@ -118,7 +131,8 @@ class HealthJudge:
             progress = self._groups.setdefault(group.name, _Progress(since_s=self.started_s))
             if healthy != progress.healthy:
                 progress.healthy, progress.since_s = healthy, now_s
-                lines.append(Line(f'Group "{clean(group.name)}": {healthy} of {wanted} healthy'))
+                word = "complete" if group.once else "healthy"
+                lines.append(Line(f'Group "{clean(group.name)}": {healthy} of {wanted} {word}'))
             if healthy < wanted:
                 complete = False
                 limit_s = update_of(self.job, group).healthy_deadline_ns / NS_PER_S
@@ -148,7 +162,7 @@ class HealthJudge:
         ]
 
     def _success(self, current: Sequence[Allocation]) -> Verdict:
-        count = len(current)
+        count = sum(not each.client_terminal for each in current)
         what = "all its allocations are healthy" if count != 1 else "its allocation is healthy"
         text = f"{count} running, {what}" if count else "no allocations were requested"
         return Verdict(Outcome.HEALTHY, f'Job "{self.job.id}" is up: {text}')
@@ -275,6 +289,17 @@ def judge_complete(job: Job, status: str, version: int, allocs: Sequence[Allocat
     words = [*(line for each in bad[:3] for line in last_words(each)), _logs(job.id)]
     shown = ", ".join(f'"{each.id[:8]}" ({each.client_status})' for each in bad[:5])
     return Verdict(Outcome.FAILED, f'Job "{job.id}" has failed: allocation {shown}', tuple(words))
+
+
+def with_abandoned(job: Job, verdict: Verdict, groups: Iterable[GroupWhy]) -> Verdict:
+    """The verdict of a batch job that has ended, with the groups that have not run because of their dependencies."""
+    lines = [
+        clean(f'Group "{each.group}" has not run: {each.abandoned}') for each in groups if each.abandoned
+    ]
+    if not lines:
+        return verdict
+    headline = verdict.headline if verdict.lines else f'Job "{job.id}" has failed'
+    return Verdict(Outcome.FAILED, headline, (*verdict.lines, *lines[:10]))
 
 
 def _cut_short(alloc: Allocation) -> bool:

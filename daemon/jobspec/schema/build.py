@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from daemon.jobspec.diagnostics import nearest, warning
 from daemon.jobspec.schema import policies
+from daemon.jobspec.schema.dependencies import dependencies
 from daemon.jobspec.schema.ports import group_networks, move_task_ports
 from daemon.jobspec.schema.reader import Fields, Reader
 from daemon.jobspec.schema.services import services
@@ -45,6 +46,7 @@ def build_job(fields: Fields, reader: Reader) -> Job:
         periodic=policies.periodic(fields.one("periodic"), reader),
         parameterized_job=policies.parameterized(fields.one("parameterized")),
         meta=reader.text_map(fields, "meta"),
+        depends_on=dependencies(fields),
         ui=_ui(fields.one("ui")),
         task_groups=tuple(groups),
         **{"name": fields.label or fields.values.get("id", ""), **given},
@@ -82,7 +84,7 @@ def _lone_task(task: Fields, job: Fields, job_type: JobType, reader: Reader) -> 
 def build_group(fields: Fields, job: Fields, job_type: JobType, reader: Reader) -> TaskGroup:
     """Build a task group."""
     given = fields.pick("count", shutdown_delay_ns="shutdown_delay", max_run_duration_ns="max_run_duration")
-    given |= fields.pick("max_running")
+    given |= fields.pick("max_running", "once")
     _say_nothing(fields, "max_run_duration", reader)
     restart = fields.one("restart")
     scaling = policies.scaling(fields.one("scaling"), given)
@@ -90,6 +92,7 @@ def build_group(fields: Fields, job: Fields, job_type: JobType, reader: Reader) 
         given.setdefault("count", scaling.min)
     return TaskGroup(
         scaling=scaling,
+        depends_on=dependencies(fields),
         name=fields.label,
         tasks=tuple(
             build_task(each, fields, job, job_type, reader) for each in fields.blocks.get("task", [])

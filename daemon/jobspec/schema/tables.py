@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from daemon.jobspec.schema.blocks import Child, Key, block
 from daemon.jobspec.schema.connect import CONNECT
+from daemon.jobspec.schema.dependencies import DEPENDS_ON
 from daemon.jobspec.schema.vault import VAULT
 from daemon.jobspec.schema.volume_tables import VOLUME, VOLUME_MOUNT
 
@@ -349,12 +350,14 @@ GROUP = block("group", "Tasks that run together on one node. Each copy of the gr
     Key("max_run_duration", "duration", "no limit",
         "In a batch job, an allocation fails when it has run for this long."),
     Key("max_running", "int", "`0`", "In a batch job, how many allocations run at a time; 0 means all."),
+    Key("once", "bool", "`false`", "In a service job, the group runs to completion, and again only when it changes."),
     Key("max_client_disconnect", "duration", "none", "The older form of `disconnect.lost_after`."),
     Key("stop_after_client_disconnect", "duration", "none", "The older form of `disconnect.stop_on_client_after`."),
     Child("constraint", CONSTRAINT, many=True), Child("affinity", AFFINITY, many=True),
     Child("spread", SPREAD, many=True), Child("task", TASK, many=True, labels=1),
     Child("volume", VOLUME, many=True, labels=1), Child("network", NETWORK, many=True), Child("restart", RESTART),
     Child("reschedule", RESCHEDULE), Child("update", UPDATE), Child("migrate", MIGRATE),
+    Child("depends_on", DEPENDS_ON, many=True),
     Child("disconnect", DISCONNECT), Child("scaling", SCALING), Child("ephemeral_disk", EPHEMERAL_DISK),
     Child("secret", SECRET, many=True, labels=1), Child("service", SERVICE, many=True), Child("consul", CONSUL),
     Child("vault", VAULT),
@@ -386,6 +389,7 @@ JOB = block("job", "The outermost block. Its label is the job's id.",
     Child("ui", UI), Child("secret", SECRET, many=True, labels=1), Child("periodic", PERIODIC),
     Child("parameterized", PARAMETERIZED), Child("constraint", CONSTRAINT, many=True),
     Child("affinity", AFFINITY, many=True), Child("spread", SPREAD, many=True),
+    Child("depends_on", DEPENDS_ON, many=True),
     Child("group", GROUP, many=True, labels=1), Child("task", TASK, many=True, labels=1, within="group"),
     Child("update", UPDATE), Child("migrate", MIGRATE), Child("reschedule", RESCHEDULE), Child("consul", CONSUL),
     Child("vault", VAULT),

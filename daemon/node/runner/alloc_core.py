@@ -28,7 +28,7 @@ from daemon.node.runner.effects import (
     TearDown,
     Timer,
 )
-from daemon.node.runner.health import healthy_since_ns, why_not
+from daemon.node.runner.health import has_completed, healthy_since_ns, why_not
 from daemon.node.runner.order import concerned, fail, stages, take_down
 from daemon.node.runner.records import AllocPhase, AllocRecord, Phase, Round, TaskRecord
 from daemon.node.runner.specs import AllocSpec, Role
@@ -375,6 +375,8 @@ class AllocCore:
         if self.ending and self.failed:
             self._unhealthy(now_ns, "The allocation has failed before it was healthy")
             return
+        if health.must_complete and has_completed(self.record, self.tasks.values()):
+            self._set(healthy=True, healthy_at_ns=now_ns)
         since_ns = self._healthy_since_ns() if self._judging else None
         at_ns = 0 if since_ns is None else (since_ns or self.record.begun_ns) + health.min_healthy_ns
         if at_ns == self._healthy_at_ns:

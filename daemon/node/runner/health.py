@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from daemon.model.tasks import WAITS
-from daemon.node.runner.records import Phase
+from daemon.node.runner.records import AllocPhase, AllocRecord, Phase
 from daemon.node.runner.specs import SIDECARS, HealthSpec, Role
 from daemon.node.runner.task_core import TaskCore
 
@@ -37,10 +37,16 @@ def well_since_ns(tasks: Iterable[TaskCore]) -> int | None:
 def healthy_since_ns(tasks: Iterable[TaskCore], rules: HealthSpec, checks_good_ns: int) -> int | None:
     """Since when its tasks and, if they count, its checks are good; None when they are not. `checks_good_ns` 0: the
     checks are not."""
-    since_ns = well_since_ns(tasks)
+    since_ns = None if rules.must_complete else well_since_ns(tasks)
     if since_ns is None or not rules.needs_checks:
         return since_ns
     return max(since_ns, checks_good_ns) if checks_good_ns else None
+
+
+def has_completed(alloc: AllocRecord, tasks: Iterable[TaskCore]) -> bool:
+    """Whether the allocation is done, and all main tasks have ended successfully by themselves."""
+    mains = [task.record for task in tasks if task.spec.role == Role.MAIN]
+    return alloc.phase == AllocPhase.DONE and all(each.state.successful and not each.killed for each in mains)
 
 
 def why_not(tasks: Iterable[TaskCore], checks: str = "") -> str:

@@ -54,6 +54,8 @@ class HealthSpec(msgspec.Struct, frozen=True, kw_only=True):
     deadline_ns: int
     #: the checks of its services must be good, too.
     needs_checks: bool = False
+    #: it is healthy when it has completed, and not while it runs.
+    must_complete: bool = False
 
 
 class AllocSpec(msgspec.Struct, frozen=True, kw_only=True):
@@ -97,7 +99,7 @@ def task_spec(job: Job, group: TaskGroup, task: Task, *, max_kill_timeout_ns: in
         role=role,
         leader=task.leader,
         policy=task.restart_policy or group.restart_policy,
-        on_success=runs_for_ever(job.type, role),
+        on_success=runs_for_ever(JobType.BATCH if group.once else job.type, role),
         kill_signal=task.kill_signal,
         kill_timeout_ns=min(task.kill_timeout_ns, max_kill_timeout_ns),
         shutdown_delay_ns=task.shutdown_delay_ns,
@@ -113,6 +115,7 @@ def alloc_spec(alloc: Allocation, job: Job, group: TaskGroup, *, max_kill_timeou
             min_healthy_ns=rules.min_healthy_time_ns,
             deadline_ns=rules.healthy_deadline_ns,
             needs_checks=rules.health_check == "checks" and group.has_checks,
+            must_complete=group.once,
         )
     return AllocSpec(
         alloc_id=alloc.id,

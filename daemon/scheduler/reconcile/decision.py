@@ -62,6 +62,14 @@ class GroupDecision(msgspec.Struct):
     held: int = 0
     #: some allocations of the current deployment have no health status yet.
     judging: bool = False
+    #: `depends_on` has held placements back.
+    is_gated: bool = False
+
+    def gate(self) -> None:
+        """Place nothing, and so stop nothing for the sake of a placement."""
+        self.is_gated = bool(self.placements)
+        self.held += self.placements
+        self.destructive, self.replacements, self.fresh, self.canaries = [], [], [], []
 
     @property
     def settled(self) -> bool:

@@ -60,7 +60,7 @@ class Failures:
                     ended.renew.append(alloc)
                 else:
                     self._failed(group, deployment, alloc, ended)
-            elif self.batch and alloc.client_status == ClientStatus.COMPLETE:
+            elif (self.batch or group.once) and alloc.client_status == ClientStatus.COMPLETE:
                 ended.kept.append(alloc)
         return ended
 

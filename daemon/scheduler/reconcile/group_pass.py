@@ -19,6 +19,7 @@ from daemon.scheduler.reconcile.facts import GroupFacts, JobFacts
 from daemon.scheduler.reconcile.failures import Ended
 from daemon.scheduler.reconcile.fatal import hold_back
 from daemon.scheduler.reconcile.names import NameIndex
+from daemon.scheduler.reconcile.once import without_outdated
 from daemon.scheduler.reconcile.reconnect import settle
 from daemon.scheduler.reconcile.stop_reasons import (
     MIGRATING,
@@ -46,6 +47,8 @@ class GroupPass(GroupFacts):
             self._compared()
         else:
             self._first()
+        if self.group.name in self.job.input.holds:
+            self.decision.gate()
         return self.decision
 
     def _first(self) -> None:
@@ -65,6 +68,8 @@ class GroupPass(GroupFacts):
         decision.stops.extend(Stop(alloc, NODE_LOST, ClientStatus.LOST) for alloc in stuck)
         if job.batch:
             self.allocs = [alloc for alloc in self.allocs if not (alloc.terminal and job.outdated(alloc))]
+        elif group.once:
+            self.allocs = without_outdated(self.allocs, job.changed)
         sets = self.sets = classify(
             self.allocs,
             job.nodes,

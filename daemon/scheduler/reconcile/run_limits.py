@@ -65,11 +65,11 @@ def finished_and_active(
         ):
             done.add(alloc.name)
         elif alloc.job_version == job.version and not alloc.server_terminal:
-            (busy if _owed(group, alloc) else done).add(alloc.name)
+            (busy if is_rescheduled(group, alloc) else done).add(alloc.name)
     return done - busy, busy
 
 
-def _owed(group: TaskGroup, alloc: Allocation) -> bool:
+def is_rescheduled(group: TaskGroup, alloc: Allocation) -> bool:
     """True when the scheduler will replace it."""
     policy = group.reschedule_policy
     if alloc.client_status != ClientStatus.FAILED or alloc.next_allocation or policy is None:

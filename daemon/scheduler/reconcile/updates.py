@@ -75,7 +75,7 @@ def is_destructive(old_job: Job | None, new_job: Job, group_name: str) -> bool:
         return True
     if old.ephemeral_disk != new.ephemeral_disk or old.volumes != new.volumes:
         return True
-    if _mesh_facts(old) != _mesh_facts(new):
+    if old.once != new.once or _mesh_facts(old) != _mesh_facts(new):
         return True
     if old.restart_policy.render_templates != new.restart_policy.render_templates:
         return True

@@ -156,7 +156,9 @@ def _too_late(row: Deployment, allocs: list[Allocation], now_ns: int) -> Fail | 
 
 
 def _owes_progress(group: GroupDeployment) -> bool:
-    """False when the group is finished, or when only a promotion is missing."""
+    """False when the group is finished, when only a promotion is missing, or when it waits for another."""
+    if group.waiting:
+        return False
     if group.desired_canaries and not group.promoted:
         return group.healthy_allocs < group.desired_canaries
     return not finished(group)

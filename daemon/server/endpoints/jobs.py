@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from daemon.aio.threads import in_thread
 from daemon.api import catalog as api
 from daemon.jobspec.diff import annotate, diff_jobs
+from daemon.jobspec.rules.dependencies import cycle, cycle_text
 from daemon.jobspec.rules.problem import Problem
 from daemon.jobspec.validate import JOB_COUNT_MAX, PRIORITY_MAX, SoundJobs, validate_job
 from daemon.model.alloc import DesiredTransition
@@ -143,6 +144,9 @@ class JobEndpoints:
         if sum(group.count for group in job.task_groups) > JOB_COUNT_MAX:
             problems.append(f"group: the counts of all groups exceed {JOB_COUNT_MAX}")
         problems += check_places(self._context.state, job, call.rights)
+        if job.has_dependencies and not problems:
+            circle = cycle(job, lambda job_id: self._context.state.job(job.namespace, job_id))
+            problems += [f"depends_on: {cycle_text(job, circle)}"] if circle else []
         problems += vault.problems(job, self._context.state, self._vaults)
         if before is not None and (refused := changed_kind(before, job)) is not None:
             problems.append(refused.message)

@@ -19,6 +19,7 @@ from daemon.model.enums import ClientStatus, DeploymentStatus, DesiredStatus, Jo
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
 from daemon.state.commands import Collect
+from daemon.state.job_versions import VERSIONS_KEPT
 from daemon.state.state import State
 
 HOUR_NS = 3600 * NS_PER_S
@@ -100,10 +101,22 @@ def _jobs(state: State, now_ns: int, ages: Ages) -> Step:
     """Delete jobs with all that belongs to them. An entry deletes at most IDS_PER_WRITE rows, or one job."""
     part: list[tuple[str, str]] = []
     rows = 0
+    ended: list[Job] = []
+    #: the jobs whose completion others rely on.
+    needed: set[tuple[str, str]] = set()
     for checked, job in enumerate(list(state.jobs()), 1):
         if checked % _AT_ONCE == 0:
             yield None
-        if not _job(state, job, now_ns, ages):
+        if _job(state, job, now_ns, ages):
+            ended.append(job)
+        elif job.has_dependencies and not job.stop:
+            needed |= {
+                (job.namespace, each.job) for group in job.task_groups for each in job.dependencies(group)
+            }
+    for checked, job in enumerate(ended, 1):
+        if checked % _AT_ONCE == 0:
+            yield None
+        if job.key in needed and not job.stop:
             continue
         its_rows = sum(1 for _ in state.allocs_by_job(*job.key)) + sum(
             1 for _ in state.evals_by_job(*job.key)
@@ -146,9 +159,12 @@ def _alloc(alloc: Allocation, job: Job | None, now_ns: int, age_ns: int) -> bool
         return False
     if job is None or job.stop or job.status == JobStatus.DEAD:
         return True
+    group = job.group(alloc.task_group)
+    if group is not None and group.once and alloc.client_status == ClientStatus.COMPLETE:
+        # without it, the group would run again
+        return job.version - alloc.job_version >= VERSIONS_KEPT
     if alloc.desired_status == DesiredStatus.STOP or alloc.client_status != ClientStatus.FAILED:
         return True
-    group = job.group(alloc.task_group)
     policy = group.reschedule_policy if group is not None else None
     if policy is None or (not policy.unlimited and policy.attempts == 0) or alloc.next_allocation:
         return True

@@ -19,6 +19,7 @@ from daemon.scheduler.explain.explain import explain_metric
 from daemon.server.context import is_parent, is_system
 from daemon.server.job_health import counts_of, health_of, revert_notice
 from daemon.server.mesh import upstream_lines
+from daemon.server.why.dependencies import with_dependencies
 from daemon.server.why.reasons import (
     current_deployment,
     driver_lines,
@@ -53,14 +54,16 @@ def explanations(state: State, evaluation: Evaluation) -> dict[str, tuple[str, .
     }
 
 
-def why(state: State, job: Job, now_ns: int) -> JobWhyResponse:
-    """The whole answer for one job."""
+def why(state: State, job: Job, now_ns: int, *, with_chains: bool = True) -> JobWhyResponse:
+    """The whole answer for one job. `with_chains`: also what its groups wait for."""
     health = health_of(state, job, counts_of(state, job, state.summary(*job.key), now_ns))
     answer = JobWhyResponse(index=state.index, id=job.id, status=job.status.value, health=health.value)
     if is_parent(job) and not job.stop:
         return replace(answer, ok=True, headline=of_launches(state, job))
     evals = sorted(state.evals_by_job(*job.key), key=lambda e: (e.modify_index, e.create_index), reverse=True)
-    blocked = next((e for e in evals if e.status == EvalStatus.BLOCKED), None)
+    blocked = next(
+        (e for e in evals if e.status == EvalStatus.BLOCKED and (e.failed_tg_allocs or not e.awaited)), None
+    )
     allocs = list(state.allocs_by_job(*job.key))
     due = replaced_later(state, job, evals, allocs, now_ns)
     groups = []
@@ -72,6 +75,10 @@ def why(state: State, job: Job, now_ns: int) -> JobWhyResponse:
             if group.connects and group.count and job.status != JobStatus.DEAD:
                 found = replace(found, lines=(*found.lines, *upstream_lines(state, job.namespace, group)))
         groups.append(found)
+    if with_chains and job.has_dependencies and not job.stop:
+        groups = with_dependencies(
+            state, job, groups, evals, now_ns, lambda other: why(state, other, now_ns, with_chains=False)
+        )
     queued = queued_reason(state, job)
     deployment = current_deployment(state, job)
     if deployment is not None and not deployment.active:
@@ -113,6 +120,8 @@ def _headline(job: Job, groups: list[GroupWhy], health: JobHealth, *, behind: bo
             return f"{running} running, but a task was restarted a moment ago."
         return f"healthy: {running} running."
     where = f'group "{bad[0].group}"' if len(bad) == 1 else f"{len(bad)} groups"
+    if all(group.waits_for for group in bad):
+        return f"{where} {'waits' if len(bad) == 1 else 'wait'} for dependencies."
     if missing := sum(group.missing for group in bad):
         return f"{missing} missing in {where}."
     if any(group.metric for group in bad):
@@ -146,7 +155,7 @@ def _group(
     if is_system(job):
         # its canaries replace allocations, and do not run beside them
         canaries = 0
-    counted = len(running) - canaries + (len(done) if job.type in (JobType.BATCH, JobType.SYSBATCH) else 0)
+    counted = len(running) - canaries + (len(done) if job.ends(group) else 0)
     return GroupWhy(
         group=group.name,
         desired=desired,

@@ -42,28 +42,28 @@ class DeploymentDelta:
         found.placed += count
         found.canaries.extend(canaries)
 
-    def new_row(self, alloc: Allocation, *, everywhere: bool = False) -> None:
-        """One allocation was placed. `everywhere`: it belongs to a system job."""
+    def new_row(self, alloc: Allocation, *, may_end: bool = False) -> None:
+        """One allocation was placed. `may_end`: it is not replaced when it completes."""
         if alloc.deployment_id:
             canary = alloc.deployment_status is not None and alloc.deployment_status.canary
             self.placed(alloc.deployment_id, alloc.task_group, 1, (alloc.id,) if canary else ())
             self._judged(alloc, None)
-            self._moved(0, alloc, everywhere=everywhere, is_news=True)
+            self._moved(0, alloc, may_end=may_end, is_news=True)
 
-    def changed_row(self, before: Allocation, after: Allocation, *, everywhere: bool = False) -> None:
+    def changed_row(self, before: Allocation, after: Allocation, *, may_end: bool = False) -> None:
         """One allocation changed: it joined a deployment, its health changed, or it was replaced."""
         if not after.deployment_id:
             return
         if before.deployment_id != after.deployment_id:
-            self.new_row(after, everywhere=everywhere)
+            self.new_row(after, may_end=may_end)
         else:
             is_news = before.deployment_status is not after.deployment_status
             self._judged(after, before.deployment_status)
-            self._moved(_counts(before, everywhere), after, everywhere=everywhere, is_news=is_news)
+            self._moved(_counts(before, may_end), after, may_end=may_end, is_news=is_news)
 
-    def _moved(self, before: int, after: Allocation, *, everywhere: bool, is_news: bool) -> None:
+    def _moved(self, before: int, after: Allocation, *, may_end: bool, is_news: bool) -> None:
         """Count it as healthy, or no longer so. `is_news`: its health was reported just now."""
-        change = _counts(after, everywhere) - before
+        change = _counts(after, may_end) - before
         if not change:
             return
         found, health = self._group(after.deployment_id, after.task_group), after.deployment_status
@@ -90,12 +90,12 @@ class DeploymentDelta:
         return found
 
 
-def _counts(alloc: Allocation, everywhere: bool) -> int:
+def _counts(alloc: Allocation, may_end: bool) -> int:
     """1 for a healthy allocation that needs no replacement, else 0."""
     health = alloc.deployment_status
     if health is None or health.healthy is not True or alloc.next_allocation:
         return 0
-    return int(alloc.client_status != ClientStatus.FAILED if everywhere else not alloc.terminal)
+    return int(alloc.client_status != ClientStatus.FAILED if may_end else not alloc.terminal)
 
 
 def counted(row: Deployment, added: dict[str, _Group], now_ns: int) -> Deployment:
@@ -108,7 +108,7 @@ def counted(row: Deployment, added: dict[str, _Group], now_ns: int) -> Deploymen
         by_ns, deadline_ns = group.require_progress_by_ns, group.progress_deadline_ns
         if deadline_ns and running and found.healthy_at_ns:
             by_ns = max(by_ns, min(found.healthy_at_ns, now_ns) + deadline_ns)
-        if deadline_ns and starts and not by_ns:
+        if deadline_ns and starts and not by_ns and not group.waiting:
             by_ns = now_ns + deadline_ns
         known = set(group.placed_canaries)
         fresh = tuple(id_ for id_ in found.canaries if id_ not in known)

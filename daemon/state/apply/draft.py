@@ -174,7 +174,7 @@ class Draft(PlainDraft):
         _note(self._allocs, alloc.id, None, without_states(alloc))
         key = (alloc.namespace, alloc.job_id)
         self._summary.moved(key, alloc.task_group, None, alloc.client_status)
-        self._deployment_counts.new_row(alloc, everywhere=self._everywhere(alloc))
+        self._deployment_counts.new_row(alloc, may_end=self._may_end(alloc))
         self._charge(alloc, 1)
         self.touch(key)
 
@@ -190,7 +190,7 @@ class Draft(PlainDraft):
         if before.client_status != after.client_status:
             self._summary.moved(key, after.task_group, before.client_status, after.client_status)
         if after.deployment_id:
-            self._deployment_counts.changed_row(before, after, everywhere=self._everywhere(after))
+            self._deployment_counts.changed_row(before, after, may_end=self._may_end(after))
         if before.terminal != after.terminal or before.job_version != after.job_version:
             self.touch(key)
         elif before.allocated_resources is after.allocated_resources:
@@ -204,9 +204,13 @@ class Draft(PlainDraft):
         if self.quotas is not None and not alloc.terminal:
             self.quotas.count(alloc.namespace, alloc.allocated_resources, sign)
 
-    def _everywhere(self, alloc: Allocation) -> bool:
+    def _may_end(self, alloc: Allocation) -> bool:
         job = self.tables.jobs.get((alloc.namespace, alloc.job_id)) if alloc.deployment_id else None
-        return job is not None and job.type == JobType.SYSTEM
+        if job is None:
+            return False
+        return job.type == JobType.SYSTEM or (
+            (group := job.group(alloc.task_group)) is not None and group.once
+        )
 
     def remove_alloc(self, alloc: Allocation) -> None:
         """Forget an allocation."""

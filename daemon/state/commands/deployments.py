@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import ClassVar
+
 from daemon.model.deployment import DeploymentChange
 from daemon.model.evaluation import Evaluation
 from daemon.state.commands.base import Command
@@ -34,3 +36,12 @@ class DeploymentHealth(Command, frozen=True, kw_only=True):
     unhealthy: tuple[str, ...] = ()
     revert: bool = False
     evaluation: Evaluation | None = None
+
+
+class DeploymentWait(Command, frozen=True, kw_only=True):
+    """Exactly these groups wait for their dependencies. The deadline of a group that no longer waits begins again."""
+
+    since: ClassVar[int] = 3
+
+    deployment_id: str
+    groups: tuple[str, ...] = ()

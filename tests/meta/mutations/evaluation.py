@@ -47,7 +47,7 @@ _TEXTS: list[tuple[tuple[str, tuple[str, ...]], str, str]] = [
     (_BLOCKED, "    if evaluation.escaped_computed_class:\n        return True\n    return", "    return"),
     (_BLOCKED, "class_eligibility.get(computed_class, True)", "class_eligibility.get(computed_class, False)"),
     (_BLOCKED, "if e.triggered_by == Trigger.MAX_PLAN_ATTEMPTS])", "])"),
-    (_BLOCKED, "    if evaluation.node_id or evaluation.waits_only_for_quota:\n        return False\n", ""),
+    (_BLOCKED, "    if evaluation.node_id or evaluation.needs_no_node:\n        return False\n", ""),
     (_BLOCKED, "index > evaluation.snapshot_index and _hears", "_hears"),
     (_CHECK, "if rejected and plan.all_at_once:", "if False:"),
     (_CHECK, "if not stop.replaced_by or stop.replaced_by in placed", "if True"),

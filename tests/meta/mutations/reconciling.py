@@ -83,7 +83,7 @@ _TEXTS: list[tuple[tuple[str, tuple[str, ...]], str, str]] = [
      "        return self.now_ns if asked.reschedule else reschedule.due_at_ns(alloc, policy)\n"),
     (_LINKS, "if alloc.id in links or", "if"),
     (_HEALTHY, "or health.healthy is not True or alloc.next_allocation:", "or health.healthy is not True:"),
-    (_HEALTHY, "if everywhere else not alloc.terminal)", "if everywhere else True)"),
+    (_HEALTHY, "if may_end else not alloc.terminal)", "if may_end else True)"),
     (_VERSIONS, "version.version if version.stable else -1", "version.version"),
     (_NEWS, "        if alloc.client_terminal:\n", "        if alloc.terminal:\n"),
     (_COLLECT, "max(job.submit_time_ns, job.status_time_ns)", "job.submit_time_ns"),

@@ -1,0 +1,105 @@
+"""Whether a group is started, healthy or complete. Pure.
+
+Theory: a group that is being deployed for the first time, or together with the group that waits for it, must be ready
+as a whole. Otherwise one ready allocation is enough: a slow update or a single failure of a database must not keep its
+clients from being replaced.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from daemon.model.alloc import Allocation
+from daemon.model.enums import ClientStatus, JobStatus, JobType
+from daemon.model.job import Job, TaskGroup
+from daemon.scheduler.reconcile.classify import did_its_work
+from daemon.scheduler.reconcile.once import without_outdated
+from daemon.scheduler.reconcile.run_limits import is_rescheduled
+from daemon.scheduler.reconcile.updates import is_destructive
+from daemon.state.state import State
+
+
+class Unmet(NamedTuple):
+    """Why a condition does not hold. `is_final`: it never will, unless somebody changes the job."""
+
+    text: str
+    is_final: bool = False
+
+
+def unmet(
+    state: State, job: Job, group: TaskGroup, allocs: Sequence[Allocation], condition: str, *, is_own: bool
+) -> Unmet | None:
+    """None if the condition holds. `allocs`: the group's. `is_own`: the group that waits is of the same job."""
+    if not group.count:
+        return None if is_own else Unmet("its count is 0")
+    if job.ends(group):
+        lack = _incomplete(state, job, group, allocs)
+        if lack is None or lack.is_final or condition == "complete":
+            return lack
+    elif condition == "complete":
+        return Unmet("it runs until it is stopped")
+    deployment = state.latest_deployment(*job.key)
+    if deployment is not None and deployment.job_version != job.version:
+        deployment = None
+    running = [alloc for alloc in allocs if alloc.all_run and not alloc.terminal]
+    current = [alloc for alloc in running if alloc.job_spec_index == job.job_modify_index]
+    rollout = deployment.task_groups.get(group.name) if deployment is not None and deployment.active else None
+    needed = 1
+    if rollout is not None and (is_own or len(current) == len(running)) and not group.once:
+        needed = (
+            rollout.desired_canaries
+            if rollout.desired_canaries and not rollout.promoted
+            else rollout.desired_total
+        )
+        needed = min(needed, group.count) if job.type is JobType.SERVICE else needed
+    # after a failed deployment, the older version is what there is
+    ready = current if is_own and (deployment is None or deployment.active) else running
+    if condition == "healthy":
+        judged = deployment.id if deployment is not None and rollout is not None and not group.once else None
+        ready = [alloc for alloc in ready if _is_healthy(state, group, alloc, judged)]
+    return None if len(ready) >= needed else Unmet(f"{len(ready)} of {needed} {condition}")
+
+
+def _is_healthy(state: State, group: TaskGroup, alloc: Allocation, deployment_id: str | None) -> bool:
+    """`deployment_id`: of the deployment whose allocations count only when their nodes have reported them healthy."""
+    said = alloc.deployment_status.healthy if alloc.deployment_status is not None else None
+    if said is False or (said is None and alloc.deployment_id == deployment_id):
+        return False
+    instances = state.services.offered(alloc.id)
+    return all(each.is_usable for each in instances) and (bool(instances) or not group.has_checks)
+
+
+def _incomplete(state: State, job: Job, group: TaskGroup, allocs: Sequence[Allocation]) -> Unmet | None:
+    def is_changed(alloc: Allocation) -> bool:
+        if alloc.job_spec_index == job.job_modify_index:
+            return False
+        old = state.job_version(job.namespace, job.id, alloc.job_version)
+        return not group.once or is_destructive(old, job, group.name)
+
+    # the newest allocation of each name, or in a sysbatch job of each node
+    everywhere = job.type is JobType.SYSBATCH
+    newest = {
+        alloc.node_id if everywhere else alloc.name: alloc
+        for alloc in (without_outdated(allocs, is_changed) if group.once else sorted(allocs, key=_age))
+        if not is_changed(alloc) and (everywhere or alloc.index < group.count)
+    }.values()
+    done = sum(map(_is_done, newest))
+    needed = max(1, len(newest)) if everywhere else group.count
+    if done >= needed:
+        return None
+    for alloc in newest:
+        has_failed = alloc.client_status == ClientStatus.FAILED and not alloc.server_terminal
+        if has_failed and not is_rescheduled(group, alloc):
+            return Unmet(f"its allocation {alloc.id[:8]} has failed", is_final=True)
+    if job.status == JobStatus.DEAD:
+        return Unmet(f"its job has ended with {done} of {needed} complete", is_final=True)
+    return Unmet(f"{done} of {needed} complete")
+
+
+def _age(alloc: Allocation) -> int:
+    return alloc.create_index
+
+
+def _is_done(alloc: Allocation) -> bool:
+    return alloc.client_status == ClientStatus.COMPLETE and (not alloc.server_terminal or did_its_work(alloc))

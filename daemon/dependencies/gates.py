@@ -1,0 +1,148 @@
+"""Which groups of a job must wait, with the chain of causes. Pure."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator
+from functools import partial
+from typing import NamedTuple
+
+from daemon.dependencies.conditions import Unmet, unmet
+from daemon.jobspec.duration import format_duration
+from daemon.jobspec.rules.dependencies import Vertex, targets
+from daemon.model.alloc import Allocation
+from daemon.model.dependency import Dependency
+from daemon.model.enums import JobType
+from daemon.model.job import Job, TaskGroup
+from daemon.model.plan import Hold
+from daemon.state.state import State
+
+#: links of a chain that are shown: the first ones, and the last.
+_SHOWN = 4
+
+
+class Gate(NamedTuple):
+    """Why a group gets no new allocation."""
+
+    #: what it waits for, then what that waits for, down to the first cause.
+    chain: tuple[str, ...]
+    #: the last group of the chain; None if it does not exist.
+    cause: Vertex | None = None
+    #: the first cause has failed, or the wait has timed out.
+    is_final: bool = False
+    has_timed_out: bool = False
+    #: when it times out; 0: never.
+    deadline_ns: int = 0
+
+
+class Gates:
+    """The gates of one namespace, at one index."""
+
+    def __init__(self, state: State, namespace: str, now_ns: int) -> None:
+        self._state = state
+        self._now_ns = now_ns
+        self._find = partial(state.job, namespace)
+        self._allocs: dict[str, dict[str, list[Allocation]]] = {}
+        self._known: dict[Vertex, Gate | None] = {}
+
+    def of(self, job: Job, group: TaskGroup) -> Gate | None:
+        """None if the group may get new allocations."""
+        # not recursive: a pipeline may have thousands of steps. A group that is met again on the path is part of a
+        # cycle, which simultaneous submissions or a revert can make, and ends the chain
+        path, entered = [(job, group)], set()
+        while path:
+            owner, last = path[-1]
+            if (owner.id, last.name) in self._known:
+                path.pop()
+            elif (owner.id, last.name) in entered:
+                self._known[owner.id, last.name] = self._gate(*path.pop())
+            else:
+                entered.add((owner.id, last.name))
+                found = (each for one in owner.dependencies(last) for each in targets(owner, one, self._find))
+                path += [each for each in found if (each[0].id, each[1].name) not in entered]
+        return self._known[job.id, group.name]
+
+    def _gate(self, job: Job, group: TaskGroup) -> Gate | None:
+        mine = [each for each in self._of_group(job, group) if each.job_version == job.version]
+        since_ns = max((job.submit_time_ns, *(each.create_time_ns for each in mine)))
+        found = [
+            self._timed(gate, each, since_ns)
+            for each in job.dependencies(group)
+            for gate in self._unmet(job, each, has_begun=bool(mine))
+        ]
+        if not found:
+            return None
+        first = max(found, key=lambda gate: (gate.has_timed_out, gate.is_final))
+        return first._replace(
+            deadline_ns=min((each.deadline_ns for each in found if each.deadline_ns), default=0)
+        )
+
+    def _timed(self, gate: Gate, dependency: Dependency, since_ns: int) -> Gate:
+        if not dependency.timeout_ns:
+            return gate
+        if self._now_ns < since_ns + dependency.timeout_ns:
+            return gate._replace(deadline_ns=since_ns + dependency.timeout_ns)
+        first = f"{gate.chain[0]}, after the timeout of {format_duration(dependency.timeout_ns)}"
+        return gate._replace(chain=(first, *gate.chain[1:]), is_final=True, has_timed_out=True)
+
+    def _unmet(self, job: Job, dependency: Dependency, *, has_begun: bool) -> Iterator[Gate]:
+        found = list(targets(job, dependency, self._find))
+        if not found:
+            what = f'group "{dependency.group}" of job' if self._find(dependency.job) else "job"
+            yield Gate((f'{what} "{dependency.job}" does not exist',))
+        for other, group in found:
+            condition = dependency.condition or ("complete" if other.ends(group) else "healthy")
+            # the work was complete when this version began; running it again must not keep replacements waiting
+            if condition == "complete" and has_begun and other.id != job.id:
+                continue
+            if (lack := self._lack(job, other, group, condition)) is None:
+                continue
+            name = f'group "{group.name}"' + (f' of job "{other.id}"' if other.id != job.id else "")
+            link = f"{name} is not {condition}: {lack.text}"
+            before = self._known.get((other.id, group.name))
+            if before is None or other.stop or self._is_busy(other, group):
+                yield Gate((link,), (other.id, group.name), lack.is_final)
+            else:
+                rest = (
+                    before.chain
+                    if len(before.chain) <= _SHOWN
+                    else (*before.chain[: _SHOWN - 2], "...", before.chain[-1])
+                )
+                is_final = lack.is_final or (before.is_final and other.ends(group))
+                yield Gate((link, *rest), before.cause, is_final)
+
+    def _lack(self, job: Job, other: Job, group: TaskGroup, condition: str) -> Unmet | None:
+        if other.periodic is not None or other.parameterized_job is not None:
+            if other.id != job.id:
+                return Unmet("its job only launches other jobs")
+        elif other.stop:
+            return Unmet("its job is stopped")
+        return unmet(
+            self._state, other, group, self._of_group(other, group), condition, is_own=other.id == job.id
+        )
+
+    def _is_busy(self, job: Job, group: TaskGroup) -> bool:
+        """Whether the group has got past its own dependencies, so that they are not the cause."""
+        return any(each.job_version == job.version for each in self._of_group(job, group))
+
+    def _of_group(self, job: Job, group: TaskGroup) -> list[Allocation]:
+        if job.id not in self._allocs:
+            self._allocs[job.id] = defaultdict(list)
+            for alloc in self._state.allocs_by_job(*job.key):
+                self._allocs[job.id][alloc.task_group].append(alloc)
+        return self._allocs[job.id][group.name]
+
+
+def holds(state: State, job: Job, now_ns: int) -> dict[str, Hold]:
+    """The groups of a job that get no new allocation now, for the scheduler."""
+    gates = Gates(state, job.namespace, now_ns)
+    return {
+        group.name: Hold(reason="; ".join(gate.chain), is_final=gives_up(job, gate))
+        for group in job.task_groups
+        if not job.stop and (gate := gates.of(job, group)) is not None
+    }
+
+
+def gives_up(job: Job, gate: Gate) -> bool:
+    """Whether the group ends without running. Services keep waiting: somebody may repair the cause."""
+    return gate.is_final and job.type in (JobType.BATCH, JobType.SYSBATCH)

@@ -1,0 +1,98 @@
+"""Rules for `depends_on` blocks, and for groups that run once. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from graphlib import CycleError, TopologicalSorter
+
+from daemon.jobspec.diagnostics import nearest
+from daemon.jobspec.rules.policies import one_of
+from daemon.jobspec.rules.problem import Report, step
+from daemon.model.dependency import CONDITIONS, Dependency
+from daemon.model.enums import JobType
+from daemon.model.job import Job, TaskGroup
+
+#: (job id, group).
+Vertex = tuple[str, str]
+#: a job of the same namespace, by its id.
+FindJob = Callable[[str], Job | None]
+
+
+def check_dependencies(job: Job, report: Report) -> None:
+    """Check what can be checked without the other jobs."""
+    for at, each in enumerate(job.depends_on):
+        inner = report.below(f"depends_on[{at}]")
+        inner.need(
+            bool(each.job),
+            "",
+            "a job can depend only on another job",
+            "set job, or move the block to a group",
+        )
+        _check(job, each, inner)
+    for group in job.task_groups:
+        if group.once:
+            message = "only a group of a service job can run once; all groups of a batch job do"
+            report.below(step("group", group.name)).need(job.type is JobType.SERVICE, "once", message)
+        for at, each in enumerate(group.depends_on):
+            inner = report.below(step("group", group.name), f"depends_on[{at}]")
+            inner.need(bool(each.job or each.group), "", "depends_on needs a group or a job", 'group = "db"')
+            _check(job, each, inner)
+    if job.has_dependencies and (found := cycle(job, lambda _: None)):
+        place = report.below(step("group", found[0][1]))
+        place.error("depends_on[0]", cycle_text(job, found), "remove one of these dependencies")
+
+
+def _check(job: Job, dependency: Dependency, report: Report) -> None:
+    if dependency.condition:
+        one_of(report, "condition", dependency.condition, CONDITIONS)
+    report.need(dependency.timeout_ns >= 0, "timeout", "timeout cannot be negative")
+    if dependency.job or not dependency.group:
+        return
+    target = job.group(dependency.group)
+    if target is None:
+        advice = (
+            nearest(dependency.group, [each.name for each in job.task_groups]) or "set job for another job's"
+        )
+        report.error("group", f'the job has no group "{dependency.group}"', advice)
+    elif dependency.condition == "complete" and not job.ends(target):
+        advice = 'write once = true in that group, or wait for "healthy"'
+        report.error(
+            "condition", f'the group "{target.name}" runs until it is stopped, and never completes', advice
+        )
+
+
+def targets(job: Job, dependency: Dependency, find: FindJob) -> Iterator[tuple[Job, TaskGroup]]:
+    """The groups that a dependency of the job names, as far as they exist."""
+    other = find(dependency.job) if dependency.job not in ("", job.id) else job
+    if other is None or not (dependency.job or dependency.group):
+        return
+    for group in [other.group(dependency.group)] if dependency.group else other.task_groups:
+        if group is not None:
+            yield other, group
+
+
+def cycle(job: Job, find: FindJob) -> list[Vertex]:
+    """Groups that wait for each other, if the job's dependencies lead to some; the first is repeated at the end."""
+    graph: dict[Vertex, list[Vertex]] = {}
+    queue = [(job, group) for group in job.task_groups]
+    for owner, group in queue:
+        if (owner.id, group.name) not in graph:
+            wanted = owner.dependencies(group)
+            found = [
+                each
+                for one in wanted
+                for each in targets(owner, one, lambda id_: job if id_ == job.id else find(id_))
+            ]
+            graph[owner.id, group.name] = [(other.id, target.name) for other, target in found]
+            queue += found
+    try:
+        TopologicalSorter(graph).prepare()
+    except CycleError as error:
+        return error.args[1][::-1]  # type: ignore[no-any-return]
+    return []
+
+
+def cycle_text(job: Job, found: list[Vertex]) -> str:
+    """The error for a cycle."""
+    names = (group if job_id == job.id else f"{job_id}.{group}" for job_id, group in found)
+    return f"these groups would wait for each other: {' -> '.join(names)}"

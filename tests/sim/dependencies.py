@@ -1,0 +1,107 @@
+"""`depends_on` in a cluster: a scenario with a pipeline and a stack of services, and the rules that they must keep."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from daemon.api import catalog as api
+from daemon.model.dependency import Dependency
+from daemon.model.enums import ClientStatus, EvalStatus
+from daemon.model.policies import ReschedulePolicy
+from tests.sim.jobs import make_job
+
+_RELEASED = "a group with a dependency was placed"
+_NEVER = ReschedulePolicy(attempts=0, unlimited=False)
+
+
+def dependencies(cluster):
+    """New versions of three jobs that depend on each other arrive in any order."""
+    world, random = cluster.world, cluster.world.stream("dependencies")
+
+    def group(job, name, mark, script=None, **more):
+        [model] = job.task_groups
+        task = model.tasks[0]
+        task = replace(
+            task, env={"MARK": mark}, config=script or task.config, resources=replace(task.resources, cpu=100)
+        )
+        return replace(model, name=name, count=random.randrange(1, 3), tasks=(task,), **more)
+
+    def submit(kind, mark):
+        job = make_job(random, f"{'batch' if kind == 'steps' else 'plain'}-{kind}", mark)
+        ends = {"run_for": f"{random.randrange(1, 4)}s"}
+        if kind == "steps":
+            second = {**ends, "exit_code": int(mark == "broken")}
+            groups = (
+                group(job, "a", mark, ends),
+                group(job, "b", mark, second, depends_on=(Dependency(group="a"),), reschedule_policy=_NEVER),
+                group(job, "c", mark, ends, depends_on=(Dependency(group="b"),)),
+            )
+        elif kind == "stack":
+            groups = (
+                group(job, "db", random.choice(("same", mark))),
+                group(job, "migrate", mark, ends, once=True, depends_on=(Dependency(group="db"),)),
+                group(job, "web", mark, depends_on=(Dependency(group="migrate"),)),
+            )
+        else:
+            groups = (group(job, "client", mark, depends_on=(Dependency(job="plain-stack", group="web"),)),)
+        cluster.users.submit(api.JobRegisterRequest(job=replace(job, task_groups=groups)))
+
+    for kind in ("steps", "stack", "client"):
+        for number in range(3):
+            world.at(random.uniform(3.0, cluster.plan.virtual_s - 5), submit, kind, f"{kind}{number}")
+    world.at(cluster.plan.virtual_s - 1, submit, "steps", "broken")
+    return (_RELEASED,)
+
+
+class DependencyRules:
+    """Looks at each entry once, and judges by what the allocations have done, not by the product's own gates."""
+
+    def __init__(self, world):
+        self.world = world
+        #: (job, group, mark) -> the numbers of the allocations that have completed.
+        self.completed = {}
+        #: (job, group) that have run.
+        self.started = set()
+
+    def check(self, state, changes):
+        """No group is placed before the one that it depends on has run, or has completed the same work."""
+        placed = [*changes.blocks, *(after for before, after in changes.allocs if before is None and after)]
+        for each in placed:
+            job = state.job_version(each.namespace, each.job_id, each.job_version)
+            for dependency in job.dependencies(job.group(each.task_group)) if job else ():
+                self.world.saw(_RELEASED)
+                target = None if dependency.job else job.group(dependency.group)
+                if target is not None and job.ends(target):
+                    done = self.completed.get((job.id, target.name, target.tasks[0].env["MARK"]), set())
+                    is_ready = done >= set(range(target.count))
+                else:
+                    is_ready = (dependency.job or job.id, dependency.group) in self.started
+                if not is_ready:
+                    self.world.violated(
+                        f"entry {changes.index}: {job.id}.{each.task_group} was placed too early"
+                    )
+        for _, alloc in changes.allocs:
+            if alloc is not None and alloc.client_status == ClientStatus.RUNNING:
+                self.started.add((alloc.job_id, alloc.task_group))
+            elif alloc is not None and alloc.client_status == ClientStatus.COMPLETE:
+                job = state.job_version(alloc.namespace, alloc.job_id, alloc.job_version)
+                mark = job.group(alloc.task_group).tasks[0].env.get("MARK") if job else None
+                self.completed.setdefault((alloc.job_id, alloc.task_group, mark), set()).add(alloc.index)
+
+
+def waiting_for_nothing(state):
+    """For a cluster at rest: steps that still wait, and services that wait although their dependency is there."""
+    found = []
+    for each in state.evals():
+        if each.status != EvalStatus.BLOCKED or each.failed_tg_allocs:
+            continue
+        job = state.job(each.namespace, each.job_id)
+        rollout = state.latest_deployment(each.namespace, "plain-stack")
+        # a failed deployment places nothing more, so what depends on it waits for a person
+        if (
+            each.awaited
+            and not job.stop
+            and (job.type == "batch" or rollout is None or rollout.status != "failed")
+        ):
+            found.append(f"{job.id} still waits: {each.awaited}")
+    return found
