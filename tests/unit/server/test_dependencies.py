@@ -17,6 +17,8 @@ from daemon.model.policies import SECOND, ReschedulePolicy, UpdateStrategy
 from daemon.server.config import ServerConfig
 from tests.support.serverkit import Kit, make_job
 
+#: virtual seconds in which the leader does all that follows from one change.
+REST_S = 5
 NEVER = ReschedulePolicy(attempts=0, unlimited=False)
 
 
@@ -33,7 +35,7 @@ class Site(Kit):
         await self.rest()
 
     async def rest(self):
-        await asyncio.sleep(5)
+        await asyncio.sleep(REST_S)
 
     async def say(self, job, group, status=ClientStatus.RUNNING, most=None, **more):
         """The allocations of the job's newest version report this."""
@@ -156,7 +158,7 @@ async def test_a_timeout_fails_the_deployment_or_the_batch_job(site, type_):
     await site.submit(job("j", group("g", Dependency(job="none", timeout_ns=63 * SECOND)), type=type_))
     await asyncio.sleep(55)
     assert (await site.why("j")).health == "pending"
-    await asyncio.sleep(5)
+    await site.rest()
     answer = await site.why("j")
     assert (
         answer.health == "failed"
