@@ -29,6 +29,8 @@ class FileFrame(Wire, frozen=True, kw_only=True):
     offset: int = 0
     #: "file truncated" or "file deleted".
     file_event: str = ""
+    #: if `timed` was asked for: (position in `data`, when the bytes from there on were written).
+    times: tuple[tuple[int, int], ...] = ()
 
 
 class FsRequest(Query, frozen=True, kw_only=True):
@@ -60,6 +62,13 @@ class LogsRequest(Query, frozen=True, kw_only=True):
     origin: str = "start"
     follow: bool = False
     framed: bool = False
+    #: frames have `times`, and a frame without data says that nothing more is written yet. Older nodes ignore these
+    #: three fields.
+    timed: bool = False
+    #: begin with the last so many lines, instead of at `offset`.
+    lines: int | None = None
+    #: skip most of what was written before this time.
+    since_ns: int = 0
 
 
 class ExecRequest(Query, frozen=True, kw_only=True):

@@ -1,8 +1,10 @@
-"""Durations on the command line: `90s`, `5m`, `1h30m`, or a bare number of seconds. Pure."""
+"""Durations on the command line: `90s`, `5m`, `1h30m`, or a bare number of seconds; and times."""
 
 from __future__ import annotations
 
 import re
+import time
+from datetime import datetime
 from typing import Any
 
 import click
@@ -34,3 +36,26 @@ class _Duration(click.ParamType[float]):
 
 
 DURATION = _Duration()
+
+
+class _Since(click.ParamType[int]):
+    """A time in the past, as nanoseconds since 1970."""
+
+    name = "time"
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> int:
+        if isinstance(value, int):
+            return value
+        try:
+            ago_s = seconds(value)
+            at_s = datetime.fromisoformat(value).timestamp() if ago_s is None else time.time() - ago_s
+        except (ValueError, OverflowError, OSError):
+            self.fail(
+                f"{value!r} is neither a duration such as 10m, nor a time such as 2026-01-31T14:00",
+                param,
+                ctx,
+            )
+        return min(max(1, round(at_s * 1e6) * 1000), 2**62)
+
+
+SINCE = _Since()

@@ -160,6 +160,8 @@ class Resume:
         self.position = position
         #: (last time seen before, first time seen now) when the engine has deleted the output between them.
         self.gap: tuple[str, str] | None = None
+        #: for the bytes that `accept` has returned last: (position, time), for each millisecond.
+        self.times: dict[StreamName, list[tuple[int, int]]] = {}
         self._before = max(position.stdout.stamp, position.stderr.stamp)
         self._old: dict[StreamName, Seen] = {"stdout": position.stdout, "stderr": position.stderr}
         self._seen: dict[StreamName, Seen] = dict(self._old)
@@ -177,9 +179,16 @@ class Resume:
                 self.gap = (self._before, messages[0].stamp)
             self._before = ""
         fresh: dict[StreamName, list[bytes]] = {"stdout": [], "stderr": []}
+        self.times = {"stdout": [], "stderr": []}
+        sizes, noted = dict.fromkeys(fresh, 0), dict.fromkeys(fresh, "")
         for message in messages:
             if self._is_new(message):
-                fresh[message.stream].append(message.data)
+                name, millisecond = message.stream, message.stamp[:23]
+                if millisecond and millisecond != noted[name]:
+                    noted[name] = millisecond
+                    self.times[name].append((sizes[name], int(stamp_to_unix(message.stamp).replace(".", ""))))
+                fresh[name].append(message.data)
+                sizes[name] += len(message.data)
         self.position = Position(self._seen["stdout"], self._seen["stderr"])
         return {name: b"".join(parts) for name, parts in fresh.items() if parts}
 

@@ -226,7 +226,7 @@ class LogPump:
                 self._tell_losses(again, reader.complaints)
                 resume.position = again.position
                 if fresh:
-                    await self._store(fresh, resume.position)
+                    await self._store(fresh, again)
                     await self._pace(bucket, sum(map(len, fresh.values())))
                 if not chunk:
                     return
@@ -259,13 +259,13 @@ class LogPump:
         while not self._ended.is_set() and bucket.rate_bytes and bucket.allowed(1, loop.time()) < 1:
             await self._sleep(bucket.delay_s())
 
-    async def _store(self, fresh: dict[StreamName, bytes], position: Position) -> None:
+    async def _store(self, fresh: dict[StreamName, bytes], resume: Resume) -> None:
         """Write, and try again while the disk is full: the engine keeps output that was not read."""
         wait = pauses(0.5, 10.0)
         told = False
         while True:
             try:
-                await self._in_pool(lambda: self._write(fresh, position))
+                await self._in_pool(lambda: self._write(fresh, resume))
                 return
             except OSError as error:
                 if not told:
@@ -273,7 +273,7 @@ class LogPump:
                     self.report(f"Logs cannot be written to {self.logs.dir}: {error}; trying again")
                 await self._sleep(next(wait))
 
-    def _write(self, fresh: dict[StreamName, bytes], position: Position) -> None:
+    def _write(self, fresh: dict[StreamName, bytes], resume: Resume) -> None:
         """Runs in a thread. Removes what is written from `fresh`, so that a second attempt does not repeat it."""
         for name in list(fresh):
             if name not in self._files:
@@ -283,9 +283,9 @@ class LogPump:
                     files_max=self.logs.max_files,
                     file_max_bytes=self.logs.max_file_size_mb * MIB,
                 )
-            self._files[name].write(fresh[name])
+            self._files[name].write(fresh[name], resume.times[name])
             del fresh[name]
-        self._file.store(position)
+        self._file.store(resume.position)
 
     async def _in_pool(self, work: Callable[[], T]) -> T:
         return await asyncio.get_running_loop().run_in_executor(self.pool, work)

@@ -10,16 +10,22 @@ A task may write into its own log directory. So every access goes through `plugi
 name elsewhere is not used. If a file system does not support splice, we read and write up to 64 KiB at a time instead.
 Then a kill between the two loses these bytes.
 
-Not here: rate limits (`limit`), reading logs (the node does this).
+Not here: rate limits (`limit`), the index of times (`times`), reading logs (the node does this).
 """
 
 from __future__ import annotations
 
 import errno
 import os
+import time
 
 from plugins.folder import Folder, by_descriptor
 from plugins.logs.peek import peek
+from plugins.logs.times import IndexWriter, index_name
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Sequence
 
 _SPLICE_FLAGS = getattr(os, "SPLICE_F_MOVE", 1) | getattr(os, "SPLICE_F_NONBLOCK", 2)
 #: errors of an open when there is something else than our file, or when another process has a lease on it.
@@ -72,6 +78,7 @@ class RotatingFile:
         else:
             raise OSError(errno.EEXIST, f"no free number for log file {self._name}")
         old, self._fd = self._fd, fd
+        self._times = IndexWriter(self._dir, index_name(self._name, self._index), self._file_max_bytes)
         if old >= 0:
             os.close(old)
         self._prune()
@@ -96,10 +103,14 @@ class RotatingFile:
     def _prune(self) -> None:
         for index in self.indexes():
             if index <= self._index - self._files_max:
-                try:
-                    os.unlink(f"{self._name}.{index}", dir_fd=self._dir.fd)
-                except OSError:
-                    pass  # a directory or another user's file has our name; do not force its removal
+                self._remove(f"{self._name}.{index}")
+                self._remove(index_name(self._name, index))
+
+    def _remove(self, name: str) -> None:
+        try:
+            os.unlink(name, dir_fd=self._dir.fd)
+        except OSError:
+            pass  # a directory or another user's file has our name; do not force its removal
 
     def _space(self) -> tuple[int, int]:
         """Return (end of the current file, how many more bytes fit; 0: only the rest of its last line).
@@ -108,7 +119,10 @@ class RotatingFile:
         """
         # checked each time, since an operator may truncate or remove the file at any moment
         size = os.fstat(self._fd).st_size
-        if not self._is_there() or (size >= self._file_max_bytes and self._is_complete(size)):
+        is_gone = not self._is_there()
+        if is_gone:
+            self._remove(index_name(self._name, self._index))
+        if is_gone or (size >= self._file_max_bytes and self._is_complete(size)):
             self._index += 1
             self._open()
             size = os.fstat(self._fd).st_size
@@ -147,7 +161,9 @@ class RotatingFile:
             return 0
         if self._can_splice:
             try:
-                return os.splice(pipe, self._fd, count, offset_dst=end, flags=_SPLICE_FLAGS)
+                if moved := os.splice(pipe, self._fd, count, offset_dst=end, flags=_SPLICE_FLAGS):
+                    self._times.note(end, time.time_ns())
+                return moved
             except OSError as error:
                 if error.errno != errno.EINVAL:
                     raise
@@ -156,13 +172,17 @@ class RotatingFile:
         self.write(data)
         return len(data)
 
-    def write(self, data: bytes) -> None:
-        """Append bytes; switch to new files as often as necessary."""
-        at = 0
+    def write(self, data: bytes, times: Sequence[tuple[int, int]] = ()) -> None:
+        """Append bytes; switch to new files as often as necessary. `times`: (position, time) from 0 on; (): now."""
+        at, times = 0, times or ((0, time.time_ns()),)
         while at < len(data):
             end, space = self._space()
             count = space or self._rest(end, data, at)
-            at += os.pwrite(self._fd, memoryview(data)[at : at + count], end)
+            count = os.pwrite(self._fd, memoryview(data)[at : at + count], end)
+            for number, (begin, time_ns) in enumerate(times, 1):
+                if begin < at + count and (number == len(times) or times[number][0] > at):
+                    self._times.note(end + max(0, begin - at), time_ns)
+            at += count
 
     def close(self) -> None:
         """Close the file descriptors. Idempotent."""

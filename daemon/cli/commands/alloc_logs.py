@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import sys
+from collections.abc import Callable
 from functools import partial
+from typing import Any
 
 import click
 
 from daemon.api.alloc_files import FS_LOGS
 from daemon.cli import alloc_choice, complete
 from daemon.cli.console import write_raw
+from daemon.cli.durations import SINCE
 from daemon.cli.framework import command, option
 from daemon.cli.logpump import Source, pump, read_all, read_tail
 from daemon.cli.node_stream import NodeStream
@@ -18,6 +21,16 @@ from daemon.cli.with_session import with_session
 from daemon.model.errors import InvalidInput
 
 TAIL_LINES = 10
+timestamps_option = option(
+    "-timestamps", is_flag=True, help="Put the time at which it was written before each line."
+)
+since_option = option(
+    "-since",
+    "since_ns",
+    type=SINCE,
+    default=0,
+    help="Print only what was written in this duration, such as 10m, or from this time on, such as 2026-01-31T14:00.",
+)
 
 
 @command("logs", example="encamp alloc logs -f 8a1f\nencamp logs -stderr -n 50 -job web -task server")
@@ -49,6 +62,8 @@ TAIL_LINES = 10
 )
 @option("-group", "group", default="", help="With -job: use an allocation of this group.")
 @option("-task", "task", default="", help="Task to use, if the allocation has several.")
+@timestamps_option
+@since_option
 @with_session
 def logs(
     session: Session,
@@ -63,12 +78,16 @@ def logs(
     job: str,
     group: str,
     task: str,
+    timestamps: bool,
+    since_ns: int,
 ) -> None:
     """Show the output of a task exactly as the task wrote it."""
     if stdout and stderr:
         raise InvalidInput("-stdout and -stderr are mutually exclusive; -f alone follows both")
     if lines is not None and count_bytes is not None:
         raise InvalidInput("-n and -c are mutually exclusive")
+    if count_bytes is not None and (timestamps or since_ns):
+        raise InvalidInput("-timestamps and -since work on lines; use -n instead of -c")
     if job and alloc:
         # With -job the first argument is the task.
         task_argument, alloc = alloc, None
@@ -80,11 +99,27 @@ def logs(
     if tail and lines is None and count_bytes is None:
         lines = TAIL_LINES
     kinds = ["stderr"] if stderr else ["stdout", "stderr"] if follow and not stdout else ["stdout"]
+    if timestamps or since_ns:
+        from daemon.cli.merged_logs import Output, merge
+
+        wishes: dict[str, Any] = {
+            "timestamps": timestamps,
+            "since_ns": since_ns,
+            "lines": lines,
+            "follow": follow,
+            **at,
+        }
+        merge([Output(session, _writer(kind, kinds), type=kind, **wishes) for kind in kinds])
+        return
     if follow:
         _follow(session, at, kinds, lines, count_bytes)
         return
     for kind in kinds:
         _print(session, {**at, "type": kind}, lines, count_bytes)
+
+
+def _writer(kind: str, kinds: list[str]) -> Callable[[bytes], None]:
+    return partial(write_raw, sys.stderr if kind == "stderr" and len(kinds) > 1 else sys.stdout)
 
 
 def _print(session: Session, at: dict[str, str], lines: int | None, count_bytes: int | None) -> None:
@@ -104,17 +139,15 @@ def _follow(
     sources: list[Source] = []
     try:
         for kind in kinds:
-            sources.append(follow_source(session, {**at, "type": kind}, lines, count_bytes))
-            sources[-1].show = partial(
-                write_raw, sys.stderr if kind == "stderr" and len(kinds) > 1 else sys.stdout
-            )
+            sources.append(_source(session, {**at, "type": kind}, lines, count_bytes))
+            sources[-1].show = _writer(kind, kinds)
         pump(sources)
     finally:
         for source in sources:
             source.stream.__exit__(None, None, None)
 
 
-def follow_source(
+def _source(
     session: Session, at: dict[str, str], lines: int | None, count_bytes: int | None = None
 ) -> Source:
     """Follow a log from its start, or from its last bytes or lines."""

@@ -10,22 +10,19 @@ from typing import Any
 
 import click
 
-from daemon.api.alloc_files import FS_LOGS
 from daemon.api.allocs import ALLOC_LIST
 from daemon.api.jobs import JOB_GET
 from daemon.cli import alloc_choice, complete, resolve
-from daemon.cli.commands.alloc_logs import follow_source
+from daemon.cli.commands.alloc_logs import since_option, timestamps_option
 from daemon.cli.framework import command, option
-from daemon.cli.logpump import Source, pump, read_tail
-from daemon.cli.node_stream import NodeStream
+from daemon.cli.merged_logs import Output, merge
 from daemon.cli.session import Session
-from daemon.cli.tail import Lines
 from daemon.cli.text import paint
 from daemon.cli.with_session import with_session
 from daemon.model.alloc import Allocation
 from daemon.model.errors import EncampError, InvalidInput, NotFound, Unavailable
 
-#: streams that may be open at the same time; for a job with more outputs, the user must select some.
+#: streams that may be open at the same time. More outputs cannot be followed, and are printed in batches.
 STREAMS_MAX = 100
 LOOK_AGAIN_S = 2.0
 _COLORS = ("cyan", "green", "yellow", "blue", "red")
@@ -45,9 +42,11 @@ _COLORS = ("cyan", "green", "yellow", "blue", "red")
 @option("-group", "group", default="", help="Print only output of this group.")
 @option("-task", "task", default="", help="Print only output of this task.")
 @option("-all", "everything", is_flag=True, help="Include allocations that have ended.")
+@timestamps_option
+@since_option
 @with_session
 def logs(session: Session, /, job: str, **wishes: Any) -> None:
-    """Show the output of all tasks of a job; each line begins with its allocation and task.
+    """Show the output of all tasks of a job in the order of time; each line begins with its allocation and task.
 
     Without -f, it shows the existing output and ends. Ended allocations are shown only with -all, or when none is
     running. If the output of a task cannot be read, it shows the rest and exits 1.
@@ -73,15 +72,23 @@ class _Logs:
         group: str,
         task: str,
         everything: bool,
+        timestamps: bool,
+        since_ns: int,
     ) -> None:
         self._session = session
         self._job_id, self._namespace = job_id, namespace
-        self._follow, self._lines = follow, lines
+        self._follow = follow
+        self._wishes: dict[str, Any] = {
+            "follow": follow,
+            "lines": lines,
+            "timestamps": timestamps,
+            "since_ns": since_ns,
+        }
         self._kinds = ["stdout"] * (stdout or not stderr) + ["stderr"] * (stderr or not stdout)
         self._group, self._task, self._everything = group, task, everything
         self._pattern = _compile(grep)
         self._seen: set[tuple[str, str, str]] = set()
-        self._sources: list[Source] = []
+        self._sources: list[Output] = []
         #: outputs that could not be read.
         self._missing = 0
         self._has_waited = False
@@ -98,8 +105,9 @@ class _Logs:
                 f'job "{self._job_id}" has no output yet; `encamp job why {self._job_id}` says why'
             )
         if not self._follow:
-            for alloc, task, kind in started:
-                self._print(alloc, task, kind)
+            for at in range(0, len(started), STREAMS_MAX):
+                self._open(started[at : at + STREAMS_MAX])
+                merge(self._sources, on_error=self._failed)
             if self._missing:
                 raise Unavailable(
                     f"the logs are incomplete: {self._missing} of {len(started)} could not be read"
@@ -108,7 +116,7 @@ class _Logs:
         try:
             self._open(started)
             while True:
-                pump(self._sources, time.monotonic() + LOOK_AGAIN_S)
+                merge(self._sources, time.monotonic() + LOOK_AGAIN_S)
                 fresh = self._targets(first=False)
                 if not self._sources and not fresh:
                     if self._over():
@@ -117,7 +125,7 @@ class _Logs:
                 self._open(fresh)
         finally:
             for source in self._sources:
-                source.stream.__exit__(None, None, None)
+                source.end()
 
     def _launched(self) -> str:
         """The `job logs` commands for the newest launches of a periodic or parameterized job."""
@@ -149,36 +157,22 @@ class _Logs:
             )
         for alloc, task, kind in targets:
             self._seen.add((alloc.id, task, kind))
-            at = {"id": alloc.id, "namespace": alloc.namespace, "task": task, "type": kind}
-            source = follow_source(self._session, at, self._lines)
-            lines = self._cutter(alloc, task)
-            source.show = lambda data, lines=lines: self._write(lines.feed(data))  # type: ignore[misc]
-            source.finish = lambda lines=lines: self._write(lines.end())  # type: ignore[misc]
-            self._sources.append(source)
+            at: dict[str, Any] = {"id": alloc.id, "namespace": alloc.namespace, "task": task, "type": kind}
+            # one wait is enough for all nodes, however many are down
+            at["wait"] = not self._has_waited
+            label = f"{alloc.id[:8]}/{task}"
+            shown = paint(
+                label, _COLORS[zlib.crc32(label.encode()) % len(_COLORS)], self._session.console.color
+            )
+            self._sources.append(
+                Output(self._session, self._write, label=shown, pattern=self._pattern, **at, **self._wishes)
+            )
 
-    def _print(self, alloc: Allocation, task: str, kind: str) -> None:
-        at: dict[str, Any] = {"id": alloc.id, "namespace": alloc.namespace, "task": task, "type": kind}
-        # one wait is enough for all nodes, however many are down
-        at["wait"] = not self._has_waited
-        lines = self._cutter(alloc, task)
-        try:
-            if self._lines is not None:
-                self._write(lines.feed(read_tail(self._session, FS_LOGS, self._lines, **at)))
-            else:
-                with NodeStream(self._session, FS_LOGS, **at) as stream:
-                    while (data := stream.recv()) is not None:
-                        self._write(lines.feed(data))
-        except EncampError as error:
-            self._missing += 1
-            self._has_waited |= isinstance(error, Unavailable)
-            self._session.console.warn(f"{alloc.id[:8]}/{task} {kind}: {error}")
-        self._write(lines.end())
-
-    def _cutter(self, alloc: Allocation, task: str) -> Lines:
-        label = f"{alloc.id[:8]}/{task}"
-        style = _COLORS[zlib.crc32(label.encode()) % len(_COLORS)]
-        shown = paint(label, style, self._session.console.color)
-        return Lines(prefix=f"{shown} ".encode(), pattern=self._pattern)
+    def _failed(self, output: Output, error: EncampError) -> None:
+        self._missing += 1
+        self._has_waited |= isinstance(error, Unavailable)
+        at = output.request
+        self._session.console.warn(f"{at['id'][:8]}/{at['task']} {at['type']}: {error}")
 
     def _write(self, data: bytes) -> None:
         if data:

@@ -176,15 +176,8 @@ class NodeEndpoints:
                 reason="no_log",
                 task=request.task,
             )
-        await stream_logs(
-            LogReader(runner.layout.root, request.task, request.type),
-            call.stream,
-            offset=request.offset,
-            origin=request.origin,
-            follow=request.follow,
-            ended=runner.done.is_set,
-            framed=request.framed,
-        )
+        reader = LogReader(runner.layout.root, request.task, request.type)
+        await stream_logs(reader, call.stream, request, runner.done.is_set)
 
     @handles(api.ALLOC_EXEC)
     async def exec(self, request: api.ExecRequest, call: Call) -> None:

@@ -12,18 +12,22 @@ import asyncio
 import os
 import re
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
 from daemon.aio.threads import in_thread
-from daemon.api.alloc_files import FileFrame
+from daemon.api.alloc_files import FileFrame, LogsRequest
 from daemon.model.base import encode
-from daemon.model.errors import InvalidInput, NotFound
+from daemon.model.errors import EncampError, InvalidInput, NotFound
 from daemon.node.disk.contain import list_directory, open_file
 from daemon.node.ports import ServerStream
 from daemon.node.serve.files import CHUNK_BYTES, POLL_S, start_offset
+from daemon.node.serve.log_times import TimeIndex
+from plugins.logs.times import COARSE_NS, index_name
 
 STREAMS = ("stdout", "stderr")
+TAIL_BYTES_MAX = 64 * 1024 * 1024
 
 
 class Place(NamedTuple):
@@ -45,6 +49,7 @@ class LogReader:
         self._index = -1
         self._fd = -1
         self._at = 0
+        self._times: TimeIndex | None = None
 
     def _indexes(self) -> list[int]:
         try:
@@ -74,6 +79,50 @@ class LogReader:
                 self._at = at
                 return
             at = max(0, at - size)
+
+    def seek_lines(self, count: int) -> None:
+        """Move to the beginning of the last lines. It looks at TAIL_BYTES_MAX at most."""
+        left, is_end = TAIL_BYTES_MAX, True
+        for index in reversed(self._indexes()):
+            if not self._open(index):
+                continue
+            self._at = os.fstat(self._fd).st_size
+            while self._at and left > 0:
+                if not count:
+                    return
+                begin = max(0, self._at - CHUNK_BYTES)
+                data = os.pread(self._fd, self._at - begin, begin)
+                # the end of the last line does not begin another
+                end, is_end = len(data) - is_end, False
+                while count and (end := data.rfind(b"\n", 0, end)) >= 0:
+                    count -= 1
+                self._at, left = begin + (0 if count else end + 1), left - len(data)
+            if not count or left <= 0:
+                return
+
+    def skip_to(self, since_ns: int) -> None:
+        """Move forward to what was written from this time on."""
+        for index in self._indexes():
+            if index > self._index:
+                self._open(index)
+            if index == self._index:
+                found = os.fstat(self._fd)
+                # file systems take their times from a clock that is a few milliseconds behind
+                if found.st_mtime_ns + COARSE_NS >= since_ns:
+                    self._at = max(self._at, min(self._time_index().offset_of(since_ns), found.st_size))
+                    return
+                self._at = found.st_size
+
+    def _time_index(self) -> TimeIndex:
+        if not self._times:
+            if self._times is not None:
+                self._times.close()
+            try:
+                fd = open_file(self._root, f"alloc/logs/{index_name(self._prefix, self._index)}")
+            except EncampError:
+                fd = -1
+            self._times = TimeIndex(fd)
+        return self._times
 
     def end(self) -> Place:
         """The current end of the stream."""
@@ -114,40 +163,47 @@ class LogReader:
             if not any(self._open(index) for index in newer):
                 return b""
 
-    def frame(self, data: bytes) -> FileFrame:
-        """The data that was read last, with its place."""
-        return FileFrame(data=data, file=f"alloc/logs/{self._prefix}.{self._index}", offset=self._at)
+    def frame(self, *, timed: bool) -> FileFrame:
+        """The next bytes with their place, and perhaps their times."""
+        data, times = self.read(), None
+        if data and timed:
+            times = self._time_index().times(self._at - len(data), self._at, os.fstat(self._fd).st_mtime_ns)
+        return FileFrame(
+            data=data, file=f"alloc/logs/{self._prefix}.{self._index}", offset=self._at, times=times or ()
+        )
 
     def close(self) -> None:
         """Close the file. Idempotent."""
         if self._fd >= 0:
             os.close(self._fd)
             self._fd = -1
+        if self._times is not None:
+            self._times.close()
+            self._times = None
 
 
 async def stream_logs(
-    reader: LogReader,
-    stream: ServerStream,
-    *,
-    offset: int,
-    origin: str,
-    follow: bool,
-    ended: Callable[[], bool],
-    framed: bool = False,
+    reader: LogReader, stream: ServerStream, request: LogsRequest, ended: Callable[[], bool]
 ) -> None:
-    """Send the log from `offset` on. With `follow`, the stream ends when `ended()` is true and all data is sent."""
+    """Send the log. With `follow`, the stream ends when `ended()` is true and all data is sent."""
     try:
-        await in_thread(reader.seek, offset, origin)
-        if framed:
+        if request.lines is not None:
+            await in_thread(reader.seek_lines, max(0, request.lines))
+        else:
+            await in_thread(reader.seek, request.offset, request.origin)
+        if request.since_ns:
+            await in_thread(reader.skip_to, request.since_ns)
+        if request.framed:
             await stream.send(b"")
+        is_idle = False
         while True:
             is_over = ended()
-            data = await in_thread(reader.read)
-            if data:
-                await stream.send(encode(reader.frame(data)) if framed else data)
-            elif not follow or is_over:
+            frame = await in_thread(partial(reader.frame, timed=request.timed))
+            if not frame.data and (is_over or not request.follow):
                 return
-            else:
+            if frame.data or (request.timed and request.framed and not is_idle):
+                await stream.send(encode(frame) if request.framed else frame.data)
+            if is_idle := not frame.data:
                 await asyncio.sleep(POLL_S)
     finally:
         reader.close()

@@ -10,6 +10,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from daemon.api.alloc_files import LogsRequest
 from daemon.model.errors import InvalidInput
 from daemon.node.runner.last_lines import readable
 from daemon.node.serve.files import stream_file
@@ -28,7 +29,12 @@ def write(root: Path, *files: bytes, first: int = 0) -> Path:
 async def read(root: Path, *, offset=0, origin="start"):
     stream = MemoryStream()
     reader = LogReader(root, "web", "stdout")
-    await stream_logs(reader, stream, offset=offset, origin=origin, follow=False, ended=lambda: True)
+    await stream_logs(
+        reader,
+        stream,
+        LogsRequest(id="a", task="t", offset=offset, origin=origin, follow=False),
+        lambda: True,
+    )
     return stream.data
 
 
@@ -87,7 +93,9 @@ async def test_following_goes_on_over_rotation_and_loses_nothing(tmp_path):
     stream, over = MemoryStream(), asyncio.Event()
     reader = LogReader(tmp_path, "web", "stdout")
     following = asyncio.create_task(
-        stream_logs(reader, stream, offset=0, origin="start", follow=True, ended=over.is_set)
+        stream_logs(
+            reader, stream, LogsRequest(id="a", task="t", offset=0, origin="start", follow=True), over.is_set
+        )
     )
     await until(lambda: stream.data == b"a")
     with (logs / "web.stdout.0").open("ab") as file:
@@ -104,7 +112,9 @@ async def test_following_may_begin_before_the_first_file(tmp_path):
     stream, over = MemoryStream(), asyncio.Event()
     reader = LogReader(tmp_path, "web", "stdout")
     following = asyncio.create_task(
-        stream_logs(reader, stream, offset=0, origin="start", follow=True, ended=over.is_set)
+        stream_logs(
+            reader, stream, LogsRequest(id="a", task="t", offset=0, origin="start", follow=True), over.is_set
+        )
     )
     await asyncio.sleep(0.05)
     write(tmp_path, b"late")
