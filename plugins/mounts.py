@@ -24,6 +24,7 @@ _MS_REMOUNT = 32
 _MS_BIND = 4096
 _MS_REC = 16384
 _MS_PRIVATE = 1 << 18
+_MS_SHARED = 1 << 20
 _MNT_DETACH = 2
 #: words of mount(8). statvfs(3) reports these flags with the same numbers.
 _FLAGS = {
@@ -73,6 +74,20 @@ def bind_with(flags: Iterable[str], source: str, parent: Folder, name: str) -> N
         except OSError:
             syscalls.umount(target, _MNT_DETACH)
             raise
+
+
+def make_shared(path: Path) -> None:
+    """Let mounts below a directory propagate to and from containers. Raises OSError.
+
+    Unless it is on a shared mount already, as with systemd, the directory is mounted on itself.
+    """
+    with Folder.at(path) as folder:
+        wanted = mount_of(folder).split()[1].encode()
+    with open("/proc/self/mountinfo", "rb") as lines:
+        fields = next((line.split(b" - ")[0].split() for line in lines if line.split()[0] == wanted), [])
+    if not any(each.startswith(b"shared:") for each in fields[6:]):
+        syscalls.mount(str(path), str(path), "", _MS_BIND | _MS_REC)
+        syscalls.mount("", str(path), "", _MS_SHARED | _MS_REC)
 
 
 def sync(folder: Folder) -> None:

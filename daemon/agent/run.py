@@ -26,6 +26,8 @@ from daemon.agent.stacks import stacks
 from daemon.config.settings import AgentConfig
 from daemon.model.errors import EncampError
 from plugins import openfiles, syscalls
+from plugins.folder import Folder
+from plugins.mounts import unmount_below
 from plugins.private import private_directory
 
 log = logging.getLogger("encamp.agent")
@@ -68,13 +70,24 @@ class _Stop:
         log.info("caught %s, shutting down", self._name)
 
 
+def _remove_temporary(data_dir: Path) -> None:
+    """A CSI volume may still be mounted in it, and must keep its data."""
+    try:
+        unmount_below(data_dir)
+        with Folder.at(data_dir.parent) as parent:
+            parent.remove(data_dir.name)
+    except OSError as error:
+        log.warning("the temporary directory %s cannot be removed: %s", data_dir, error)
+
+
 def run_agent(config: AgentConfig, read_again: Callable[[], AgentConfig] | None = None) -> int:
     """Run an agent until it is told to stop. Returns the exit code: 0, or 1 after an error that was printed."""
     stop = _Stop()
     with contextlib.ExitStack() as stack:
         if not config.data_dir:
             # only -dev may run without a data_dir: nothing of it shall remain
-            data_dir = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="encamp-dev-")))
+            data_dir = Path(tempfile.mkdtemp(prefix="encamp-dev-"))
+            stack.callback(_remove_temporary, data_dir)
         else:
             data_dir = Path(config.data_dir)
         try:

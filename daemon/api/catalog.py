@@ -13,6 +13,7 @@ from daemon.api.base import *
 from daemon.api.cluster import *
 from daemon.api.connect import *
 from daemon.api.consul import *
+from daemon.api.csi import *
 from daemon.api.deployments import *
 from daemon.api.devices import *
 from daemon.api.disks import *

@@ -10,6 +10,7 @@ from daemon.api.devices import DeviceUsage
 from daemon.api.operation import Kind, Operation
 from daemon.model.alloc import Allocation
 from daemon.model.base import Wire
+from daemon.model.csi import ControllerCall, CSIAttachment
 from daemon.model.job import Job
 from daemon.model.node import DrainMetadata, DriverInfo, HostVolume, Node
 from daemon.model.service import ServiceInstance
@@ -258,6 +259,9 @@ class NodeAllocsResponse(Answer, frozen=True, kw_only=True):
     held: tuple[str, ...] = ()
     #: all dynamic volumes of the node.
     volumes: tuple[DynamicVolume, ...] = ()
+    #: its CSI volumes, and the controller calls that it shall make.
+    csi_attachments: tuple[CSIAttachment, ...] = ()
+    csi_calls: tuple[ControllerCall, ...] = ()
 
 
 class FetchAllocsRequest(Query, frozen=True, kw_only=True):

@@ -60,10 +60,11 @@ def services(ctx: click.Context, param: click.Parameter, incomplete: str) -> lis
 
 
 def volumes(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
-    """Ids of dynamic host volumes."""
+    """Ids of dynamic host volumes and of CSI volumes."""
+    from daemon.api.csi import CSI_LIST
     from daemon.api.volumes import VOLUME_LIST
 
-    return _ids(ctx, VOLUME_LIST, "volumes", incomplete)
+    return _ids(ctx, VOLUME_LIST, "volumes", incomplete) + _ids(ctx, CSI_LIST, "volumes", incomplete)
 
 
 def variables(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:

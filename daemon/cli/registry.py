@@ -98,12 +98,14 @@ TABLE: tuple[Entry, ...] = (
     Entry("tls cert", "", "Manage certificates."),
     Entry("tls cert create", "tls:create_certificate", "Create a certificate for an agent or a client."),
     Entry("tls cert info", "tls:info", "Show a certificate."),
-    Entry("volume", "", "Manage host volumes: directories that outlive allocations."),
-    Entry("volume create", "volumes:create", "Create or update a host volume."),
-    Entry("volume register", "volumes:register", "Register an existing directory as a host volume."),
-    Entry("volume list", "volumes:list_", "List the dynamic host volumes."),
+    Entry("volume", "", "Manage host volumes and CSI volumes: storage that outlives allocations."),
+    Entry("volume create", "volumes:create", "Create or update a volume."),
+    Entry("volume register", "volumes:register", "Register an existing directory or CSI volume."),
+    Entry("volume list", "volumes:list_", "List the dynamic host volumes and the CSI volumes."),
     Entry("volume status", "volumes:status", "List the volumes, or show one with its allocations."),
     Entry("volume delete", "volumes:delete", "Remove a volume with its data."),
+    Entry("volume deregister", "csi:deregister", "Remove a CSI volume, and leave its data."),
+    Entry("volume detach", "csi:detach", "Release a CSI volume from a node that cannot unmount it."),
     Entry("node", "", "Inspect and manage the nodes that run tasks."),
     Entry("node status", "node_status:status", "List nodes, or show one node."),
     Entry(
@@ -191,6 +193,7 @@ TABLE: tuple[Entry, ...] = (
     Entry("acl binding-rule delete", "acl_login:rule_delete", "Delete a binding rule."),
     Entry("login", "login:login", "Get an ACL token from an identity provider."),
     Entry("plugin", "", "Write, install and examine plugins."),
+    Entry("plugin status", "csi:plugin_status", "List the CSI plugins, or show one with its tasks."),
     Entry("plugin list", "plugin:list_", "List the installed plugins."),
     Entry("plugin doctor", "plugin:doctor", "Examine plugins on this machine."),
     Entry("plugin new", "plugin:new", "Write a package with a task driver."),
@@ -287,7 +290,6 @@ ALIASES = {
     "alloc-status": "alloc status",
 }
 
-_NO_CSI = "encamp has no CSI; `encamp volume` manages host volumes"
 #: Nomad's commands that encamp lacks -> what to do instead.
 MISSING = {
     "ui": "there is no web page; use `encamp tui`",
@@ -304,7 +306,7 @@ MISSING = {
     "operator snapshot state": "`encamp operator snapshot inspect` summarizes a snapshot",
     "system reconcile": "the counts of jobs change together with their allocations, and need no repair",
     "volume init": "`encamp help volumes` has an example file",
-    **dict.fromkeys(("plugin status", "volume detach", "volume deregister", "volume snapshot"), _NO_CSI),
+    "volume snapshot": "take snapshots with the tools of the storage",
 }
 
 

@@ -42,7 +42,7 @@ _IGNORED = {
     "it tunes Nomad's servers": """server.deploy_query_rate_limit server.enable_event_broker server.enabled_schedulers
         server.event_buffer_size server.job_max_source_size server.job_tracked_versions server.plan_apply_pipeline
         server.plan_rejection_tracker server.root_key_gc_interval server.root_key_gc_threshold server.search""",
-    "encamp has no CSI plugins": """server.csi_plugin_gc_threshold server.csi_volume_claim_gc_interval
+    "CSI claims need no garbage collection": """server.csi_plugin_gc_threshold server.csi_volume_claim_gc_interval
         server.csi_volume_claim_gc_threshold""",
     "it tunes Nomad's clients": """client.alloc_mounts_dir client.bind_wildcard_default_host_network
         client.client_max_port client.client_min_port client.cpu_disable_dmidecode client.disk_free_mb

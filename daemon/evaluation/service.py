@@ -140,6 +140,8 @@ class EvaluationService:
                 self._capacity(node, changes.index)
         for node in filter(None, (self._state.node(key[2]) for key in changes.keys_of("volumes"))):
             self._capacity(node, changes.index)
+        for node in self._state.nodes() if changes.csi_room else ():
+            self._capacity(node, changes.index)
         for old, alloc in changes.allocs:
             # the allocations of a purged job are removed without a further report from their node
             held = old or alloc

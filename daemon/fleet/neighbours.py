@@ -34,6 +34,8 @@ def neighbours(state: State, job: Job, node_ids: Iterable[str]) -> dict[str, tup
             if other is None or other.key == job.key or job.priority - other.priority < PRIORITY_GAP:
                 continue
             group = other.group(alloc.task_group)
+            if group is not None and group.csi_plugin_ids:
+                continue  # without its plugin, no volume of the node could be unmounted
             migrate = group.migrate if group is not None else None
             yield Neighbour(
                 alloc_id=alloc.id,

@@ -26,8 +26,9 @@ def eval_input(
     seed: int,
     attempt: int,
     failed_on: FailedOn | None = None,
+    planned: Job | None = None,
 ) -> EvalInput:
-    """Everything that the scheduler may know in addition to the fleet."""
+    """Everything that the scheduler may know in addition to the fleet. `planned`: a version that is not stored."""
     namespace, job_id = evaluation.namespace, evaluation.job_id
     versions = state.job_versions(namespace, job_id)
     job = versions[0] if versions else None
@@ -37,10 +38,11 @@ def eval_input(
         allocs = _that_matter(allocs)
     in_use = {alloc.job_version for alloc in allocs}
     old_jobs = tuple(old for old in versions[1:] if old.version in in_use)
-    volumes = state.volumes.of_job(job, *old_jobs) if job is not None else ()
+    users = [each for each in (planned, job, *old_jobs) if each is not None]
+    volumes = state.volumes.of_job(*users) if users else ()
     # what a user submits or evaluates is replaced at once, also in a mass loss of nodes
     asked = evaluation.triggered_by == Trigger.JOB_REGISTER
-    nodes = _nodes(state, allocs, asked=asked) if allocs else ()
+    nodes = _nodes(state, allocs, now_ns, asked=asked) if allocs else ()
     scopes = state.scopes
     return EvalInput(
         evaluation=evaluation,
@@ -54,6 +56,7 @@ def eval_input(
         volumes=volumes,
         writers={row.id: found for row in volumes if (found := state.volumes.writers(row))},
         claims=state.volumes.claims(namespace, job_id),
+        csi=state.volumes.csi.view(*users) if users else None,
         quota=scopes.quota_of(namespace),
         forbidden_pools=scopes.forbidden_pools(namespace),
         config=scopes.config_for(job.node_pool) if job is not None else state.scheduler_config,
@@ -70,12 +73,14 @@ def _compares_starts(job: Job | None) -> bool:
     return any(each.disconnect and each.disconnect.reconcile == "longest_running" for each in groups)
 
 
-def node_view(node: Node, *, asked: bool = False) -> NodeView:
+def node_view(node: Node, now_ns: int = 0, *, asked: bool = False) -> NodeView:
     """The part of a node that the reconciler needs. `asked`: the work of lost nodes is replaced in any case."""
+    drain = node.drain_strategy
     return NodeView(
         id=node.id,
         status=node.status,
-        draining=node.drain_strategy is not None,
+        # a drain outlasts its deadline only for CSI plugins; the other allocations wait no longer for room
+        draining=drain is not None and not (node.csi_plugins and drain.overdue(now_ns)),
         ready=node.ready,
         held=node.held and not asked,
     )
@@ -131,6 +136,6 @@ def _matters(alloc: Allocation) -> bool:
     return alloc.client_status == ClientStatus.FAILED and not alloc.next_allocation
 
 
-def _nodes(state: State, allocs: tuple[Allocation, ...], *, asked: bool) -> tuple[NodeView, ...]:
+def _nodes(state: State, allocs: tuple[Allocation, ...], now_ns: int, *, asked: bool) -> tuple[NodeView, ...]:
     found = (state.node(node_id) for node_id in sorted({alloc.node_id for alloc in allocs}))
-    return tuple(node_view(node, asked=asked) for node in found if node is not None)
+    return tuple(node_view(node, now_ns, asked=asked) for node in found if node is not None)

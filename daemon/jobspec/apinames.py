@@ -59,6 +59,7 @@ DROPPED: dict[str, tuple[str, ...]] = {
         "VersionTag",
         "RevertsTo",
         "SubmittedBy",
+        "DeniedHostVolumes",
         "NomadTokenID",
     ),
     "service": ("Id", "Namespace"),
@@ -368,6 +369,7 @@ BLOCKS: dict[str, ApiBlock] = {
             "Resources": ("resources", "resources", ""),
             "Constraints": _CONSTRAINT,
             "Affinities": ("affinity", "affinity", ""),
+            "CSIPluginConfig": ("csi_plugin", "csi_plugin", ""),
             "VolumeMounts": ("volume_mount", "volume_mount", ""),
             "RestartPolicy": ("restart", "restart", ""),
             "LogConfig": ("logs", "logs", ""),
@@ -386,7 +388,6 @@ BLOCKS: dict[str, ApiBlock] = {
         },
         {
             "Name": "",
-            "CSIPluginConfig": "csi_plugin",
             "Schedule": "schedule",
             "Kind": "kind",
             "UsesConnect": "kind",
@@ -508,7 +509,16 @@ BLOCKS: dict[str, ApiBlock] = {
         },
         may_be_zero=("MountOptions",),
     ),
-    "mount_options": ApiBlock({"MountFlags": "mount_flags"}, {}, {"FSType": "fs_type"}),
+    "mount_options": ApiBlock({"MountFlags": "mount_flags", "FSType": "fs_type"}),
+    "csi_plugin": ApiBlock(
+        {
+            "ID": "id",
+            "Type": "type",
+            "MountDir": "mount_dir",
+            "StagePublishBaseDir": "stage_publish_base_dir",
+            "HealthTimeout": "health_timeout",
+        }
+    ),
     "volume_mount": ApiBlock(
         {
             "Volume": "volume",

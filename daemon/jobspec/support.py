@@ -32,7 +32,6 @@ UNSUPPORTED: dict[tuple[str, str], tuple[Any, ...]] = {
     ("identity", "service_name"): ("",),
     ("identity", "extra_claims"): (),
     ("secret", "env"): (),
-    ("task", "csi_plugin"): (),
     ("task", "schedule"): (),
     ("task", "kind"): ("",),
     ("periodic", "spec_type"): ("cron",),
@@ -62,9 +61,7 @@ UNSUPPORTED: dict[tuple[str, str], tuple[Any, ...]] = {
 }
 
 #: (block, key) -> unsupported values of a supported key. A trailing * matches any text.
-UNSUPPORTED_VALUES: dict[tuple[str, str], tuple[str, ...]] = {
-    ("volume", "type"): ("csi",),
-}
+UNSUPPORTED_VALUES: dict[tuple[str, str], tuple[str, ...]] = {}
 
 #: (block, key) -> why it has no effect, as in Nomad. It causes a warning.
 IGNORED: dict[tuple[str, str], str] = {
@@ -91,7 +88,6 @@ IGNORED: dict[tuple[str, str], str] = {
     ("check", "failures_before_warning"): "a check warns only when its script exits with 1",
     ("check", "notes"): "check notes are not stored; use a comment instead",
     ("template", "vault_grace"): "a lease is replaced shortly before its end",
-    ("mount_options", "fs_type"): "a host volume is already formatted",
     ("consul", "namespace"): "a service is in the namespace of its job",
     ("consul", "cluster"): "a region has one service catalog",
     ("consul", "partition"): "a region has one service catalog",

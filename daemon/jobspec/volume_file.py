@@ -1,14 +1,17 @@
-"""Reads the file of a dynamic host volume, in HCL or JSON. Pure."""
+"""Reads the file of a dynamic host volume or a CSI volume, in HCL or JSON. Pure."""
 
 from __future__ import annotations
 
 import re
 from decimal import Decimal
 
+from daemon.jobspec import csi_volume_file as csi
 from daemon.jobspec.body import Block
+from daemon.jobspec.csi_volume_file import CSIVolumeFile
 from daemon.jobspec.diagnostics import Diagnostic, ordered
 from daemon.jobspec.parse import place_problem
 from daemon.jobspec.read import decode_text, read_plain
+from daemon.jobspec.rules.csi import check_csi_volume
 from daemon.jobspec.rules.volumes import check_volume
 from daemon.jobspec.schema import policies
 from daemon.jobspec.schema.blocks import BlockDef, Child, Key
@@ -30,7 +33,7 @@ _VOLUME = BlockDef(
 )
 _SUPPORT = Support(
     unsupported={},
-    values={("volume", "type"): ("csi",)},
+    values={},
     ignored={},
     refused={("volume", "mount_options"): "write it in the volume block of the job"},
 )
@@ -40,7 +43,7 @@ _SIZE = re.compile(r"([0-9]{1,20}(?:\.[0-9]{1,9})?)\s*(?:([KMGTP])(I)?)?B?")
 
 def read_volume(
     data: bytes, name: str, *, new_id: str, register: bool
-) -> tuple[DynamicVolume | None, tuple[Diagnostic, ...]]:
+) -> tuple[DynamicVolume | CSIVolumeFile | None, tuple[Diagnostic, ...]]:
     """The volume, or None and at least one error. It has `new_id` unless the file has one, and perhaps no namespace."""
     source, found = decode_text(data, name)
     if found:
@@ -48,18 +51,28 @@ def read_volume(
     document = read_plain(source, runtime=True)
     if document.body is None:
         return None, ordered(document.found)
+    whole = Block("volume", source.range(0, 0), [], document.body)
     reader = Reader(support=_SUPPORT)
-    fields = reader.block(_VOLUME, Block("volume", source.range(0, 0), [], document.body), ())
-    volume = _volume(fields, reader, new_id, register)
-    problems = filter(None, (place_problem(each, reader) for each in check_volume(volume)))
+    fields = reader.block(_VOLUME, whole, ())
+    volume: DynamicVolume | CSIVolumeFile
+    if fields.values.get("type") == "csi":
+        reader = Reader(support=csi.SUPPORT)
+        fields = reader.block(csi.VOLUME, whole, ())
+        sizes = _bytes(fields, "capacity_min", reader), _bytes(fields, "capacity_max", reader)
+        volume = csi.csi_volume(fields, reader, sizes, register=register)
+        broken = check_csi_volume(*volume)
+    else:
+        volume = _volume(fields, reader, new_id, register)
+        broken = check_volume(volume)
+    problems = filter(None, (place_problem(each, reader) for each in broken))
     found = [*document.found, *reader.found, *problems]
     return None if any(each.is_error for each in found) else volume, ordered(found)
 
 
 def _volume(fields: Fields, reader: Reader, new_id: str, register: bool) -> DynamicVolume:
     given = {key: str(fields.values.get(key, "")) for key in _TEXTS}
-    if given["type"] not in ("", "host", "csi"):
-        reader.report('the type of a volume must be "host"', reader.places["type",])
+    if given["type"] not in ("", "host"):
+        reader.report('the type of a volume must be "host" or "csi"', reader.places["type",])
     if register and given["plugin_id"]:
         reader.report(
             "a registered volume has no plugin", reader.places["plugin_id",], "use `encamp volume create`"

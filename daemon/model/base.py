@@ -38,6 +38,7 @@ _ACRONYMS = {
     "tg": "TG",
     "http": "HTTP",
     "grpc": "GRPC",
+    "fs": "FS",
     "tls": "TLS",
     "numa": "NUMA",
     "cni": "CNI",

@@ -16,6 +16,7 @@ ReadCapability = Literal[
     "list-variables", "host-volume-read", "read-node-pool", "list-scaling-policies", "read-scaling-policy",
     "read-intentions",
     "status:read", "self:read", "metrics:read", "keyring:read", "node:read", "agent:read", "agent:debug",
+    "csi-list-volume", "csi-read-volume", "plugin:list", "plugin:read",
     "operator:read", "quota:read",
 ]
 Capability = Literal[
@@ -24,6 +25,7 @@ Capability = Literal[
     "dispatch-job", "force-periodic-job", "scale-job", "fail-deployment", "pause-deployment", "promote-deployment",
     "set-alloc-health-deployment", "delete-service-registration", "alloc-lifecycle", "alloc-exec", "alloc-node-exec",
     "read-fs", "host-volume-create", "host-volume-register", "host-volume-delete",
+    "csi-write-volume", "csi-mount-volume", "csi-register-plugin",
     "read-variables", "write-variables", "destroy-variables", "write-intentions",
     "write-node-pool", "delete-node-pool", "mount-readonly", "mount-readwrite",
     "node:write", "agent:write", "operator:write", "quota:write", "snapshot:save", "keyring:rotate", "keyring:delete",
@@ -86,6 +88,9 @@ KINDS = {
             purge_job="deregister-job",
             dispatch_job="force-periodic-job",
             read_fs="list-fs read-logs",
+            csi_read_volume="csi-list-volume",
+            csi_mount_volume="csi-list-volume csi-read-volume",
+            csi_write_volume="csi-list-volume csi-read-volume",
             host_volume_create="host-volume-read",
             host_volume_register="host-volume-create host-volume-read",
             host_volume_write="host-volume-register host-volume-create host-volume-delete host-volume-read",
@@ -128,7 +133,11 @@ KINDS = {
         _shorthands(read="read", write="write"),
     ),
     "quota": _by_level("quota:read", "quota:write"),
-    "plugin": _by_level("", "", "list"),
+    "plugin": RuleKind(
+        _words(list="plugin:list", read="plugin:list plugin:read", write="plugin:list plugin:read"),
+        _shorthands(list="list", read="read", write="write"),
+        lists_words=False,
+    ),
     "sentinel": _by_level(),
 }
 #: capability -> the kind of rule that grants it. Only management tokens have one that no rule grants.

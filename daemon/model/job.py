@@ -33,6 +33,9 @@ from daemon.model.service import Service
 from daemon.model.template import Action, Identity, Secret, Template
 from daemon.model.vault import Vault
 
+#: a task gets at least this long to end.
+_KILL_MIN_NS = 5_000_000_000
+
 
 class VolumeMount(Wire, frozen=True, kw_only=True):
     """Where a volume of the group appears in a task."""
@@ -46,11 +49,15 @@ class VolumeMount(Wire, frozen=True, kw_only=True):
 class MountOptions(Wire, frozen=True, kw_only=True):
     """How tasks get a volume. `mount_flags`: words of mount(8), such as `noexec`."""
 
+    newer: ClassVar[dict[str, int]] = {"fs_type": 3}
+
     mount_flags: tuple[str, ...] = ()
+    #: only for a CSI volume.
+    fs_type: str = ""
 
 
 class VolumeRequest(Wire, frozen=True, kw_only=True):
-    """A volume that a group needs. Only host volumes are supported for now.
+    """A volume that a group needs. A request of the type `csi` gets a host volume if no CSI volume has its name.
 
     `per_alloc`: each allocation has its own volume, named by the allocation's number. `sticky`: a replacement gets the
     same volume again. The modes are requirements on a dynamic volume (daemon/model/volume.py); "" means the default
@@ -74,6 +81,21 @@ class VolumeRequest(Wire, frozen=True, kw_only=True):
         """The flags of its mount options."""
         return self.mount_options.mount_flags if self.mount_options is not None else ()
 
+    @property
+    def mount_capability(self) -> str:
+        """The capability that mounting it as a host volume needs."""
+        return "mount-readonly" if self.read_only else "mount-readwrite"
+
+
+class CSIPluginConfig(Wire, frozen=True, kw_only=True):
+    """Makes a task a storage plugin. The two directories are paths inside the task."""
+
+    id: str = ""
+    type: str = ""
+    mount_dir: str = "/csi"
+    stage_publish_base_dir: str = "/local/csi"
+    health_timeout_ns: int = 30_000_000_000
+
 
 class DispatchPayload(Wire, frozen=True, kw_only=True):
     """The file that receives the dispatch payload, relative to the task's local directory."""
@@ -93,6 +115,7 @@ class Task(Wire, frozen=True, kw_only=True):
         "artifacts": 2,
         "scaling_policies": 2,
         "vault": 3,
+        "csi_plugin_config": 3,
     }
 
     name: str
@@ -124,6 +147,7 @@ class Task(Wire, frozen=True, kw_only=True):
     artifacts: tuple[Artifact, ...] = ()
     scaling_policies: tuple[TaskScaling, ...] = ()
     vault: Vault | None = None
+    csi_plugin_config: CSIPluginConfig | None = None
 
 
 class JobLink(Wire, frozen=True, kw_only=True):
@@ -206,6 +230,25 @@ class TaskGroup(Wire, frozen=True, kw_only=True):
         return tuple((each.name, each.connect) for each in self.services if each.connect is not None)
 
     @property
+    def csi_requests(self) -> list[VolumeRequest]:
+        """Its volumes of the type `csi`."""
+        return [each for each in self.volumes.values() if each.type == "csi"]
+
+    @property
+    def csi_plugin_ids(self) -> list[str]:
+        """The CSI plugins that its tasks run."""
+        return [task.csi_plugin_config.id for task in self.tasks if task.csi_plugin_config is not None]
+
+    @property
+    def self_stop_limit_ns(self) -> int | None:
+        """How long after the loss of its node its work has stopped itself; None: it does not stop itself."""
+        if self.disconnect is None or self.disconnect.stop_on_client_after_ns is None:
+            return None
+        return self.disconnect.stop_on_client_after_ns + max(
+            _KILL_MIN_NS, *(t.kill_timeout_ns for t in self.tasks), 0
+        )
+
+    @property
     def has_checks(self) -> bool:
         """True when any of them has a check."""
         return any(service.checks for service in self.all_services)
@@ -240,7 +283,7 @@ SUBMITTER_SINCE = 3
 class Job(Wire, frozen=True, kw_only=True):
     """A job as the user describes it: groups of tasks, with rules. (namespace, id) identifies it."""
 
-    newer: ClassVar[dict[str, int]] = {"ui": 2, "depends_on": 3}
+    newer: ClassVar[dict[str, int]] = {"ui": 2, "depends_on": 3, "denied_host_volumes": 3}
 
     id: str
     name: str = ""
@@ -284,9 +327,15 @@ class Job(Wire, frozen=True, kw_only=True):
     #: not in Nomad: the token or key that has made this version; "": the servers, or unknown. Not in `newer`, because
     #: nodes need not understand it; it is set from SUBMITTER_SINCE on.
     submitted_by: str = ""
+    #: set by the servers: the sources of type `csi` for which its submitter may not mount a host volume.
+    denied_host_volumes: tuple[str, ...] = ()
     create_index: int = 0
     modify_index: int = 0
     job_modify_index: int = 0
+
+    def may_use_host_volume(self, name: str) -> bool:
+        """Whether a host volume may serve a request of the type `csi`. `name` may end with an allocation's number."""
+        return not {name, name.rpartition("[")[0]} & {*self.denied_host_volumes}
 
     def group(self, name: str) -> TaskGroup | None:
         """The task group of that name."""

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import ClassVar
+
 from daemon.model.base import Wire
 from daemon.model.enums import Eligibility, NodeStatus
 
@@ -26,6 +28,39 @@ class HostVolume(Wire, frozen=True, kw_only=True):
     name: str
     path: str
     read_only: bool = False
+
+
+class CSIPluginInfo(Wire, frozen=True, kw_only=True):
+    """One task of a node that runs a CSI plugin. The fields after `health_description` are the plugin's answers."""
+
+    plugin_id: str
+    #: node, controller or monolith.
+    type: str
+    alloc_id: str = ""
+    healthy: bool = False
+    health_description: str = ""
+    provider: str = ""
+    provider_version: str = ""
+    requires_controller: bool = False
+    #: of a controller: CREATE_DELETE_VOLUME, PUBLISH_UNPUBLISH_VOLUME and PUBLISH_READONLY.
+    can_create: bool = False
+    can_attach: bool = False
+    can_attach_read_only: bool = False
+    #: of a node plugin: STAGE_UNSTAGE_VOLUME, its id of the node, and its limit of volumes (0: none).
+    can_stage: bool = False
+    node_id: str = ""
+    max_volumes: int = 0
+    topology: dict[str, str] = {}
+
+    @property
+    def is_node(self) -> bool:
+        """Whether it mounts volumes."""
+        return self.type != "controller"
+
+    @property
+    def is_controller(self) -> bool:
+        """Whether it serves controller calls. A monolith does only if it says so."""
+        return self.type == "controller" or (self.type == "monolith" and self.requires_controller)
 
 
 class NodeNetwork(Wire, frozen=True, kw_only=True):
@@ -142,6 +177,8 @@ class NodeEvent(Wire, frozen=True, kw_only=True):
 class Node(Wire, frozen=True, kw_only=True):
     """A machine that runs tasks."""
 
+    newer: ClassVar[dict[str, int]] = {"csi_plugins": 3}
+
     id: str
     secret_id: str = ""
     name: str = ""
@@ -153,6 +190,7 @@ class Node(Wire, frozen=True, kw_only=True):
     meta: dict[str, str] = {}
     drivers: dict[str, DriverInfo] = {}
     host_volumes: dict[str, HostVolume] = {}
+    csi_plugins: tuple[CSIPluginInfo, ...] = ()
     node_resources: NodeResources = NodeResources()
     reserved: NodeReserved = NodeReserved()
     node_max_allocs: int = 0

@@ -9,6 +9,7 @@ from __future__ import annotations
 from daemon.model.alloc import Allocation, AllocBlock, RescheduleTracker
 from daemon.model.base import Wire
 from daemon.model.budget import QuotaView
+from daemon.model.csi import CSIView
 from daemon.model.deployment import Deployment, DeploymentChange
 from daemon.model.enums import ClientStatus, DesiredStatus, NodeStatus
 from daemon.model.evaluation import Evaluation
@@ -177,6 +178,8 @@ class EvalInput(Wire, frozen=True, kw_only=True):
     writers: dict[str, tuple[VolumeWriter, ...]] = {}
     #: volumes that the job's sticky groups have used.
     claims: tuple[VolumeClaim, ...] = ()
+    #: the CSI volumes that its groups may use; None: there are none.
+    csi: CSIView | None = None
     #: the quota of the job's namespace, if it limits anything in this region.
     quota: QuotaView | None = None
     #: the groups whose `depends_on` is not met.

@@ -109,8 +109,12 @@ class AllocatedTask(Wire, frozen=True, kw_only=True):
 class AllocatedShared(Wire, frozen=True, kw_only=True):
     """The resources that the tasks of an allocation share."""
 
+    newer: ClassVar[dict[str, int]] = {"csi_volumes": 3}
+
     disk_mb: int = 0
     ports: tuple[AllocatedPort, ...] = ()
+    #: the CSI volumes that it has claimed. Its other volumes of the type `csi` are host volumes.
+    csi_volumes: tuple[str, ...] = ()
 
 
 class Usage(Wire, frozen=True, kw_only=True):

@@ -116,6 +116,7 @@ class EventType:
     SIBLING_FAILED = "Sibling Task Failed"
     LEADER_DEAD = "Leader Task Dead"
     FAILED_VALIDATION = "Failed Validation"
+    CSI = "CSI"
     DISK_EXCEEDED = "Disk Resources Exceeded"
     RUNNING = "Running"
     MAIN_DEAD = "Main Tasks Dead"

@@ -127,6 +127,8 @@ class VolumeWriter(Wire, frozen=True, kw_only=True):
 def modes(request: VolumeRequest) -> tuple[str, str]:
     """Access mode and attachment mode of a request, with defaults for those that it leaves out."""
     plain = ACCESS_MODES[0] if request.read_only else ACCESS_MODES[1]
+    if request.type == "csi":
+        return (plain, ATTACHMENT_MODES[0])
     return (request.access_mode or plain, request.attachment_mode or ATTACHMENT_MODES[0])
 
 

@@ -33,6 +33,7 @@ from daemon.node.client_stop import ClientStop
 from daemon.node.collector import Collector
 from daemon.node.config import NodeConfig
 from daemon.node.consul.front import ConsulFront
+from daemon.node.csi.manager import CSIManager
 from daemon.node.devices.manager import DeviceManager
 from daemon.node.dns.lookup import Lookup
 from daemon.node.dns.responder import Responder
@@ -142,7 +143,7 @@ class NodeAgent:
         )
         node = replace(node, meta=self._meta.current, attributes=node.attributes | self._vaults.attributes)
         node = self._consul.advertise(node) if self._consul is not None else node
-        return self._machine.networks.advertise(self._volumes.advertise(node))
+        return self._machine.networks.advertise(self._volumes.advertise(self._csi.advertise(node)))
 
     # start
 
@@ -160,7 +161,7 @@ class NodeAgent:
             raise
 
     async def _start(self) -> None:
-        self.identity = await in_thread(self._machine.open)
+        self.identity, mounts = await in_thread(lambda: (self._machine.open(), self._store.csi_mounts()))
         await self._servers.load()
         await self._meta.load()
         await self._vaults.load()
@@ -181,6 +182,7 @@ class NodeAgent:
             self._consul.follow_drivers(self.node.attributes)
             self._loops.spawn(self._consul.run(), "consul")
         await self._restore()
+        self._csi.restore(mounts)
         for name, loop in (
             ("heartbeat", self._run_heartbeat()),
             ("servers", self._servers.run()),
@@ -223,6 +225,9 @@ class NodeAgent:
         self._volumes = VolumeManager(
             identity, self._server, self._store, self._machine.volumes, self._allocations.user_of
         )
+        self._csi = CSIManager(
+            identity, self._server, self._machine, self._allocations.lives, self._heartbeat.changed
+        )
         self._drivers = DriverManager(
             config,
             self._driver_kinds,
@@ -242,9 +247,14 @@ class NodeAgent:
             vanished=self._allocations.vanished,
             held=self._allocations.handover.update,
             volumes=self._volumes.heard,
+            csi=self._csi.heard,
         )
         self._watcher = Watcher(identity, self._server, lambda: self._watch.state_index)
-        self._allocations.deps = RunnerDeps(
+        self._allocations.deps = self._runner_deps()
+
+    def _runner_deps(self) -> RunnerDeps:
+        config = self.config
+        return RunnerDeps(
             store=self._store,
             drivers=self._drivers,
             devices=self._devices,
@@ -252,6 +262,7 @@ class NodeAgent:
             networks=self._machine.networks,
             mesh=self._use_mesh,
             volumes=self._volumes,
+            csi=self._csi,
             fetch_disk=self._migration.fetch,
             holds=self.runners.__contains__,
             alloc_dir=config.alloc_path,
@@ -361,6 +372,7 @@ class NodeAgent:
             if self._consul is not None:
                 self._consul.close()
             await self._volumes.close()
+            await self._csi.close()
         await self._vaults.scope.close()
         if self._mesh is not None:
             await self._mesh.close()

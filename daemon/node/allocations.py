@@ -76,6 +76,7 @@ class Allocations:
 
     async def _run(self, runner: AllocRunner) -> None:
         await runner.run()
+        self.deps.csi.wake()
         self._collector.wake()
 
     def predecessors(self, placed: Placed) -> list[asyncio.Event]:
@@ -85,6 +86,10 @@ class Allocations:
         ids = followed(alloc, ((runner.placed.alloc, runner.is_leaving) for runner in living))
         here = [self.runners[alloc_id].done for alloc_id in ids]
         return here + self.handover.wait_events(alloc.id, placed.group.stop_limit_ns / NS_PER_S)
+
+    def lives(self, alloc_id: str) -> bool:
+        """Whether an allocation is on this node and has not ended."""
+        return alloc_id in self.runners and not self.runners[alloc_id].done.is_set()
 
     def user_of(self, volume: DynamicVolume) -> str:
         """The id of an allocation that has this volume and has not ended; "": none."""
@@ -158,20 +163,31 @@ class Allocations:
         self._is_ending = True
         if not self.runners:
             return
-        for runner in self.runners.values():
-            runner.stop("The agent is shutting down", force=True)
-        limit_s = self.deps.max_kill_timeout_ns / NS_PER_S + _END_GRACE_S
-        waiting = [asyncio.ensure_future(runner.done.wait()) for runner in self.runners.values()]
-        _, late = await asyncio.wait(waiting, timeout=limit_s)
-        for wait in late:
-            wait.cancel()
-        if late:
-            left = [id_ for id_, runner in self.runners.items() if not runner.done.is_set()]
-            log.error("allocations have not ended within %g s: %s", limit_s, ", ".join(left))
+        # CSI plugins end last, because they unmount the volumes of the others
+        if any(runner.placed.group.csi_plugin_ids for runner in self.runners.values()):
+            await self._end(
+                [runner for runner in self.runners.values() if not runner.placed.group.csi_plugin_ids]
+            )
+            await self.deps.csi.unmounted(_END_GRACE_S)
+        await self._end(list(self.runners.values()))
         try:
             await asyncio.wait_for(self._reporter.flush(), _FLUSH_S)
         except TimeoutError:
             log.warning("the final task states were not reported to the servers")
+
+    async def _end(self, runners: list[AllocRunner]) -> None:
+        if not runners:
+            return
+        for runner in runners:
+            runner.stop("The agent is shutting down", force=True)
+        limit_s = self.deps.max_kill_timeout_ns / NS_PER_S + _END_GRACE_S
+        waiting = [asyncio.ensure_future(runner.done.wait()) for runner in runners]
+        _, late = await asyncio.wait(waiting, timeout=limit_s)
+        for wait in late:
+            wait.cancel()
+        if late:
+            left = [runner.alloc_id for runner in runners if not runner.done.is_set()]
+            log.error("allocations have not ended within %g s: %s", limit_s, ", ".join(left))
 
     async def close(self) -> None:
         """End the runners, and leave their tasks as they are."""

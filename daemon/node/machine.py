@@ -7,6 +7,7 @@ memory that crashes. All methods block, except `driver_host`.
 from __future__ import annotations
 
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from daemon.model.errors import Unavailable
 from daemon.node.clock import NodeClock
@@ -22,6 +23,9 @@ from daemon.node.store import NodeStore
 from daemon.node.volumes.plugins import VolumePlugins
 from plugins.alloc_user import DYNAMIC_UIDS
 from plugins.private import private_directory
+
+if TYPE_CHECKING:
+    from daemon.node.csi.host import CSIHost
 
 
 class Machine:
@@ -65,6 +69,12 @@ class Machine:
     def driver_host(self) -> DriverHost:
         """The thread on which the drivers run."""
         return DriverHost()
+
+    def csi_host(self) -> CSIHost:
+        """The directories and sockets of CSI plugins."""
+        from daemon.node.csi.host import CSIHost  # loads grpclib
+
+        return CSIHost(self._config.data_dir)
 
     def start_marks(self) -> StartMarks:
         """The marks of task starts that were in progress when an earlier agent ended."""

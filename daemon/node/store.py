@@ -23,6 +23,7 @@ import msgspec
 
 from daemon.model.alloc import Allocation
 from daemon.model.base import Wire, decode, encode
+from daemon.model.csi import NodeMounts
 from daemon.model.errors import InvalidInput, Unavailable
 from daemon.model.job import Job
 from daemon.model.volume import DynamicVolume
@@ -41,6 +42,7 @@ CREATE TABLE IF NOT EXISTS records (id TEXT PRIMARY KEY, data BLOB NOT NULL, crc
 CREATE TABLE IF NOT EXISTS jobs (id TEXT PRIMARY KEY, data BLOB NOT NULL, crc INTEGER NOT NULL) WITHOUT ROWID;
 CREATE TABLE IF NOT EXISTS servers (id TEXT PRIMARY KEY, data BLOB NOT NULL, crc INTEGER NOT NULL) WITHOUT ROWID;
 CREATE TABLE IF NOT EXISTS volumes (id TEXT PRIMARY KEY, data BLOB NOT NULL, crc INTEGER NOT NULL) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS csi_mounts (id TEXT PRIMARY KEY, data BLOB NOT NULL, crc INTEGER NOT NULL) WITHOUT ROWID;
 """
 _WRITES_MAX = 10_000
 
@@ -212,6 +214,16 @@ class NodeStore:
         """Store a volume; None: forget it. Raises sqlite3.Error; Unavailable when too many writes wait."""
         removal = ("DELETE FROM volumes WHERE id = ?", (volume_id,))
         await self._write([_put("volumes", volume_id, volume) if volume is not None else removal])
+
+    def csi_mounts(self) -> list[NodeMounts]:
+        """The CSI volumes that this node has begun to mount. Blocking. If they cannot be read, the node finds its
+        mounts in the kernel's list."""
+        return list(self._dispensable("csi_mounts", NodeMounts).values())
+
+    async def put_csi_mounts(self, key: str, record: NodeMounts | None) -> None:
+        """Store a record; None: forget it. Raises sqlite3.Error; Unavailable when too many writes wait."""
+        removal = ("DELETE FROM csi_mounts WHERE id = ?", (key,))
+        await self._write([_put("csi_mounts", key, record) if record is not None else removal])
 
     def _known(self, key: str, type_: type[T]) -> T | None:
         return self._dispensable("servers", type_, key).get(key)

@@ -15,6 +15,7 @@ from collections.abc import Awaitable, Callable, Collection
 from daemon.aio.retry import backoff_s
 from daemon.api.nodes import NODE_ALLOCS, NODE_FETCH, FetchAllocsRequest, NodeAllocsRequest
 from daemon.model.alloc import Allocation
+from daemon.model.csi import ControllerCall, CSIAttachment
 from daemon.model.errors import EncampError, Unavailable
 from daemon.model.job import Job
 from daemon.model.volume import DynamicVolume
@@ -44,6 +45,7 @@ class Watch:
         vanished: Callable[[list[str]], Awaitable[None]],
         held: Callable[[Collection[str]], None],
         volumes: Callable[[Collection[DynamicVolume]], None] = lambda _: None,
+        csi: Callable[[Collection[CSIAttachment], Collection[ControllerCall]], None] = lambda *_: None,
     ) -> None:
         self._identity = identity
         self._server = server
@@ -53,6 +55,7 @@ class Watch:
         self._vanished = vanished
         self._held = held
         self._volumes = volumes
+        self._csi = csi
         #: id -> index of allocations that were fetched already, including those that the node does not run.
         self._seen: dict[str, int] = {}
         self._index = 0
@@ -94,6 +97,7 @@ class Watch:
         self.state_index = answer.state_index
         self._held(answer.held)
         self._volumes(answer.volumes)
+        self._csi(answer.csi_attachments, answer.csi_calls)
         complete = await self._take(answer.allocs)
         self._index = answer.index if complete else 0
         if not complete:

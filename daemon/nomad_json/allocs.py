@@ -129,7 +129,7 @@ def _metric(metric: AllocMetric, found: dict[str, Any]) -> None:
 shape(Allocation, hidden=("job_spec_index", "away_since_ns"))
 shape(AllocatedResources, hidden=("usage",))
 shape(AllocatedTask, constants={"Networks": None}, finish=_task)
-shape(AllocatedShared, finish=_shared)
+shape(AllocatedShared, hidden=("csi_volumes",), finish=_shared)
 shape(AllocHealth, times=("timestamp_ns",))
 shape(DesiredTransition, hidden=("by_user",), null_if_unset=DesiredTransition.__struct_fields__, finish=_transition)
 shape(NetworkStatus, constants={"DNS": None})

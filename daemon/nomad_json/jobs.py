@@ -105,7 +105,7 @@ shape(Job, finish=_job,
       constants=_texts("ConsulNamespace VaultNamespace NomadTokenID") | _nulls("Multiregion"))
 shape(TaskGroup, null_if_unset=("shutdown_delay_ns", "max_run_duration_ns"), finish=_group,
       constants=_nulls("Consul MaxClientDisconnect StopAfterClientDisconnect") | {"PreventRescheduleOnLost": False})
-shape(Task, finish=_task, constants=_nulls("Consul CSIPluginConfig Schedule") | _texts("Kind"))
+shape(Task, finish=_task, constants=_nulls("Consul Schedule") | _texts("Kind"))
 shape(Resources, constants=_nulls("NUMA Networks") | {"DiskMB": 0, "IOPS": 0})
 shape(Network, constants=_texts("CIDR Device IP"))
 shape(VolumeMount, constants=_texts("SELinuxLabel"))

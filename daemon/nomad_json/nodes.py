@@ -21,6 +21,7 @@ from daemon.model.node import (
     NodeReserved,
     NodeResources,
 )
+from daemon.nomad_json.csi import info_json
 from daemon.nomad_json.shapes import shape
 from daemon.nomad_json.write import ZERO_TIME, time_text, to_nomad
 
@@ -77,6 +78,9 @@ def _node(node: Node, found: dict[str, Any]) -> None:
     found["StatusUpdatedAt"] = node.status_updated_at_ns // NS_PER_S
     found["Resources"] = _flat(resources) | {"Networks": found["NodeResources"]["Networks"]}
     found["Reserved"] = _flat(node.reserved)
+    for key, is_controller in (("CSIControllerPlugins", True), ("CSINodePlugins", False)):
+        infos = (each for each in node.csi_plugins if (each.is_controller if is_controller else each.is_node))
+        found[key] = {each.plugin_id: info_json(each, controller=is_controller) for each in infos} or None
     found["HostNetworks"] = {
         name: {"Name": name, "CIDR": "", "Interface": "", "ReservedPorts": _ranges(each.reserved_ports)}
         for name, each in resources.host_networks.items()
@@ -99,7 +103,7 @@ _FLAT = ("cpu_shares", "memory_mb", "disk_mb")
 shape(
     Node,
     keys={"reserved": "ReservedResources"},
-    hidden=("secret_id", "http_addr", "epoch", "pardoned_at_ns", "released_at_ns"),
+    hidden=("secret_id", "http_addr", "epoch", "pardoned_at_ns", "released_at_ns", "csi_plugins"),
     never_null=("attributes", "meta", "drivers", "events"),
     constants={
         "SecretID": "",

@@ -59,7 +59,7 @@ class Placer:
             preemption = Preemption(input_, working)
         self.preemption = preemption
         self.location = location_checks(job, fleet)
-        self.volumes = GroupVolumes(input_, job, fleet)
+        self.volumes = GroupVolumes(input_, job, fleet, working.ended)
         self._checks: dict[str, list[Check]] = {}
         self._preferences: dict[str, Preferences] = {}
         #: of the groups that have a view.

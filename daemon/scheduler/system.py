@@ -251,7 +251,7 @@ class _System:
     def _fresh(self, at: GroupPlacer, rows: list[int]) -> None:
         """Place one allocation on each of these rows, which have room, as far as the quota allows."""
         quota = at.quota
-        if at.ranker.units:
+        if at.ranker.units or at.group.csi_requests:
             for row in rows:
                 if quota is None or quota.allows(row):
                     at.one_at(row, 0)

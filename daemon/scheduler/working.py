@@ -32,6 +32,8 @@ class Working:
         self.fleet = fleet
         #: what the plan may still place within the namespace's quota; None: there is no limit.
         self.budget = budget
+        #: the allocations that the plan stops in any case.
+        self.ended: set[str] = set()
         self._used: Ints | None = None
         self._free_dynamic: Ints | None = None
         #: placed in bulk, but not yet in the columns: rows, counts, group, usage of one.
@@ -156,6 +158,7 @@ class Working:
     def end(self, alloc: Allocation) -> None:
         """The plan stops the allocation whatever else happens, so that it also leaves the quota."""
         self.stop(alloc)
+        self.ended.add(alloc.id)
         if self.budget is not None:
             self.budget.stop(alloc)
 

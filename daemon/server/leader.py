@@ -24,6 +24,7 @@ from daemon.server.cluster.member import MemberInfo
 from daemon.server.config import ServerConfig
 from daemon.server.context import ServerContext
 from daemon.server.controller import Controller
+from daemon.server.csi.controller import CSIController
 from daemon.server.dependencies import DependencyController
 from daemon.server.deployments.controller import DeploymentController
 from daemon.server.deployments.rolling_restart import RollingRestarts
@@ -73,6 +74,7 @@ class Leader:
         self.key_rotation = add(KeyRotation(context, encrypter))
         self.locks = add(Locks(context))
         self.gc = add(GcController(context, config.collect_interval_s, config.ages))
+        self.csi = add(CSIController(context))
         add(DrainController(context))
         add(DeploymentController(context))
         add(DependencyController(context))

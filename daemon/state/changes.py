@@ -76,6 +76,7 @@ class Changes:
     __slots__ = (
         "allocs",
         "blocks",
+        "csi_room",
         "deployments",
         "dropped",
         "evals",
@@ -113,6 +114,8 @@ class Changes:
         self.pairs: Sequence[tuple[str, Any, Any]] = ()
         #: quotas that may have more room: their usage fell, they were changed, or a namespace left them.
         self.quota_room: tuple[str, ...] = ()
+        #: a CSI volume has become ready, or a claim or an attachment of one has ended.
+        self.csi_room = False
         #: the answer for the proposer; an EncampError: nothing was applied.
         self.result: Result = None
         #: node id, allocation id, evaluation id, or `namespace/job` -> why that part was left out.

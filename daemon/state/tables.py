@@ -14,6 +14,7 @@ from typing import Any, NamedTuple, Protocol, TypeVar
 from daemon.model.acl import AclRole, Bootstrapped, ParsedPolicy, SealedToken
 from daemon.model.authority import Authority
 from daemon.model.autopilot import AutopilotConfig
+from daemon.model.csi import ControllerCall, CSIAttachment, CSIVolume
 from daemon.model.deployment import Deployment
 from daemon.model.evaluation import Evaluation
 from daemon.model.intention import Intention
@@ -37,6 +38,7 @@ from daemon.state.allocs.node_codes import GONE, NodeCodes
 from daemon.state.allocs.rows import Row, StoredBlock
 from daemon.state.allocs.table import AllocTable, JobKey
 from daemon.state.calendar import Calendar
+from daemon.state.csi_table import VolumeNodeTable
 from daemon.state.deployments import DeploymentTable
 from daemon.state.job_index import JobIndex
 from daemon.state.key_table import KeyTable
@@ -172,8 +174,15 @@ class Tables:
         self.binding_rules = table("acl_binding_rules", BindingRule, lambda row: row.id, "policies", _FEW)
         self.vault_grants = table("vault_grants", VaultGrant, lambda row: row.key, "policies", _FEW)
         self.authorities = table("authorities", Authority, lambda row: row.name, "authorities", _FEW)
+        self.csi_volumes = table("csi_volumes", CSIVolume, lambda row: "/".join(row.key), "csi", _FEW)
+        self.csi_attachments: VolumeNodeTable[CSIAttachment] = VolumeNodeTable()
+        indexed("csi_attachments", CSIAttachment, self.csi_attachments, "csi",
+                lambda tables, row: tables.csi_attachments.put((*row.key, row.node_id), row))
+        self.csi_calls: VolumeNodeTable[ControllerCall] = VolumeNodeTable()
+        indexed("csi_calls", ControllerCall, self.csi_calls, "csi",
+                lambda tables, row: tables.csi_calls.put((*row.key, row.node_id), row))
         #: tables whose rows have a `secret` that a root key has encrypted.
-        self.with_secrets: list[Table[str, Any]] = [self.tokens, self.auth_methods, self.authorities]
+        self.with_secrets: list[Table[str, Any]] = [self.tokens, self.auth_methods, self.authorities, self.csi_volumes]
         self.root_keys = table("root_keys", RootKey, lambda row: row.id, "variables", _FEW)
         self.variables = table("variables", SealedVariable, lambda row: row.key, "variables")
         self.intentions = table("intentions", Intention, lambda row: row.key, "intentions")

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from daemon.model.alloc import Allocation
 from daemon.model.job import Job, TaskGroup, VolumeRequest
 from daemon.model.volume import SINGLE_WRITER, DynamicVolume, VolumeClaim, VolumeWriter, modes, source_of
+from daemon.state.csi import CSITables
 from daemon.state.tables import Tables
 
 
@@ -17,6 +18,11 @@ class Volumes:
 
     def __init__(self, tables: Tables) -> None:
         self._tables = tables
+
+    @property
+    def csi(self) -> CSITables:
+        """The CSI volumes."""
+        return CSITables(self._tables)
 
     def all(self) -> list[DynamicVolume]:
         """Every volume, sorted by namespace, name and node."""
@@ -40,7 +46,10 @@ class Volumes:
         for alloc in self._tables.allocs.by_node(volume.node_id):
             if not alloc.client_terminal and alloc.namespace == volume.namespace:
                 for request in self._requests(alloc):
-                    if source_of(request, alloc.index) == volume.name:
+                    is_csi = (
+                        request.type == "csi" and volume.name in alloc.allocated_resources.shared.csi_volumes
+                    )
+                    if source_of(request, alloc.index) == volume.name and not is_csi:
                         yield alloc, request
 
     def in_use(self, volume: DynamicVolume) -> str:
@@ -92,6 +101,8 @@ class Volumes:
         node = self._tables.nodes.get(node_id)
         for request in group.volumes.values():
             name = source_of(request, index)
+            if request.type == "csi" and self.csi.get((job.namespace, name)) is not None:
+                continue
             volume = self._tables.volumes.get((job.namespace, name, node_id))
             if volume is not None and not (node is not None and name in node.host_volumes):
                 yield request, volume

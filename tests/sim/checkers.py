@@ -20,6 +20,7 @@ from daemon.state.commands import JobRegister
 from daemon.state.state import State
 from daemon.state.write_table import Repeated, WriteTable
 from tests.sim.catalog import Catalog
+from tests.sim.csi import Storage
 from tests.sim.dependencies import DependencyRules
 from tests.sim.process import CURRENT
 from tests.sim.quotas import QuotaRules
@@ -50,6 +51,7 @@ class Checkers:
         self.catalog = Catalog(world)
         self.dependencies = DependencyRules(world)
         self.quotas = QuotaRules(world)
+        self.storage = Storage(world)
 
     @contextlib.contextmanager
     def watching(self):
@@ -112,6 +114,7 @@ class Checkers:
             self.catalog.check(state, changes)
             self.dependencies.check(state, changes)
             self.quotas.check(state, command, changes)
+            self.storage.check(changes)
 
     def _check_region(self, region, command):
         """What is meant for one region is never written in another; such jobs end with its name."""
@@ -237,6 +240,7 @@ class Checkers:
         """A task starts only when what it conflicts with on its machine has ended."""
         config = task.config
         self.world.note(task.machine.name, "task starts", config.id)
+        self.storage.task_started(task)
         ports = {port.value for port in config.ports}
         for other in task.machine.tasks.values():
             if other is task or other.result is not None:

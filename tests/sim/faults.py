@@ -14,6 +14,7 @@ class Chaos(msgspec.Struct):
     worker_dies: float = 0.01
     worker_hangs: float = 0.002
     worker_slow_s: float = 0.5
+    plugins_fail: bool = True
 
 
 class Faults:

@@ -17,6 +17,7 @@ from daemon.rpc.discovery import Discovery
 from daemon.rpc.dispatch import Dispatcher
 from daemon.server.cluster.peers import as_they_are
 from plugins.fingerprint.base import Fingerprinter, NodeResources, ProbeResult
+from tests.sim.csi import SimCSIHost
 from tests.sim.disks import SimAllocDisk, SimNodeStore, SimVolumes
 from tests.sim.process import CURRENT
 from tests.sim.rpc import sim_client
@@ -158,6 +159,9 @@ class SimNodeMachine:
     def driver_host(self):
         return SimHost()
 
+    def csi_host(self):
+        return SimCSIHost(self._node.machine)
+
     def refuse(self, why):
         raise AssertionError(f"no data was copied here: {why}")
 
@@ -237,3 +241,4 @@ class SimNode:
         self.machine.kill(power_cut=True)
         self.machine.was_rebooted = True
         self.machine.tasks.clear()
+        self.machine.mounts.clear()

@@ -31,6 +31,8 @@ class Machine:
         self.lives = 0
         #: what runs here besides the agent, by the driver's id; it outlives the agent, not the machine.
         self.tasks = {}
+        #: path -> CSI volume.
+        self.mounts = {}
         self.supervisor_is_away = False
         self.was_rebooted = False
         #: what agents here have begun to count by since the machine was started.

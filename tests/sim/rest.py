@@ -6,6 +6,7 @@ import itertools
 
 from daemon.model.enums import ClientStatus, EvalStatus, JobType, NodeStatus
 from gossip import Status
+from tests.sim.csi import left_over, waiting_for_a_free_volume
 from tests.sim.dependencies import waiting_for_nothing
 from tests.sim.quotas import waiting_in_vain
 
@@ -28,6 +29,7 @@ def unrest(state, nodes, day_ns):
         if e.status == EvalStatus.PENDING and e.wait_until_ns - state.time_ns > WAIT_MAX_NS
     ]
     found += _of_times(state, day_ns) + waiting_in_vain(state) + waiting_for_nothing(state)
+    found += left_over(state, nodes) + waiting_for_a_free_volume(state)
     blocked = {(e.namespace, e.job_id): e for e in state.evals() if e.status == EvalStatus.BLOCKED}
     for job in state.jobs():
         found += _of_job(state, job, blocked.get(job.key))

@@ -127,7 +127,7 @@ class Cluster:
     def _recover(self):
         world = self.world
         self.faults.stop()
-        world.chaos = Chaos(worker_dies=0.0, worker_hangs=0.0)
+        world.chaos = Chaos(worker_dies=0.0, worker_hangs=0.0, plugins_fail=False)
         self.users.settle()
         calm_s, calm_ns = world.loop.time(), self.leader.state.time_ns if self.leader is not None else 0
         end = calm_s + self.plan.recovery_s

@@ -19,6 +19,7 @@ from daemon.model.volume import DynamicVolume
 from tests.sim.abroad import two_regions
 from tests.sim.bystanders import a_majority_returns, servers_fall_silent, servers_part_often
 from tests.sim.catalog import catalog
+from tests.sim.csi import csi_volumes
 from tests.sim.dependencies import dependencies
 from tests.sim.faults import DAY_S, HOUR_S
 from tests.sim.jobs import make_checked, make_job
@@ -346,6 +347,7 @@ SCENARIOS = {
         a_majority_returns,
         dependencies,
         quotas,
+        csi_volumes,
         tokens,
     )
 }

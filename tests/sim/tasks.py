@@ -49,7 +49,7 @@ class SimDriver(Driver):
     """The scripted driver, over the tasks of the machine that its process runs on."""
 
     name = "mock_driver"
-    capabilities = Capabilities(network_modes=("host", "none"))
+    capabilities = Capabilities(network_modes=("host", "none"), mounts=True)
     task_config = MockConfig
 
     def __init__(self, context):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from contextlib import suppress
 from typing import Any
 
 import click
@@ -16,7 +17,8 @@ from daemon.cli.session import Session
 from daemon.cli.text import many
 from daemon.cli.with_session import with_session
 from daemon.model.enums import ClientStatus
-from daemon.model.errors import InvalidInput
+from daemon.model.errors import InvalidInput, PermissionDenied
+from daemon.model.job import Job
 
 
 @command("stop", example="encamp job stop web\nencamp job stop -purge -yes web")
@@ -53,6 +55,7 @@ def stop(
         _confirm(job, stub.id)
     at: dict[str, Any] = {"namespace": stub.namespace}
     stopped = session.call(JOB_GET, id=stub.id, **at).job
+    _warn_of_volumes(session, stopped)
     before = session.call(ALLOC_LIST, job=stub.id, **at).allocations
     ran = {each.id for each in before if not each.client_terminal}
     wish = {**at, "id": stub.id, "no_shutdown_delay": no_delay, "eval_priority": priority or 0}
@@ -82,6 +85,19 @@ def stop(
             f'job "{stub.id}" is not purged, because it still runs; try again when it has stopped'
         )
     return verdict.exit_code
+
+
+def _warn_of_volumes(session: Session, job: Job) -> None:
+    for plugin_id in sorted({each for group in job.task_groups for each in group.csi_plugin_ids}):
+        from daemon.api.csi import CSI_LIST
+
+        with suppress(PermissionDenied):
+            pages = session.pages(CSI_LIST, namespace="*", plugin_id=plugin_id)
+            if used := [each.id for page in pages for each in page.volumes if each.attachments]:
+                session.console.warn(
+                    f'the job runs the CSI plugin "{plugin_id}", which has {many(len(used), "volume")} in use, such as '
+                    f'"{used[0]}". Volumes can be neither mounted nor released until the plugin runs again'
+                )
 
 
 def _confirm(typed: str, found: str) -> None:

@@ -1,4 +1,4 @@
-"""`encamp volume ...`: creates, shows and deletes dynamic host volumes."""
+"""`encamp volume ...`: creates, shows and deletes volumes. What is particular to CSI is in csi.py."""
 
 from __future__ import annotations
 
@@ -9,22 +9,27 @@ from contextlib import suppress
 import click
 from msgspec.structs import replace
 
+from daemon.api.csi import CSI_GET, CSI_LIST, CSIVolumeResponse
 from daemon.api.volumes import VOLUME_DELETE, VOLUME_GET, VOLUME_LIST, VOLUME_PUT
 from daemon.cli import complete
+from daemon.cli.commands import csi
 from daemon.cli.framework import command, json_option, option, verbose_option
 from daemon.cli.session import Session
 from daemon.cli.text import clean, short
+from daemon.cli.views import csi as csi_view
 from daemon.cli.views import volumes as view
 from daemon.cli.with_session import with_session
 from daemon.model.base import NS_PER_S, to_json
-from daemon.model.errors import Conflict, DeadlineExceeded, InvalidInput, NotFound
+from daemon.model.errors import Conflict, DeadlineExceeded, InvalidInput, NotFound, PermissionDenied
 from daemon.model.volume import READY, DynamicVolume
 
 #: a plugin has a minute, and may have to wait for others.
 _WAIT_S = 180.0
+#: there is no such CSI volume, the caller may not read it, or the servers are too old to have any.
+_NO_CSI = (NotFound, PermissionDenied, InvalidInput)
 
 _type_option = option(
-    "-type", type=click.Choice(["host"]), expose_value=False, help="All volumes have this type."
+    "-type", "kind", type=click.Choice(["host", "csi"]), default=None, help="Only volumes of this type."
 )
 _detach_option = option("-detach", is_flag=True, help="Do not wait for the node.")
 _id_option = option(
@@ -40,9 +45,9 @@ _id_option = option(
 @_detach_option
 @with_session
 def create(session: Session, file: str, volume_id: str, detach: bool) -> None:
-    """Create a host volume on a node, and wait until jobs can use it.
+    """Create a host volume on a node, or a CSI volume in its storage, and wait until jobs can use it.
 
-    A file with an `id` changes that volume. `encamp help volumes` explains the file.
+    A file with the `id` of an existing volume changes it. `encamp help volumes` and `encamp help csi` explain the file.
     """
     _put(session, file, volume_id, detach=detach, register=False)
 
@@ -53,7 +58,7 @@ def create(session: Session, file: str, volume_id: str, detach: bool) -> None:
 @_detach_option
 @with_session
 def register(session: Session, file: str, volume_id: str, detach: bool) -> None:
-    """Register an existing directory as a host volume. The file names its `node_id` and `host_path`."""
+    """Register an existing directory (`node_id` and `host_path`) or an existing CSI volume (`external_id`)."""
     _put(session, file, volume_id, detach=detach, register=True)
 
 
@@ -69,6 +74,11 @@ def _put(session: Session, file: str, volume_id: str, *, detach: bool, register:
         raise InvalidInput(f"{name} is not a valid volume specification:\n\n{render(found)}")
     for each in found:
         session.console.note(each.summary)
+    if not isinstance(wanted, DynamicVolume):
+        if volume_id:
+            raise InvalidInput("-id is only for host volumes; a CSI volume has the id in its file")
+        csi.put(session, wanted, detach=detach)
+        return
     namespace = wanted.namespace or session.namespace
     if volume_id:
         wanted = replace(wanted, id=session.call(VOLUME_GET, id=volume_id, namespace=namespace).volume.id)
@@ -117,19 +127,46 @@ def _outcome(session: Session, volume_id: str, namespace: str) -> DynamicVolume:
 @verbose_option
 @json_option
 @with_session
-def list_(session: Session, node: str, verbose: bool, as_json: bool) -> None:
-    """List the dynamic host volumes. `encamp node status` shows those of a node's configuration."""
-    _list(session, node, verbose, as_json)
+def list_(session: Session, node: str, kind: str | None, verbose: bool, as_json: bool) -> None:
+    """List the dynamic host volumes and the CSI volumes. `encamp node status` shows those of a node's configuration."""
+    _list(session, node, kind, verbose, as_json)
 
 
-def _list(session: Session, node: str, verbose: bool, as_json: bool) -> None:
-    rows = [
-        row for page in session.pages(VOLUME_LIST) for row in page.volumes if row.node_id.startswith(node)
-    ]
+def _list(session: Session, node: str, kind: str | None, verbose: bool, as_json: bool) -> None:
+    hosts, others, console = [], [], session.console
+    with suppress(*(() if kind else _NO_CSI)):
+        if kind != "host":
+            others = [row for page in session.pages(CSI_LIST, node_id=node) for row in page.volumes]
+    with suppress(*((PermissionDenied,) if others else ())):
+        if kind != "csi":
+            hosts = [
+                row
+                for page in session.pages(VOLUME_LIST)
+                for row in page.volumes
+                if row.node_id.startswith(node)
+            ]
     if as_json:
-        session.console.json(to_json([view.plain(row) for row in rows], indent=2))
-    else:
-        session.console.lines(view.volumes(rows, verbose=verbose, color=session.console.color))
+        console.json(to_json([*map(view.plain, hosts), *map(csi_view.plain, others)], indent=2))
+        return
+    lines, more = (
+        view.volumes(hosts, verbose=verbose, color=console.color),
+        csi_view.volumes(others, color=console.color),
+    )
+    console.lines([*lines, "", *more] if hosts and others else more if others or kind == "csi" else lines)
+
+
+def _csi_volume(session: Session, name: str, kind: str | None) -> CSIVolumeResponse | None:
+    """The CSI volume that a name means; None: it means a host volume. Raises: InvalidInput, if it may mean both."""
+    if kind is not None:
+        return session.call(CSI_GET, id=name) if kind == "csi" else None
+    try:
+        found = session.call(CSI_GET, id=name)
+    except _NO_CSI:
+        return None
+    with suppress(NotFound, PermissionDenied):
+        session.call(VOLUME_GET, id=name)
+        raise InvalidInput(f'"{name}" is a CSI volume and a host volume; specify -type csi or -type host')
+    return found
 
 
 @command("status", example="encamp volume status\nencamp volume status data")
@@ -138,10 +175,13 @@ def _list(session: Session, node: str, verbose: bool, as_json: bool) -> None:
 @verbose_option
 @json_option
 @with_session
-def status(session: Session, volume: str, verbose: bool, as_json: bool) -> None:
+def status(session: Session, volume: str, kind: str | None, verbose: bool, as_json: bool) -> None:
     """List the volumes, or show one, by its name or id, with the allocations that use it."""
     if not volume:
-        _list(session, "", verbose, as_json)
+        _list(session, "", kind, verbose, as_json)
+        return
+    if of_plugin := _csi_volume(session, volume, kind):
+        csi.show(session, of_plugin, verbose=verbose, as_json=as_json)
         return
     found = session.call(VOLUME_GET, id=volume)
     if as_json:
@@ -161,8 +201,13 @@ def status(session: Session, volume: str, verbose: bool, as_json: bool) -> None:
 @_type_option
 @_detach_option
 @with_session
-def delete(session: Session, volume: str, force: bool, detach: bool) -> None:
+def delete(session: Session, volume: str, force: bool, kind: str | None, detach: bool) -> None:
     """Remove a volume that no allocation uses, with its data. The directory of a registered volume stays."""
+    if _csi_volume(session, volume, kind):
+        if force:
+            raise InvalidInput("-force is only for host volumes; use `encamp volume deregister -force`")
+        csi.delete(session, volume, detach=detach)
+        return
     found = session.call(VOLUME_GET, id=volume).volume
     session.call(VOLUME_DELETE, id=found.id, force=force)
     if detach and not force:

@@ -182,7 +182,7 @@ class Copier(NamedTuple):
     def _volumes(self, kind: str) -> Iterator[Item]:
         for type_, why in (
             ("host", "create it, and copy its data"),
-            ("csi", "encamp has no CSI; use a host volume"),
+            ("csi", "run its plugin, and then `encamp volume register` with its external_id"),
         ):
             for each in self.nomad.listed("volumes", type=type_, namespace="*"):
                 yield Item(kind, f"{each['Namespace']}/{each['Name']}", "stays", why)

@@ -2,21 +2,17 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from starlette.responses import Response
 
 from daemon.http.errors import HttpError
 from daemon.http.exchange import Exchange
 from daemon.http.route import route, serve
 
-_CSI = "encamp has no CSI plugins; use host volumes: `encamp help volumes`"
+_CSI = "use the tools of the storage for snapshots, and to list its volumes"
 _ENTERPRISE = "Nomad Enterprise only endpoint"
 #: what to use instead -> routes.
 _NOT_IMPLEMENTED = {
-    _CSI: """PUT volumes, PUT volume/csi/{id}, DELETE volume/csi/{id}, PUT volume/csi/{id}/{action},
-        DELETE volume/csi/{id}/{action}, GET volumes/external, GET volumes/snapshot, PUT volumes/snapshot,
-        DELETE volumes/snapshot""",
+    _CSI: "GET volumes/external, GET volumes/snapshot, PUT volumes/snapshot, DELETE volumes/snapshot",
     f"{_ENTERPRISE}: encamp has no Sentinel; the capabilities of a namespace limit its jobs": """GET sentinel/policies,
         GET sentinel/policy/{name}, PUT sentinel/policy/{name}, DELETE sentinel/policy/{name}""",
     f"{_ENTERPRISE}: encamp makes no recommendations; /v1/metrics has the usage of tasks": """GET recommendations,
@@ -43,14 +39,6 @@ def _refuse(routes: str, status: int, text: str, summary: str) -> None:
 
 for _advice, _routes in _NOT_IMPLEMENTED.items():
     _refuse(_routes, 501, _advice, f"Not implemented (501): {_advice.removeprefix(f'{_ENTERPRISE}: ')}.")
-_refuse("GET volume/csi/{id}", 404, "volume not found", "Always 404: there are no CSI volumes.")
-_refuse("GET plugin/csi/{id}", 404, "plugin not found", "Always 404: there are no CSI plugins.")
-
-
-@route(None, "GET /v1/plugins")
-async def plugins(exchange: Exchange) -> list[Any]:
-    """Always empty: there are no CSI plugins."""
-    return []
 
 
 @route(None, "GET /v1/operator/license")

@@ -17,6 +17,7 @@ from daemon.http.route import route
 from daemon.model.errors import NotFound, PermissionDenied
 from daemon.model.volume import READY, DynamicVolume
 from daemon.nomad_json.allocs import alloc_stub
+from daemon.nomad_json.csi import volume_stub
 from daemon.nomad_json.read import member
 from daemon.nomad_json.volumes import wanted_volume
 from daemon.nomad_json.write import to_nomad
@@ -27,8 +28,13 @@ NODE_S = 30.0
 
 
 @route(api.VOLUME_LIST)
-async def volumes(exchange: Exchange) -> list[DynamicVolume]:
-    """With `type=host`, the dynamic host volumes, by `node_id` and `node_pool`. There are no CSI volumes."""
+async def volumes(exchange: Exchange) -> list[Any]:
+    """With `type=host`, host volumes by `node_id` and `node_pool`; with `type=csi`, by `node_id` and `plugin_id`."""
+    if exchange.query.get("type") == "csi":
+        given = {key: exchange.query.get(key, "") for key in ("node_id", "plugin_id")}
+        return list(
+            map(volume_stub, await listed(exchange, api.CSI_LIST, "volumes", view=volume_stub, **given))
+        )
     found = await listed(exchange, api.VOLUME_LIST, "volumes")
     node_id, pool = exchange.query.get("node_id", ""), exchange.query.get("node_pool", "")
     if exchange.query.get("type") != "host":

@@ -7,6 +7,7 @@ from collections import Counter
 
 from daemon.jobspec.rules.connect import check_connect
 from daemon.jobspec.rules.constraints import check_constraints
+from daemon.jobspec.rules.csi import check_request
 from daemon.jobspec.rules.policies import (
     check_disconnect,
     check_migrate,
@@ -19,7 +20,7 @@ from daemon.jobspec.rules.problem import Report, step
 from daemon.jobspec.rules.services import check_group_services
 from daemon.jobspec.rules.task import check_task
 from daemon.model.enums import JobType
-from daemon.model.job import Job, TaskGroup
+from daemon.model.job import Job, TaskGroup, VolumeRequest
 from daemon.model.resources import Network, Port
 from daemon.model.volume import ACCESS_MODES, ATTACHMENT_MODES, MOUNT_FLAGS
 
@@ -57,17 +58,16 @@ def check_group(job: Job, group: TaskGroup, report: Report) -> None:
 def _check_volumes(job: Job, group: TaskGroup, report: Report) -> None:
     for name, volume in group.volumes.items():
         inner = report.below(step("volume", name))
-        inner.need(volume.type in ("host", "csi"), "type", 'the type of a volume must be "host"')
-        inner.need(bool(volume.source), "source", "a volume needs a source: the name of a host volume")
-        for key, mode, known in (
-            ("access_mode", volume.access_mode, ACCESS_MODES),
-            ("attachment_mode", volume.attachment_mode, ATTACHMENT_MODES),
-        ):
-            inner.need(not mode or mode in known, key, f'{key} "{mode}" is not one of {", ".join(known)}')
-        for flag in volume.mount_flags:
-            message = f'"{flag}" is not a mount flag for host volumes'
-            advice = f"flags: {', '.join(MOUNT_FLAGS)}"
-            inner.below("mount_options").need(flag in MOUNT_FLAGS, "mount_flags", message, advice)
+        inner.need(volume.type in ("host", "csi"), "type", 'the type of a volume must be "host" or "csi"')
+        inner.need(
+            bool(volume.source),
+            "source",
+            "a volume needs a source: the name of a host volume or a CSI volume",
+        )
+        if volume.type == "csi":
+            check_request(volume, group, inner)
+        else:
+            _check_host_volume(volume, inner)
         everywhere = job.type in (JobType.SYSTEM, JobType.SYSBATCH)
         message = (
             f"per_alloc is not allowed in a {job.type} job, because all its allocations have the same index"
@@ -79,6 +79,18 @@ def _check_volumes(job: Job, group: TaskGroup, report: Report) -> None:
             "volume, of a running allocation"
         )
         inner.need(not (volume.per_alloc and has_canaries), "per_alloc", message, "update without canaries")
+
+
+def _check_host_volume(volume: VolumeRequest, report: Report) -> None:
+    for key, mode, known in (
+        ("access_mode", volume.access_mode, ACCESS_MODES),
+        ("attachment_mode", volume.attachment_mode, ATTACHMENT_MODES),
+    ):
+        report.need(not mode or mode in known, key, f'{key} "{mode}" is not one of {", ".join(known)}')
+    for flag in volume.mount_flags:
+        message = f'"{flag}" is not a mount flag for host volumes'
+        advice = f"flags: {', '.join(MOUNT_FLAGS)}"
+        report.below("mount_options").need(flag in MOUNT_FLAGS, "mount_flags", message, advice)
 
 
 def _check_tasks(group: TaskGroup, report: Report) -> None:

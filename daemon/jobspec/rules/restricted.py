@@ -88,6 +88,7 @@ def check_restricted(group: TaskGroup, report: Report) -> None:
         _check_files(task, inner)
         _check_services(task.services, labels, inner)
         inner.need(not task.resources.devices, "resources", f"devices are not allowed {_WHERE}")
+        inner.need(task.csi_plugin_config is None, "csi_plugin", f"CSI plugins are not allowed {_WHERE}")
         if task.driver in _ON_HOST:
             message = f"{task.driver} may not use the node's network {_WHERE}"
             inner.need("host" not in modes, "", message, 'add network { mode = "bridge" } to the group')

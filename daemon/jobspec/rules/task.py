@@ -9,6 +9,7 @@ from typing import Any
 from daemon.jobspec.diagnostics import nearest
 from daemon.jobspec.rules.artifacts import check_artifacts
 from daemon.jobspec.rules.constraints import check_constraints
+from daemon.jobspec.rules.csi import check_plugin
 from daemon.jobspec.rules.identities import check_identities
 from daemon.jobspec.rules.policies import check_restart, one_of
 from daemon.jobspec.rules.preferences import check_affinities
@@ -61,6 +62,8 @@ def check_task(task: Task, group: TaskGroup, report: Report) -> None:
     _check_logs(task, group, report.below("logs"))
     _check_mounts(task, group, report)
     _check_scaling(task, report)
+    if task.csi_plugin_config is not None:
+        check_plugin(task.csi_plugin_config, task.driver, report.below("csi_plugin"))
     if task.dispatch_payload is not None:
         check_inside(task.dispatch_payload.file, "file", report.below("dispatch_payload"))
 

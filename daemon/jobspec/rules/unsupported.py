@@ -7,8 +7,8 @@ structs. Both use the same messages.
 from __future__ import annotations
 
 from daemon.jobspec.rules.problem import Report, step
-from daemon.jobspec.support import JOB, MESSAGE
-from daemon.model.job import Job, Task, TaskGroup
+from daemon.jobspec.support import MESSAGE
+from daemon.model.job import Job, Task
 
 
 def check_unsupported(job: Job, report: Report) -> None:
@@ -17,20 +17,12 @@ def check_unsupported(job: Job, report: Report) -> None:
         report.error("", "a submitted job cannot have a payload; only dispatched jobs have one")
     for group in job.task_groups:
         inner = report.below(step("group", group.name))
-        _group(group, inner)
         for task in group.tasks:
             _task(task, inner.below(step("task", task.name)))
 
 
 def _say(report: Report, key: str, what: str) -> None:
     report.error(key, MESSAGE.format(what=what))
-
-
-def _group(group: TaskGroup, report: Report) -> None:
-    for name, volume in group.volumes.items():
-        inner = report.below(step("volume", name))
-        if JOB.is_unsupported_value("volume", "type", volume.type):
-            _say(inner, "type", f'type = "{volume.type}"')
 
 
 def _task(task: Task, report: Report) -> None:

@@ -16,6 +16,7 @@ from daemon.jobspec.schema.templates import actions, artifacts, identities, secr
 from daemon.jobspec.schema.vault import vault
 from daemon.model.enums import JobType
 from daemon.model.job import (
+    CSIPluginConfig,
     DispatchPayload,
     Job,
     JobLink,
@@ -101,7 +102,7 @@ def build_group(fields: Fields, job: Fields, job_type: JobType, reader: Reader) 
         affinities=policies.affinities(fields, reader),
         spreads=policies.spreads(fields),
         networks=group_networks(fields, reader),
-        volumes={each.label: _volume(each) for each in fields.blocks.get("volume", [])},
+        volumes={each.label: _volume(each, reader) for each in fields.blocks.get("volume", [])},
         restart_policy=policies.restart(job_type, restart),
         reschedule_policy=policies.reschedule(job_type, job.one("reschedule"), fields.one("reschedule")),
         update=policies.update(job_type, job.one("update"), fields.one("update")),
@@ -114,12 +115,16 @@ def build_group(fields: Fields, job: Fields, job_type: JobType, reader: Reader) 
     )
 
 
-def _volume(fields: Fields) -> VolumeRequest:
+def _volume(fields: Fields, reader: Reader) -> VolumeRequest:
     keys = ("type", "source", "read_only", "per_alloc", "sticky", "access_mode", "attachment_mode")
     options = fields.one("mount_options")
+    given = options.pick("mount_flags", "fs_type") if options else {}
+    if options and fields.values.get("type") != "csi" and given.pop("fs_type", ""):
+        place = reader.places[(*options.path, "fs_type")]
+        reader.found.append(warning('"fs_type" has no effect: a host volume is already formatted', place))
     return VolumeRequest(
         name=fields.label,
-        mount_options=MountOptions(**options.pick("mount_flags")) if options else None,
+        mount_options=MountOptions(**given) if options else None,
         **fields.pick(*keys),
     )
 
@@ -160,6 +165,7 @@ def build_task(fields: Fields, group: Fields, job: Fields, job_type: JobType, re
         actions=actions(fields),
         identities=identities(fields),
         vault=vault(fields, group, job),
+        csi_plugin_config=_csi_plugin(fields.one("csi_plugin")),
         **{"driver": "", **given},
     )
 
@@ -192,6 +198,16 @@ def _device(fields: Fields, reader: Reader) -> DeviceRequest:
         affinities=policies.affinities(fields, reader),
         **fields.pick("count"),
     )
+
+
+def _csi_plugin(fields: Fields | None) -> CSIPluginConfig | None:
+    if fields is None:
+        return None
+    given = fields.pick(
+        "id", "type", "mount_dir", "stage_publish_base_dir", health_timeout_ns="health_timeout"
+    )
+    # Nomad's clients send "" and 0 for what the file does not set
+    return CSIPluginConfig(**{key: value for key, value in given.items() if value})
 
 
 def _mount(fields: Fields) -> VolumeMount:

@@ -6,7 +6,7 @@ from daemon.jobspec.schema.blocks import Child, Key, block
 from daemon.jobspec.schema.connect import CONNECT
 from daemon.jobspec.schema.dependencies import DEPENDS_ON
 from daemon.jobspec.schema.vault import VAULT
-from daemon.jobspec.schema.volume_tables import VOLUME, VOLUME_MOUNT
+from daemon.jobspec.schema.volume_tables import CSI_PLUGIN, VOLUME, VOLUME_MOUNT
 
 # fmt: off
 CONSTRAINT = block("constraint",
@@ -338,6 +338,7 @@ TASK = block("task", "One program. Directly inside a job, it gets a group of its
     Child("resources", RESOURCES), Child("constraint", CONSTRAINT, many=True), Child("affinity", AFFINITY, many=True),
     Child("volume_mount", VOLUME_MOUNT, many=True), Child("restart", RESTART), Child("logs", LOGS),
     Child("lifecycle", LIFECYCLE), Child("dispatch_payload", DISPATCH_PAYLOAD), Child("service", SERVICE, many=True),
+    Child("csi_plugin", CSI_PLUGIN),
     Child("artifact", ARTIFACT, many=True), Child("template", TEMPLATE, many=True),
     Child("secret", SECRET, many=True, labels=1), Child("action", ACTION, many=True, labels=1),
     Child("consul", CONSUL), Child("vault", VAULT),

@@ -15,14 +15,14 @@ from __future__ import annotations
 
 import errno
 import os
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from pathlib import Path
 
 from msgspec.structs import replace
 
 from daemon.model.job import Task, TaskGroup, VolumeMount, VolumeRequest
 from daemon.model.node import HostVolume
-from daemon.model.volume import source_of
+from daemon.model.volume import MOUNT_FLAGS, source_of
 from daemon.node.env.interpolate import Interpolator
 from plugins import mounts
 from plugins.driver import Capabilities, DriverError, Mount
@@ -37,11 +37,17 @@ _PROPAGATION = {
 
 
 def volume_mounts(
-    task: Task, group: TaskGroup, volumes: Mapping[str, HostVolume], interpolator: Interpolator, index: int
+    task: Task,
+    group: TaskGroup,
+    volumes: Mapping[str, HostVolume],
+    interpolator: Interpolator,
+    index: int,
+    csi: Collection[str] = (),
 ) -> tuple[Mount, ...]:
-    """The mounts that a task requests. Raises DriverError when a volume does not exist.
+    """The mounts of host volumes that a task requests. Raises DriverError when a volume does not exist.
 
-    `index` is the allocation's number. A volume with `per_alloc` has it in its source: `data[3]`.
+    `index` is the allocation's number. A volume with `per_alloc` has it in its source: `data[3]`. `csi`: the ids
+    of the allocation's CSI volumes.
     """
     found = []
     for mount in task.volume_mounts:
@@ -51,6 +57,8 @@ def volume_mounts(
                 f"volume_mount names volume {mount.volume!r}, which group {group.name!r} does not have"
             )
         source = source_of(request, index)
+        if request.type == "csi" and source in csi:
+            continue
         volume = volumes.get(source)
         if volume is None:
             known = ", ".join(sorted(volumes)) or "none"
@@ -63,6 +71,25 @@ def volume_mounts(
     return tuple(found)
 
 
+def csi_mounts(
+    task: Task,
+    group: TaskGroup,
+    paths: Mapping[str, str],
+    interpolator: Interpolator,
+    index: int,
+    of_driver: Capabilities,
+) -> tuple[Mount, ...]:
+    """The mounts of CSI volumes that a task requests. `paths`: where their plugins have mounted them."""
+    # a flag makes it a bind mount: only the agent's user could follow a link
+    flags = ("nodev",) if not of_driver.mounts and mounts.can_mount() else ()
+    return tuple(
+        replace(_mount(each, HostVolume(name=each.volume, path=path), request, interpolator), flags=flags)
+        for each in task.volume_mounts
+        if (request := group.volumes[each.volume]).type == "csi"
+        and (path := paths.get(source_of(request, index)))
+    )
+
+
 def _mount(
     mount: VolumeMount, volume: HostVolume, request: VolumeRequest, interpolator: Interpolator
 ) -> Mount:
@@ -73,7 +100,8 @@ def _mount(
         host_path=volume.path,
         task_path=interpolator.text(mount.destination),
         read_only=volume.read_only or request.read_only or mount.read_only or "ro" in request.mount_flags,
-        flags=tuple(each for each in request.mount_flags if each not in ("ro", "rw")),
+        # a request of the type `csi` may have flags that only its storage knows
+        flags=tuple(each for each in request.mount_flags if each in MOUNT_FLAGS and each not in ("ro", "rw")),
         propagation=propagation,
     )
 

@@ -14,6 +14,7 @@ import msgspec
 from daemon.model.alloc import Allocation
 from daemon.model.service import ServiceInstance
 from daemon.node.artifacts.fetcher import Fetcher
+from daemon.node.csi.manager import CSIManager
 from daemon.node.devices.manager import DeviceManager
 from daemon.node.disk.allocdisk import AllocDisk
 from daemon.node.disk.layout import AllocLayout
@@ -44,6 +45,7 @@ class RunnerDeps(msgspec.Struct, frozen=True, kw_only=True):
     #: the node's part of the service mesh, which the first call creates.
     mesh: Callable[[], Mesh]
     volumes: VolumeManager
+    csi: CSIManager
     #: fetches the data of an allocation's predecessor from its node, and reports progress to the callback.
     fetch_disk: Callable[[Placed, AllocLayout, Callable[[str], None]], Awaitable[None]]
     #: whether an allocation is on this node.

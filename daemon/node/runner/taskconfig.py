@@ -20,13 +20,22 @@ from daemon.model.node import HostVolume, Node
 from daemon.model.resources import AllocatedTask, DNSConfig
 from daemon.node.disk.command import make_executable
 from daemon.node.disk.layout import AllocLayout
-from daemon.node.disk.volumes import show, volume_mounts
+from daemon.node.disk.volumes import csi_mounts, show, volume_mounts
 from daemon.node.env.interpolate import Interpolator, NodeFacts
 from daemon.node.env.taskenv import INSIDE, EnvInput, TaskPaths, task_environment
 from daemon.node.network.networks import AllocNetwork
 from daemon.node.network.view import NameServers, name_servers, resolver_mount, task_network, with_address
 from daemon.node.runner.delivered import Delivered
-from plugins.driver import Capabilities, DriverError, Limits, LogConfig, PortMapping, Reservation, TaskConfig
+from plugins.driver import (
+    Capabilities,
+    DriverError,
+    Limits,
+    LogConfig,
+    Mount,
+    PortMapping,
+    Reservation,
+    TaskConfig,
+)
 
 
 class NodeView(msgspec.Struct, frozen=True, kw_only=True):
@@ -98,6 +107,11 @@ class Start:
     devices: Reservation = field(default_factory=Reservation)
     #: dynamic host volumes by name.
     volumes: dict[str, HostVolume] = field(default_factory=dict)
+    #: the paths of CSI volumes by id.
+    csi_volumes: dict[str, str] = field(default_factory=dict)
+    #: what a CSI plugin needs besides.
+    mounts: list[Mount] = field(default_factory=list)
+    env: dict[str, str] = field(default_factory=dict)
     #: a hook has written files, one of which may be the task's command.
     wrote_files: bool = False
 
@@ -128,12 +142,11 @@ def build(
     # the task's files belong to this user already, so templates cannot change it
     user = interpolator.text(task.user)
     # a task must not give itself other devices, so these variables win over those of the job
-    added = {**delivered.tokens, **delivered.env, **devices.env}
+    added = {**start.env, **delivered.tokens, **delivered.env, **devices.env}
     interpolator = interpolator.with_env(added)
-    wanted = volume_mounts(
-        task, placed.group, {**start.volumes, **node.host_volumes}, interpolator, alloc.index
+    mounts = show(
+        _mounts(placed, task, start, node, interpolator), layout.task(name), capabilities, task.driver
     )
-    mounts = show(wanted, layout.task(name), capabilities, task.driver)
     config = interpolator.value(task.config)
     if start.wrote_files:
         make_executable(layout, name, config.get("command"), capabilities)
@@ -173,6 +186,17 @@ def build(
         mounts=mounts,
         devices=devices,
         logs=_logs(task, layout),
+    )
+
+
+def _mounts(
+    placed: Placed, task: Task, start: Start, node: NodeView, names: Interpolator
+) -> tuple[Mount, ...]:
+    group, index, of_node = placed.group, placed.alloc.index, {**start.volumes, **node.host_volumes}
+    return (
+        *volume_mounts(task, group, of_node, names, index, start.csi_volumes),
+        *csi_mounts(task, group, start.csi_volumes, names, index, start.capabilities),
+        *start.mounts,
     )
 
 

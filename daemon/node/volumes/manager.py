@@ -174,5 +174,8 @@ class VolumeManager:
 
 def asks_for(alloc: Allocation, group: TaskGroup, volume: DynamicVolume) -> bool:
     """Whether an allocation of this node means that volume."""
-    names = (source_of(request, alloc.index) for request in group.volumes.values())
+    is_csi = volume.name in alloc.allocated_resources.shared.csi_volumes
+    names = (
+        source_of(each, alloc.index) for each in group.volumes.values() if not (is_csi and each.type == "csi")
+    )
     return alloc.namespace == volume.namespace and volume.name in names

@@ -18,7 +18,7 @@ from daemon.fleet.columns import Column, Ints, Mask
 from daemon.fleet.deltas import DRIVER_DETECTED, DRIVER_HEALTHY
 from daemon.fleet.fleet import Fleet
 from daemon.model.job import Job, TaskGroup
-from daemon.model.levels import ATTRIBUTE, Newer, newest
+from daemon.model.levels import ATTRIBUTE, OLDEST, Newer, newest
 from daemon.model.policies import Constraint
 from daemon.scheduler.fit.addresses import is_own, offering
 from daemon.scheduler.fit.operators import DISTINCT
@@ -151,7 +151,8 @@ def rows_of(fleet: Fleet, mask: Mask) -> Ints | None:
 
 def level_needed(job: Job, group: TaskGroup) -> Newer:
     """The highest feature level among the group's settings, which a node's agent must have, and what needs it."""
-    return max(newest(group), newest(job, besides="task_groups"))
+    csi = Newer(3, "CSI volumes") if group.volumes and group.csi_requests else OLDEST
+    return max(newest(group), newest(job, besides="task_groups"), csi)
 
 
 def _knowing(fleet: Fleet, level: int) -> Mask:

@@ -3,12 +3,13 @@
 Theory: a static volume is a column of the fleet. A dynamic volume is a record with a node, and comes with the input. If
 a node has both under one name, the static one is used. What applies to the whole group is an ordinary check. Two things
 can differ per allocation: the number in the source of a `per_alloc` volume, and the claims that are still unmet. They
-are checked for one allocation at a time.
+are checked for one allocation at a time. So is a request of the type `csi`, which gets a CSI volume (csi.py) if one
+has its name, and else a host volume.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import partial
 
 import numpy as np
@@ -17,9 +18,11 @@ from daemon.fleet.columns import Mask
 from daemon.fleet.deltas import VOLUME_READ_ONLY
 from daemon.fleet.fleet import Fleet
 from daemon.model.alloc import Allocation
+from daemon.model.enums import JobType
 from daemon.model.job import Job, TaskGroup, VolumeRequest
 from daemon.model.plan import EvalInput
 from daemon.model.volume import READY, SINGLE_WRITER, DynamicVolume, VolumeClaim, modes, shut_out, source_of
+from daemon.scheduler.fit.csi import CSIVolumes
 from daemon.scheduler.fit.distinct import DistinctHosts
 from daemon.scheduler.fit.feasible import Check, holding, present
 
@@ -27,7 +30,10 @@ from daemon.scheduler.fit.feasible import Check, holding, present
 class GroupVolumes:
     """The volumes of one job's groups, as one plan uses them."""
 
-    def __init__(self, input_: EvalInput, job: Job, fleet: Fleet) -> None:
+    def __init__(self, input_: EvalInput, job: Job, fleet: Fleet, ended: Collection[str] = ()) -> None:
+        """`ended`: the allocations that the plan stops in any case."""
+        self._csi = CSIVolumes(input_.csi, fleet, ended) if input_.csi is not None else None
+        self._allocs = input_.allocs
         self.job = job
         self.fleet = fleet
         self.writers = input_.writers
@@ -40,7 +46,7 @@ class GroupVolumes:
 
     def by_one(self, group: TaskGroup) -> bool:
         """True when the feasible nodes can differ between the group's allocations."""
-        return any(request.per_alloc or request.sticky for request in group.volumes.values())
+        return any(each.per_alloc or each.sticky or each.type == "csi" for each in group.volumes.values())
 
     def single_writer(self, group: TaskGroup) -> list[DistinctHosts]:
         """A group that wants to be the only writer of a dynamic volume has one allocation on a node at most."""
@@ -53,11 +59,16 @@ class GroupVolumes:
     def checks(self, group: TaskGroup) -> list[Check]:
         """The checks that apply to every allocation of the group."""
         found: list[Check] = []
+        is_system = self.job.type in (JobType.SYSTEM, JobType.SYSBATCH)
         for request in group.volumes.values():
-            if request.per_alloc:
+            if request.type == "csi":
+                found.extend(self._fallback(group, request, 0) if is_system else ())
+            elif request.per_alloc:
                 found.append(self._any_of(request, group.count))
             else:
                 found.extend(self._checks(group, request, source_of(request, 0)))
+        if is_system and self._csi is not None:
+            found.extend(self._csi.of_system_job(group, self._allocs))
         return found
 
     def own(self, group: TaskGroup, index: int, previous: Allocation | None) -> list[Check]:
@@ -65,7 +76,9 @@ class GroupVolumes:
         found: list[Check] = []
         for request in group.volumes.values():
             source = source_of(request, index)
-            if request.per_alloc:
+            if request.type == "csi":
+                found.extend(self._fallback(group, request, index))
+            elif request.per_alloc:
                 found.extend(self._checks(group, request, source))
             if request.sticky:
                 wanted = {claim.volume_id for claim in self._wanted(group, source, previous)}
@@ -73,10 +86,27 @@ class GroupVolumes:
                     mask = self._rows(source, partial(_is_one_of, wanted))
                     reason = f'claimed sticky volume "{source}" is elsewhere'
                     found.append(Check("volume_claim", reason, mask, source))
+        if self._csi is not None:
+            found.extend(self._csi.checks(group, index, (previous.id,) if previous is not None else ()))
         return found
+
+    def _fallback(self, group: TaskGroup, request: VolumeRequest, index: int) -> list[Check]:
+        """The checks of the host volume that serves a request of the type `csi`; none if a CSI volume does."""
+        source = source_of(request, index)
+        if self._csi is not None and source in self._csi.volumes:
+            return []
+        checks = self._checks(group, request, source)
+        if checks[0].mask.any() and self.job.may_use_host_volume(source):
+            return checks
+        remedy = f'create the CSI volume "{source}" with `encamp volume create`'
+        if self.job.may_use_host_volume(source):
+            remedy += ", or a host volume of that name"
+        return [Check("csi", f'missing CSI volume "{source}"', np.zeros_like(checks[0].mask), remedy)]
 
     def took(self, group: TaskGroup, alloc: Allocation, previous: Allocation | None) -> None:
         """Note that the plan has placed the allocation, and which claims it meets."""
+        if self._csi is not None:
+            self._csi.took(group, alloc)
         for request in group.volumes.values():
             if not request.sticky:
                 continue

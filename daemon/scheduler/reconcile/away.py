@@ -12,14 +12,9 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from daemon.model.alloc import Allocation
-from daemon.model.base import NS_PER_S
 from daemon.model.enums import ClientStatus
-from daemon.model.job import TaskGroup
 from daemon.scheduler.reconcile.classify import lost_after_ns
 from daemon.scheduler.reconcile.facts import GroupFacts
-
-#: a task gets at least this long to end.
-_KILL_MIN_NS = 5 * NS_PER_S
 
 
 @dataclass
@@ -57,17 +52,8 @@ def set_apart(at: GroupFacts) -> Away:
     return away
 
 
-def stop_limit_ns(group: TaskGroup) -> int | None:
-    """How long after the loss of its node a group's work has stopped itself; None: it does not stop itself."""
-    disconnect = group.disconnect
-    if disconnect is None or disconnect.stop_on_client_after_ns is None:
-        return None
-    kill = max((task.kill_timeout_ns for task in group.tasks), default=0)
-    return disconnect.stop_on_client_after_ns + max(_KILL_MIN_NS, kill)
-
-
 def _hold_back(at: GroupFacts, away: Away) -> None:
-    limit_ns, now_ns = stop_limit_ns(at.group), at.job.input.now_ns
+    limit_ns, now_ns = at.group.self_stop_limit_ns, at.job.input.now_ns
     if limit_ns is None:
         return
     at.decision.delayed = [(now_ns + limit_ns, alloc) for alloc in at.sets.lost]

@@ -35,6 +35,7 @@ def _task_facts(task: Task) -> tuple[Any, ...]:
         task.identities,
         task.vault,
         task.port_labels,
+        task.csi_plugin_config,
         task.log_config.disabled,
         task.restart_policy.render_templates if task.restart_policy else False,
     )

@@ -83,7 +83,12 @@ def _is_isolated(state: State, request: Any, call: Call) -> bool:
 
 
 def require_volumes(job: Job, call: Call) -> None:
-    """Raises PermissionDenied, unless the caller may mount the job's host volumes in the way that the job asks for."""
+    """Raises PermissionDenied, unless the caller may mount the job's volumes as it asks, and run its CSI plugins."""
     for group in job.task_groups:
         for volume in group.volumes.values():
-            call.require("mount-readonly" if volume.read_only else "mount-readwrite", volume.source)
+            if volume.type == "csi":
+                call.require("csi-mount-volume", job.namespace)
+            if volume.type != "csi" or volume.source not in job.denied_host_volumes:
+                call.require(volume.mount_capability, volume.source)
+        if group.csi_plugin_ids:
+            call.require("csi-register-plugin", job.namespace)

@@ -17,7 +17,7 @@ from daemon.server.context import ServerContext
 from daemon.server.controller import Controller
 from daemon.server.drain.rules import JobKey, Step, step
 from daemon.state.changes import Changes
-from daemon.state.commands import AllocTransition, DrainsComplete
+from daemon.state.commands import AllocTransition, DrainsComplete, EvalsUpsert
 
 log = logging.getLogger("encamp.drainer")
 
@@ -74,6 +74,10 @@ class DrainController(Controller):
         self._concerned = found.concerned
         if found.marks:
             await self._mark(found)
+        if evaluations := self._evaluations(found.late):
+            await self._context.propose(
+                EvalsUpsert(time_ns=self._context.clock.now_ns(), evaluations=evaluations)
+            )
         if found.done:
             await self._context.propose(
                 DrainsComplete(

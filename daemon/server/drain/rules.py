@@ -10,6 +10,7 @@ marked allocation, with the stop and the placement in one plan.
 - Batch work may finish until the deadline; then it is stopped for good.
 - The drain lasts while a replacement may still fetch a migrating disk: people turn the machine off after it.
 - System work is marked when everything else has ended.
+- A CSI plugin stays until its volumes have left the node, even for a while after the deadline.
 - At the deadline everything that is left is marked, and the drain is done at once.
 
 Not here: when to check (drain/controller.py); what follows for a group (daemon.scheduler.reconcile.reconciler).
@@ -32,6 +33,9 @@ from daemon.state.state import State
 #: when a deadline has passed, deadlines that are this close are handled with it.
 COALESCE_NS = 5 * NS_PER_S
 
+#: how long after the deadline a CSI plugin may still unmount volumes.
+UNMOUNT_NS = 120 * NS_PER_S
+
 MOVE = DesiredTransition(migrate=True)
 #: forced to end: it keeps its slot, so that it does not run again on another node.
 END = DesiredTransition(migrate=True, migrate_disable_placement=True)
@@ -49,6 +53,8 @@ class Step:
     done: dict[str, int] = field(default_factory=dict)
     #: jobs that still run something on a node whose drain is done: their allocations no longer wait for room.
     forced: dict[JobKey, None] = field(default_factory=dict)
+    #: the same for a node whose deadline has passed, and whose drain still waits for a CSI plugin.
+    late: dict[JobKey, None] = field(default_factory=dict)
     #: jobs with live allocations on draining nodes: their changes matter.
     concerned: set[JobKey] = field(default_factory=set)
     #: the next forced deadline, in ns of the cluster's time; 0: none.
@@ -69,10 +75,20 @@ def step(state: State, nodes: Iterable[Node], now_ns: int) -> Step:
     for node in sorted(draining, key=lambda node: node.id):
         live = [alloc for alloc in state.allocs_by_node(node.id) if not alloc.client_terminal]
         live.sort(key=lambda alloc: (alloc.job_id, alloc.index, alloc.id))
+        plugins = _needed_plugins(state, node, live, now_ns)
+        live = [alloc for alloc in live if alloc.id not in plugins]
         if node.id in overdue:
             _force(state, node, live, result)
         else:
             _wait(state, node, live, paced, result)
+        if plugins:
+            result.done.pop(node.id, None)
+            late = (
+                each
+                for each in live
+                if node.id in overdue and each.desired_transition.migrate and not each.terminal
+            )
+            result.late.update(dict.fromkeys((each.namespace, each.job_id) for each in late))
     for (key, name), drainable in paced.items():
         job = state.job(*key)
         group = job.group(name) if job is not None else None
@@ -89,6 +105,25 @@ def marked_but_not_moved(state: State, node: Node) -> tuple[str, ...]:
         return ()
     here = state.allocs_by_node(node.id)
     return tuple(alloc.id for alloc in here if alloc.desired_transition.migrate and not alloc.terminal)
+
+
+def _needed_plugins(state: State, node: Node, live: list[Allocation], now_ns: int) -> set[str]:
+    """The allocations of CSI plugins whose volumes will leave the node, but have not yet."""
+    drain, attachments = node.drain_strategy, state.volumes.csi.attachments_on(node.id)
+    if not attachments or drain is None or node.lost:
+        return set()
+    deadline_ns = drain.started_at_ns if drain.deadline_ns < 0 else drain.force_deadline_ns
+    if deadline_ns and now_ns >= deadline_ns + UNMOUNT_NS:
+        return set()
+    staying = {each.id for each in live if drain.ignore_system_jobs and _kind(state, each) == JobType.SYSTEM}
+    busy = {row.plugin_id for row in attachments if not any(each.alloc_id in staying for each in row.claims)}
+    found = set()
+    for alloc in live:
+        job = state.job_version(alloc.namespace, alloc.job_id, alloc.job_version)
+        group = job.group(alloc.task_group) if job is not None else None
+        if group is not None and not alloc.terminal and busy.intersection(group.csi_plugin_ids):
+            found.add(alloc.id)
+    return found
 
 
 def _overdue(draining: list[Node], now_ns: int) -> set[str]:

@@ -41,6 +41,7 @@ class DryRunner:
             seed=self._context.ids.seed(),
             attempt=1,
             failed_on=self._leader().quarantine.failed_on,
+            planned=future,
         )
         old_jobs = item.old_jobs + ((before,) if before is not None and before is not future else ())
         attempt = await self._leader().evaluation.dry_run(

@@ -161,4 +161,4 @@ def _shape(node: Node) -> tuple[object, ...]:
     """The fields of a node, besides its readiness, that decide which system jobs it gets."""
     drivers = {name: (info.detected, info.healthy) for name, info in node.drivers.items()}
     return (node.attributes, node.meta, drivers, node.host_volumes, node.node_resources, node.reserved,
-            node.datacenter, node.node_class, node.node_pool)  # fmt: skip
+            node.datacenter, node.node_class, node.node_pool, node.csi_plugins)  # fmt: skip

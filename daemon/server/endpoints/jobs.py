@@ -28,6 +28,7 @@ from daemon.server.auth.acl import Acl
 from daemon.server.auth.authorize import require_volumes
 from daemon.server.consul_advice import consul_warnings
 from daemon.server.context import ServerContext, is_parent
+from daemon.server.csi.jobs import denied_host_volumes, volume_warnings
 from daemon.server.endpoints.dry_run import DryRunner
 from daemon.server.launches.periodic import next_ns
 from daemon.server.places import check_places
@@ -112,6 +113,7 @@ class JobEndpoints:
         found = consul_warnings(job, state.nodes()) + access_warnings(
             job, state, self._acl.of_task, reads_all=reads_all
         )
+        found += tuple(volume_warnings(state, job))
         return found if self._vaults else (*found, *vault.warnings(job, state))
 
     def _admit(self, request: api.JobRequest, call: Call) -> Job:
@@ -125,6 +127,7 @@ class JobEndpoints:
             job,
             submit_time_ns=self._context.clock.now_ns(),
             submitted_by=self._context.submitter(call),
+            denied_host_volumes=denied_host_volumes(job, call.rights),
             parent_id="",
             dispatched=False,
             dispatch_idempotency_token="",

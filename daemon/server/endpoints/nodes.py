@@ -179,6 +179,8 @@ class NodeEndpoints:
             allocs=self._context.state.node_alloc_versions(request.node_id),
             held=self._handover.held(request.node_id),
             volumes=self._volumes.of(request.node_id),
+            csi_attachments=self._context.state.volumes.csi.attachments_on(request.node_id),
+            csi_calls=self._context.state.volumes.csi.calls_of(request.node_id),
         )
 
     def _check_cluster_id(self, cluster_id: str) -> None:

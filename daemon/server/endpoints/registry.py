@@ -17,6 +17,7 @@ from daemon.server.endpoints.allocs import AllocEndpoints
 from daemon.server.endpoints.auth_methods import AuthMethodEndpoints
 from daemon.server.endpoints.connect import ConnectEndpoints
 from daemon.server.endpoints.consul import ConsulEndpoints
+from daemon.server.endpoints.csi import CSIEndpoints
 from daemon.server.endpoints.deployments import DeploymentEndpoints
 from daemon.server.endpoints.disks import DiskEndpoints
 from daemon.server.endpoints.dry_run import DryRunner
@@ -82,6 +83,7 @@ def endpoints(parts: Parts) -> list[object]:
         AllocEndpoints(context, leader),
         AuthMethodEndpoints(context, parts.config.acl, parts.tokens),
         ConsulEndpoints(context, parts.encrypter, parts.config.public_kv_prefixes),
+        CSIEndpoints(context, leader, parts.tokens),
         ConnectEndpoints(context, parts.authorities),
         DeploymentEndpoints(context, leader),
         DiskEndpoints(context, parts.to_node),

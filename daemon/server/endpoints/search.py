@@ -105,8 +105,14 @@ class _Sources:
         rows = (row for row in self.state.volumes.all() if row.namespace in spaces)
         return (_Object(row.id, row.name, (row.namespace, row.id)) for row in rows)
 
-    def nothing(self, prefix: str) -> Iterator[_Object]:
-        return iter(())
+    def csi_volumes(self, prefix: str) -> Iterator[_Object]:
+        spaces = set(self.spaces("csi-list-volume"))
+        rows = (row for row in self.state.volumes.csi.all() if row.namespace in spaces)
+        return (_Object(row.id, row.name, row.key) for row in rows)
+
+    def csi_plugins(self, prefix: str) -> Iterator[_Object]:
+        ids = sorted({info.plugin_id for _, info in self.state.volumes.csi.instances()})
+        return (_Object(each, each) for each in ids)
 
 
 class _Context(NamedTuple):
@@ -129,9 +135,8 @@ _CONTEXTS = {
     "namespaces": _Context(("self:read",), _Sources.namespaces, "settings"),
     "vars": _Context(("list-variables",), _Sources.vars, "variables"),
     "host_volumes": _Context(("host-volume-read",), _Sources.host_volumes, "volumes"),
-    # encamp has no CSI
-    "volumes": _Context(("read-job",), _Sources.nothing, "volumes"),
-    "plugins": _Context(("read-job",), _Sources.nothing, "volumes"),
+    "volumes": _Context(("csi-list-volume", "read-job"), _Sources.csi_volumes, "csi"),
+    "plugins": _Context(("plugin:list",), _Sources.csi_plugins, "nodes"),
 }
 
 

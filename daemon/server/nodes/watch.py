@@ -33,8 +33,9 @@ class NodeWatch:
             for node_id in block.nodes if self._signals else ():
                 if node_id in self._signals:
                     self._signals[node_id].raise_to(changes.index)
-        for _, _, node_id in changes.keys_of("volumes"):
-            self.touch(node_id, changes.index)
+        for table in ("volumes", "csi_attachments", "csi_calls") if changes.rows else ():
+            for _, _, node_id in changes.keys_of(table):
+                self.touch(node_id, changes.index)
         for before, after in changes.allocs:
             node_id = _concerned(before, after)
             if node_id:

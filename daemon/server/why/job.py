@@ -38,7 +38,7 @@ from daemon.state.state import State
 #: task events that say why something does not run, the most important first.
 _IMPORTANT_EVENTS = ("Setup Failure", "Failed Artifact Download", "Driver Failure", "Failed Validation",
             "Disk Resources Exceeded", "Terminated", "Restarting", "Sibling Task Failed", "Leader Task Dead", "Killing",
-            "Template", "Downloading Artifacts")  # fmt: skip
+            "Template", "Downloading Artifacts", "CSI")  # fmt: skip
 
 #: before each line that a task wrote.
 _QUOTE = "  | "

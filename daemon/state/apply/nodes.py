@@ -213,6 +213,7 @@ def _shape(node: Node) -> tuple[object, ...]:
         node.meta,
         drivers,
         node.host_volumes,
+        node.csi_plugins,
         node.node_resources,
         node.reserved,
         node.node_max_allocs,

@@ -15,17 +15,18 @@ from msgspec.structs import replace
 from daemon.model.alloc import Allocation, AllocBlock, u32_column
 from daemon.model.enums import ClientStatus, DesiredStatus, EvalStatus
 from daemon.model.errors import InvalidInput
-from daemon.model.job import Job
+from daemon.model.job import Job, TaskGroup
 from daemon.model.plan import AllocMark, AllocStop, InPlaceUpdate
 from daemon.state.allocs.block_columns import column_faults, has_repeats, node_rows, only_rows
 from daemon.state.allocs.node_codes import GONE
+from daemon.state.apply import csi
 from daemon.state.apply.allocs import AWAY
 from daemon.state.apply.deployments import begin_deployment, change_deployment
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.apply.plan_quota import QuotaGate
 from daemon.state.apply.volumes import claim_volumes, refused
 from daemon.state.changes import PlanApplied, PlansApplied
-from daemon.state.commands import PlanApply, PlansApply
+from daemon.state.commands import CSIUpdate, PlanApply, PlansApply
 
 
 class _Pass:
@@ -44,6 +45,8 @@ class _Pass:
         self.first_block = draft.tables.allocs.next_block
         self.placed = 0
         self.full = True
+        #: the cluster has ever had a CSI volume.
+        self.has_csi = "csi" in draft.tables.table_indexes and draft.tables.feature_level >= CSIUpdate.since
         self.quota: QuotaGate | None = None
         if draft.quotas is not None and (command.blocks or command.allocs or command.in_place):
             budget = draft.quotas.budget(command.namespace)
@@ -54,6 +57,11 @@ class _Pass:
         """Drop a placement."""
         self.full = False
         self.draft.drop(what, reason)
+
+    def csi_group(self, version: int, name: str) -> TaskGroup | None:
+        """The group, if it has volumes of the type `csi`."""
+        group = self.versions[version].group(name)
+        return group if group is not None and group.volumes and group.csi_requests else None
 
     def committed(self, alloc_id: str) -> bool:
         """True when this plan placed that allocation."""
@@ -96,6 +104,9 @@ def _store(draft: Draft, command: PlanApply) -> PlanApplied:
     for block in command.blocks:
         if moved or block.job_version not in run.versions:
             _refuse_block(run, block, moved or f"job version {block.job_version} is gone")
+        elif run.has_csi and run.csi_group(block.job_version, block.task_group):
+            # the scheduler places these as rows, unless an older version made the plan
+            _refuse_block(run, block, "allocations with CSI volumes are placed one by one")
         else:
             _place_block(run, block)
     for alloc in command.allocs:
@@ -211,21 +222,24 @@ def _place_alloc(run: _Pass, alloc: Allocation, moved: str) -> None:
         run.refuse(alloc.id, _node_reason(node.epoch if node else GONE))
     elif alloc.id in tables.allocs:
         run.refuse(alloc.id, "this allocation is stored already")
-    elif len(tables.volumes) and (reason := _without_volumes(run, alloc)):
+    elif (run.has_csi or len(tables.volumes)) and (reason := _without_volumes(run, alloc)):
         run.refuse(alloc.id, reason)
     elif (gate := run.quota) and not gate.admit(alloc.allocated_resources, 1, gate.replaced.get(alloc.id)):
         run.refuse(alloc.id, gate.reason)
+    elif run.has_csi and (group := run.csi_group(alloc.job_version, alloc.task_group)):
+        _store_alloc(run, csi.claim_volumes(run.draft, run.versions[alloc.job_version], group, alloc))
     else:
         _store_alloc(run, alloc)
 
 
 def _without_volumes(run: _Pass, alloc: Allocation) -> str:
-    """Why it may not use the dynamic volumes of its node; "" when it may."""
+    """Why it may not use its dynamic host volumes or CSI volumes; "" when it may."""
     job = run.versions[alloc.job_version]
     group = job.group(alloc.task_group)
     if group is None or not group.volumes:
         return ""
-    return refused(run.draft, job, group, alloc.node_id, alloc.index)
+    of_csi = csi.refused(run.draft, job, group, alloc, run.command.stops) if group.csi_requests else ""
+    return of_csi or refused(run.draft, job, group, alloc.node_id, alloc.index)
 
 
 def _claim(run: _Pass, alloc: Allocation) -> None:

@@ -7,6 +7,7 @@ from daemon.state.apply import (  # noqa: F401
     clock,
     cluster,
     collect,
+    csi,
     dependencies,
     deployments,
     drains,

@@ -70,6 +70,7 @@ def apply_namespace_delete(draft: Draft, command: NamespaceDelete) -> None:
         "allocations of jobs": [] if jobs else tables.allocs.job_ids_in(name),
         "variables": [each.path for each in tables.variables.values() if each.namespace == name],
         "volumes": [each.name for each in tables.volumes.values() if each.namespace == name],
+        "CSI volumes": [each.id for each in tables.csi_volumes.values() if each.namespace == name],
     }
     if left := [
         f"{what} ({len(names)}, such as {min(names)!r})" for what, names in contents.items() if names

@@ -36,7 +36,11 @@ PUTS = re.findall(r"^encamp var put .*$", PAGES["blocks.md"], re.MULTILINE)
 DISPATCH = re.search(r"\| (encamp job dispatch .*) encode -$", PAGES["job-types.md"], re.MULTILINE)
 #: examples that ask for what a machine of the tests has not: they are read and planned, and the plan says what
 #: is missing. They do not run.
-NO_SUCH_MACHINE = {"trainer": "0 healthy nvidia/gpu", "wired": 'no network of mode "cni/lan"'}
+NO_SUCH_MACHINE = {
+    "trainer": "0 healthy nvidia/gpu",
+    "wired": 'no network of mode "cni/lan"',
+    "storage": "privileged.enabled",
+}
 CONFIG = re.search(r"^```hcl config\n(.*?)^```$", PAGES["blocks.md"], re.MULTILINE | re.DOTALL)
 
 

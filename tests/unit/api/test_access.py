@@ -70,6 +70,14 @@ Allocations.Signal                  alloc-lifecycle              operator
 Allocations.Stats                   read-job                     operator reader
 Allocations.Traffic                 read-job                     operator reader
 ClientStats.Stats                   node:read                    operator reader
+CSIPlugin.Get                       plugin:read                  operator reader
+CSIPlugin.List                      plugin:list                  operator reader
+CSIVolume.Delete                    csi-write-volume             operator
+CSIVolume.Deregister                csi-write-volume             operator
+CSIVolume.Detach                    csi-write-volume             operator
+CSIVolume.Get                       csi-read-volume              operator reader
+CSIVolume.List                      csi-list-volume              operator reader
+CSIVolume.Put                       csi-write-volume             operator
 Connect.Rotate                      keyring:rotate               operator
 Connect.Status                      read-job                     operator reader
 Deployment.Allocations              read-job                     operator reader
@@ -143,6 +151,8 @@ Node.List                           node:read                    operator reader
 Node.ReadCatalog                    -                            node
 Node.ReadSources                    -                            node
 Node.Register                       -                            node
+Node.CSIVolume                      -                            node
+Node.ReportCSI                      -                            node
 Node.ReportVolume                   -                            node
 Node.SignIdentities                 -                            node
 Node.SignMesh                       -                            node

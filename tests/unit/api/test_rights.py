@@ -11,7 +11,7 @@ from daemon.model.acl import ParsedPolicy, Rule, Workload
 from daemon.model.capabilities import ALL, KIND_OF, KINDS
 from tests.support.aclkit import parsed
 
-READ = """host-volume-read list-jobs read-job read-job-scaling read-services
+READ = """host-volume-read list-jobs read-job read-job-scaling read-services csi-list-volume csi-read-volume
 list-scaling-policies read-scaling-policy parse-job read-intentions"""
 SUBMIT = """delete-service-registration deregister-job evaluate-job fail-deployment force-periodic-job pause-deployment
     plan-job promote-deployment purge-job register-job revert-job scale-job set-alloc-health-deployment stable-job
@@ -31,13 +31,13 @@ def rights(*texts, **more):
         (
             'policy = "write"',
             f"{READ} {SUBMIT} alloc-exec alloc-lifecycle dispatch-job host-volume-create list-fs read-fs read-logs "
-            "write-intentions",
+            "write-intentions csi-mount-volume csi-write-volume",
         ),
         ('policy = "read"\ncapabilities = ["read-logs"]', f"{READ} read-logs"),
         ('capabilities = ["submit-job"]', f"{SUBMIT} parse-job"),
         ('capabilities = ["purge-job"]', "deregister-job purge-job"),
         ('capabilities = ["read-fs"]', "list-fs read-fs read-logs"),
-        ('capabilities = ["csi-register-plugin", "sentinel-override"]', ""),
+        ('capabilities = ["csi-register-plugin", "sentinel-override"]', "csi-register-plugin"),
     ],
 )
 def test_what_a_namespace_rule_grants(rule, granted):

@@ -186,7 +186,7 @@ def test_the_default_of_an_agent_key_is_what_the_reference_says(path, line: str,
         ("cidrhost", "cidrhost(prefix, number)"),
         ("sprig_trunc", "sprig_trunc COUNT TEXT"),
         ("job run -detach", "-detach"),
-        ("task.csi_plugin", "Not supported."),
+        ("task.schedule", "Not supported."),
     ],
 )
 def test_explain(encamp, name: str, wanted: str) -> None:

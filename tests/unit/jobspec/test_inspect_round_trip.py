@@ -24,13 +24,14 @@ from tests.support.casekit import case_files, parse_case, stem
 #: fields that only servers set, or that no job file can set.
 NOT_IN_FILES = {
     "Job": "payload dispatched parent_id dispatch_idempotency_token stop stable version version_tag reverts_to status "
-    "status_description status_time_ns submit_time_ns submitted_by create_index modify_index job_modify_index",
+    "status_description status_time_ns submit_time_ns submitted_by create_index modify_index job_modify_index "
+    "denied_host_volumes",
     "Resources": "secrets_mb",
     "Network": "mbits",
     "UpdateStrategy": "stagger_ns",
 }
 #: fields that the reader checks or ties to others.
-FIXED = {"TaskScaling": {"type": "vertical_cpu"}}
+FIXED = {"TaskScaling": {"type": "vertical_cpu"}, "VolumeRequest": {"type": "csi"}}
 
 
 def generate(kind, numbers, default=None):

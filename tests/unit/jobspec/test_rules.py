@@ -23,6 +23,7 @@ from daemon.model.policies import (
     ReschedulePolicy,
     UpdateStrategy,
 )
+from daemon.model.resources import Resources
 
 
 def make_task(**changes: Any) -> Task:
@@ -132,7 +133,7 @@ def test_volumes_may_be_sticky_numbered_and_of_a_mode() -> None:
 
 
 NOT_YET = [
-    make_job(task_groups=(make_group(volumes={"v": VolumeRequest(name="v", source="s", type="csi")}),)),
+    make_job(task_groups=(make_group(tasks=(make_task(resources=Resources(secrets_mb=1)),)),)),
 ]
 
 

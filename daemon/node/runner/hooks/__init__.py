@@ -29,6 +29,8 @@ TASK_HOOKS = [
     HookEntry(".api_socket:ApiSocketHook", lambda c: c.deps.serve_api),
     HookEntry(".resources:DeviceHook", lambda c: c.resources.devices),
     HookEntry(".resources:VolumeHook", lambda c: c.placed().group.volumes),
+    HookEntry(".csi:CSIVolumeHook", lambda c: c.placed().alloc.allocated_resources.shared.csi_volumes),
+    HookEntry(".csi:CSIPluginHook", lambda c: c.task.csi_plugin_config is not None),
     HookEntry(".identity:IdentityHook", lambda c: c.task.identities, delivers=True),
     HookEntry(".vault:VaultHook", lambda c: c.task.vault is not None, delivers=True),
     HookEntry(".secrets:SecretHook", lambda c: c.task.secrets, delivers=True),

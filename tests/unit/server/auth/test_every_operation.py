@@ -34,6 +34,7 @@ LEAST = {
         ACL.UpsertAuthMethod ACL.UpsertBindingRule Operator.ReadAudit Vault.Grant Vault.Revoke""",
     "no token": """Alloc.GetAllocs Allocations.ReadDisk Key.Enrol Key.Revoked Node.FetchDisk Node.GetClientAllocs
         Node.ReadCatalog
+        Node.CSIVolume Node.ReportCSI
         Node.Left Node.ReadSources Node.Register Node.ReportVolume Node.SignIdentities Node.TakeTurn Node.UpdateAlloc
         Node.UpdateStatus Node.UpdateStatuses Node.SignMesh Node.WatchMesh
         Raft.Snapshot Region.Ask Region.ReadShared Region.Stream Server.Pledge
@@ -73,6 +74,11 @@ LEAST = {
     "host-volume-read": "HostVolume.Get HostVolume.List HostVolume.ListClaims",
     "host-volume-create": "HostVolume.Put",
     "host-volume-delete": "HostVolume.Delete HostVolume.DeleteClaim",
+    "csi-list-volume": "CSIVolume.List",
+    "csi-read-volume": "CSIVolume.Get",
+    "csi-write-volume": "CSIVolume.Delete CSIVolume.Deregister CSIVolume.Detach CSIVolume.Put",
+    "plugin: list": "CSIPlugin.List",
+    "plugin: read": "CSIPlugin.Get",
     "variables: list": "Variables.List",
     "variables: read": "Variables.Read",
     "variables: write": "Variables.AcquireLock Variables.Apply Variables.ReleaseLock Variables.RenewLock",
@@ -99,14 +105,14 @@ NEEDS = {name: least for least, names in LEAST.items() for name in names.split()
 OF_NODES = """Node.IssueCertificate Node.ReadCatalog
     Alloc.GetAllocs Node.FetchDisk Node.GetClientAllocs Node.ReadSources Node.Register Node.ReportVolume
     Node.SignIdentities Node.TakeTurn Node.UpdateAlloc Node.UpdateStatus
-    Node.SignMesh Node.WatchMesh""".split()
+    Node.SignMesh Node.WatchMesh Node.CSIVolume Node.ReportCSI""".split()
 ACL = AclConfig(enabled=True, authoritative_region="global", token_min_expiration_ttl_s=1)
 
 
 def rules_for(least):
     kind, colon, word = least.partition(": ")
     if least == "nothing":
-        return 'plugin { policy = "list" }'
+        return 'sentinel { policy = "read" }'
     if not colon:
         return f'namespace "ours" {{ capabilities = {json.dumps(least.split())} }}'
     if kind == "variables":

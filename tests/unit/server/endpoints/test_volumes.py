@@ -208,7 +208,7 @@ async def test_an_id_updates_the_volume_but_not_its_node_or_pool_and_not_while_i
         ('capacity_min = "99999999PB"', "out of range"),
         ('capacity_min = "1GiB"\ncapacity_max = "1GB"', "less than capacity_min"),
         ('capability { access_mode = "all" }', "access_mode"),
-        ('type = "csi"', "not supported"),
+        ('type = "other"', 'must be "host" or "csi"'),
         ('id = "../x"', "not a full volume id"),
         ('host_path = "/srv"', "volume register"),
         ("constraint { distinct_hosts = true }", "applies only to allocations"),

@@ -29,6 +29,7 @@ from daemon.model.write import WriteId
 from daemon.rpc.timeouts import NODE_BEAT_CALL_S
 from daemon.state.commands import VolumesPut
 from tests.support.aclkit import WITH_ACLS, token_for
+from tests.support.claimkit import attachment, plugin_node, ready_volume, specification, user
 from tests.support.clusterkit import Host, Network, until
 from tests.support.loginkit import put_method, put_rule
 from tests.support.quotakit import quota
@@ -264,10 +265,27 @@ async def requests_of_teams(kit: Kit) -> dict[str, api.Write]:
     }
 
 
+async def requests_of_csi(kit: Kit) -> dict[str, api.Write]:
+    node = await plugin_node(kit, "n3", type="monolith", requires_controller=True, can_create=True)
+    for id_ in ("used", "unused"):
+        await ready_volume(kit, id_)
+    await kit.run_and_settle(user("db", "used"))
+    await kit.until("the grant", lambda: attachment(kit, node, "used").state == "attached")
+    await kit.report(node, kit.allocs("db")[0], "complete")
+    await kit.call(api.JOB_DEREGISTER, api.JobDeregisterRequest(id="db", purge=True))
+    await kit.until("the end", lambda: attachment(kit, node, "used").state == "unmounting")
+    return {
+        "CSIVolume.Detach": api.CSIDetachRequest(id="used", node="n3"),
+        "CSIVolume.Put": api.CSIPutRequest(volume=specification("new")),
+        "CSIVolume.Deregister": api.CSIRemoveRequest(id="new"),
+        "CSIVolume.Delete": api.CSIRemoveRequest(id="unused"),
+    }
+
+
 async def test_each_write_gets_its_first_answer_when_it_comes_twice() -> None:
     kit = await Kit(WITH_ACLS).start()
     try:
-        asked = await requests(kit) | await requests_of_teams(kit)
+        asked = await requests(kit) | await requests_of_teams(kit) | await requests_of_csi(kit)
         methods_ = {name: method for name, method in api.OPERATIONS.items() if method.kind is Kind.WRITE}
         methods_ = {name: method for name, method in methods_.items() if method.served_by == "server"}
         # a sign of life is written only when the node was away; a backup comes in parts that know each other

@@ -25,7 +25,6 @@ job "a" {
       service {}
       identity {}
       action "x" { command = "y" }
-      csi_plugin {}
       schedule {}
       secret "s" {}
       resources {

@@ -9,7 +9,7 @@ job "a" {
       port "x" { host_network = "public" }
     }
     volume "v" {
-      type            = "csi"
+      type            = "host"
       source          = "s"
       per_alloc       = true
       access_mode     = "single-node-writer"

@@ -1,0 +1,1 @@
+"""CSI on the servers: `rules` and `results` decide, and `controller` stores what they decide."""
