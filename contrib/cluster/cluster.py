@@ -91,6 +91,7 @@ def start(clusters: list[LocalCluster], members: dict[str, Member]) -> None:
     print(f"  {encamp} node status\n  {encamp} job run contrib/jobs/hello.nomad.hcl")
     if len(clusters) > 1:
         print(f"  {encamp} region list\n  {encamp} job run -region west contrib/jobs/hello.nomad.hcl")
+        print(f"  {encamp} job run contrib/jobs/multiregion.nomad.hcl")
     print(f"\nHere:\n\n{_HELP}\n")
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, ClassVar
 
 from daemon.api.access import InNamespace, Target
 from daemon.api.base import Answer, Empty, EvalIdResponse, IdQuery, Query, Write
@@ -49,6 +49,8 @@ class JobRegisterResponse(Answer, frozen=True, kw_only=True):
     job_modify_index: int = 0
     version: int = 0
     warnings: tuple[str, ...] = ()
+    #: for a multiregion job, instead of an evaluation and a version: each region registers it in its turn.
+    rollout_id: str = ""
 
 
 class JobValidateRequest(JobRequest, frozen=True, kw_only=True):
@@ -119,10 +121,14 @@ class JobSourceResponse(Answer, frozen=True, kw_only=True):
 class JobDeregisterRequest(Write, frozen=True, kw_only=True):
     """Stop a job. `purge` also removes it from the state."""
 
+    newer: ClassVar[dict[str, int]] = {"global_": 3}
+
     id: str
     purge: bool = False
     eval_priority: int = 0
     no_shutdown_delay: bool = False
+    #: in all regions of its multiregion block.
+    global_: bool = False
 
 
 class JobEvaluateRequest(Write, frozen=True, kw_only=True):

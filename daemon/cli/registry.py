@@ -147,6 +147,9 @@ TABLE: tuple[Entry, ...] = (
     Entry("deployment promote", "deployments:promote", "Promote the canaries of a deployment."),
     Entry("deployment pause", "deployments:pause", "Pause a deployment."),
     Entry("deployment resume", "deployments:resume", "Resume a paused deployment."),
+    Entry(
+        "deployment unblock", "deployments:unblock", "Accept a multiregion deployment that waits for others."
+    ),
     Entry("deployment fail", "deployments:fail", "Mark a deployment as failed."),
     Entry("eval", "", "Inspect evaluations, the requests to bring a job to its desired state."),
     Entry("eval list", "eval_status:list_", "List evaluations."),
@@ -299,7 +302,6 @@ MISSING = {
     "recommendation": "`encamp alloc status -stats` shows what tasks use",
     "scaling": "`encamp job inspect` shows the scaling blocks, and `encamp job scaling-events` their history",
     "alloc pause": "send SIGSTOP and SIGCONT with `encamp alloc signal`",
-    "deployment unblock": "there are no deployments across regions; run the job in each region",
     "eval delete": "encamp cancels redundant evaluations by itself; `encamp system gc` removes finished ones",
     "node config": "change `client.servers` in the agent's configuration",
     "operator client-state": "`encamp node status -verbose -self` shows the node and its allocations",

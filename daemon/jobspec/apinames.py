@@ -148,6 +148,9 @@ BLOCKS: dict[str, ApiBlock] = {
             "Advertise": "advertise",
         },
     ),
+    "multiregion": ApiBlock({}, {"Strategy": _inner("strategy"), "Regions": ("region", "region", "Name")}),
+    "strategy": ApiBlock(_names("max_parallel on_failure")),
+    "region": ApiBlock(_names("count datacenters node_pool"), {"Meta": _META}, {"Name": ""}),
     "depends_on": ApiBlock(_names("job group condition timeout")),
     "connect": ApiBlock(
         {},
@@ -291,6 +294,7 @@ BLOCKS: dict[str, ApiBlock] = {
         },
         {
             "DependsOn": _inner("depends_on"),
+            "Multiregion": _inner("multiregion"),
             "Constraints": _CONSTRAINT,
             "Affinities": ("affinity", "affinity", ""),
             "Spreads": ("spread", "spread", ""),
@@ -304,7 +308,6 @@ BLOCKS: dict[str, ApiBlock] = {
             "Meta": _META,
         },
         {
-            "Multiregion": "multiregion",
             "Payload": "payload",
             "Dispatched": "dispatched",
             "ParentID": "parent_id",

@@ -18,7 +18,6 @@ _UPSTREAM_KEYS = "destination_peer destination_partition local_bind_socket_path 
 _ENVOY = "it configures Envoy, and the node's own proxy does that work"
 #: (block, key or inner block) -> values that are accepted.
 UNSUPPORTED: dict[tuple[str, str], tuple[Any, ...]] = {
-    ("job", "multiregion"): (),
     ("job", "consul_token"): ("",),
     ("job", "vault_token"): ("",),
     ("job", "consul_namespace"): ("",),

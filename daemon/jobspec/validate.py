@@ -17,6 +17,7 @@ from daemon.jobspec.rules.constraints import check_constraints
 from daemon.jobspec.rules.dependencies import check_dependencies
 from daemon.jobspec.rules.group import check_group
 from daemon.jobspec.rules.launches import check_launches
+from daemon.jobspec.rules.multiregion import check_multiregion
 from daemon.jobspec.rules.preferences import check_preferences
 from daemon.jobspec.rules.problem import Problem, Report, step
 from daemon.jobspec.rules.unsupported import check_unsupported
@@ -95,6 +96,8 @@ def _check_all(job: Job, report: Report, check_config: ConfigCheck | None) -> No
     check_preferences(job, report)
     check_launches(job, report)
     check_dependencies(job, report)
+    if job.multiregion is not None:
+        check_multiregion(job.multiregion, report.below("multiregion"))
     seen: Counter[str] = Counter()
     #: contents of groups without problems. The groups of a large job have mostly the same one.
     sound: set[bytes | None] = set()

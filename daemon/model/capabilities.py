@@ -23,6 +23,7 @@ Capability = Literal[
     ReadCapability,
     "register-job", "revert-job", "deregister-job", "purge-job", "evaluate-job", "tag-job-version", "stable-job",
     "dispatch-job", "force-periodic-job", "scale-job", "fail-deployment", "pause-deployment", "promote-deployment",
+    "unblock-deployment",
     "set-alloc-health-deployment", "delete-service-registration", "alloc-lifecycle", "alloc-exec", "alloc-node-exec",
     "read-fs", "host-volume-create", "host-volume-register", "host-volume-delete",
     "csi-write-volume", "csi-mount-volume", "csi-register-plugin",

@@ -121,6 +121,8 @@ class DeploymentStatus(StrEnum):
 
     RUNNING = "running"
     PAUSED = "paused"
+    #: it has succeeded in this region, and waits for the others of a multiregion job.
+    BLOCKED = "blocked"
     SUCCESSFUL = "successful"
     FAILED = "failed"
     CANCELLED = "cancelled"

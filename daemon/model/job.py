@@ -12,6 +12,7 @@ from daemon.model.base import NS_PER_S, Wire
 from daemon.model.connect import Connect
 from daemon.model.dependency import Dependency
 from daemon.model.enums import JobStatus, JobType
+from daemon.model.multiregion import Multiregion
 from daemon.model.policies import (
     Affinity,
     Constraint,
@@ -283,7 +284,7 @@ SUBMITTER_SINCE = 3
 class Job(Wire, frozen=True, kw_only=True):
     """A job as the user describes it: groups of tasks, with rules. (namespace, id) identifies it."""
 
-    newer: ClassVar[dict[str, int]] = {"ui": 2, "depends_on": 3, "denied_host_volumes": 3}
+    newer: ClassVar[dict[str, int]] = {"ui": 2, "depends_on": 3, "denied_host_volumes": 3, "multiregion": 3}
 
     id: str
     name: str = ""
@@ -303,6 +304,7 @@ class Job(Wire, frozen=True, kw_only=True):
     parameterized_job: ParameterizedConfig | None = None
     meta: dict[str, str] = {}
     ui: JobUI | None = None
+    multiregion: Multiregion | None = None
     #: compressed, see daemon.model.payload.
     payload: bytes = b""
     dispatched: bool = False

@@ -102,7 +102,7 @@ def _texts(keys: str) -> dict[str, str]:
 
 # fmt: off
 shape(Job, finish=_job,
-      constants=_texts("ConsulNamespace VaultNamespace NomadTokenID") | _nulls("Multiregion"))
+      constants=_texts("ConsulNamespace VaultNamespace NomadTokenID"))
 shape(TaskGroup, null_if_unset=("shutdown_delay_ns", "max_run_duration_ns"), finish=_group,
       constants=_nulls("Consul MaxClientDisconnect StopAfterClientDisconnect") | {"PreventRescheduleOnLost": False})
 shape(Task, finish=_task, constants=_nulls("Consul Schedule") | _texts("Kind"))

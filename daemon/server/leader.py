@@ -32,6 +32,7 @@ from daemon.server.drain.controller import DrainController
 from daemon.server.gc.controller import GcController
 from daemon.server.launches.controller import LaunchController
 from daemon.server.mass_loss.controller import MassLossController
+from daemon.server.multiregion.controller import RolloutController
 from daemon.server.nodes.controller import HeartbeatController
 from daemon.server.quarantine.controller import QuarantineController
 from daemon.server.quota_region import QuotaRegion
@@ -80,6 +81,7 @@ class Leader:
         add(DependencyController(context))
         add(QuotaRegion(context))
         add(Revocations(context, regions))
+        add(RolloutController(context, regions))
         if config.acl.enabled:
             add(ExpiredTokens(context, config.acl))
         if regions.authoritative not in ("", regions.own):

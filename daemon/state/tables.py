@@ -24,6 +24,7 @@ from daemon.model.launch import Launches
 from daemon.model.login import BindingRule, SealedAuthMethod
 from daemon.model.node import Node
 from daemon.model.quota import QuotaUsed, StoredQuota
+from daemon.model.rollout import Rollout
 from daemon.model.scaling import JobScaling
 from daemon.model.scheduler_config import SchedulerConfig
 from daemon.model.scopes import Namespace, NodePool
@@ -190,6 +191,7 @@ class Tables:
         #: earlier versions, newest first, without the latest.
         self.old_versions = table("old_versions", tuple[Job, ...], lambda row: row[0].key, "jobs")
         self.summaries = table("summaries", JobSummary, _job_key, "summaries")
+        self.rollouts = table("rollouts", Rollout, lambda row: row.key, "rollouts")
         self.launches = table("launches", Launches, _job_key, "launches")
         self.scaling = table("scaling", JobScaling, _job_key, "scaling")
         self.volumes = table("volumes", DynamicVolume, lambda row: (row.namespace, row.name, row.node_id), "volumes")

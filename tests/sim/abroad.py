@@ -16,21 +16,27 @@ WEST = "west"
 JOBS = 16
 
 
-def two_regions(cluster):
-    """Jobs go to another region by way of any server; the link between the regions is cut for half a minute."""
+def add_west(cluster, cut_s, joined_s):
+    """Start the server of the other region. Between the two times it cannot reach the first."""
     world = cluster.world
     west = SimServer(world, 9, 0, region=WEST)
     for server in cluster.servers:
         server.abroad = (west.target,)
+        for link in ((server.name, west.name), (west.name, server.name)):
+            world.at(cut_s, world.network.block, *link)
+            world.at(joined_s, world.network.unblock, *link)
     west.abroad = tuple(server.target for server in cluster.servers)
     west.boot()
     cluster.abroad.append(west)
+    return west
+
+
+def two_regions(cluster):
+    """Jobs go to another region by way of any server; the link between the regions is cut for half a minute."""
+    world = cluster.world
+    add_west(cluster, 40.0, 70.0)
     traveller = Traveller(world, cluster.users.servers)
     world.at(8.0, traveller.machine.boot, traveller.main)
-    for server in cluster.servers:
-        for link in ((server.name, west.name), (west.name, server.name)):
-            world.at(40.0, world.network.block, *link)
-            world.at(70.0, world.network.unblock, *link)
     world.at(cluster.plan.virtual_s - 0.5, traveller.compare)
     return (
         "a job was sent to another region",

@@ -35,6 +35,7 @@ from daemon.server.auth.acl import Acl
 from daemon.server.clock import Clock
 from daemon.server.cluster.gossip_pool import GossipPool
 from daemon.server.mass_loss.controller import MassLossController
+from daemon.server.multiregion import controller as rollout_controller
 from daemon.server.nodes.grace import GracePeriod
 from daemon.server.routing.to_region import RegionRouter
 from daemon.state.apply import plan as apply_plan
@@ -128,6 +129,10 @@ def _own_clock(real):
     return init
 
 
+def _without_turns(real):
+    return lambda row, region, own, others: real(row, region, own, dict.fromkeys(others, "blocked"))
+
+
 def _all_new(real):
     """A copy of a write is taken for another one."""
     return lambda table, write_id: None
@@ -181,6 +186,9 @@ BUGS = {
     "take a copy for a new write": Bug(WriteTable, "fault", _all_new, "took effect twice", 5, "late_copies"),
     "trust the scheduler with a quota": Bug(QuotaLedger, "budget", _drop, "is exceeded", 3, "quotas_short"),
     "ignore depends_on": Bug(GroupDecision, "gate", _drop, "placed too early", 1, "dependencies"),
+    "deploy in all regions at once": Bug(
+        rollout_controller, "next_step", _without_turns, "before its turn", 3, "multiregion"
+    ),
     "count only blocks in a quota": Bug(Draft, "_charge", _drop, "is in use", 1, "quotas_short"),
     "wake nothing that waits for a quota": Bug(
         BlockedEvals, "unblock_quota", lambda real: lambda *_: [], "waits for quota", 5, "quotas"

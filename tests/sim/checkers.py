@@ -22,6 +22,7 @@ from daemon.state.write_table import Repeated, WriteTable
 from tests.sim.catalog import Catalog
 from tests.sim.csi import Storage
 from tests.sim.dependencies import DependencyRules
+from tests.sim.multiregion import RolloutRules
 from tests.sim.process import CURRENT
 from tests.sim.quotas import QuotaRules
 from tests.sim.tell import tell
@@ -50,6 +51,7 @@ class Checkers:
         self.nodes_are_healthy = False
         self.catalog = Catalog(world)
         self.dependencies = DependencyRules(world)
+        self.rollouts = RolloutRules(world)
         self.quotas = QuotaRules(world)
         self.storage = Storage(world)
 
@@ -89,6 +91,7 @@ class Checkers:
         self.world.note(process.name, "applies", index, kind, checksum, result)
         self.entries += 1
         self._check_region(process.machine.region, command)
+        self.rollouts.check(process.machine.region, state, changes)
         if process.machine.region != "global":
             return
         if known != checksum:

@@ -17,6 +17,7 @@ from tests.sim.checkers import Checkers
 from tests.sim.faults import Chaos, Faults
 from tests.sim.fence import fence
 from tests.sim.loop import Stuck
+from tests.sim.multiregion import unfinished
 from tests.sim.nodes import SimNode
 from tests.sim.plan import Plan
 from tests.sim.rest import overdue, strangers, unrest
@@ -138,6 +139,7 @@ class Cluster:
             if leader := self.leader:
                 left = unrest(leader.state, self.nodes, leader.machine.wall_ns())
                 left += strangers([*self.servers, *self.abroad])
+                left += unfinished([leader, *self.abroad])
             late = self.leader is not None and world.loop.time() > calm_s + LOOKED_AT_S
             for what in overdue(self.leader.state, calm_ns)[:3] if late else ():
                 world.violated(what)

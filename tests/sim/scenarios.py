@@ -23,6 +23,7 @@ from tests.sim.csi import csi_volumes
 from tests.sim.dependencies import dependencies
 from tests.sim.faults import DAY_S, HOUR_S
 from tests.sim.jobs import make_checked, make_job
+from tests.sim.multiregion import multiregion
 from tests.sim.quotas import quotas
 from tests.sim.tokens import tokens
 
@@ -346,6 +347,7 @@ SCENARIOS = {
         servers_fall_silent,
         a_majority_returns,
         dependencies,
+        multiregion,
         quotas,
         csi_volumes,
         tokens,

@@ -27,7 +27,9 @@ def test_a_cluster_keeps_its_promises(seed):
     assert report.virtual_s >= 120 and report.faults == 20 and report.operations == 200
 
 
-@pytest.mark.parametrize("name", ["catalog", "dependencies", "quotas_short", "tokens_short", "csi_short"])
+@pytest.mark.parametrize(
+    "name", ["catalog", "dependencies", "multiregion", "quotas_short", "tokens_short", "csi_short"]
+)
 def test_a_cluster_survives(name):
     check(0, name)
 

@@ -160,6 +160,17 @@ def fail(session: Session, deployment: str, as_json: bool) -> None:
     _steered(session, deployment, as_json, DEPLOYMENT_FAIL, "was marked as failed")
 
 
+@command("unblock", example="encamp deployment unblock 5f3a")
+@click.argument("deployment", shell_complete=complete.deployments)
+@json_option
+@with_session
+def unblock(session: Session, deployment: str, as_json: bool) -> None:
+    """Mark the blocked deployment of a multiregion job as successful, in every region in which it is blocked."""
+    from daemon.api.rollouts import DEPLOYMENT_UNBLOCK
+
+    _steered(session, deployment, as_json, DEPLOYMENT_UNBLOCK, "is unblocked")
+
+
 @command("pause", example="encamp deployment pause 5f3a")
 @click.argument("deployment", shell_complete=complete.deployments)
 @json_option

@@ -38,15 +38,25 @@ def plan(ctx: click.Context, /, file: str, diff: bool, json_output: bool, verbos
     settings.merge_environment(os.environ)
     console = Console(settings.color)
     job, _ = job_file.load(console, settings, file=file, **given)
+    changes = False
     with connect.session(settings, console) as session:
-        answer = session.call(
-            JOB_PLAN, job=job, diff=diff or json_output, namespace=job.namespace, timeout_s=PLAN_S
-        )
-    if json_output:
-        console.json(to_json(answer, indent=2))
-    else:
-        for warning in answer.warnings:
-            console.warn(warning)
-        shown = file if file == "-" else shlex.quote(file)
-        console.lines(view.plan(answer, shown, verbose=verbose, color=console.color, with_diff=diff))
-    return CHANGES if view.changes(answer.annotations) or answer.failed_tg_allocs else 0
+        for region in job.multiregion.names if job.multiregion is not None else [settings.region]:
+            at: dict[str, Any] = {"namespace": job.namespace, "region": region}
+            answer = session.call(JOB_PLAN, job=job, diff=diff or json_output, timeout_s=PLAN_S, **at)
+            changes = changes or bool(view.changes(answer.annotations) or answer.failed_tg_allocs)
+            if json_output:
+                console.json(to_json(answer, indent=2))
+                continue
+            for warning in answer.warnings:
+                console.warn(warning)
+            shown = file if file == "-" else shlex.quote(file)
+            lines = view.plan(answer, shown, verbose=verbose, color=console.color, with_diff=diff)
+            if job.multiregion is None:
+                console.lines(lines)
+            else:
+                # a job has another index in each region
+                cut = next(
+                    (at for at, line in enumerate(lines) if line.startswith("Job Modify Index")), len(lines)
+                )
+                console.section(f'Region "{region}"', lines[:cut])
+    return CHANGES if changes else 0

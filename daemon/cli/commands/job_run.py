@@ -143,7 +143,11 @@ def _submit(
     )
     for warning in answer.warnings:
         session.console.warn(warning)
-    if detach or not answer.eval_id:
+    if answer.rollout_id and not detach:
+        from daemon.cli.following import rollout
+
+        verdict = rollout.follow(session, job, answer.rollout_id, timeout_s)
+    elif detach or not answer.eval_id:
         verdict = Verdict(Outcome.REGISTERED, f'Job "{job.id}" is registered')
         if not json_output:
             session.console.progress(["Job registration successful", *_next(session, job, answer)])
@@ -162,6 +166,8 @@ def _next(session: Session, job: Job, answer: JobRegisterResponse) -> list[str]:
     """The evaluation's id; for a periodic or parameterized job, how or when it is launched."""
     if answer.eval_id:
         return [f"Evaluation ID: {answer.eval_id}"]
+    if answer.rollout_id:
+        return [f"`encamp job status {job.id}` shows its progress in each region"]
     if job.parameterized_job is not None:
         return [f"`encamp job dispatch {job.id}` launches it"]
     found = session.call(JOB_GET, id=job.id, namespace=job.namespace).next_launch_ns

@@ -46,6 +46,8 @@ def status(
         try:
             one_job.show(session, job, with_evals, all_allocs, verbose, as_json, is_short=is_short)
         except NotFound:
+            if not as_json and one_job.show_unregistered(session, job, verbose):
+                return
             ctx = click.get_current_context()
             if ctx.parent is not ctx.find_root():
                 raise

@@ -26,6 +26,7 @@ from daemon.model.job import Job
 @option("-purge", "purge", is_flag=True, help="Delete the job, with its versions and its history.")
 @option("-detach", "detach", is_flag=True, help="Do not wait until the job has stopped.")
 @option("-yes", "yes", is_flag=True, help="Do not ask for confirmation if JOB is only a prefix of the id.")
+@option("-global", "everywhere", is_flag=True, help="Stop a multiregion job in all its regions.")
 @option("-no-shutdown-delay", "no_delay", is_flag=True, help="Skip the job's shutdown_delay.")
 @option(
     "-eval-priority",
@@ -42,6 +43,7 @@ def stop(
     purge: bool,
     detach: bool,
     yes: bool,
+    everywhere: bool,
     no_delay: bool,
     priority: int | None,
     verbose: bool,
@@ -59,6 +61,7 @@ def stop(
     before = session.call(ALLOC_LIST, job=stub.id, **at).allocations
     ran = {each.id for each in before if not each.client_terminal}
     wish = {**at, "id": stub.id, "no_shutdown_delay": no_delay, "eval_priority": priority or 0}
+    wish["global_"] = everywhere and stopped.multiregion is not None
     # after a purge, there are no allocations to wait for; so without -detach, the purge comes last
     answer = session.call(JOB_DEREGISTER, purge=purge and detach, **wish)
     if detach:

@@ -19,6 +19,7 @@ from daemon.cli.views import jobs as view
 from daemon.cli.views import launches as launch_view
 from daemon.cli.views.metrics import failures
 from daemon.model.base import to_json
+from daemon.model.errors import EncampError
 
 
 def show(
@@ -73,6 +74,8 @@ def show(
         explained = session.call(EVAL_GET, id=blocked.id, **at)
         console.section("Placement Failure", failures(blocked.failed_tg_allocs, explained.explanations))
         console.line(f"`encamp job why {stub.id}` explains why.")
+    if answer.job.multiregion is not None:
+        show_regions(session, stub.namespace, stub.id, answer.job.multiregion.names, verbose)
     if latest is not None:
         console.section("Latest Deployment", deployment_view.whole(latest, **verbose_color))
     shown = allocs
@@ -82,3 +85,27 @@ def show(
     if hidden := len(allocs) - len(shown):
         rows = [*rows, f"{many(hidden, 'ended allocation')} of older versions: -all-allocs"]
     console.section("Allocations", rows or ["No allocations placed"])
+
+
+def show_regions(session: Session, namespace: str, job_id: str, regions: list[str], verbose: bool) -> None:
+    """Print how far each region of a multiregion job is."""
+    from daemon.cli.following import rollout
+
+    found = rollout.parts(session, namespace, job_id, regions)
+    session.console.section(
+        "Multiregion Deployment", rollout.lines(found, verbose=verbose, color=session.console.color)
+    )
+
+
+def show_unregistered(session: Session, job_id: str, verbose: bool) -> bool:
+    """The same for a job that this region has accepted but not registered. False if there is none."""
+    from daemon.api.rollouts import ROLLOUT_GET
+
+    try:
+        row = session.call(ROLLOUT_GET, id=job_id).rollout
+    except EncampError:
+        return False
+    if row is not None:
+        session.console.line(f'Job "{job_id}" is not registered in this region.')
+        show_regions(session, row.namespace, job_id, row.multiregion.names, verbose)
+    return row is not None

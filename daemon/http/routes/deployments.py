@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from daemon.api import deployments as api
+from daemon.api.rollouts import DEPLOYMENT_UNBLOCK
 from daemon.http.errors import HttpError
 from daemon.http.exchange import Exchange
 from daemon.http.route import route, serve
@@ -45,10 +46,10 @@ async def set_health(exchange: Exchange) -> object:
     return await _change(exchange, "set health of allocations for a")
 
 
-@route(None, "PUT /v1/deployment/unblock/{id}")
-async def unblock(_: Exchange) -> None:
-    """Not supported: status 501."""
-    raise HttpError(501, "encamp has no deployments across regions; register the job in each region")
+@route(DEPLOYMENT_UNBLOCK, missing=_MISSING)
+async def unblock(exchange: Exchange) -> object:
+    """End the blocked deployment of a multiregion job as successful, in all its regions."""
+    return await _change(exchange, "unblock")
 
 
 async def _change(exchange: Exchange, verb: str, **defaults: object) -> object:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from daemon.jobspec.diagnostics import nearest, warning
 from daemon.jobspec.schema import policies
 from daemon.jobspec.schema.dependencies import dependencies
+from daemon.jobspec.schema.multiregion import multiregion
 from daemon.jobspec.schema.ports import group_networks, move_task_ports
 from daemon.jobspec.schema.reader import Fields, Reader
 from daemon.jobspec.schema.services import services
@@ -48,6 +49,7 @@ def build_job(fields: Fields, reader: Reader) -> Job:
         parameterized_job=policies.parameterized(fields.one("parameterized")),
         meta=reader.text_map(fields, "meta"),
         depends_on=dependencies(fields),
+        multiregion=multiregion(fields.one("multiregion"), reader),
         ui=_ui(fields.one("ui")),
         task_groups=tuple(groups),
         **{"name": fields.label or fields.values.get("id", ""), **given},

@@ -5,6 +5,7 @@ from __future__ import annotations
 from daemon.jobspec.schema.blocks import Child, Key, block
 from daemon.jobspec.schema.connect import CONNECT
 from daemon.jobspec.schema.dependencies import DEPENDS_ON
+from daemon.jobspec.schema.multiregion import MULTIREGION
 from daemon.jobspec.schema.vault import VAULT
 from daemon.jobspec.schema.volume_tables import CSI_PLUGIN, VOLUME, VOLUME_MOUNT
 
@@ -390,7 +391,7 @@ JOB = block("job", "The outermost block. Its label is the job's id.",
     Child("ui", UI), Child("secret", SECRET, many=True, labels=1), Child("periodic", PERIODIC),
     Child("parameterized", PARAMETERIZED), Child("constraint", CONSTRAINT, many=True),
     Child("affinity", AFFINITY, many=True), Child("spread", SPREAD, many=True),
-    Child("depends_on", DEPENDS_ON, many=True),
+    Child("depends_on", DEPENDS_ON, many=True), Child("multiregion", MULTIREGION),
     Child("group", GROUP, many=True, labels=1), Child("task", TASK, many=True, labels=1, within="group"),
     Child("update", UPDATE), Child("migrate", MIGRATE), Child("reschedule", RESCHEDULE), Child("consul", CONSUL),
     Child("vault", VAULT),

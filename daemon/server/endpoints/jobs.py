@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from itertools import pairwise
 
 from msgspec.structs import replace
@@ -18,9 +18,10 @@ from daemon.model.alloc import DesiredTransition
 from daemon.model.defaults import canonicalize
 from daemon.model.enums import Trigger
 from daemon.model.errors import InvalidInput, NotFound
-from daemon.model.job import Job, TaskGroup
+from daemon.model.job import Job, JobSource, TaskGroup
 from daemon.model.metrics import AllocMetric
 from daemon.model.plan import GroupAnnotation
+from daemon.model.rollout import for_region
 from daemon.model.round_trip import spelled_as, with_own_fields, without_nomad_only
 from daemon.model.vault import VaultSettings
 from daemon.rpc.dispatch import Call, handles, require
@@ -30,9 +31,11 @@ from daemon.server.consul_advice import consul_warnings
 from daemon.server.context import ServerContext, is_parent
 from daemon.server.csi.jobs import denied_host_volumes, volume_warnings
 from daemon.server.endpoints.dry_run import DryRunner
+from daemon.server.endpoints.rollouts import RolloutEndpoints
 from daemon.server.launches.periodic import next_ns
 from daemon.server.places import check_places
 from daemon.server.queries import namespace_of
+from daemon.server.routing.to_region import RegionRouter
 from daemon.server.variables.access import access_warnings
 from daemon.server.vault import admission as vault
 from daemon.server.why.job import why
@@ -47,46 +50,34 @@ class JobEndpoints:
     """Handlers of Job.*."""
 
     def __init__(
-        self, context: ServerContext, dry_runner: DryRunner, acl: Acl, vaults: Mapping[str, VaultSettings]
+        self,
+        context: ServerContext,
+        dry_runner: DryRunner,
+        acl: Acl,
+        vaults: Mapping[str, VaultSettings],
+        regions: Callable[[], RegionRouter],
     ) -> None:
         self._vaults = vaults
         self._context = context
         self._acl = acl
         self._dry_runner = dry_runner
         self._sound = SoundJobs()
+        self.rollouts = RolloutEndpoints(context, regions, self._prepare)
 
     # ---- writes ----
 
     @handles(api.JOB_REGISTER)
     async def register(self, request: api.JobRegisterRequest, call: Call) -> api.JobRegisterResponse:
         """Create or change a job, and ask for its evaluation."""
-        self._context.admit("the job", False)
-        self._context.check_open("the job")
-        _check_priority(request.eval_priority)
-        job = self._admit(request, call)
-        require_volumes(job, call)
-        source = request.submission
-        if request.preserve_resources:
-            job = _with_resources(job, self._context.state.job(*job.key))
-        if request.preserve_counts:
-            written, job = job, _with_counts(job, self._context.state.job(*job.key))
-            if source is not None and self._context.state.feature_level >= source.newer["written_counts"]:
-                source = source.recounted(written, job)
+        if request.job.multiregion is not None:
+            return await self.rollouts.register(request, call)
+        job, source, warnings = self._prepare(request, call)
         # a periodic or parameterized job is launched, never run itself
         evaluation = (
             None
             if is_parent(job)
             else self._context.evaluation(job, Trigger.JOB_REGISTER, priority=request.eval_priority)
         )
-        warnings = self._warnings(job)
-        if source is not None and len(source.source) + len(source.variables_text) > SOURCE_BYTES_MAX:
-            source, warnings = (
-                None,
-                (
-                    *warnings,
-                    "the job file is larger than 1 MB; its text is not kept",
-                ),
-            )
         changes = await self._context.propose(
             JobRegister(
                 time_ns=self._context.clock.now_ns(),
@@ -107,6 +98,33 @@ class JobEndpoints:
             warnings=warnings,
         )
 
+    def _prepare(
+        self, request: api.JobRegisterRequest, call: Call
+    ) -> tuple[Job, JobSource | None, tuple[str, ...]]:
+        """The job and the source to store, and warnings. Raises what the submission is refused for."""
+        self._context.admit("the job", False)
+        self._context.check_open("the job")
+        _check_priority(request.eval_priority)
+        job = self._admit(request, call)
+        require_volumes(job, call)
+        source = request.submission
+        if request.preserve_resources:
+            job = _with_resources(job, self._context.state.job(*job.key))
+        if request.preserve_counts:
+            written, job = job, _with_counts(job, self._context.state.job(*job.key))
+            if source is not None and self._context.state.feature_level >= source.newer["written_counts"]:
+                source = source.recounted(written, job)
+        warnings = self._warnings(job)
+        if source is not None and len(source.source) + len(source.variables_text) > SOURCE_BYTES_MAX:
+            source, warnings = (
+                None,
+                (
+                    *warnings,
+                    "the job file is larger than 1 MB; its text is not kept",
+                ),
+            )
+        return job, source, warnings
+
     def _warnings(self, job: Job) -> tuple[str, ...]:
         """What only the servers can know to be wrong with a valid job."""
         state, reads_all = self._context.state, self._context.jobs_read_all_variables
@@ -121,6 +139,8 @@ class JobEndpoints:
         job, namespace = request.job, request.namespace
         if namespace and namespace != job.namespace:
             job = replace(job, namespace=namespace)
+        if job.multiregion is not None:
+            job = for_region(job, self._context.region)
         job = canonicalize(self._context.state.scopes.with_pool(job))
         # only the servers launch children: a job file that names a parent makes an independent job
         job = replace(
@@ -212,6 +232,7 @@ class JobEndpoints:
         namespace = namespace_of(request.namespace)
         if request.purge:
             call.require("purge-job", namespace)
+        await self.rollouts.stop(request, call)
         job = self._context.state.job(namespace, require(request.id, "a job id"))
         if job is None:
             return api.EvalIdResponse(index=self._context.state.index)

@@ -50,6 +50,7 @@ from daemon.server.nodes.connections import NodeConnections
 from daemon.server.nodes.handover import Handover
 from daemon.server.nodes.watch import NodeWatch
 from daemon.server.routing.to_node import NodeRouter
+from daemon.server.routing.to_region import RegionRouter
 from daemon.server.variables.encrypter import Encrypter
 
 
@@ -69,6 +70,7 @@ class Parts:
     watch: NodeWatch
     handover: Handover
     changes: ChangeBuffer
+    regions: Callable[[], RegionRouter]
 
     @property
     def authorities(self) -> Authorities:
@@ -79,6 +81,7 @@ class Parts:
 def endpoints(parts: Parts) -> list[object]:
     """One object of handlers for each subject."""
     context, leader = parts.context, parts.leader
+    jobs = JobEndpoints(context, DryRunner(context, leader), parts.acl, parts.config.vaults, parts.regions)
     return [
         AllocEndpoints(context, leader),
         AuthMethodEndpoints(context, parts.config.acl, parts.tokens),
@@ -90,7 +93,8 @@ def endpoints(parts: Parts) -> list[object]:
         EvalEndpoints(context, leader),
         EventEndpoints(context, parts.changes),
         HeartbeatEndpoints(context, leader, parts.connections),
-        JobEndpoints(context, DryRunner(context, leader), parts.acl, parts.config.vaults),
+        jobs,
+        jobs.rollouts,
         JobListEndpoints(context),
         KeyEndpoints(context, parts.keyring),
         LaunchEndpoints(context, leader),

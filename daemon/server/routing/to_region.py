@@ -11,6 +11,7 @@ no time after the first requests.
 
 from __future__ import annotations
 
+import dataclasses
 from collections import Counter
 from collections.abc import Callable
 from typing import Any, TypeVar
@@ -127,6 +128,11 @@ class RegionRouter:
             ),
             operation.response,
         )
+
+    async def call_as(self, call: Call, region: str, operation: Operation[Q, A], request: Q) -> A:
+        """Ask another region in the name of a caller, whose rights that region judges."""
+        answer = await self._forward(region, request, dataclasses.replace(call, operation=operation))
+        return decode(answer, operation.response)
 
     async def _forward(self, region: str, request: Any, call: Call) -> bytes:
         """Raises: what the other region raised; Unavailable, when none of its servers can answer."""

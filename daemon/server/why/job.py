@@ -86,7 +86,9 @@ def why(state: State, job: Job, now_ns: int, *, with_chains: bool = True) -> Job
         return replace(
             answer, headline=headline, groups=tuple(groups), blocked_eval=blocked.id if blocked else ""
         )
-    headline = revert_notice(state, job) or queued or _unevaluated(state, job, evals)
+    headline = (
+        _of_rollout(state, job) or revert_notice(state, job) or queued or _unevaluated(state, job, evals)
+    )
     return replace(
         answer,
         ok=not job.stop and not queued and all(not group.lines for group in groups),
@@ -94,6 +96,14 @@ def why(state: State, job: Job, now_ns: int, *, with_chains: bool = True) -> Job
         groups=tuple(groups),
         blocked_eval=blocked.id if blocked is not None else "",
     )
+
+
+def _of_rollout(state: State, job: Job) -> str:
+    """The headline of a multiregion job that waits for other regions; "" for any other."""
+    row = state.table("rollouts").get(job.key)
+    if row is None or not row.is_open or not row.description:
+        return ""
+    return f"its {'next version' if row.job is not None else 'deployment'} is {row.phase}: {row.description}."
 
 
 def _unevaluated(state: State, job: Job, evals: list[Evaluation]) -> str:

@@ -73,7 +73,13 @@ def change_deployment(draft: Draft, change: DeploymentChange) -> None:
     if row is None or refused is not None:
         draft.drop(change.deployment_id, str(refused))
         return
-    _set_status(draft, row, change.status, change.status_description)
+    rollout = draft.tables.rollouts.get((row.namespace, row.job_id))
+    is_part = rollout is not None and rollout.is_open and rollout.job_version == row.job_version
+    if is_part and change.status == DeploymentStatus.SUCCESSFUL:
+        # the version is not stable yet: another region may still fail it
+        _set_status(draft, row, DeploymentStatus.BLOCKED, "waiting for the other regions")
+    else:
+        _set_status(draft, row, change.status, change.status_description)
 
 
 @applies(DeploymentStatusUpdate)

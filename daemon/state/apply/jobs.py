@@ -10,6 +10,7 @@ from daemon.model.enums import EvalStatus, JobStatus
 from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job, JobSource
+from daemon.model.rollout import Phase
 from daemon.state.allocs.table import JobKey
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.apply.launches import plan_launches
@@ -27,6 +28,8 @@ def apply_register(draft: Draft, command: JobRegister) -> None:
     if refused is not None:
         draft.changes.result = refused
         return
+    if command.job.multiregion is None:
+        _cancel_rollout(draft, command.job.key, "the job was submitted for this region alone")
     spec = as_launched(stored, command.job)
     changed = stored is None or not same_spec(stored, spec)
     if stored is not None and not changed:
@@ -70,6 +73,13 @@ def carry_source(draft: Draft, before: Job, after: Job) -> None:
         _keep_source(draft, after, source.recounted(before, after))
 
 
+def _cancel_rollout(draft: Draft, key: JobKey, why: str) -> None:
+    """A version that waits for this region's turn must not replace what a person has asked for since."""
+    row = draft.tables.rollouts.get(key)
+    if row is not None and row.is_open:
+        draft.upsert(draft.tables.rollouts, row.ended(Phase.FAILED, why))
+
+
 def _keep_source(draft: Draft, job: Job, source: JobSource) -> None:
     sources = draft.tables.sources.get(job.key) or {}
     draft.tables.sources.put(job.key, {**sources, job.version: source})
@@ -85,6 +95,7 @@ def apply_deregister(draft: Draft, command: JobDeregister) -> None:
             f"there is no job {command.job_id} in namespace {command.namespace}", job_id=command.job_id
         )
         return
+    _cancel_rollout(draft, key, "the job was stopped")
     if command.no_shutdown_delay and not command.purge:
         _hurry(draft, key)
     if command.purge:
@@ -124,6 +135,7 @@ def purge_job(draft: Draft, job: Job) -> None:
             draft.end_eval(evaluation, EvalStatus.COMPLETE, "the job was purged")
     for deployment in draft.tables.deployments.of_job(job.key):
         draft.remove_deployment(deployment)
+    draft.remove(draft.tables.rollouts, job.key)
     draft.remove_job(job)
 
 

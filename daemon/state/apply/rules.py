@@ -22,6 +22,7 @@ from daemon.state.apply import (  # noqa: F401
     quarantine,
     quotas,
     restore,
+    rollouts,
     scaling,
     services,
     settings,

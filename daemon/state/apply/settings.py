@@ -84,6 +84,8 @@ def apply_namespace_delete(draft: Draft, command: NamespaceDelete) -> None:
     elif draft.remove(draft.tables.namespaces, name):
         forget_namespace(draft, name)
         forget_intentions(draft, name)
+        for key in sorted(each.key for each in tables.rollouts.values() if each.namespace == name):
+            draft.remove(tables.rollouts, key)
     else:
         draft.drop(name, "there is no such namespace")
 

@@ -28,8 +28,8 @@ EXAMPLES = {
     for text in _FENCE.findall(page)
     if (match := re.match(r'job "([\w-]+)"', text))
 }
-#: tests/system/agents/test_mesh.py runs its examples.
-MESH = (ROOT / "docs/manual/connect.md").read_text()
+#: their examples need more than one plain agent, and have tests of their own.
+GUIDES = [(ROOT / "docs/manual" / name).read_text() for name in ("connect.md", "multiregion.md")]
 #: the variables that examples read.
 PUTS = re.findall(r"^encamp var put .*$", PAGES["blocks.md"], re.MULTILINE)
 #: the command that asks for a launch, as the page has it.
@@ -64,7 +64,9 @@ def blocks_of(block: BlockDef, seen: set[str]) -> Iterator[str]:
 @pytest.mark.parametrize("name", sorted(blocks_of(tables.JOB, set())))
 def test_every_block_is_shown_in_an_example(name: str) -> None:
     shown = re.compile(rf'^\s*{name}( "[^"]*")? {{', re.MULTILINE)
-    assert any(shown.search(text) for text in (*EXAMPLES.values(), MESH)), f"no example has the block {name}"
+    assert any(shown.search(text) for text in (*EXAMPLES.values(), *GUIDES)), (
+        f"no example has the block {name}"
+    )
     words = re.findall(r"^## (.*)$", PAGES["blocks.md"], re.MULTILINE)
     named = {word.strip() for line in words for word in line.split(",")}
     assert name in named | {"target", "port"}, f"docs/manual/blocks.md has no section on {name}"

@@ -87,6 +87,7 @@ Deployment.List                     read-job                     operator reader
 Deployment.Pause                    pause-deployment             operator
 Deployment.Promote                  promote-deployment           operator
 Deployment.SetAllocHealth           set-alloc-health-deployment  operator
+Deployment.Unblock                  unblock-deployment           operator
 Eval.GetEval                        read-job                     operator reader
 Eval.List                           read-job                     operator reader
 Event.Stream                        read-job                     operator reader
@@ -194,6 +195,10 @@ Region.Ask                          -
 Region.List                         status:read                  operator reader http
 Region.ReadShared                   -
 Region.Stream                       -
+Rollout.Get                         read-job                     operator reader
+Rollout.Phases                      -
+Rollout.Stage                       register-job                 operator
+Rollout.Unblock                     unblock-deployment           operator
 Scaling.GetPolicy                   read-scaling-policy          operator reader
 Scaling.ListPolicies                list-scaling-policies        operator reader
 Search.FuzzySearch                  self:read                    operator reader

@@ -15,7 +15,7 @@ READ = """host-volume-read list-jobs read-job read-job-scaling read-services csi
 list-scaling-policies read-scaling-policy parse-job read-intentions"""
 SUBMIT = """delete-service-registration deregister-job evaluate-job fail-deployment force-periodic-job pause-deployment
     plan-job promote-deployment purge-job register-job revert-job scale-job set-alloc-health-deployment stable-job
-    tag-job-version"""
+    tag-job-version unblock-deployment"""
 
 
 def rights(*texts, **more):

@@ -37,7 +37,7 @@ LEAST = {
         Node.CSIVolume Node.ReportCSI
         Node.Left Node.ReadSources Node.Register Node.ReportVolume Node.SignIdentities Node.TakeTurn Node.UpdateAlloc
         Node.UpdateStatus Node.UpdateStatuses Node.SignMesh Node.WatchMesh
-        Raft.Snapshot Region.Ask Region.ReadShared Region.Stream Server.Pledge
+        Rollout.Phases Raft.Snapshot Region.Ask Region.ReadShared Region.Stream Server.Pledge
         Server.Register Server.Relay Server.Status Worker.Lend Server.ReadAudit Node.IssueCertificate""",
     "read-intentions": "Intention.Check Intention.List",
     "write-intentions": "Intention.Delete Intention.Upsert",
@@ -48,14 +48,15 @@ LEAST = {
         Deployment.GetDeployment Deployment.List Eval.GetEval Eval.List Event.Stream Job.Deployments Job.GetJob
         Job.GetJobSubmission Job.GetJobSummary Job.GetJobVersions
         Job.LatestDeployment Job.Validate Job.Why Service.Get Service.List
-        Allocations.Traffic Connect.Status Vault.GetAuthority Vault.ListGrants""",
+        Rollout.Get Allocations.Traffic Connect.Status Vault.GetAuthority Vault.ListGrants""",
     "read-job-scaling": "Job.ScaleStatus",
     "list-scaling-policies": "Scaling.ListPolicies",
     "read-scaling-policy": "Scaling.GetPolicy",
     "read-logs": "FileSystem.Logs",
     "read-fs": "FileSystem.List FileSystem.Stat FileSystem.Stream",
     "plan-job": "Job.Plan",
-    "register-job": "Job.Register",
+    "register-job": "Job.Register Rollout.Stage",
+    "unblock-deployment": "Deployment.Unblock Rollout.Unblock",
     "deregister-job": "Job.Deregister",
     "revert-job": "Job.Revert",
     "evaluate-job": "Job.Evaluate",

@@ -142,11 +142,11 @@ async def test_parsing_leaves_open_what_the_file_does_not_say(http):
     assert status == 400 and text.startswith("Failed to parse job: input.hcl:10:")
 
 
-async def test_an_unknown_field_is_a_warning_and_an_unsupported_one_an_error(http):
+async def test_an_unknown_field_is_a_warning_and_a_wrong_one_an_error(http):
     answer = await http.put("/v1/jobs", job(group={"Novelty": 1}) | {"Other": 1})
     assert "Job.TaskGroups[0].Novelty" in answer["Warnings"] and "Other" in answer["Warnings"]
     status, text = await http.refusal("PUT", "/v1/jobs", job(Multiregion={"Regions": [{"Name": "a"}]}))
-    assert status == 500 and "Job.Multiregion" in text
+    assert "there is no region 'a'" in text
     status, text = await http.refusal("PUT", "/v1/jobs", job(group={"Count": "many"}))
     assert status == 500 and "Job.TaskGroups[0].Count" in text
 

@@ -1,0 +1,75 @@
+"""Decides the next phase of this region's part in a rollout. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from daemon.model.enums import DeploymentStatus, EvalStatus
+from daemon.model.rollout import Phase, Rollout
+from daemon.state.state import State
+
+#: what is known of a region whose phase is not.
+SILENT, ABSENT = "does not answer", "has not got this submission (submit the job again)"
+DONE = "the job is deployed in all regions"
+_DEPLOYED = (Phase.BLOCKED, Phase.SUCCESSFUL)
+
+
+class Step(NamedTuple):
+    """A phase, with what it waits for or why it has failed."""
+
+    phase: Phase
+    description: str = ""
+
+
+def own_step(state: State, row: Rollout) -> Step:
+    """How far this region is by itself."""
+    if row.phase is Phase.PENDING:
+        return Step(Phase.PENDING)
+    job = state.job(*row.key)
+    mine = (each for each in state.deployments_by_job(*row.key) if each.job_version == row.job_version)
+    deployment = max(
+        (each for each in mine if not each.retried), key=lambda each: each.create_index, default=None
+    )
+    if deployment is not None and deployment.status is DeploymentStatus.FAILED:
+        return Step(Phase.FAILED, deployment.status_description)
+    if job is None or job.stop or job.version != row.job_version:
+        return Step(Phase.FAILED, "the job was changed or stopped in this region")
+    if deployment is not None and deployment.active:
+        return Step(Phase.BLOCKED if deployment.status is DeploymentStatus.BLOCKED else Phase.RUNNING)
+    # a version without a deployment is done when it has been evaluated
+    evals = state.evals_by_job(*row.key) if row.phase is Phase.RUNNING else ()
+    is_queued = any(each.status is EvalStatus.PENDING and not each.wait_until_ns for each in evals)
+    return Step(Phase.RUNNING if is_queued else Phase.BLOCKED)
+
+
+def next_step(row: Rollout, region: str, own: Step, others: Mapping[str, str]) -> Step:
+    """`others`: region -> its phase, SILENT or ABSENT."""
+    if own.phase is Phase.FAILED:
+        return own
+    names, strategy = row.multiregion.names, row.multiregion.strategy
+    before = names[: names.index(region)]
+    rest = [name for name in names if name != region]
+    decisive = {"fail_all": rest, "fail_local": [], "": before if own.phase is not Phase.BLOCKED else []}
+    if failed := [name for name in decisive[strategy.on_failure] if others[name] == Phase.FAILED]:
+        return Step(Phase.FAILED, f'region "{failed[0]}" has failed')
+    if own.phase is Phase.PENDING:
+        busy = [name for name in before if others[name] not in (*_DEPLOYED, Phase.FAILED)]
+        is_turn = not strategy.max_parallel or len(busy) < strategy.max_parallel
+        return Step(Phase.RUNNING) if is_turn else Step(Phase.PENDING, _waiting(busy, others))
+    if own.phase is Phase.RUNNING:
+        return own
+    behind = [name for name in rest if others[name] not in _DEPLOYED]
+    if not behind:
+        return Step(Phase.SUCCESSFUL, DONE)
+    if failed := [name for name in behind if others[name] == Phase.FAILED]:
+        advice = "`encamp deployment unblock` keeps this version, and `encamp deployment fail` rejects it"
+        return Step(Phase.BLOCKED, f'region "{failed[0]}" has failed; {advice}')
+    return Step(Phase.BLOCKED, _waiting(behind, others))
+
+
+def _waiting(names: list[str], others: Mapping[str, str]) -> str:
+    name = next((each for each in names if others[each] in (SILENT, ABSENT)), names[0])
+    return f'waiting for region "{name}"' + (
+        f", which {others[name]}" if others[name] in (SILENT, ABSENT) else ""
+    )
