@@ -186,14 +186,8 @@ class Server:
             self.to_node.serve_on(each)
         parts = Parts(
             *(context, self.config, leader, self.acl, self.tokens, self.keyring, self.encrypter),
-            *(
-                self.connections,
-                self.to_node,
-                self.watch,
-                self._handover,
-                self.change_buffer,
-                lambda: self.regions,
-            ),
+            *(self.connections, self.to_node, self.watch, self._handover, self.change_buffer),
+            lambda: self.regions,
         )
         dispatcher.acl = self.acl if self.config.acl.enabled else None
         dispatcher.task_acl, dispatcher.is_http_open = self.acl, context.is_http_open

@@ -49,7 +49,7 @@ _TEXTS: list[tuple[tuple[str, tuple[str, ...]], str, str]] = [
     (_NETWORK, "port.to if port.to > 0 else port.value", "port.to or port.value"),
     (_NETWORKS, "if not is_ours or not self._leases:", "if False:"),
     (_NETWORKS, "if not is_ours and not is_gone:", "if False:"),
-    (_LOGS, "if not self._is_there() or", "if"),
+    (_LOGS, "is_gone = not self._is_there()", "is_gone = False"),
     (_LOGS, "if size >= self._file_max_bytes + self._line_max_bytes:", "if True:"),
 ]  # fmt: skip
 

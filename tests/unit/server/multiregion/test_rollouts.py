@@ -12,6 +12,7 @@ from daemon.model.policies import UpdateStrategy
 from daemon.model.write import WriteId
 from daemon.server.auth.replication import WAIT_S
 from daemon.server.config import AclConfig
+from daemon.server.multiregion.controller import POLL_S
 from tests.support.aclkit import add_node, ask, everything_in, new_token, token_for
 from tests.support.clusterkit import Network, until
 from tests.support.serverkit import make_job
@@ -57,7 +58,7 @@ class Regions:
             return [row and row.phase for row in map(self.row, NAMES)] == phases.split()
 
         await until(phases, are_reached)
-        await asyncio.sleep(3)
+        await asyncio.sleep(3 * POLL_S)
         assert are_reached(), [self.row(name) for name in NAMES]
 
     def deployment(self, name):
@@ -104,7 +105,7 @@ async def regions(request):
                 for host, node in zip(hosts, nodes, strict=True):
                     request = api.NodeHeartbeatRequest(node_id=node.id, secret_id=node.secret_id)
                     await host.call(api.NODE_HEARTBEAT, request)
-                await asyncio.sleep(2)
+                await asyncio.sleep(2 * POLL_S)
 
         beating = asyncio.create_task(beat())
         yield Regions(hosts)
