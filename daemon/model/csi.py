@@ -237,6 +237,15 @@ def requests_of(group: TaskGroup, index: int) -> dict[str, VolumeRequest]:
     return {source_of(each, index): each for each in requests}
 
 
+def sources_of(group: TaskGroup) -> set[str]:
+    """The sources of type `csi` of all allocations of a group."""
+    return {
+        source_of(each, index)
+        for each in group.csi_requests
+        for index in range(group.count if each.per_alloc else 1)
+    }
+
+
 def mode_for(request: VolumeRequest, volume: CSIVolume) -> str:
     """The access mode of a claim; "" if the volume does not offer what the request needs."""
     if request.access_mode:

@@ -245,9 +245,8 @@ class TaskGroup(Wire, frozen=True, kw_only=True):
         """How long after the loss of its node its work has stopped itself; None: it does not stop itself."""
         if self.disconnect is None or self.disconnect.stop_on_client_after_ns is None:
             return None
-        return self.disconnect.stop_on_client_after_ns + max(
-            _KILL_MIN_NS, *(t.kill_timeout_ns for t in self.tasks), 0
-        )
+        kill = max((task.kill_timeout_ns for task in self.tasks), default=0)
+        return self.disconnect.stop_on_client_after_ns + max(_KILL_MIN_NS, kill)
 
     @property
     def has_checks(self) -> bool:

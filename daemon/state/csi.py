@@ -16,8 +16,9 @@ from daemon.model.csi import (
     VolumeKey,
     VolumeRecords,
     VolumeView,
+    conflicts,
     plugin_on,
-    requests_of,
+    sources_of,
 )
 from daemon.model.enums import NodeStatus
 from daemon.model.job import Job
@@ -75,10 +76,12 @@ class CSITables:
                     found.append((node, info if node.status == NodeStatus.READY else away))
         return sorted(found, key=lambda each: (each[0].id, each[1].alloc_id))
 
-    def holders(self, key: VolumeKey) -> Iterator[tuple[str, CSIClaim]]:
-        """Node and claim of the allocations that shall go on running."""
+    def holders(self, key: VolumeKey, against: CSIClaim | None = None) -> Iterator[tuple[str, CSIClaim]]:
+        """Node and claim of the allocations that shall go on running; `against`: only those that conflict with it."""
         for node_id, attachment in self._tables.csi_attachments.of_volume(key).items():
             for claim in attachment.claims:
+                if against is not None and not conflicts(against, claim):
+                    continue
                 alloc = self._tables.allocs.bare(claim.alloc_id)
                 if alloc is not None and not alloc.terminal:
                     yield node_id, claim
@@ -96,8 +99,7 @@ class CSITables:
         """What the scheduler needs for these versions of a job; None if they use no CSI volume."""
         if not self:
             return None
-        groups = [group for version in (job, *older) for group in version.task_groups if group.csi_requests]
-        ids = {id_ for group in groups for index in range(group.count) for id_ in requests_of(group, index)}
+        ids = {id_ for each in (job, *older) for group in each.task_groups for id_ in sources_of(group)}
         volumes = {
             volume.id: VolumeView(
                 volume=replace(volume, secret=None, context={}, parameters={}),

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from daemon.api.rights import Rights
-from daemon.model.csi import requests_of
+from daemon.model.csi import sources_of
 from daemon.model.job import Job
 from daemon.state.state import State
 
@@ -26,8 +26,7 @@ def volume_warnings(state: State, job: Job) -> list[str]:
     """Which volumes of type `csi` are served by host volumes. Pure."""
     found = []
     for group in (each for each in job.task_groups if each.csi_requests):
-        ids = {id_: each for index in range(group.count) for id_, each in requests_of(group, index).items()}
-        absent = {id_ for id_ in ids if state.volumes.csi.get((job.namespace, id_)) is None}
+        absent = {id_ for id_ in sources_of(group) if state.volumes.csi.get((job.namespace, id_)) is None}
         if not absent:
             continue
         nodes: dict[str, set[str]] = {}

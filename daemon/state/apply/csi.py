@@ -16,7 +16,6 @@ from daemon.model.csi import (
     CSIAttachment,
     CSIClaim,
     CSIVolume,
-    conflicts,
     mode_for,
     plugin_on,
     reaches,
@@ -94,8 +93,8 @@ def refused(draft: Draft, job: Job, group: TaskGroup, alloc: Allocation, stops: 
             added.append(volume.plugin_id)
             if plugin.room is not None and plugin.room < added.count(volume.plugin_id):
                 return f'the node has no room for CSI volume "{volume.id}"'
-        for _, other in csi.holders(volume.key):
-            if other.alloc_id not in leaving and conflicts(claim, other):
+        for _, other in csi.holders(volume.key, against=claim):
+            if other.alloc_id not in leaving:
                 return f'CSI volume "{volume.id}" is claimed by allocation {other.alloc_id}'
     return ""
 

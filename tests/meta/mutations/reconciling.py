@@ -59,7 +59,7 @@ _TEXTS: list[tuple[tuple[str, tuple[str, ...]], str, str]] = [
     (_PASS, "decision.base = self._base()", "decision.base = None"),
     (_DECISION, "if not request.canary]", "]"),
     (_AWAY, "at.decision.delayed = [(now_ns + limit_ns, alloc) for alloc in at.sets.lost]", "pass"),
-    (_AWAY, "+ max(_KILL_MIN_NS, kill)", ""),
+    (("daemon/model/job.py", _SIGHT), "+ max(_KILL_MIN_NS, kill)", ""),
     (_FATAL, "if asked or at.job.outdated(alloc) or", "if asked or"),
     (_FATAL, "sets.untainted.append(alloc)", "pass"),
     (_RECONNECT, "original.job_version != job.version or", ""),

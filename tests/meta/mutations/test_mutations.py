@@ -11,6 +11,7 @@ from tests.meta.mutations import (
     artifacts,
     clocks,
     clusters,
+    csi,
     evaluation,
     leading,
     lives,
@@ -45,6 +46,7 @@ ALL = [
     *login.MUTATIONS,
     *streams.MUTATIONS,
     *mesh.MUTATIONS,
+    *csi.MUTATIONS,
 ]
 QUICK = ALL[3::50]
 

@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
-from daemon.model.csi import CSI_MODES, CallResult, CSISecrets
+from daemon.model.csi import CALL_LEASE_S, CSI_MODES, CallResult, CSISecrets
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied
 from daemon.model.job import CSIPluginConfig
@@ -263,3 +263,50 @@ async def test_a_plugin_is_not_preempted(kit):
     await kit.run_and_settle(make_job("p", priority=10, task=large | plugin))
     await kit.run_and_settle(make_job("urgent", priority=90, type=JobType.SYSTEM, task=large))
     assert kit.live("p") and not kit.live("urgent")
+
+
+async def test_a_call_is_taken_from_a_lost_node_only_when_that_node_can_no_longer_begin_it(kit):
+    controller = await plugin_node(kit, "n1", **CONTROLLER)
+    await kit.call(api.CSI_PUT, api.CSIPutRequest(volume=specification()))
+    late = await kit.until("the call", lambda: records(kit).call)
+    other = await plugin_node(kit, "n2", **CONTROLLER)
+    await kit.call(api.NODE_PURGE, api.NodeWrite(node_id=controller.id))
+    await asyncio.sleep(CALL_LEASE_S)
+    assert records(kit).call is None
+    await report(kit, other, call=replace(late, node_id=other.id), result=CallResult(external_id="unasked"))
+    assert (await answer(kit, "create", external_id="x")).node_id == other.id
+    assert records(kit).volume.external_id == "x"
+
+
+async def test_a_drain_stops_the_plugin_after_the_release_even_past_its_deadline(kit):
+    node = await plugin_node(kit)
+    await ready_volume(kit)
+    plugin = {"csi_plugin_config": CSIPluginConfig(id="p", type="node")}
+    for job in (make_job("p", type=JobType.SYSTEM, task=plugin), user()):
+        await kit.run_and_settle(job)
+    [alloc] = kit.live("db")
+    await kit.call(
+        api.NODE_DRAIN, api.NodeDrainRequest(node_id=node.id, drain_spec=api.DrainSpec(deadline_ns=10**10))
+    )
+    await kit.until("the stop", lambda: not kit.live("db"))
+    await kit.report(node, alloc, ClientStatus.COMPLETE)
+    await asyncio.sleep(30)
+    assert kit.live("p") and kit.server.context.state.node(node.id).drain_strategy is not None
+    await unmount(kit, node, alloc)
+    await kit.until("the plugin's stop", lambda: not kit.live("p"))
+
+
+@pytest.mark.parametrize("mode", ["single-node-writer", "multi-node-single-writer"])
+async def test_a_replacement_on_the_same_node_waits_for_the_unmount_but_needs_no_detach(kit, mode):
+    node = await plugin_node(kit, **CONTROLLER)
+    await ready_volume(kit, attachable=True)
+    await kit.run_and_settle(user(access_mode=mode))
+    await answer(kit, "attach")
+    [first] = kit.live("db")
+    await kit.run_and_settle(user(access_mode=mode, job={"meta": {"version": "2"}}))
+    [second] = kit.live("db")
+    await kit.report(node, first, ClientStatus.COMPLETE)
+    await asyncio.sleep(30)
+    assert first.id[:8] in attachment(kit, node).claim(second.id).waits_for
+    await unmount(kit, node, first)
+    await kit.until("the grant", lambda: attachment(kit, node).is_usable_by(second.id))
