@@ -15,7 +15,7 @@ INSTALL := $(BIN)/python -m pip install --quiet --disable-pip-version-check --no
 PLUGINS := --disable-plugin-autoload -p asyncio -p xdist -p randomly -p timeout -p hypothesispytest
 PYTEST = $(BIN)/python -m pytest $(PLUGINS) -q -n $(JOBS) --dist loadgroup -rsfE
 
-.PHONY: help demo cluster test test-system test-interop test-guest test-pythons long check sim soak bench docs pictures format clean
+.PHONY: help demo cluster test test-system test-interop test-guest test-pythons long check sim soak bench docs browser pictures format clean
 
 help:  ## what can be made
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /  make \1\t/'
@@ -54,7 +54,11 @@ test-system: $(VENV)/.dev  ## engines, namespaces, systemd, upgrades and planted
 	@contrib/dev/prepare-machine
 	@$(PYTEST) -m "not long" tests/system tests/released tests/meta
 
-test-interop: $(VENV)/.test  ## against other people's programs, which micromamba installs; SHORT=1: the selection for CI
+browser: $(VENV)/.test  ## Chromium and Playwright, for the tests, the benchmark and the pictures of the web page
+	@contrib/dev/prepare-machine chromium
+	@$(BIN)/python -c 'import playwright, PIL' 2>/dev/null || $(INSTALL) -e '.[browser]'
+
+test-interop: $(VENV)/.test $(if $(SHORT),,browser)  ## against other people's programs, which micromamba installs; SHORT=1: the selection for CI
 	@contrib/dev/interop-tools "$(CACHE)/interop" $(if $(SHORT),,vault=2 redis-server nomad=1 consul=1 -- python-nomad ansible schemathesis)
 	@ENCAMP_TEST_CACHE="$(CACHE)" $(BIN)/python -m pytest -q -rsfE $(if $(SHORT),-m "not long") tests/interop
 
@@ -84,14 +88,15 @@ sim: $(VENV)/.dev  ## simulate a whole cluster and tell its story: SEED=n, PLAN=
 soak: $(VENV)/.dev  ## simulate clusters from new seeds: MINUTES=10, PLAN=name
 	@$(BIN)/python -m tests.sim $(if $(MINUTES),--minutes $(MINUTES)) $(if $(PLAN),--plan $(PLAN))
 
-bench: $(VENV)/.dev  ## measure: NAME=c1m for one workload, SCALE=0.1 for a quick look, OUT=FILE for JSON
+bench: $(VENV)/.dev $(if $(filter web,$(or $(NAME),web)),browser)  ## measure: NAME=c1m for one workload, SCALE=0.1 for a quick look, OUT=FILE for JSON
 	@$(BIN)/python -m tests.meta.bench $(if $(NAME),--name $(NAME)) $(if $(SCALE),--scale $(SCALE)) $(if $(OUT),--out $(OUT))
 
 docs: $(VENV)/.base  ## write the pages of docs/reference from the code's tables
 	@$(BIN)/python -m daemon.cli.reference.pages docs/reference
 
-pictures: $(VENV)/.dev  ## draw the pictures of the terminal UI in the manual again
+pictures: $(VENV)/.dev browser  ## draw the pictures of the terminal UI and the web page again
 	@$(BIN)/python contrib/pictures/take.py
+	@$(BIN)/python -m contrib.pictures.web
 
 format: $(VENV)/.dev  ## format the sources
 	@$(BIN)/ruff format $(SOURCES) tests contrib

@@ -27,8 +27,10 @@ class AgentEndpoints:
         describe: Callable[[], api.AgentSelfResponse],
         gather: Callable[[], Coroutine[Any, Any, list[api.Figure]]],
         monitor: MonitorHandler,
+        http_url: Callable[[], str] = str,
     ) -> None:
         self._describe = describe
+        self._http_url = http_url
         self._gather = gather
         self._monitor = monitor
 
@@ -43,7 +45,11 @@ class AgentEndpoints:
         found = self._describe()
         has_leader = bool(found.stats.get("log", {}).get("leader"))
         return api.AgentHealthResponse(
-            server=found.server, client=found.client, has_leader=has_leader, node_id=found.node_id
+            server=found.server,
+            client=found.client,
+            has_leader=has_leader,
+            node_id=found.node_id,
+            http_url=self._http_url(),
         )
 
     @handles(api.AGENT_METRICS)

@@ -56,6 +56,12 @@ class HttpListener:
         #: a task has asked while no process could be started.
         self._is_wanted = False
 
+    def url(self) -> str:
+        """Where the API is served; "" if it is not."""
+        address, scheme = self._config.http_address, "https" if self._tls.http else "http"
+        host = f"[{address}]" if ":" in address else address
+        return f"{scheme}://{host}:{self.port}" if self.port else ""
+
     def open(self, dispatcher: Dispatcher, data_dir: Path) -> None:
         """Listen for HTTP requests.
 

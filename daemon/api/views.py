@@ -106,4 +106,5 @@ class ViewFrame(Wire, frozen=True, kw_only=True):
 # fmt: off
 #: each table, count and event in a frame is filtered by its own capability.
 VIEW_STREAM = Operation(
-    "View.Stream", ViewRequest, Empty, Kind.LOCAL_READ, needs=InCluster("self:read"), http=None, is_stream=True)
+    "View.Stream", ViewRequest, Empty, Kind.LOCAL_READ, is_stream=True,
+    needs=InCluster("self:read"), http="GET /v1/encamp/view")

@@ -160,6 +160,7 @@ TABLE: tuple[Entry, ...] = (
         "Simulate the placement of jobs, on a fleet file or the live cluster.",
     ),
     Entry("tui", "tui:tui", "Open the terminal UI to watch and manage the cluster."),
+    Entry("ui", "ui:ui", "Open the web page in a browser."),
     Entry("acl", "", "Manage access control: policies, roles and tokens."),
     Entry("acl bootstrap", "acl_token:bootstrap", "Create the first management token."),
     Entry("acl check", "acl_policy:check", "Say whether a token may do something, and why."),
@@ -295,7 +296,6 @@ ALIASES = {
 
 #: Nomad's commands that encamp lacks -> what to do instead.
 MISSING = {
-    "ui": "there is no web page; use `encamp tui`",
     "setup consul": "encamp needs no Consul; see `encamp help compatibility`",
     "license": "encamp needs no licence key",
     "sentinel": "limit jobs with a restricted namespace; see `encamp help namespaces`",

@@ -21,7 +21,7 @@ _IGNORED = {
     "tasks log in to Vault with their own identities": """vault.token vault.allow_unauthenticated vault.task_token_ttl
         vault.connection_retry_interval default_identity.name default_identity.filepath default_identity.change_mode
         default_identity.change_signal""",
-    "encamp has no web UI; `encamp tui` shows the cluster": "ui",
+    "the web page is part of the HTTP API, whose access the `http` block sets": "ui",
     "`encamp operator autopilot set-config` changes these settings": "autopilot",
     "`encamp operator scheduler set-config` changes these settings": "server.default_scheduler_config",
     "the limits for connections are fixed": "limits rpc",

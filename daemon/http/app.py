@@ -23,6 +23,7 @@ from daemon.http.exchange import Exchange
 from daemon.http.listing import in_turns, listed
 from daemon.http.route import PARAMETER, Router
 from daemon.http.routes import all_routes
+from daemon.http.web_page import is_page, page_response
 from daemon.model.errors import EncampError, InvalidInput, PermissionDenied
 from daemon.nomad_json.read import read_json
 from daemon.nomad_json.write import to_nomad
@@ -59,6 +60,8 @@ class Api:
         guard.check(self._setup, connection)
         if guard.is_preflight(self._setup, connection):
             return Response(status_code=204, headers=guard.PREFLIGHT)
+        if isinstance(connection, Request) and is_page(connection.scope["path"]):
+            return page_response(connection)
         method = connection.scope.get("method", "WEBSOCKET")
         route, path = self._router.find(method, connection.scope["path"], connection.query_params)
         exchange = Exchange(

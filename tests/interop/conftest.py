@@ -47,7 +47,7 @@ def installed(name):
 def client(agent, tmp_path):
     """Runs an installed program against the agent, checks its exit code, and returns its output."""
 
-    def run(name, *arguments, code=0, limit_s=120, **more):
+    def run(name, *arguments, code=0, limit_s=120, with_errors=False, **more):
         env = {"HOME": str(tmp_path), "PATH": os.defpath, "LANG": "C.UTF-8", "CHECKPOINT_DISABLE": "1"}
         env |= {"NOMAD_ADDR": f"http://{agent.http}", "NOMAD_TOKEN": agent.token, **more}
         done = subprocess.run(
@@ -56,7 +56,7 @@ def client(agent, tmp_path):
             check=False,
         )  # fmt: skip
         assert done.returncode == code, f"{arguments}: {done.stdout}\n{done.stderr}\n{agent.tail()}"
-        return done.stdout + (done.stderr if code else "")
+        return done.stdout + (done.stderr if code or with_errors else "")
 
     return run
 

@@ -27,6 +27,7 @@ WORKLOADS = (
     "list",
     "full",
     "tui",
+    "web",
 )
 
 _MODULES = {"c1m-raft": "raft", "http": "http_api"}

@@ -17,8 +17,10 @@ from pathlib import Path
 import msgspec
 import psutil
 
+from daemon.agent.http_listener import HttpListener
 from daemon.api import catalog as api
 from daemon.api.access import Caller, Principal, Role
+from daemon.config.settings import AgentConfig, Ports
 from daemon.consensus.sockets import RaftSockets
 from daemon.model.node import DriverInfo, Node, NodeNetwork, NodeResources
 from daemon.rpc.address import parse_address
@@ -128,6 +130,8 @@ class Seat(msgspec.Struct, frozen=True):
     raft_port: int = 0
     join: tuple[int, ...] = ()
     has_acls: bool = False
+    #: serve the HTTP API there, with open access; 0: do not.
+    http_port: int = 0
 
 
 async def serve(seat: Seat) -> None:
@@ -141,6 +145,8 @@ async def serve(seat: Seat) -> None:
         hang_s=120.0,
         heartbeat_expiry_s=1e9,
         acl=AclConfig(enabled=seat.has_acls),
+        name="server" if seat.http_port else "",
+        is_http_open=bool(seat.http_port),
     )
     ports, sockets, credentials = ServerPorts(), None, None
     if seat.join:
@@ -175,6 +181,9 @@ async def serve(seat: Seat) -> None:
 
     listener = Listener(dispatcher, credentials=credentials, identify=judge)
     server.address = await listener.start(parse_address(f"127.0.0.1:{seat.port}"))
+    http = HttpListener(AgentConfig(ports=Ports(http=seat.http_port)))
+    if seat.http_port:
+        http.open(dispatcher, Path(seat.directory))
     # as an agent does (daemon/agent/run.py).
     gc.freeze()
     print(f"listening {server.address}", flush=True)
@@ -182,6 +191,7 @@ async def serve(seat: Seat) -> None:
     watching = asyncio.create_task(stalls.watch())
     await stop.wait()
     watching.cancel()
+    await http.close()
     await listener.close()
     await server.close()
     if sockets is not None:

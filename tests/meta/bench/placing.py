@@ -138,10 +138,13 @@ async def has_leader(client: Client) -> bool:
 
 
 @asynccontextmanager
-async def cluster(workers: int, servers: int = 1, *, has_teams: bool = False) -> AsyncIterator[Cluster]:
+async def cluster(
+    workers: int, servers: int = 1, *, has_teams: bool = False, http_port: int = 0
+) -> AsyncIterator[Cluster]:
     """Start one; afterwards it is stopped and its directory removed."""
     with tempfile.TemporaryDirectory(prefix="encamp-bench-") as directory:
         running = Cluster(Path(directory), workers, servers, has_acls=has_teams)
+        running.seats[0] = msgspec.structs.replace(running.seats[0], http_port=http_port)
         try:
             await running.start()
             if has_teams:

@@ -7,6 +7,7 @@ from tests.meta.mutations.mutate import Mutation
 _EVENTS = ("tests/unit/server/http/test_event_routes.py",)
 _SEARCH = ("tests/unit/server/http/test_search_routes.py",)
 _LISTING = ("tests/unit/server/http/test_listing.py",)
+_WEB = ("tests/unit/http/test_web_page.py",)
 
 MUTATIONS = [
     Mutation(
@@ -17,4 +18,6 @@ MUTATIONS = [
         "daemon/server/endpoints/search.py", "is not None and row.namespace in spaces", "is not None", _SEARCH
     ),
     Mutation("daemon/http/listing.py", "return [], token, True", "return [], after, True", _LISTING),
+    Mutation("daemon/http/routes/views.py", "zlib.Z_SYNC_FLUSH", "zlib.Z_NO_FLUSH", _WEB),
+    Mutation("daemon/http/web_page.py", "headers = _HEADERS | ", "headers = ", _WEB),
 ]

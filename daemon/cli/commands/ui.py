@@ -1,0 +1,90 @@
+"""`encamp ui`: opens the web page."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from urllib.parse import quote, urlencode, urlsplit
+
+import click
+
+from daemon.api.access import is_loopback
+from daemon.api.acl import ONE_TIME_CREATE
+from daemon.api.agent import AGENT_HEALTH
+from daemon.cli import complete, resolve
+from daemon.cli.framework import command, option
+from daemon.cli.oidc_callback import open_browser
+from daemon.cli.session import Session
+from daemon.cli.with_session import with_session
+from daemon.model.errors import InvalidInput, NotFound, PermissionDenied, Unavailable
+from daemon.rpc.address import host_port, parse_address
+
+
+@command("ui", example="encamp ui\nencamp ui web\nencamp ui -show-url 4f1c9a02")
+@click.argument("name", required=False, default="", shell_complete=complete.jobs)
+@option("-show-url", "show_url", is_flag=True, help="Only print the URL.")
+@option(
+    "-authenticate",
+    "_authenticate",
+    is_flag=True,
+    help="Accepted for Nomad's sake: the token is always used.",
+)
+@with_session
+def ui(session: Session, name: str, show_url: bool, _authenticate: bool) -> None:
+    """Open the web page in a browser: the overview, or the job, allocation or node NAME.
+
+    With an ACL token, the URL has a one-time token that signs you in. It works once, within ten minutes.
+    """
+    settings = session.settings
+    base = settings.address if settings.address.startswith(("http://", "https://")) else _of_agent(session)
+    url = f"{base.rstrip('/')}/ui/{_view(session, name) if name else ''}"
+    query = {"region": settings.region, "ott": _one_time_token(session)}
+    if given := {key: value for key, value in query.items() if value}:
+        url += f"?{urlencode(given)}"
+    session.console.lines([url])
+    if not show_url:
+        open_browser(url)
+
+
+def _of_agent(session: Session) -> str:
+    """Where this machine reaches the HTTP API of the agent. Raises: Unavailable."""
+    url = urlsplit(session.call(AGENT_HEALTH).http_url)
+    if not url.hostname:
+        raise Unavailable(
+            "the agent serves no web page: it is too old, has `http { enabled = false }`, or could not open "
+            "ports.http; its log says which"
+        )
+    address = parse_address(session.settings.address or "127.0.0.1")
+    host = (urlsplit(f"//{address.target}").hostname if address.transport == "tcp" else "") or "127.0.0.1"
+    if url.hostname in ("0.0.0.0", "::"):
+        return f"{url.scheme}://{host_port(host, url.port or 0)}"
+    if is_loopback(url.hostname) and not (is_loopback(host) or host == "localhost"):
+        raise Unavailable(
+            f"the agent at {host} serves HTTP only to its own machine: set http.address and http.networks in its "
+            "configuration, or name another way to it with `-address https://HOST:PORT`"
+        )
+    return url.geturl()
+
+
+def _view(session: Session, name: str) -> str:
+    """The path of the view of an object. Raises: NotFound."""
+    with suppress(NotFound, PermissionDenied):
+        job = resolve.job(session, name)
+        return f"jobs/{quote(job.id, safe='')}@{job.namespace}"
+    with suppress(NotFound, PermissionDenied):
+        return f"allocations/{resolve.allocation(session, name).id}"
+    with suppress(NotFound, PermissionDenied):
+        return f"clients/{resolve.node(session, name).id}"
+    raise NotFound(
+        f"{name!r} is no job, allocation or node that you may read; `encamp ui` opens the overview"
+    )
+
+
+def _one_time_token(session: Session) -> str:
+    if not session.settings.token:
+        return ""
+    try:
+        return session.call(ONE_TIME_CREATE).one_time_secret_id
+    except (InvalidInput, PermissionDenied) as error:
+        if error.details.get("reason") != "acl_disabled":
+            raise
+        return ""

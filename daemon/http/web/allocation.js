@@ -1,0 +1,96 @@
+// One allocation: its tasks with their usage and events.
+
+import { optional, path, put } from "./api.js";
+import { action } from "./dialog.js";
+import { h } from "./dom.js";
+import { files, logs } from "./files.js";
+import { bytes, megahertz, MIB, plural, sentence, short } from "./format.js";
+import { to } from "./page.js";
+import { ago, badge, card, empty, facts, heading, link, mono, muted, sampled, table, tabs, trend } from "./widgets.js";
+
+const TABS = [["Overview", ""], ["Logs", "logs"], ["Files", "fs"]];
+const MEASURE_MS = 2000;
+
+export async function allocation(page, prefix, tab = "") {
+  let alloc = await page.get(path`allocation/${prefix}`);
+  const { ID: id, Namespace: namespace } = alloc;
+  page.title = alloc.Name;
+  const [body] = await Promise.all([
+    ({ logs, fs: files }[tab] ?? tasks)(page, () => alloc),
+    page.watch([`Allocation:${id}`], namespace, async () => (alloc = await page.get(path`allocation/${id}`))),
+    page.askRights(namespace),
+  ]);
+
+  const other = (each) => each && link(to.alloc(each), mono(short(each)));
+  const actions = () => alloc.DesiredStatus === "run" && ["running", "pending"].includes(alloc.ClientStatus) && [
+    action(page, "Restart", "Allocations.Restart", {
+      title: `Restart ${alloc.Name}?`, body: h("p", "Its running tasks are restarted on the same node."),
+      work: () => put(path`client/allocation/${id}/restart`, { namespace }).then(() => `${alloc.Name} was restarted.`),
+    }),
+    action(page, "Stop", "Alloc.Stop", {
+      title: `Stop ${alloc.Name}?`, body: h("p", "The scheduler replaces it, perhaps on another node."), danger: true,
+      work: () => put(path`allocation/${id}/stop`, { namespace }).then(() => `${alloc.Name} was stopped.`),
+    }),
+  ];
+  return () => [
+    heading(alloc.Name, {
+      crumbs: [link(to.page("jobs"), "Jobs"), link(to.job(alloc.JobID, namespace), alloc.JobID)], actions: actions(),
+      status: [badge(alloc.ClientStatus), alloc.DeploymentStatus?.Canary && badge("canary")],
+      note: sentence(alloc.DesiredDescription || alloc.ClientDescription),
+    }),
+    facts([
+      ["ID", h("span.mono", { title: id }, short(id))], ["Node", link(to.node(alloc.NodeID), alloc.NodeName)],
+      ["Job version", alloc.JobVersion], ["Created", ago(alloc.CreateTime)],
+      ["Deployment", { true: "healthy", false: "unhealthy" }[alloc.DeploymentStatus?.Healthy]],
+      ["Replaces", other(alloc.PreviousAllocation)], ["Replaced by", other(alloc.NextAllocation)],
+      ...(alloc.AllocatedResources?.Shared?.Ports ?? []).map((port) => [`Port ${port.Label}`, mono(`${port.HostIP}:${port.Value}`)]),
+    ]),
+    tabs(TABS.map(([text, each]) => [text, to.alloc(id, each), each === tab])),
+    body(),
+  ];
+}
+
+const EVENT_COLUMNS = [
+  { title: "Time", cell: (event) => ago(event.Time) },
+  { title: "Event", cell: (event) => (event.FailsTask || event.ExitCode ? badge("failed", event.Type) : event.Type) },
+  { title: "Description", class: "text", cell: (event) => event.DisplayMessage || event.Message },
+];
+const CHECK_COLUMNS = [
+  { title: "Check", cell: (check) => check.Check },
+  { title: "Status", cell: (check) => badge(check.Status) },
+  { title: "Service", class: "wide", cell: (check) => check.Service },
+  { title: "Output", class: "text", cell: (check) => check.Output },
+];
+
+function tasks(page, current) {
+  const [cpu, memory] = [new Map(), new Map()];
+  let checks = [];
+  page.every(MEASURE_MS, async () => {
+    if (current().ClientStatus !== "running") return;
+    // a node that does not answer leaves the rest of the view as it is
+    const read = (part) => optional(page.get(path`client/allocation/${current().ID}/${part}`)).catch(() => null);
+    const [stats, results] = await Promise.all([read("stats"), read("checks")]);
+    for (const [name, { ResourceUsage: used }] of Object.entries(stats?.Tasks ?? {})) {
+      cpu.set(name, sampled(cpu.get(name), used.CpuStats.TotalTicks));
+      memory.set(name, sampled(memory.get(name), used.MemoryStats.RSS || used.MemoryStats.Usage));
+    }
+    checks = Object.values(results ?? {});
+  });
+
+  const task = ([name, state]) => {
+    const reserved = current().AllocatedResources?.Tasks?.[name];
+    return card([`Task ${name} `, badge(state.Failed ? "failed" : state.State)], [
+      state.State === "running" && reserved && h(".trends",
+        trend("CPU", cpu.get(name), reserved.Cpu.CpuShares, megahertz),
+        trend("Memory", memory.get(name), reserved.Memory.MemoryMB * MIB, bytes)),
+      table(EVENT_COLUMNS, (state.Events ?? []).toReversed(), "No events."),
+    ], [state.Restarts > 0 && muted(plural(state.Restarts, "restart")), link(to.alloc(current().ID, "logs", { task: name }), "Output")]);
+  };
+  return () => {
+    const states = Object.entries(current().TaskStates ?? {});
+    return [
+      states.length ? states.map(task) : card("Tasks", empty("The node has not reported any task yet.")),
+      checks.length > 0 && card("Checks", table(CHECK_COLUMNS, checks)),
+    ];
+  };
+}

@@ -1,0 +1,109 @@
+// What can be done to a job and its deployment.
+
+import { get, path, put, remove, sleep } from "./api.js";
+import { action } from "./dialog.js";
+import { h } from "./dom.js";
+import { plural, short } from "./format.js";
+import { go, to } from "./page.js";
+import { field } from "./widgets.js";
+
+const RESTART_MS = 120_000;
+
+const change = (job, part, body) => put(path`job/${job.ID}` + part, { namespace: job.Namespace }, body);
+
+export function jobActions(page, job) {
+  const stop = (text, purge, consequence) => action(page, text, "Job.Deregister", {
+    title: `${text} ${job.ID}?`, body: h("p", consequence), danger: true,
+    async work() {
+      await remove(path`job/${job.ID}`, { namespace: job.Namespace, purge });
+      if (purge) go(to.page("jobs"));
+      return `${job.ID} was ${purge ? "purged" : "stopped"}.`;
+    },
+  });
+  const edit = !job.ParentID && h("a.button", { href: to.job(job.ID, job.Namespace, "edit") }, "Edit");
+  if (job.Stop) return [edit, start(page, job), stop("Purge", true, "The job and its versions are deleted. This cannot be undone.")];
+  return [
+    edit,
+    job.Status === "running" && !(job.Periodic || job.ParameterizedJob) && action(page, "Restart", "Allocations.Restart", {
+      title: `Restart ${job.ID}?`, work: (_, dialog) => restart(job, dialog),
+      body: h("p", "Its allocations are restarted in place, each after the one before runs again. Closing this dialog stops that."),
+    }),
+    stop("Stop", false, "All its allocations are stopped. You can start the job again later."),
+  ];
+}
+
+function start(page, job) {
+  return action(page, "Start", "Job.Register", {
+    title: `Start ${job.ID}?`, body: h("p", "The job runs again as it was."),
+    async work() {
+      await change(job, "", { Job: { ...job, Stop: false }, EnforceIndex: true, JobModifyIndex: job.JobModifyIndex });
+      return `${job.ID} was started.`;
+    },
+  }, "primary");
+}
+
+async function restart(job, { signal, report }) {
+  const query = { namespace: job.Namespace };
+  const all = await get(path`job/${job.ID}/allocations`, query);
+  const allocs = all.filter((each) => each.ClientStatus === "running" && each.DesiredStatus === "run");
+  for (const [at, { ID, Name }] of allocs.entries()) {
+    if (signal.aborted) return `${at} of ${plural(allocs.length, "allocation")} were restarted.`;
+    report(`Restarting ${Name}, ${at + 1} of ${allocs.length}…`);
+    const before = (await get(path`allocation/${ID}`, query)).TaskStates;
+    await put(path`client/allocation/${ID}/restart`, query);
+    const isBack = ([name, now]) => before[name]?.State !== "running" || (now.State === "running" && now.StartedAt !== before[name].StartedAt);
+    for (const until = Date.now() + RESTART_MS; !signal.aborted; await sleep(300, signal)) {
+      const alloc = await get(path`allocation/${ID}`, query);
+      if (Object.entries(alloc.TaskStates).every(isBack)) break;
+      if (Date.now() > until || !["running", "pending"].includes(alloc.ClientStatus)) {
+        throw new Error(`${Name} (${short(ID)}) did not run again, so the remaining allocations were not restarted.`);
+      }
+    }
+  }
+  return `Restarted ${plural(allocs.length, "allocation")}.`;
+}
+
+export function scale(page, job, group) {
+  const limits = { min: group.Scaling?.Min ?? 0, max: group.Scaling?.Max };
+  return action(page, "Scale", "Job.Scale", {
+    title: `Scale the group ${group.Name}`,
+    body: field("Count", h("input", { type: "number", name: "count", required: true, value: group.Count, ...limits })),
+    async work({ count }) {
+      await change(job, "/scale", { Count: Number(count), Target: { Group: group.Name }, Message: "scaled on the web page" });
+      return `${group.Name} was scaled to ${count}.`;
+    },
+  });
+}
+
+export function revert(page, job, { Version }) {
+  return action(page, "Revert", "Job.Revert", {
+    title: `Revert ${job.ID} to version ${Version}?`, body: h("p", "That version is deployed again, as a new version."),
+    async work() {
+      await change(job, "/revert", { JobID: job.ID, JobVersion: Version, EnforcePriorVersion: job.Version });
+      go(to.job(job.ID, job.Namespace));
+      return `${job.ID} was reverted to version ${Version}.`;
+    },
+  });
+}
+
+export function deploymentActions(page, { ID, JobID, Namespace, TaskGroups, Status }) {
+  const work = (verb, body, done) => async () => {
+    await put(path`deployment/${verb}/${ID}`, { namespace: Namespace }, { DeploymentID: ID, ...body });
+    return `The deployment was ${done}.`;
+  };
+  const isPaused = Status === "paused";
+  return [
+    Object.values(TaskGroups ?? {}).some((each) => each.DesiredCanaries && !each.Promoted) && action(page, "Promote", "Deployment.Promote", {
+      title: `Promote the canaries of ${JobID}?`, body: h("p", "The new version then replaces the remaining allocations."),
+      work: work("promote", { All: true }, "promoted"),
+    }, "primary"),
+    action(page, isPaused ? "Resume" : "Pause", "Deployment.Pause", {
+      title: `${isPaused ? "Resume" : "Pause"} the deployment of ${JobID}?`,
+      work: work("pause", { Pause: !isPaused }, isPaused ? "resumed" : "paused"),
+    }),
+    action(page, "Fail", "Deployment.Fail", {
+      title: `Fail the deployment of ${JobID}?`, danger: true, work: work("fail", {}, "failed"),
+      body: h("p", "The deployment ends. With auto_revert, the job returns to its last stable version."),
+    }),
+  ];
+}

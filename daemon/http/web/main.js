@@ -1,0 +1,187 @@
+// Finds the view of a URL, and draws the frame around it.
+
+import { allocation } from "./allocation.js";
+import { ask } from "./dialog.js";
+import { h, render } from "./dom.js";
+import { sentence } from "./format.js";
+import { evaluation, job } from "./job.js";
+import { list } from "./lists.js";
+import { account, closed, identify, signIn } from "./login.js";
+import { node } from "./node.js";
+import { overview, servers } from "./overview.js";
+import { go, Page, session, to } from "./page.js";
+import { run } from "./run.js";
+import { service } from "./services.js";
+import { topology } from "./topology.js";
+import { newVariable, variable, variables } from "./variables.js";
+import { button, empty, heading, link, notice, select } from "./widgets.js";
+
+const evaluations = list("evals", "Evaluations");
+
+/** A view gets the page and the groups of its pattern, reads its data, and returns the function that draws it. */
+const ROUTES = [
+  ["", overview],
+  ["jobs", list("jobs", "Jobs")],
+  ["jobs/run", run],
+  ["jobs/(.+@[^/]+)/edit", run],
+  // Nomad's command line does not escape the slash in the id of a launched job
+  ["jobs/(.+@[^/]+)(?:/([^/]+))?", job],
+  ["jobs/(.+?)(?:/(versions|definition|deployments|evaluations|services|allocations))?", job],
+  ["allocations", list("allocs", "Allocations")],
+  ["allocations/([^/]+)(?:/(logs|fs))?", allocation],
+  ["deployments", list("deployments", "Deployments")],
+  ["evaluations", (page) => (page.query("currentEval") ? evaluation(page, page.query("currentEval")) : evaluations(page))],
+  ["evaluations/([^/]+)", evaluation],
+  ["services", list("services", "Services")],
+  ["services/([^/]+)", service],
+  ["variables(?:/path/(.*))?", variables],
+  ["variables/new", newVariable],
+  ["variables/var/(.+)", variable],
+  ["clients", list("nodes", "Nodes")],
+  ["clients/([^/]+)", node],
+  ["topology", topology],
+  ["servers(?:/.*)?", servers],
+  ["settings/tokens", account],
+].map(([pattern, view]) => [new RegExp(`^/ui/?${pattern}/?$`), view]);
+
+/** The text, the path, the key after `g`, and the outline of the icon. */
+const SECTIONS = [
+  ["Overview", "", "o", "M2 2h5v6H2zM9 2h5v3H9zM9 7h5v7H9zM2 10h5v4H2z"],
+  ["Jobs", "jobs", "j", "M2 5h12v8H2zM6 5V3h4v2M2 9h12"],
+  ["Allocations", "allocations", "a", "M8 2l5.5 3v6L8 14l-5.5-3V5zM2.5 5L8 8l5.5-3M8 8v6"],
+  ["Deployments", "deployments", "d", "M8 11V2M4.5 5.5L8 2l3.5 3.5M2 10v4h12v-4"],
+  ["Evaluations", "evaluations", "e", "M2 4l1.5 1.5L6 3M2 11l1.5 1.5L6 10M8.5 4.5H14M8.5 11.5H14"],
+  ["Services", "services", "s", "M6 2h4v4H6zM2 10h4v4H2zM10 10h4v4h-4zM8 6v2M4 10V8h8v2"],
+  ["Variables", "variables", "v", "M3 7h10v7H3zM5.5 7V4.5a2.5 2.5 0 015 0V7"],
+  ["Nodes", "clients", "n", "M2 3h12v8H2zM5 14h6M8 11v3"],
+  ["Topology", "topology", "t", "M2 2h12v12H2zM2 6h12M2 10h12M7 2v4M10 6v4M5 10v4"],
+  ["Servers", "servers", "r", "M2 2.5h12v4.5H2zM2 9h12v4.5H2zM4.5 4.75h1M4.5 11.25h1"],
+];
+const THEME = "encamp.theme";
+const RETRY_MS = 3000;
+
+let page;
+let body = () => empty("Loading…");
+let isIdentified = false;
+let isDrawDue = false;
+
+function draw() {
+  if (isDrawDue) return;
+  isDrawDue = true;
+  requestAnimationFrame(() => ((isDrawDue = false), drawNow()));
+}
+
+function drawNow() {
+  document.title = page.title ? `${page.title} · encamp` : "encamp";
+  const problem = page.problem;
+  render(document.getElementById("app"), [
+    h("a.skip", { href: "#main" }, "Skip to the content"),
+    sidebar(),
+    h("main", { id: "main", tabindex: -1 },
+      problem && notice("warn", `What you see may be out of date. ${sentence(problem.message)} `,
+        problem.status === 403 && h("a", { href: location.href, target: "_self" }, "Sign in again")),
+      h(".stack", { key: body }, body())),
+  ]);
+}
+
+function sidebar() {
+  const current = location.pathname.split("/")[2] ?? "";
+  const item = ([text, name, , d]) => h("a", { href: to.page(name), "aria-current": name === current && "page" },
+    h("svg", { viewBox: "0 0 16 16", "aria-hidden": "true" }, h("path", { d })), text);
+  const region = new URLSearchParams(location.search).get("region") ?? "";
+  const who = session.token ? session.token.Name || "Your token" : session.hasAcls ? "Sign in" : "Open access";
+  return h("aside",
+    h("a.brand", { href: to.page("") }, h("img", { src: "/ui/assets/icon.svg", alt: "" }), "encamp"),
+    h("nav", { "aria-label": "Sections" }, isIdentified && SECTIONS.map(item)),
+    h(".settings",
+      session.regions.length > 1 && select("Region", region, [["", "This region"], ...session.regions], (next) => location.assign(to.page("", { region: next }))),
+      isIdentified && link(to.page("settings/tokens"), who),
+      h(".actions", button("Theme", switchTheme), button("Keys", showKeys, { kind: "wide" }))));
+}
+
+function switchTheme() {
+  const root = document.documentElement;
+  const usual = matchMedia("(prefers-color-scheme: dark)").matches ? "dark" : "light";
+  const next = (root.style.colorScheme || usual) === "dark" ? "light" : "dark";
+  root.style.colorScheme = next === usual ? "" : next;
+  localStorage.setItem(THEME, root.style.colorScheme);
+}
+
+function showKeys() {
+  const keys = [...SECTIONS.map(([text, , key]) => [`g ${key}`, text]), ["/", "Search"], ["j k", "Next and previous row"], ["?", "This list"]];
+  ask(page, { title: "Keys", body: h("dl.keys", keys.map(([key, text]) => [h("dt", key.split(" ").map((each) => h("kbd", each))), h("dd", text)])) });
+}
+
+async function view(opened) {
+  if (!isIdentified) await identify();
+  isIdentified = true;
+  const isAnonymous = session.hasAcls && !session.token;
+  if (isAnonymous && !session.namespaces.length) return signIn(opened);
+  for (const [pattern, show] of ROUTES) {
+    const found = pattern.exec(location.pathname);
+    if (found) return show(opened, ...found.slice(1));
+  }
+  throw Object.assign(new Error("There is no view at this address."), { status: 404 });
+}
+
+function failure(opened, error) {
+  if (error.status === 403 && error.message.includes('access = "open"')) return closed(opened);
+  if (error.status === 403 && session.hasAcls && !session.token) return signIn(opened);
+  if (error.status === 0 || error.status >= 500) setTimeout(() => opened === page && navigate(), RETRY_MS);
+  opened.title = { 403: "Not allowed", 404: "Not found" }[error.status] ?? "This view cannot be shown";
+  return () => [heading(opened.title), notice("bad", sentence(error.message))];
+}
+
+async function navigate() {
+  page?.close();
+  let opened = (page = new Page(draw));
+  let shown;
+  document.body.classList.add("loading");
+  try {
+    shown = await view(opened);
+  } catch (error) {
+    if (opened !== page) return;
+    // a part of the view may have begun to follow a stream
+    opened.close();
+    opened = page = new Page(draw);
+    shown = await failure(opened, error);
+  }
+  if (opened !== page) return;
+  body = shown;
+  document.body.classList.remove("loading");
+  drawNow();
+  scrollTo(0, 0);
+  document.getElementById("main").focus({ preventScroll: true });
+}
+
+addEventListener("click", (event) => {
+  const anchor = event.target.closest("a[href]");
+  if (!anchor || anchor.target || event.ctrlKey || event.metaKey || event.shiftKey || event.altKey) return;
+  event.preventDefault();
+  if (anchor.hash) document.getElementById("main").focus();
+  else go(anchor.href);
+});
+
+let lastKey = "";
+addEventListener("keydown", (event) => {
+  if (event.ctrlKey || event.metaKey || event.altKey || event.target.closest("input, textarea, select, dialog")) return;
+  const section = lastKey === "g" && SECTIONS.find(([, , key]) => key === event.key);
+  lastKey = event.key;
+  if (section) go(to.page(section[1]));
+  else if (event.key === "/") document.querySelector("input[type=search]")?.focus();
+  else if (event.key === "?") showKeys();
+  else if (event.key === "j" || event.key === "k") {
+    const links = [...document.querySelectorAll("main td:first-child a")];
+    links[Math.max(0, links.indexOf(document.activeElement) + (event.key === "j" ? 1 : -1))]?.focus();
+  } else return;
+  event.preventDefault();
+});
+
+addEventListener("popstate", navigate);
+// another tab has signed in or out
+addEventListener("storage", (event) => event.key === "encamp.token" && location.reload());
+document.documentElement.style.colorScheme = localStorage.getItem(THEME) ?? "";
+// times such as "5 s ago" go on
+setInterval(draw, 5000);
+navigate();
+drawNow();

@@ -1,0 +1,81 @@
+// The overview, and the servers.
+
+import { withRows } from "./api.js";
+import { h } from "./dom.js";
+import { number, plural, sum, tone } from "./format.js";
+import { COLUMNS } from "./lists.js";
+import { to } from "./page.js";
+import { ago, badge, card, empty, heading, link, mono, muted, stacked, table } from "./widgets.js";
+
+const ROWS = 8;
+/** The servers pace streams, but not single requests, and these search whole tables. */
+const SHARE = 0.03;
+
+function tile(title, list, counts, main) {
+  const href = (status) => (status === "queued" ? to.page("evaluations", { search: "^blocked$" }) : to.page(list, { search: `^${status}$` }));
+  const total = sum(Object.values(counts ?? {}));
+  return h("section.card.tile",
+    h("h2", link(to.page(list), title)),
+    h("p", h("b", number(sum(main.map((each) => counts?.[each] ?? 0)))), muted(` ${main[0]}`),
+      ["jobs", "clients"].includes(list) && muted(` of ${number(total)}`)),
+    stacked(counts, href));
+}
+
+const pick = (name, ...wanted) => COLUMNS[name].filter((each) => wanted.includes(each.sort));
+
+export async function overview(page) {
+  page.title = "Overview";
+  let jobs, nodes, deployments;
+  const read = async (query) => withRows(await page.get("encamp/view", { namespace: "*", count: ROWS, ...query }));
+  // the stream of the jobs also says when the others have changed; it is first, so that they share its counts
+  await page.table({ table: "jobs", namespace: "*", sort: "missing", reverse: true, count: ROWS }, (frame) => {
+    if (frame.Index !== jobs?.Index) page.refresh();
+    jobs = frame;
+  });
+  page.watch([], "", async () => {
+    [nodes, deployments] = await Promise.all([
+      read({ table: "nodes", sort: "memory", reverse: true }),
+      read({ table: "deployments", search: "^(running|promotable|paused|pending|blocked)$" }),
+    ]);
+  }, SHARE).then(page.draw, () => {});
+
+  const rows = (frame, columns, nothing) =>
+    !frame ? empty("Loading…") : table(columns, frame.rows, frame.Problem ? `Your token may not see this: ${frame.Problem}.` : nothing);
+  return () => {
+    const { Overview: counts, Servers: servers, Leader: leader } = jobs;
+    const needsAttention = jobs.rows.some((row) => row.missing > 0);
+    const news = (each) => h("li", { class: tone(each.Status) }, h("span", each.Text), ago(each.Time));
+    return [
+      heading("Overview", {
+        status: !leader && badge("failed", "no leader"),
+        note: [`Region ${jobs.Region} · `, link(to.page("servers"), plural(servers.length, "server")), leader && ` · led by ${leader}`],
+        actions: h("a.button.primary", { href: to.page("jobs/run") }, "Run a job"),
+      }),
+      h(".tiles",
+        tile("Jobs", "jobs", counts.Jobs, ["healthy"]), tile("Allocations", "allocations", counts.Allocs, ["running"]),
+        tile("Nodes", "clients", counts.Nodes, ["ready"]), tile("Deployments", "deployments", counts.Deployments, ["running"])),
+      h(".columns",
+        h(".stack",
+          card(needsAttention ? "Jobs, those that need attention first" : "Jobs",
+            rows(jobs, pick("jobs", "id", "status", "running", "submitted"), "There are no jobs yet."), link(to.page("jobs"), "All jobs")),
+          card("Fullest nodes", rows(nodes, pick("nodes", "name", "status", "cpu", "memory"), "No node has joined yet."),
+            link(to.page("topology"), "Topology"))),
+        h(".stack",
+          card("Deployments in progress", rows(deployments, pick("deployments", "job", "status", "healthy"), "None.")),
+          card("Recent events", jobs.Lately?.length ? h("ul.timeline", jobs.Lately.map(news)) : empty("None.")))),
+    ];
+  };
+}
+
+export async function servers(page) {
+  page.title = "Servers";
+  let frame;
+  await page.table({ table: "services", count: 0 }, (next) => (frame = next));
+  const columns = [
+    { title: "Server", cell: (each) => each.Name },
+    { title: "Status", cell: (each) => badge(each.Status) },
+    { title: "Role", cell: (each) => (each.Name === frame.Leader ? "leader" : muted("follower")) },
+    { title: "RPC address", class: "wide", cell: (each) => mono(each.Address) },
+  ];
+  return () => [heading("Servers", { note: `Region ${frame.Region}` }), card("", table(columns, frame.Servers))];
+}

@@ -1,0 +1,75 @@
+"""Serves the files of the web page, which are in `web/`.
+
+Theory: the files say nothing about the cluster, so they need no right. The page reads everything through the API, with
+the rights of HTTP. Every path below /ui gets the same document, whose script finds the view.
+"""
+
+from __future__ import annotations
+
+import gzip
+import hashlib
+from functools import cache
+from pathlib import Path
+from typing import NamedTuple
+
+from starlette.requests import Request
+from starlette.responses import RedirectResponse, Response
+
+from daemon.http.errors import HttpError
+
+_ASSETS = "/ui/assets/"
+_TYPES = {".html": "text/html", ".css": "text/css", ".js": "text/javascript", ".svg": "image/svg+xml"}
+_HEADERS = {
+    # with Trusted Types and no policy, the browser refuses to parse any string as markup or script
+    "Content-Security-Policy": "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; "
+    "connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; "
+    "require-trusted-types-for 'script'; trusted-types 'none'",
+    # the URL may have a one-time token
+    "Referrer-Policy": "strict-origin",
+    "Cross-Origin-Opener-Policy": "same-origin",
+    # the browser asks each time, so that it never mixes the modules of two versions
+    "Cache-Control": "no-cache",
+    "Vary": "Accept-Encoding",
+}
+
+
+class _File(NamedTuple):
+    plain: bytes
+    compressed: bytes
+    media_type: str
+    etag: str
+
+
+def is_page(path: str) -> bool:
+    """Whether a path belongs to the web page."""
+    return path in ("/", "/ui") or path.startswith("/ui/")
+
+
+def page_response(request: Request) -> Response:
+    """The answer to a request for such a path. Raises: HttpError."""
+    if request.method not in ("GET", "HEAD"):
+        raise HttpError(405, "Invalid method", "this path allows GET")
+    path, query = request.scope["path"], request.scope["query_string"].decode("latin-1")
+    if path == "/":
+        return RedirectResponse(f"/ui/?{query}" if query else "/ui/")
+    file = _files().get(path.removeprefix(_ASSETS) if path.startswith(_ASSETS) else "index.html")
+    if file is None:
+        raise HttpError(404, "the web page has no such file")
+    headers = _HEADERS | {"ETag": file.etag}
+    if request.headers.get("if-none-match") == file.etag:
+        return Response(status_code=304, headers=headers)
+    if "gzip" in request.headers.get("accept-encoding", ""):
+        return Response(file.compressed, 200, headers | {"Content-Encoding": "gzip"}, file.media_type)
+    return Response(file.plain, 200, headers, file.media_type)
+
+
+@cache
+def _files() -> dict[str, _File]:
+    """All files by name, so that no request names a path on the disk."""
+    found = {}
+    for path in Path(__file__).with_name("web").iterdir():
+        if path.suffix in _TYPES:
+            data = path.read_bytes()
+            etag = f'W/"{hashlib.sha256(data).hexdigest()[:20]}"'
+            found[path.name] = _File(data, gzip.compress(data, 6, mtime=0), _TYPES[path.suffix], etag)
+    return found

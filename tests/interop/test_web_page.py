@@ -1,0 +1,386 @@
+"""The web page in headless Chromium, against a real agent."""
+
+import asyncio
+import json
+import re
+import threading
+import time
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from urllib.parse import parse_qsl, urlencode, urlsplit
+
+import pytest
+
+from tests.support import loginkit
+from tests.support.agent_fixtures import BOTH_ROLES
+from tests.support.browser import chromium
+from tests.support.harness import wait_for
+
+pytestmark = pytest.mark.long
+with_acls = pytest.mark.parametrize("agent", ["acl"], indirect=True)
+
+MARKUP = "<img src=x onerror=alert(1)><b id=planted>"
+TEAM = """
+namespace "shop" {
+  policy = "write"
+  variables {
+    path "*" { capabilities = ["list", "read", "write", "destroy"] }
+  }
+}
+node { policy = "write" }
+"""
+WORKS, FAILS = "echo serving; exec sleep 600", "echo no database at db-2 >&2; exit 1"
+
+
+def job(name, script=WORKS, *, top="", group="", group_name="app"):
+    return f"""job "{name}" {{
+  {top}
+  group "{group_name}" {{
+    {group}
+    update {{
+      canary           = 1
+      min_healthy_time = "500ms"
+    }}
+    task "server" {{
+      driver = "raw_exec"
+      config {{
+        command = "/bin/sh"
+        args    = ["-c", "{script}"]
+      }}
+    }}
+  }}
+}}
+"""
+
+
+@pytest.fixture
+def page(loopback_only):
+    """A tab. The test fails if a script throws, opens an alert, or violates the content security policy."""
+    from playwright.sync_api import expect
+
+    expect.set_options(timeout=30_000)
+    problems = []
+    with chromium() as browser:
+        page = browser.new_page()
+        page.on("pageerror", lambda error: problems.append(error.stack))
+        page.on("dialog", lambda dialog: (problems.append(dialog.message), dialog.dismiss()))
+        page.on(
+            "console",
+            lambda said: re.search("Security Policy|Trusted", said.text) and problems.append(said.text),
+        )
+        page.expect = expect
+        yield page
+    assert not problems
+
+
+def admin(agent, *words, stdin=None):
+    at = 3 if words[0] == "acl" else 1 if words[0] == "ui" else 2
+    token = ("-token", agent.token) if agent.token else ()
+    return agent.run(*words[:at], *token, *words[at:], stdin=stdin).stdout
+
+
+def team_token(agent, rules=TEAM):
+    admin(agent, "namespace", "apply", "shop")
+    admin(agent, "acl", "policy", "apply", "team", agent.job(rules, "team.hcl"))
+    return json.loads(admin(agent, "acl", "token", "create", "-name", "ada", "-policy", "team", "-json"))[
+        "SecretID"
+    ]
+
+
+def shows(page, text, where="main"):
+    page.expect(page.locator(where).first).to_contain_text(text)
+
+
+def press(page, name):
+    page.get_by_role("button", name=name, exact=True).first.click()
+
+
+def follow(page, name):
+    page.get_by_role("link", name=name, exact=True).first.click()
+
+
+def confirm(page, name, fill=None):
+    press(page, name)
+    dialog = page.get_by_role("dialog")
+    if fill is not None:
+        dialog.locator("input").fill(fill)
+    dialog.get_by_role("button", name=name, exact=True).click()
+    page.expect(dialog).to_have_count(0)
+
+
+@with_acls
+def test_a_team_member_finds_and_fixes_a_failing_job(agent, page):
+    token = team_token(agent)
+    admin(agent, "job", "run", "-detach", agent.job(job("payroll")))
+    admin(agent, "job", "run", "-namespace", "shop", agent.job(job("cart", "exec sleep 600")))
+    admin(agent, "job", "run", "-namespace", "shop", "-detach", agent.job(job("cart", FAILS)))
+
+    page.goto(f"http://{agent.http}/")
+    page.get_by_label("Token").fill("00000000-0000-4000-8000-000000000000")
+    press(page, "Sign in")
+    page.expect(page.get_by_role("alert")).to_be_visible()
+    page.get_by_label("Token").fill(token)
+    press(page, "Sign in")
+    shows(page, "Recent events")
+    assert "payroll" not in page.content()
+
+    follow(page, "cart")
+    shows(page, "Exit Code: 1", ".why")
+    page.get_by_role("row").filter(has_text=re.compile("restarting|pending|failed")).get_by_role(
+        "link"
+    ).first.click()
+    follow(page, "Logs")
+    press(page, "stderr")
+    shows(page, "no database at db-2", ".log")
+
+    follow(page, "cart")
+    follow(page, "Edit")
+    editor = page.get_by_label("Job file")
+    fixed = editor.input_value().replace(FAILS, WORKS)
+    editor.fill(fixed.replace("driver", "drivr"))
+    press(page, "Plan")
+    shows(page, "drivr", "[role=alert]")
+    editor.fill(fixed)
+    page.expect(page.get_by_role("button", name="Run")).to_have_count(0)
+    press(page, "Plan")
+    shows(page, WORKS, ".diff")
+    press(page, "Run")
+    shows(page, "wait to be promoted", ".why")
+    confirm(page, "Promote")
+    shows(page, "healthy", ".heading")
+
+    follow(page, "Nodes")
+    page.locator("tbody a").first.click()
+    shows(page, "Memory", ".trends")
+    confirm(page, "Drain")
+    page.expect(page.locator(".heading .badge")).to_have_text(re.compile("draining|ineligible"))
+    assert json.loads(admin(agent, "node", "status", "-json"))[0]["SchedulingEligibility"] == "ineligible"
+
+    page.goto(f"http://{agent.http}/ui/jobs/payroll@default")
+    shows(page, "Not allowed", "h1")
+    follow(page, "ada")
+    press(page, "Sign out")
+    shows(page, "Sign in", "h1")
+    assert token not in page.evaluate("JSON.stringify(localStorage)")
+
+
+def test_a_job_is_scaled_restarted_reverted_stopped_and_started(agent, page):
+    agent.run("job", "run", agent.job(job("web")))
+    page.goto(agent.run("ui", "-show-url", "web").stdout.strip())
+    confirm(page, "Scale", "2")
+    wait_for("two allocations", lambda: len(agent.running("web")) == 2)
+    shows(page, "healthy", ".heading")
+    confirm(page, "Restart")
+    assert [each["TaskStates"]["server"]["Restarts"] for each in agent.running("web")] == [1, 1]
+    follow(page, "Versions")
+    shows(page, "Count: 1 → 2", ".diff")
+    confirm(page, "Revert")
+    wait_for("one allocation", lambda: len(agent.running("web")) == 1)
+    shows(page, "Version2", ".facts")
+    confirm(page, "Stop")
+    wait_for("no allocation", lambda: not agent.running("web"))
+    confirm(page, "Start")
+    wait_for("an allocation", lambda: agent.running("web"))
+
+    follow(page, "Edit")
+    press(page, "Plan")
+    shows(page, "can be placed")
+    agent.run("job", "run", "-detach", agent.job(job("web", top="priority = 70")))
+    press(page, "Run")
+    shows(page, "index", "[role=alert]")
+
+
+def test_markup_stays_text(agent, page):
+    top = f'''meta {{ note = "{MARKUP}" }}
+  ui {{
+    description = "{MARKUP}"
+    link {{
+      label = "runbook"
+      url   = "javascript:alert(1)"
+    }}
+  }}'''
+    name = "<b>x&amp;"
+    script = f"echo '{MARKUP}' | tee 'local/<i>'; exec sleep 600"
+    agent.run("job", "run", agent.job(job(name, script, top=top, group_name=MARKUP)))
+    agent.run("var", "put", "a/b", f"<i>={MARKUP}")
+    agent.run("node", "meta", "apply", f"note={MARKUP}")
+    (alloc,) = agent.running(name)
+
+    def stays_text(text):
+        shows(page, text)
+        assert not page.locator("#planted, main img, a[href^=javascript]").count()
+
+    page.goto(f"http://{agent.http}/ui/")
+    follow(page, name)
+    page.expect(page.locator("h1")).to_have_text(name)
+    shows(page, MARKUP, ".card:has(h2:text-is('Meta'))")
+    stays_text("javascript:alert(1)")
+    follow(page, "Definition")
+    stays_text(f'note = "{MARKUP}"')
+    for path in ("allocations", f"clients/{alloc['NodeID']}", f"allocations/{alloc['ID']}"):
+        page.goto(f"http://{agent.http}/ui/{path}")
+        stays_text(MARKUP)
+    follow(page, "Logs")
+    shows(page, MARKUP, ".log")
+    stays_text(MARKUP)
+    for each in ("Files", "server/", "local/", "<i>"):
+        follow(page, each)
+    shows(page, MARKUP, ".log")
+    with page.expect_download() as download:
+        press(page, "Download")
+    assert download.value.path().read_text() == f"{MARKUP}\n"
+    follow(page, "Variables")
+    follow(page, "a/b")
+    shows(page, "<i>")
+    assert "planted" not in page.content()
+    press(page, "Show")
+    stays_text(MARKUP)
+
+
+@with_acls
+def test_a_one_time_token_signs_in_once_and_rights_disable_buttons(agent, page):
+    token = team_token(agent, 'namespace "shop" { policy = "read" }')
+    admin(agent, "job", "run", "-namespace", "shop", agent.job(job("cart")))
+    url = agent.run("ui", "-show-url", "-token", token, "-namespace", "shop", "cart").stdout.strip()
+    assert token not in url
+    page.goto(url)
+    shows(page, "cart", "h1")
+    assert "ott" not in page.url
+    for name in ("Stop", "Restart", "Scale"):
+        page.expect(page.get_by_role("button", name=name, exact=True)).to_be_disabled()
+    for section in ("Overview", "Nodes", "Topology"):
+        follow(page, section)
+        shows(page, section, "h1")
+        shows(page, "Your token may not see this")
+    page.evaluate("localStorage.clear()")
+    page.goto(url)
+    shows(page, "The login has failed")
+    admin(agent, "acl", "policy", "apply", "anonymous", str(agent.directory / "team.hcl"))
+    page.reload()
+    shows(page, "cart.app[0]")
+    shows(page, "Sign in", "aside")
+
+
+@with_acls
+def test_variables_are_created_changed_and_deleted(agent, page):
+    page.goto(agent.run("ui", "-show-url", "-token", team_token(agent)).stdout.strip())
+    follow(page, "Variables")
+    follow(page, "New variable")
+    for label, text in (("Path", "db/main"), ("Key", "password"), ("Value", "one\ntwo")):
+        page.get_by_label(label, exact=True).fill(text)
+    press(page, "Save")
+    press(page, "Edit")
+    page.get_by_label("Value").fill("mine")
+    assert "two" in admin(agent, "var", "get", "-namespace", "shop", "db/main")
+    admin(agent, "var", "put", "-namespace", "shop", "-force", "db/main", "password=theirs")
+    press(page, "Save")
+    shows(page, "changed meanwhile")
+    page.reload()
+    confirm(page, "Delete")
+    shows(page, "no such variables")
+
+
+@with_acls
+def test_a_login_with_oidc_returns_to_the_view(agent, page, monkeypatch):
+    class Handler(BaseHTTPRequestHandler):
+        def do_GET(self, form=None):
+            url = urlsplit(self.path)
+            if url.path == "/authorization":
+                self.send_response(302)
+                back = dict(parse_qsl(url.query))["redirect_uri"]
+                self.send_header("Location", f"{back}?{urlencode(provider.visit(self.path))}")
+                return self.end_headers()
+            asking = provider.exchange(url.path, "", self.headers["Authorization"], form)
+            status, body = asyncio.run(asking)
+            self.send_response(status)
+            self.send_header("Content-Length", str(len(body)))
+            self.end_headers()
+            return self.wfile.write(body)
+
+        def do_POST(self):
+            self.do_GET(dict(parse_qsl(self.rfile.read(int(self.headers["Content-Length"])).decode())))
+
+    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
+        monkeypatch.setattr(loginkit, "ISSUER", f"http://127.0.0.1:{server.server_port}")
+        monkeypatch.setattr(loginkit, "time_ns", time.time_ns)
+        provider = loginkit.Provider()
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        team_token(agent)
+        config = {
+            "OIDCDiscoveryURL": loginkit.ISSUER,
+            "OIDCClientID": "encamp",
+            "OIDCClientSecret": "hunter2",
+            "SigningAlgs": ["ES256"],
+            "AllowedRedirectURIs": [f"http://{agent.http}/ui/settings/tokens"],
+        }
+        method = ("-name", "sso", "-type", "OIDC", "-max-token-ttl", "10m", "-token-locality", "local")
+        admin(agent, "acl", "auth-method", "create", *method, "-config", f"@{agent.job(json.dumps(config))}")
+        rule = ("-auth-method", "sso", "-bind-type", "policy", "-bind-name", "team")
+        admin(agent, "acl", "binding-rule", "create", *rule)
+        try:
+            page.goto(f"http://{agent.http}/ui/clients?sort=name")
+            press(page, "Sign in with sso")
+            shows(page, "ready", "tbody")
+            assert page.url.endswith("/ui/clients?sort=name")
+        finally:
+            server.shutdown()
+
+
+def test_the_links_of_nomads_command_line_lead_to_their_views(agent, client, page):
+    agent.run("job", "run", agent.job(job("web")))
+    batch = job("report", top='type = "batch"\n  parameterized {}')
+    agent.run("job", "run", agent.job(re.sub(r"update \{.*?\}", "", batch, flags=re.DOTALL)))
+    (alloc,) = agent.running("web")
+    node = agent.json("node", "status", "-json")[0]["Name"]
+    for words, title in {
+        "job status": "Jobs",
+        "job status web": "web",
+        "job dispatch report": "report/dispatch-",
+        f"alloc status {alloc['ID'][:8]}": "web.app[0]",
+        "node status": "Nodes",
+        f"node status {alloc['NodeID'][:8]}": node,
+        "server members": "Servers",
+        "eval list": "Evaluations",
+        f"eval status {alloc['EvalID'][:8]}": f"Evaluation {alloc['EvalID'][:8]}",
+        f"deployment status {alloc['DeploymentID'][:8]}": "web",
+        "var put -out table a/b c=d": "a/b",
+        "var get -out table a/b": "a/b",
+        "var list -out table": "Variables",
+        "var list -out table a": "Variables",
+        "ui -show-url": "Overview",
+        "ui -show-url web": "web",
+    }.items():
+        said = client("nomad", *words.split(), with_errors=True, NOMAD_CLI_SHOW_HINTS="1")
+        page.goto(re.findall(rf"http://{agent.http}[^\s\x1b]*", said)[-1])
+        shows(page, title, "h1")
+
+
+def test_lists_follow_the_cluster_and_work_by_keyboard_on_a_phone(agent, page):
+    page.set_viewport_size({"width": 360, "height": 740})
+    page.goto(f"http://{agent.http}/ui")
+    shows(page, "Overview", "h1")
+    page.keyboard.type("gj")
+    shows(page, "There are no jobs")
+    agent.run(
+        "job",
+        "run",
+        "-detach",
+        agent.job(job("db", group='constraint {\n attribute = "${node.class}"\n value = "none"\n}')),
+    )
+    for name, other in (("api", "db"), ("front", "api")):
+        agent.run("job", "run", "-detach", agent.job(job(name, group=f'depends_on {{ job = "{other}" }}')))
+    page.expect(page.locator("tbody tr")).to_have_count(3)
+    page.keyboard.type("/fro")
+    page.expect(page.locator("tbody tr")).to_have_count(1)
+    page.reload()
+    page.expect(page.locator("tbody tr")).to_have_count(1)
+    page.keyboard.type("j\n")
+    page.expect(page.locator(".chain li")).to_have_text([re.compile('"api"'), re.compile('"db"')])
+    assert page.evaluate("document.documentElement.scrollWidth") == 360
+    agent.stop()
+    shows(page, "may be out of date")
+
+
+def test_a_cluster_without_access_names_the_settings(make_agent, page):
+    page.goto(make_agent(BOTH_ROLES, dev=False).start().run("ui", "-show-url").stdout.strip())
+    shows(page, "acl { enabled = true }")
+    shows(page, 'http { access = "open" }')

@@ -1,0 +1,24 @@
+"""Headless Chromium, for the tests, the benchmark and the pictures of the web page."""
+
+import shutil
+from contextlib import contextmanager
+
+#: without them, Chromium contacts its makers.
+_QUIET = """--disable-gpu --disable-quic --no-first-run --disable-background-networking --disable-component-update
+    --disable-sync --no-proxy-server""".split()
+
+
+@contextmanager
+def chromium():
+    """The system's browser. Playwright is imported only here, so that other tests do not need it."""
+    from playwright.sync_api import sync_playwright
+
+    path = shutil.which("chromium") or shutil.which("chromium-browser")
+    assert path, "Chromium is missing: `make browser` installs it"
+    with sync_playwright() as playwright:
+        flags = [*_QUIET, "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.*"]
+        browser = playwright.chromium.launch(executable_path=path, args=flags)
+        try:
+            yield browser
+        finally:
+            browser.close()
