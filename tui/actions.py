@@ -65,12 +65,15 @@ ACTIONS: tuple[Action, ...] = (
     Action("wrap", "w", "wrap long lines", "lines", foot="wrap"),
     Action("follow", "f", "follow the end", "lines"),
     Action("output", "o", "stdout, stderr, or both", "logs", foot="output"),
+    Action("timestamps", "t", "show or hide the times", "logs", foot="times"),
+    Action("since", "a", "only lines up to some age", "logs", foot="since"),
+    Action("previous", "p", "the previous attempt", "logs", foot="previous"),
     Action("line_down", "j,down", "one line down", "map"),
     Action("line_up", "k,up", "one line up", "map"),
     Action("left", "left", "to the left", "map"),
     Action("right", "right", "to the right", "map"),
     Action("choose", "enter", "open", "map", foot="open"),
-    Action("measure", "s", "CPU or memory", "map", foot="CPU/memory"),
+    Action("measure", "M", "CPU or memory", "map", foot="CPU/memory"),
     # all pages
     Action("back", "escape", "back"),
     Action("search", "slash", "search", foot="search"),
@@ -80,14 +83,17 @@ ACTIONS: tuple[Action, ...] = (
     Action("previous_tab", "shift+tab,left_square_bracket", "previous tab"),
     Action("next_sort", "greater_than_sign", "sort by the next column"),
     Action("previous_sort", "less_than_sign", "sort by the previous column"),
+    Action("sort_by_usage", "u", "sort by CPU or memory in use"),
+    Action("details", "d", "show or hide the details"),
     Action("reverse", "R", "reverse the order"),
     Action("reload", "r", "reload"),
     Action("pause", "z", "pause or resume updates"),
     Action("copy", "c", "copy the id, or the text"),
     Action("save", "ctrl+o", "save what is shown to a file"),
     Action("menu", "m,X", "menu of all actions", foot="menu"),
+    Action("namespace", "n,ctrl+n", "switch namespace"),
     Action("region", "at", "switch region"),
-    Action("connection", "C", "connect to another server"),
+    Action("connection", "C", "switch context or server"),
     Action("theme", "T", "light or dark"),
     Action("help", "question_mark,f1", "help", foot="help"),
     Action("leave", "q", "back; on the first page: quit"),
@@ -103,16 +109,30 @@ ACTIONS: tuple[Action, ...] = (
     Action("page('servers')", "8", "servers and regions", capability="node:read"),
     Action("page('events')", "9,V", "events"),
     Action("page('services')", "0", "services"),
+    Action("page('variables')", "v", "variables"),
+    Action("page('volumes')", "", "volumes"),
+    Action("page('namespaces')", "", "namespaces"),
+    Action("page('pools')", "", "node pools"),
+    Action("page('quotas')", "", "quotas"),
+    Action("page('tokens')", "", "ACL tokens"),
+    Action("pages", "p", "menu of all pages"),
     # looking at the selected object
     Action("logs", "l", "logs", needs="job", foot="logs", capability="read-logs"),
     Action("why", "x", "why it is not running", needs="job", foot="why", capability="read-job"),
     Action("edit", "e", "edit and run the job", needs="job", changes=True, foot="edit", capability="register-job"),
+    Action("edit_outside", "ctrl+e", "edit the job in $EDITOR", needs="job", changes=True, capability="register-job"),
+    Action("tasks", "t", "tasks and their usage", needs="alloc", foot="tasks", capability="read-job"),
     Action("files", "F", "files", needs="alloc", foot="files", capability="list-fs"),
-    Action("shell", "E,s", "a shell in the task", needs="alloc", changes=True, foot="shell", capability="alloc-exec"),
+    Action("shell", "s,E", "a shell in the task", needs="alloc", changes=True, foot="shell", capability="alloc-exec"),
     Action("node", "N", "its node", needs="node", capability="node:read"),
     # changing it
     _change("stop_job", "K", "stop the job", "job", "deregister-job", "job stop -detach -yes {job}",
             "Stop job {job}?", "stop"),
+    _change("scale", "S", "scale a group", "job", "scale-job", "", foot="scale"),
+    _change("restart_job", "ctrl+r", "restart the job's allocations", "job", "alloc-lifecycle", "job restart -- {job}",
+            "Restart all allocations of job {job}, one at a time?"),
+    _change("revert", "B", "revert to an earlier version", "job", "revert-job", ""),
+    _change("dispatch", "I", "dispatch the parameterized job", "job", "dispatch-job", ""),
     _change("purge_job", "", "stop and delete the job", "job", "purge-job", "job stop -detach -yes -purge {job}",
             "Stop job {job}, and delete it with its history?"),
     _change("start_job", "", "start the stopped job again", "job", "revert-job", "job start -detach {job}"),
@@ -123,12 +143,14 @@ ACTIONS: tuple[Action, ...] = (
     _change("stop_alloc", "", "stop the allocation, and replace it", "alloc", "alloc-lifecycle",
             "alloc stop -detach {alloc}", "Stop {name}, and let the servers replace it?"),
     _change("drain", "D", "drain the node", "node", "node:write", "node drain -enable -detach -yes {node}",
-            "Migrate all allocations off node {node_name}?", "drain"),
+            "Migrate all allocations off node {node_name}, with a deadline of 1h?", "drain"),
     _change("undrain", "", "cancel the drain", "node", "node:write", "node drain -disable -yes {node}"),
     _change("ineligible", "", "mark the node ineligible", "node", "node:write", "node eligibility -disable {node}"),
     _change("eligible", "U", "mark the node eligible", "node", "node:write", "node eligibility -enable {node}"),
     _change("promote", "P", "promote the canaries", "deployment", "promote-deployment",
             "deployment promote -detach {deployment}", "Promote the canaries of job {job}?", "promote"),
+    _change("promote_job", "P", "promote the job's canaries", "job", "promote-deployment",
+            "job promote -detach -- {job}", "Promote the canaries of job {job}?"),
     _change("fail", "", "fail the deployment", "deployment", "fail-deployment", "deployment fail {deployment}",
             "Fail the deployment of job {job}?"),
     _change("pause_rollout", "", "pause the deployment", "deployment", "pause-deployment",
@@ -159,18 +181,35 @@ def bindings_of(where: str) -> list[BindingType]:
 
 #: what is typed right after these must reach the prompt, and must not count as further actions.
 TAKE_TEXT = ("search", "prompt")
+#: changes whose command depends on what the user enters (tui/changes.py).
+WITH_INPUT = ("scale", "revert", "dispatch")
 
 
 def call_of(action: Action) -> str:
     """What Textual calls: a method of the page, or of the application."""
-    if action.command:
+    if action.command or action.id in WITH_INPUT:
         return f"run('{action.id}')"
     is_apps = not action.where and (action.needs or action.id.partition("(")[0] in _OF_THE_APP)
     return f"app.{action.id}" if is_apps else action.id
 
 
 #: actions on the whole application. Those on the selected object are, too.
-_OF_THE_APP = frozenset({"page", "region", "connection", "theme", "help", "pause", "save", "menu", "quit"})
+_OF_THE_APP = frozenset(
+    {
+        "page",
+        "pages",
+        "details",
+        "namespace",
+        "region",
+        "connection",
+        "theme",
+        "help",
+        "pause",
+        "save",
+        "menu",
+        "quit",
+    }
+)
 
 
 def is_permitted(action: Action, frame: ViewFrame | None, namespace: str | None = None) -> bool:
@@ -189,9 +228,15 @@ def possible(target: Mapping[str, str], frame: ViewFrame | None, *, read_only: b
         for action in ACTIONS
         if action.needs
         and target.get(action.needs)
+        and not (action.id == "promote_job" and target.get("deployment"))
         and not (read_only and action.changes)
         and is_permitted(action, frame, target.get("namespace", ""))
     ]
+
+
+def name_of(action: Action) -> str:
+    """What the help and a user's keymap call an action."""
+    return action.id.replace("('", "_").removesuffix("')")
 
 
 def by_id(id_: str) -> Action:

@@ -2,44 +2,45 @@
 
 from __future__ import annotations
 
+import asyncio
 import shlex
-import subprocess
 import threading
 import time
 from collections import deque
 from collections.abc import Callable, Mapping
+from copy import copy
 from datetime import tzinfo
 from functools import partial
 from os.path import expanduser
 from pathlib import Path
 from typing import Any, ClassVar
 
-from textual.app import App
 from textual.binding import Binding, BindingType
 from textual.events import Event, Key, Paste
 
 from daemon.api.views import ViewFrame, ViewSpec
 from daemon.cli.settings import Settings
-from daemon.cli.text import clean
-from daemon.model.errors import EncampError
-from tui.actions import by_id, call_of, possible
+from tui.actions import ACTIONS
 from tui.commands import Runner
 from tui.dialogs import Confirm, Menu, help_text, keys_of
 from tui.events import EventsPage
-from tui.files import FilesPage
-from tui.formatting import ON_LIGHT
 from tui.frame import counts_of
 from tui.grid import Grid
 from tui.keyboard import Keyboard
 from tui.keymap import read_keys
 from tui.lines import Lines
+from tui.listings import LISTINGS
+from tui.object_actions import ObjectActions
 from tui.output import Pane
+from tui.overview import OverviewPage
 from tui.page import Page
-from tui.pages import LISTS, LogsPage, OverviewPage, list_page, node_page, page_of, text_page
+from tui.pages import LISTS, list_page, page_of
 from tui.palette import Actions
 from tui.servers import ServersPage
-from tui.switching import choose_region, choose_server
+from tui.switching import choose_namespace, choose_region, choose_server, use_context
+from tui.theme import DARK, LIGHT, ON_DARK, ON_LIGHT
 from tui.topology import TopologyPage
+from tui.usage import ROUND_S, Meter
 from tui.view_stream import ViewStream
 
 #: seconds between two points of a trend, and how many there are.
@@ -54,10 +55,21 @@ PAGES: dict[str, Callable[[], Page]] = {
     "servers": ServersPage,
     "events": EventsPage,
     **{name: partial(list_page, name) for name in LISTS},
+    **LISTINGS,
 }
+#: short names for the prompt.
+_ALIASES = {"vars": "variables", "ns": "namespaces", "allocations": "allocs", "ctx": "context"}
+#: seconds for which the rows on the screen must stay before they are measured.
+_REST_S = 0.15
 
 
-class Tui(App[None]):
+def _main_page(name: str) -> Page:
+    page = PAGES[name]()
+    page.name_in_menu = name
+    return page
+
+
+class Tui(ObjectActions):
     """`encamp tui`."""
 
     TITLE = "encamp"
@@ -71,8 +83,11 @@ class Tui(App[None]):
         super().__init__()
         self.runner = self.make_runner(settings)
         self.read_only = self._read_only_flag = read_only
-        #: the address and the key file with which it was started.
-        self.first_connection = settings.address, settings.key_file
+        self.meter = Meter(self.make_runner(settings))
+        self.shows_details = True
+        #: those with which it was started.
+        self.first_settings = copy(settings)
+        self._measure_at = 0.0
         #: action -> the user's own keys.
         self.own_keys: dict[str, str] = {}
         self.namespace = settings.namespace or "*"
@@ -86,6 +101,9 @@ class Tui(App[None]):
         self._points: dict[str, deque[int]] = {}
         self.stream = self.make_stream(settings)
         self.keyboard = Keyboard(self)
+        self.register_theme(DARK)
+        self.register_theme(LIGHT)
+        self.theme, self.ansi_theme_dark, self.ansi_theme_light = DARK.name, ON_DARK, ON_LIGHT
 
     def make_runner(self, settings: Settings) -> Runner:
         """What runs commands."""
@@ -99,17 +117,18 @@ class Tui(App[None]):
 
     def on_mount(self) -> None:
         """Show the first page at once, and begin to connect."""
-        self.theme, self.ansi_theme_light = "textual-dark", ON_LIGHT
         self._read_keys()
-        self.push_screen(PAGES[self._first]())
+        self.push_screen(_main_page(self._first))
         self.stream.start()
         self.set_interval(1.0, self._tick)
         self.set_interval(TREND_S, self._note_trends)
+        self.set_interval(ROUND_S, lambda: self.run_worker(self._measure(again=True), group="usage"))
 
     def on_unmount(self) -> None:
         """End the thread of the view stream."""
         self.stream.close()
         self.runner.close()
+        self.meter.runner.close()
 
     async def on_event(self, event: Event) -> None:
         """Input from the terminal is handled in order."""
@@ -136,11 +155,6 @@ class Tui(App[None]):
     def age_s(self) -> float:
         """How old the data on the screen is."""
         return time.monotonic() - self._received_at
-
-    @property
-    def page(self) -> Page | None:
-        """The page that is visible, also below a dialog."""
-        return next((each for each in reversed(self.screen_stack) if isinstance(each, Page)), None)
 
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
         """Whether a key does something now."""
@@ -192,13 +206,31 @@ class Tui(App[None]):
             points.append(counts_of(self.frame, table).get(busy, 0))
             self.trends[table] = list(points)
 
-    # ---- what pages ask for ----
+    # ---- usage ----
 
-    def toast(self, text: str, *, is_error: bool = False) -> None:
-        """Show a short message, as plain text."""
-        self.notify(
-            text, severity="error" if is_error else "information", timeout=8 if is_error else 4, markup=False
-        )
+    def measure(self) -> None:
+        """Measure the rows that have appeared, as soon as the user has stopped scrolling."""
+        is_waiting = bool(self._measure_at)
+        self._measure_at = asyncio.get_running_loop().time() + _REST_S
+        if not is_waiting:
+            self.run_worker(self._measure_after_rest, group="usage")  # type: ignore[arg-type]
+
+    async def _measure_after_rest(self) -> None:
+        waited_for = 0.0
+        while waited_for != self._measure_at:
+            waited_for = self._measure_at
+            await asyncio.sleep(waited_for - asyncio.get_running_loop().time())
+        self._measure_at = 0.0
+        await self._measure(again=False)
+
+    async def _measure(self, *, again: bool) -> None:
+        page = self.page
+        if page is None or self.lost or self.is_paused or not page.query(".body > *"):
+            return
+        if await self.meter.measure(page.measured, again=again) and page.query(".body > *"):
+            page.show_usage()
+
+    # ---- what pages ask for ----
 
     def confirm(self, question: str, answered: Callable[[bool | None], Any]) -> None:
         """Ask before something dangerous."""
@@ -215,8 +247,20 @@ class Tui(App[None]):
             self.page.prompt.open("command", "", text)
 
     def connect(self, address: str, key_file: str, region: str = "") -> None:
-        """Connect to another server or region, and discard the data of the previous one."""
-        self.stream.reconnect(address, key_file, region)
+        """Connect to another server or region."""
+        settings = copy(self.runner.settings)
+        known = {settings.address, *(each.address for each in (self.frame.servers if self.frame else ()))}
+        if address not in known and settings.context not in ("", "none"):
+            # the token of a context is for its own cluster
+            settings.context, settings.token = "", ""
+        settings.address, settings.key_file, settings.region = address, key_file, region
+        self.switch_to(settings)
+
+    def switch_to(self, settings: Settings) -> None:
+        """Connect with these settings, and discard the data of the previous connection."""
+        self.stream.reconnect(settings)
+        self.meter.forget()
+        self.namespace = settings.namespace or "*"
         self.frame, self.lost, self.is_paused, self.trends, self._points = None, "", False, {}, {}
         self.action_page("overview")
 
@@ -227,7 +271,7 @@ class Tui(App[None]):
 
     def names(self) -> list[str]:
         """What can be typed besides commands."""
-        return [*sorted(PAGES), "connect"]
+        return [*sorted(PAGES), "connect", "context"]
 
     def execute(self, line: str) -> None:
         """Execute a line of the prompt: a page with an optional search, `connect`, or a command."""
@@ -236,7 +280,12 @@ class Tui(App[None]):
         except ValueError as error:
             self.toast(f"this cannot be read: {error}", is_error=True)
             return
-        if first in PAGES:
+        first = _ALIASES.get(first, first)
+        if first == "context" and not rest:
+            choose_server(self)
+        elif first == "context" and len(rest) == 1 and rest != ["list"]:
+            use_context(self, rest[0])
+        elif first in PAGES:
             self.action_page(first, " ".join(rest))
         elif first in ("q", "quit"):
             self.exit()
@@ -255,7 +304,7 @@ class Tui(App[None]):
         """Go to one of the main pages."""
         while len(self.screen_stack) > 2:
             self.pop_screen()
-        page = PAGES[name]()
+        page = _main_page(name)
         page.spec = ViewSpec(search=search)
         self.switch_screen(page)
 
@@ -267,7 +316,27 @@ class Tui(App[None]):
 
     def action_theme(self) -> None:
         """Dark on light, or light on dark."""
-        self.theme = "textual-light" if self.theme == "textual-dark" else "textual-dark"
+        self.theme = LIGHT.name if self.theme == DARK.name else DARK.name
+
+    def action_pages(self) -> None:
+        """Choose a page from a menu."""
+        choices = [
+            (action.id.split("'")[1], f"{action.label:<42} {keys_of(action, self.own_keys)}")
+            for action in ACTIONS
+            if action.id.startswith("page(") and self.check_action(action.id, ())
+        ]
+        self.push_screen(Menu("Pages", choices), lambda name: self.action_page(name) if name else None)
+
+    def action_details(self) -> None:
+        """Show or hide the details."""
+        self.shows_details = not self.shows_details
+        if self.page is not None:
+            self.page.draw()
+
+    def action_namespace(self) -> None:
+        """Look at another namespace."""
+        first = next(each for each in self.screen_stack if isinstance(each, Page))
+        self.run_worker(choose_namespace(self, first.name_in_menu), group="menu", exclusive=True)
 
     def action_region(self) -> None:
         """Look at another region."""
@@ -300,99 +369,3 @@ class Tui(App[None]):
             self.toast(f"nothing was saved: {error}", is_error=True)
         else:
             self.toast(f"saved as {path}")
-
-    def action_menu(self) -> None:
-        """All that can be done with the selected object."""
-        page = self.page
-        if page is None:
-            return
-        target = page.target
-        choices = [
-            (action.id, f"{action.label:<42} {keys_of(action, self.own_keys)}")
-            for action in possible(target, self.frame, read_only=self.read_only)
-        ]
-        if not choices:
-            self.toast("nothing is selected")
-            return
-
-        async def chosen(id_: str | None) -> None:
-            if id_:
-                await page.run_action(call_of(by_id(id_)))
-
-        self.push_screen(Menu(target.get("name", "this"), choices), chosen)
-
-    def action_logs(self) -> None:
-        """The output of the allocation, or of all tasks of the job."""
-        target = self.page.target if self.page is not None else {}
-
-        def of_task(task: str) -> None:
-            command = ("alloc", "logs", "-f", "-n", "1000", "-task", task, target["alloc"])
-            self.push_screen(LogsPage(f"logs of {task} in {target['name']}", command, target))
-
-        if target.get("alloc"):
-            self.run_worker(self._with_task(target, of_task), group="menu", exclusive=True)
-        elif target.get("job"):
-            command = ("job", "logs", "-f", "-n", "200", target["job"])
-            self.push_screen(LogsPage(f"logs of {target['job']}", command, target))
-
-    async def _with_task(self, target: Mapping[str, str], work: Callable[[str], None]) -> None:
-        """Do something with a task of the allocation. If it has several, ask which."""
-        from daemon.api.allocs import ALLOC_GET
-        from daemon.cli.alloc_choice import task_names
-
-        try:
-            found = await self.runner.ask(ALLOC_GET, target["namespace"], id=target["alloc"])
-        except EncampError as error:
-            self.toast(str(error), is_error=True)
-            return
-        names, states = task_names(found.allocation, found.job), found.allocation.task_states
-        if len(names) == 1:
-            work(names[0])
-            return
-        choices = [
-            (name, f"{clean(name):<40} {states[name].state if name in states else ''}") for name in names
-        ]
-        self.push_screen(Menu("Which task?", choices), lambda name: work(name) if name else None)
-
-    def action_why(self) -> None:
-        """Why the job does not run."""
-        target = self.page.target if self.page is not None else {}
-        self.push_screen(text_page("why", target, "job", "why", target["job"], is_prose=True))
-
-    def action_edit(self) -> None:
-        """Edit the job."""
-        # the first frame does not wait for it
-        from tui.editor import EditorPage
-
-        if self.page is not None:
-            self.push_screen(EditorPage(self.page.target))
-
-    def action_files(self) -> None:
-        """The files of the allocation."""
-        if self.page is not None:
-            self.push_screen(FilesPage(self.page.target))
-
-    def action_node(self) -> None:
-        """The node of the allocation."""
-        if self.page is not None:
-            self.push_screen(
-                node_page({key: self.page.target[key] for key in ("node", "node_name")} | {"kind": "node"})
-            )
-
-    def action_shell(self) -> None:
-        """A shell in the task; the UI comes back when it ends."""
-        target = self.page.target if self.page is not None else {}
-
-        def in_task(task: str) -> None:
-            command = ("alloc", "exec", "-task", task, target["alloc"], "/bin/sh")
-            with self.suspend():
-                print(f"A shell in {clean(task)} of {clean(target['name'])}; `exit` or ~. returns to the UI.")
-                code = subprocess.run(
-                    self.runner.command(command, target["namespace"]),
-                    env=self.runner.environment(),
-                    check=False,
-                ).returncode
-            if code:
-                self.toast(f"the shell has ended with {code}", is_error=True)
-
-        self.run_worker(self._with_task(target, in_task), group="menu", exclusive=True)

@@ -11,9 +11,10 @@ import inspect
 import os
 import sys
 import threading
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
+from collections.abc import AsyncGenerator, Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
+from copy import copy
 from typing import Any, TypeVar
 
 import click
@@ -33,6 +34,18 @@ A = TypeVar("A")
 LINE_BYTES_MAX = 1 << 20
 #: commands that run at the same time.
 THREADS = 3
+_CONNECTION_VARIABLES = {
+    f"{prefix}_{name}"
+    for prefix in ("ENCAMP", "NOMAD")
+    for name in (
+        "ADDR",
+        "KEY_FILE",
+        "TOKEN",
+        "REGION",
+        "NAMESPACE",
+        *(each[0] for each in TLS_OPTIONS.values()),
+    )
+}
 
 
 class Failed(EncampError):
@@ -113,24 +126,17 @@ class Runner:
 
     def _settings(self, namespace: str) -> Settings:
         """A copy, because commands change theirs."""
-        mine = self.settings
-        return Settings(
-            mine.address,
-            mine.key_file,
-            mine.region,
-            namespace or mine.namespace,
-            mine.stale,
-            True,
-            mine.token,
-        )
+        settings = copy(self.settings)
+        settings.namespace, settings.color = namespace or settings.namespace, True
+        return settings
 
     def _session(self, recorder: Recorder, settings: Settings) -> Session:
         """A session over this thread's connection; a new one, if the last call failed."""
-        wanted = (self.settings.address, self.settings.key_file)
+        wanted = (settings.address, settings.key_file, settings.token, settings.tls)
         held = getattr(self._mine, "held", None)
         if held is None or held[0] != wanted:
             self._forget()
-            held = self._mine.held = wanted, connect.open_to(wanted[0], self.settings)
+            held = self._mine.held = wanted, connect.open_to(wanted[0], settings)
             self._open.add(held[1])
         return Session(held[1], settings, recorder)
 
@@ -142,6 +148,12 @@ class Runner:
         """The answer to one call. Raises: EncampError."""
         return await self._in_thread(
             lambda: self._session(Recorder(), self._settings(namespace)).call(method, **fields)
+        )
+
+    async def pages(self, method: Operation[Any, A], namespace: str = "") -> list[A]:
+        """All pages of a list. Raises: EncampError."""
+        return await self._in_thread(
+            lambda: list(self._session(Recorder(), self._settings(namespace)).pages(method))
         )
 
     async def _in_thread(self, asking: Callable[[], A]) -> A:
@@ -182,10 +194,17 @@ class Runner:
     def environment(self) -> dict[str, str]:
         """The environment of such a process. The token is there, because other users can read arguments."""
         tls = {f"ENCAMP_{TLS_OPTIONS[name][0]}": value for name, value in self.settings.tls.items()}
-        return {**os.environ, **tls, "ENCAMP_TOKEN": self.settings.token}
+        # the user may have switched to another cluster than the one that the environment describes
+        kept = {name: value for name, value in os.environ.items() if name not in _CONNECTION_VARIABLES}
+        return {**kept, **tls, "ENCAMP_TOKEN": self.settings.token, "ENCAMP_CONTEXT": "none"}
 
-    async def follow(self, argv: Sequence[str], namespace: str = "") -> AsyncIterator[list[str]]:
-        """Lines of a command's output as they come, in batches; the process ends with the iteration."""
+    async def follow(
+        self, argv: Sequence[str], namespace: str = "", *, check: bool = False
+    ) -> AsyncGenerator[list[str], None]:
+        """Lines of a command's output as they come, in batches; the process ends with the iteration.
+
+        Raises: Failed with the last line, if `check` is set and the exit code is not 0.
+        """
         process = await asyncio.create_subprocess_exec(
             *self.command(argv, namespace),
             stdin=asyncio.subprocess.DEVNULL,
@@ -196,14 +215,17 @@ class Runner:
         )
         assert process.stdout is not None
         try:
-            rest = b""
+            rest, last = b"", b""
             while data := await process.stdout.read(1 << 16):
                 *lines, rest = (rest + data).split(b"\n")
                 rest = rest[-LINE_BYTES_MAX:]
                 if lines:
+                    last = lines[-1]
                     yield [line.decode(errors="replace") for line in lines]
             if rest:
                 yield [rest.decode(errors="replace")]
+            if check and await process.wait():
+                raise Failed(click.unstyle(last.decode(errors="replace")))
         finally:
             with suppress(ProcessLookupError):
                 process.terminate()

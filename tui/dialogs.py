@@ -11,11 +11,11 @@ from textual.binding import Binding, BindingType
 from textual.containers import Vertical
 from textual.events import Key
 from textual.screen import ModalScreen
-from textual.widgets import OptionList, Static
+from textual.widgets import Input, OptionList, Static
 from textual.widgets.option_list import Option
 
 from daemon.api.views import ViewFrame
-from tui.actions import ACTIONS, Action, is_permitted
+from tui.actions import ACTIONS, Action, is_permitted, name_of
 from tui.host import Host
 
 T = TypeVar("T")
@@ -63,12 +63,42 @@ class Confirm(Dialog[bool]):
         self.answer(event.character in ("y", "Y"))
 
 
+class Ask(Dialog[str | None]):
+    """One line of input. The result is None if the user cancels."""
+
+    DEFAULT_CSS = (
+        _BOX.format(name="Ask", width=64) + "Ask Input, Ask Input:focus { border: round $secondary; }"
+    )
+    BINDINGS: ClassVar[list[BindingType]] = [Binding("escape", "cancel", "cancel")]
+
+    def __init__(self, title: str, hint: str, value: str, *, select: bool = True) -> None:
+        """`select`: typing replaces the value."""
+        super().__init__()
+        self._title, self._hint = title, hint
+        self._input = Input(value, select_on_focus=select, max_length=4096)
+
+    def compose(self) -> ComposeResult:
+        """The title, the hint and the line."""
+        with Vertical():
+            yield Static(Text.assemble((self._title, "bold"), "\n", self._hint))
+            yield self._input
+            yield Static(Text("enter  continue      esc  cancel", style="dim"))
+
+    def on_input_submitted(self, event: Input.Submitted) -> None:
+        """The answer."""
+        self.answer(event.value.strip())
+
+    def action_cancel(self) -> None:
+        """Close the dialog."""
+        self.answer(None)
+
+
 class Menu(Dialog[str]):
     """A list to choose from. The result is the id of the choice; "" for none."""
 
     DEFAULT_CSS = (
         _BOX.format(name="Menu", width=60)
-        + "Menu OptionList, Menu OptionList:focus { border: none; max-height: 24; padding: 0; }"
+        + "Menu OptionList, Menu OptionList:focus { border: none; max-height: 75vh; padding: 0; background: $surface; }"
     )
     BINDINGS: ClassVar[list[BindingType]] = [
         Binding("escape,q", "nothing", "close"),
@@ -137,7 +167,7 @@ def help_text(keymap: Mapping[str, str], frame: ViewFrame | None, *, read_only: 
             continue
         seen.add(action.id)
         of_all = "Pages" if "page(" in action.id else "The selected object" if action.needs else "Everywhere"
-        line = f"  {keys_of(action, keymap):<19} {action.label:<36} \x1b[2m{action.id}\x1b[0m"
+        line = f"  {keys_of(action, keymap):<19} {action.label:<36} \x1b[2m{name_of(action)}\x1b[0m"
         groups.setdefault(titles.get(action.where, of_all), []).append(line)
     lines = [line for title, found in groups.items() for line in (f"\x1b[1m{title}\x1b[0m", *found, "")]
     lines += [

@@ -10,9 +10,12 @@ from __future__ import annotations
 
 import asyncio
 import json
+import os
+import shlex
 import tempfile
 from collections.abc import AsyncIterator, Mapping
 from contextlib import suppress
+from pathlib import Path
 from typing import ClassVar
 
 from rich.text import Text
@@ -24,12 +27,23 @@ from textual.widgets import TextArea
 from daemon.api.jobs import JOB_GET, JOB_SOURCE
 from daemon.model.errors import EncampError, NotFound
 from daemon.model.job import Job, JobSource
+from daemon.model.text import NotText, read_text
 from tui.dialogs import Confirm
 from tui.lines import Lines
 from tui.output import Pane
-from tui.page import NO_ROWS, Page
+from tui.page import Page
+from tui.page_view import NO_ROWS
+from tui.syntax import highlighted
 
 _DIFFERS = "The job differs from its source: it was scaled, or got values from files or from the environment."
+
+
+class JobText(TextArea):
+    """The text, with syntax colours."""
+
+    def get_line(self, line_index: int) -> Text:
+        """One line as it is drawn."""
+        return highlighted(super().get_line(line_index))
 
 
 class EditorPage(Page):
@@ -39,19 +53,24 @@ class EditorPage(Page):
         Binding("f2", "order('validate')", "check", priority=True),
         Binding("f3", "order('plan')", "plan", priority=True),
         Binding("f4", "order('run')", "run", priority=True),
+        Binding("f6,ctrl+e", "outside", "$EDITOR", priority=True),
         # with priority: else what is pasted right after it comes first
         Binding("f7", "select_all", "select all", priority=True),
         Binding("escape", "leave", "back", priority=True),
     ]
     DEFAULT_CSS = """
     EditorPage Vertical { height: 1fr; }
-    EditorPage TextArea, EditorPage TextArea:focus { height: 2fr; border: none; padding: 0; }
-    EditorPage Lines { height: 1fr; border-top: solid $primary; }
+    EditorPage TextArea, EditorPage TextArea:focus {
+        height: 2fr; border: none; padding: 0; background: $background; scrollbar-size: 1 1;
+    }
+    EditorPage Lines { height: 1fr; border-top: solid $secondary; border-title-color: $text-muted; }
     """
 
-    def __init__(self, target: Mapping[str, str]) -> None:
+    def __init__(self, target: Mapping[str, str], *, outside: bool = False) -> None:
+        """`outside`: begin in the user's own editor."""
         super().__init__(f"edit {target['job']}", [Pane("Editor")], target)
         self._written = ""
+        self._begins_outside = outside
         #: the options with which the job was read.
         self._flags: tuple[str, ...] = ()
         #: the job is what its text says, or the user wants it to become that.
@@ -65,8 +84,8 @@ class EditorPage(Page):
     def body(self) -> Widget:
         """Both parts."""
         said = Lines()
-        said.wraps = True
-        return Vertical(TextArea.code_editor("", language=None, show_line_numbers=True), said)
+        said.wraps, said.border_title = True, "Result of check, plan or run"
+        return Vertical(JobText.code_editor("", language=None, theme="css", show_line_numbers=True), said)
 
     def begin(self) -> None:
         """Read the job's source once."""
@@ -79,11 +98,12 @@ class EditorPage(Page):
 
     def foot(self) -> Text:
         """Here, letters are text."""
-        text = Text()
+        text = Text(" ")
         for key, label in (
             ("F2", "check"),
             ("F3", "plan"),
             ("F4", "run"),
+            ("F6", "$EDITOR"),
             ("F7", "select all"),
             ("esc", "back"),
         ):
@@ -115,8 +135,30 @@ class EditorPage(Page):
             said.show(str(error))
             return
         self.query_one(TextArea).text = self._written = f"{text.rstrip()}\n"
+        if self._begins_outside:
+            self.action_outside()
         if not self._is_as_written:
             await self._compare(said)
+
+    def action_outside(self) -> None:
+        """Edit the text in the user's own editor, and show the plan if it has changed."""
+        area = self.query_one(TextArea)
+        editor = os.environ.get("VISUAL") or os.environ.get("EDITOR") or "vi"
+        try:
+            with tempfile.TemporaryDirectory(prefix="encamp-") as directory:
+                path = Path(directory, "job.json" if area.text.lstrip().startswith("{") else "job.hcl")
+                path.write_bytes(area.text.encode())
+                code = self.app.run_in_terminal([*shlex.split(editor), str(path)])
+                text = read_text(path.read_bytes())
+        except (OSError, ValueError, NotText) as error:
+            self.app.toast(f"cannot edit with {editor!r}: {error}; set $EDITOR", is_error=True)
+            return
+        if code:
+            self.app.toast(f"{editor} has ended with {code}, so the text stays as it was", is_error=True)
+        elif text != area.text:
+            area.replace(text, (0, 0), area.document.end)
+            area.move_cursor((0, 0))
+            self.action_order("plan")
 
     async def _compare(self, said: Lines) -> None:
         """Find out whether the unchanged text is the job."""

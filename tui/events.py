@@ -7,6 +7,7 @@ import threading
 import time
 from collections import defaultdict, deque
 from collections.abc import Mapping
+from copy import copy
 from typing import Any
 
 from daemon.api.agent import EVENT_STREAM, EventStreamRequest
@@ -76,10 +77,12 @@ class EventsPage(OwnRowsPage):
         self._has_new = True
         #: of the newest event. After a new connection the server sends earlier ones again.
         self._index = 0
+        self._namespace = "*"
         self._problem = "no event yet"
 
     def on_mount(self) -> None:
         """Begin to listen."""
+        self._namespace = self.app.namespace
         self.app.listen(self.listen)
         self.call_after_refresh(self._show)
         self.set_interval(PERIOD_S, self._show)
@@ -99,13 +102,16 @@ class EventsPage(OwnRowsPage):
             if grid is not None and is_waiting:
                 grid.move_to(0)
 
-    def listen(self, settings: Settings) -> None:
+    def listen(self, shared: Settings) -> None:
         """In a thread: take events until the page is closed."""
         while not self._is_over.is_set():
+            settings = copy(shared)
             try:
                 connection = connect.open_to(settings.address, settings)
                 try:
-                    request = EventStreamRequest(region=settings.region, namespace="*", token=settings.token)
+                    request = EventStreamRequest(
+                        region=settings.region, namespace=self._namespace, token=settings.token
+                    )
                     with connection.stream(EVENT_STREAM, request) as stream:
                         heard_at = time.monotonic()
                         while not self._is_over.is_set():

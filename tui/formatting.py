@@ -7,10 +7,10 @@ terminals are used.
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from typing import NamedTuple
 
 from rich.cells import cell_len, set_cell_size
-from rich.terminal_theme import TerminalTheme
 
 from daemon.cli.text import clean, span
 
@@ -28,21 +28,6 @@ OK, WAIT, WARN, BAD, DONE = (
     ("◐", "yellow"),
     ("✖", "red"),
     ("○", "dim"),
-)
-#: the basic colours for the light theme; the usual yellow and green are too pale there.
-ON_LIGHT = TerminalTheme(
-    (224, 224, 224),
-    (0, 0, 0),
-    [
-        (0, 0, 0),
-        (176, 32, 32),
-        (24, 110, 24),
-        (143, 90, 0),
-        (32, 80, 176),
-        (128, 48, 160),
-        (0, 104, 136),
-        (96, 96, 96),
-    ],
 )
 UNKNOWN = ("?", "dim")
 
@@ -78,10 +63,32 @@ def share(part: int, whole: int) -> Styled:
     return Styled(f"{part}/{whole}", "green" if part >= whole else "yellow" if part else "red")
 
 
-def bar(percent: int, width: int = 10) -> Styled:
+def bar(percent: float, width: int = 10) -> Styled:
     """A small bar with its percentage."""
-    style = "red" if percent >= 90 else "yellow" if percent >= 70 else "green"
-    return Styled(f"{_filled(percent / 100, width)} {percent:>3}%", style)
+    if percent < 0:
+        return Styled("")
+    return Styled(f"{_filled(percent / 100, width)} {percent:>3.0f}%", level_style(percent))
+
+
+def level_style(percent: float) -> str:
+    """The colour of a load."""
+    return "red" if percent >= 90 else "yellow" if percent >= 70 else "green"
+
+
+def hertz(mhz: float) -> str:
+    """An amount of CPU."""
+    return _amount(mhz, 1000, ("MHz", "GHz", "THz"))
+
+
+def megabytes(mb: float) -> str:
+    """An amount of memory."""
+    return _amount(mb, 1024, ("MiB", "GiB", "TiB"))
+
+
+def _amount(number: float, step: int, units: tuple[str, str, str]) -> str:
+    power = (number >= 1000) + (number >= 1000 * step)
+    has_fraction = number / step**power < 100 if power else 0 < number < 10
+    return f"{number / step**power:.{int(has_fraction)}f} {units[power]}"
 
 
 def progress(part: int, whole: int, width: int = 10) -> Styled:
@@ -99,10 +106,11 @@ def _filled(part: float, width: int) -> str:
 _LEVELS = "▁▂▃▄▅▆"
 
 
-def trend(values: list[int], width: int) -> str:
-    """The last values as small columns, between the lowest and the highest of them. Without a change they are flat."""
+def trend(values: Sequence[float], width: int, top: float = 0) -> str:
+    """The last values as small columns, from 0 to `top`, or else between the lowest and the highest of them."""
     shown = values[-width:]
     low, high = min(shown, default=0), max(shown, default=0)
+    low, high = (0, max(high, top)) if top else (low, high)
     return "".join(_LEVELS[round((len(_LEVELS) - 1) * (value - low) / max(1, high - low))] for value in shown)
 
 

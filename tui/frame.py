@@ -16,37 +16,48 @@ from tui.dialogs import keys_of
 from tui.formatting import status, trend
 
 #: keys in the footer, at most.
-FOOT_MAX = 8
-_SHORT = {"allocations": "allocs", "topology": "map", "evaluations": "evals", "deployments": "deploys"}
+FOOT_MAX = 12
 
 
-def head(frame: ViewFrame | None, lost: str, age_s: float, *, is_paused: bool, read_only: bool) -> Text:
-    """The first line: region, leader, server, and how old the data is."""
+def head(
+    frame: ViewFrame | None,
+    lost: str,
+    age_s: float,
+    *,
+    is_paused: bool,
+    read_only: bool,
+    context: str,
+    namespace: str,
+) -> Text:
+    """The first line: context, region, namespace, leader, and how old the data is."""
     text = Text(no_wrap=True, overflow="ellipsis")
-    text.append(" encamp ", "bold reverse")
+    text.append(" encamp ", "bold reverse cyan")
+    if context not in ("", "none"):
+        text.append(f" {context} ", "bold reverse magenta")
     if frame is None:
         text.append(f"  {lost or 'connecting ...'}", "yellow" if lost else "dim")
         return text
-    text.append(f"  {frame.region}", "bold")
-    text.append("  leader ")
-    text.append(frame.leader or "none", "" if frame.leader else "bold red")
-    if frame.server != frame.leader:
-        text.append(f"  asked {frame.server}")
     if lost:
-        text.append(f"  {span(age_s)} old: {lost}", "bold yellow")
-    elif is_paused:
+        return text.append(f"  {frame.region}", "bold").append(f"  {span(age_s)} old: {lost}", "bold yellow")
+    text.append("  region ", "dim").append(frame.region, "bold")
+    text.append("  namespace ", "dim").append("all" if namespace == "*" else clean(namespace), "bold")
+    text.append("  leader ", "dim")
+    text.append(frame.leader or "none", "" if frame.leader else "bold red")
+    if is_paused:
         text.append(f"  paused {span(age_s)} ago; z resumes", "bold yellow")
     elif not frame.leader:
         text.append(f"  no leader since {span(frame.last_contact_ns / 1e9)}", "yellow")
     if read_only:
         text.append("  read only", "cyan")
+    if frame.server != frame.leader:
+        text.append("  via ", "dim").append(frame.server)
     return text
 
 
 def crumbs(titles: Sequence[str], counted: str, search: str, *, inverted: bool) -> Text:
-    """The second line: the way to this page, the search, and how many rows there are."""
+    """The title of the main panel: the way to this page, the search, and how many rows there are."""
     text = Text(no_wrap=True, overflow="ellipsis")
-    text.append(clean(" › ".join(titles)), "bold")
+    text.append(clean(" › ".join(titles)), "bold cyan")
     if search:
         text.append(f"  {'without' if inverted else 'with'} /{search}/", "cyan")
     if counted:
@@ -67,7 +78,9 @@ def foot(actions: Iterable[Action], target: Mapping[str, str], keymap: Mapping[s
     """The last line: what one would do next here, of these possible actions. The ways to all others always stay."""
     # a change of another object than the selected one would be a surprise
     chosen = [
-        each for each in actions if each.foot and (not each.command or each.needs == target.get("kind"))
+        each
+        for each in actions
+        if each.foot and (not each.changes or each.id == "edit" or each.needs == target.get("kind"))
     ]
     # the ways into the page come first, then what belongs to the object
     chosen.sort(
@@ -75,35 +88,34 @@ def foot(actions: Iterable[Action], target: Mapping[str, str], keymap: Mapping[s
     )
     parts = [(keys_of(action, keymap).split()[0], f" {action.foot}  ") for action in chosen]
     while len(parts) > FOOT_MAX or (
-        len(parts) > 2 and sum(len(key + word) for key, word in parts) > width + 2
+        len(parts) > 2 and sum(len(key + word) for key, word in parts) > width + 1
     ):
         del parts[-3]
-    text = Text(no_wrap=True, overflow="ellipsis")
+    text = Text(" ", no_wrap=True, overflow="ellipsis")
     for key, word in parts:
         text.append(key, "bold cyan").append(word)
     text.rstrip()
     return text
 
 
-def ways(keymap: Mapping[str, str], width: int) -> Text:
-    """The keys of the pages, for the first page. A narrow screen has their short names."""
-    pages = [action for action in ACTIONS if action.id.startswith("page(")][1:]
-    for names, gap in (({}, "  "), (_SHORT, "  "), (_SHORT, " ")):
-        parts = []
-        for action in pages:
-            key = Text(keys_of(action, keymap).split()[0], "bold cyan")
-            parts.append(Text.assemble(key, " ", names.get(action.label, action.label.split()[0])))
-        text = Text(gap, no_wrap=True, overflow="ellipsis").join(parts)
-        if text.cell_len <= width:
-            break
-    return text
+def ways(keymap: Mapping[str, str], width: int, active: str) -> Text:
+    """The keys of the pages, as many as fit, and that of the menu of all pages."""
+    parts = []
+    for action in ACTIONS:
+        if action.id.startswith("page") and (keys := keys_of(action, keymap).split()):
+            name = action.id.partition("'")[2].rstrip("')") or "more"
+            part = Text.assemble(" ", (keys[0], "bold cyan"), f" {name} ")
+            parts.append(Text(part.plain, "bold reverse blue") if name == active else part)
+    while len(parts) > 1 and sum(part.cell_len for part in parts) > width:
+        del parts[-2]
+    return Text(no_wrap=True, overflow="ellipsis").join(parts)
 
 
 def tabs(titles: Sequence[str], active: int) -> Text:
     """The tabs of a page."""
     text = Text(no_wrap=True, overflow="ellipsis")
     for at, title in enumerate(titles):
-        text.append(f" {title} ", "reverse bold" if at == active else "")
+        text.append(f" {title} ", "reverse bold blue" if at == active else "dim")
         text.append(" ")
     return text
 
@@ -133,22 +145,29 @@ def overview(frame: ViewFrame, trends: Mapping[str, list[int]], width: int) -> l
         counts = counts_of(frame, table)
         text = Text(no_wrap=True, overflow="ellipsis")
         text.append(f"{title:<12}", "bold")
-        if width >= 100 and trends:
-            text.append(f"{trend(trends.get(table, []), 24):<26}", "cyan")
         shown = [word for word in _ordered(counts, order) if counts[word]]
         for word in shown:
             styled = status(word)
             text.append(f"{styled.text.split()[0]} ", styled.style)
-            text.append(f"{counts[word]:,} {word}   ")
+            text.append(f"{counts[word]:,} {word}  ")
         if not shown:
             text.append("none", "dim")
+        text.rstrip()
         lines.append(text)
+    room = max(12, min(48, width - 2 - max(line.cell_len for line in lines)))
+    for line, (_, table, _) in zip(lines, _ROWS, strict=True):
+        if line.cell_len + room < width:
+            course = trend(trends.get(table, []), room)
+            line.append(" " * (width - room - line.cell_len)).append(
+                "▁" * (room - len(course)), "bright_black"
+            )
+            line.append(course, "cyan")
     return lines
 
 
 def lately(frame: ViewFrame, zone: tzinfo | None) -> list[Text]:
     """What has happened, the newest first. `zone`: None for the local one."""
-    lines = [Text("Lately", "bold")]
+    lines = [] if frame.lately else [Text("nothing has happened since the server started", "dim")]
     for each in frame.lately:
         text = Text(no_wrap=True, overflow="ellipsis")
         text.append(datetime.fromtimestamp(each.time_ns // 10**9, zone).strftime("%H:%M:%S "), "dim")

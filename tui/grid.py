@@ -25,6 +25,7 @@ from tui.tables import Column, Row, lay_out
 
 #: rows that are asked for before and after the visible ones.
 MARGIN = 100
+_FAINT = Style(color="bright_black")
 
 
 class Grid(ScrollView, can_focus=True):
@@ -36,6 +37,9 @@ class Grid(ScrollView, can_focus=True):
 
     class Chosen(Message):
         """The user has pressed Enter on a row."""
+
+    class Moved(Message):
+        """The cursor is on another row, or other rows are visible."""
 
     class Needs(Message):
         """Rows from `start` on are missing."""
@@ -52,6 +56,7 @@ class Grid(ScrollView, can_focus=True):
         #: how many rows there are, loaded or not.
         self.count = 0
         self.cursor = 0
+        self._stays_on_top = False
         #: what tells the row under the cursor from all others.
         self._identity = ("", "")
         #: the column by which the rows are sorted, and whether from high to low.
@@ -74,7 +79,7 @@ class Grid(ScrollView, can_focus=True):
             (start + at for at, row in enumerate(rows) if _identity(row) == self._identity), position
         )
         before = self.cursor
-        if self.key and found >= 0:
+        if self.key and found >= 0 and not self._stays_on_top:
             self.cursor = found
         self.cursor = max(0, min(self.cursor, count - 1))
         self.virtual_size = Size(0, count + 1)
@@ -94,6 +99,12 @@ class Grid(ScrollView, can_focus=True):
         at = self.cursor - self.start
         return self.rows[at] if 0 <= at < len(self.rows) else None
 
+    @property
+    def visible_rows(self) -> Sequence[Row]:
+        """The loaded rows that are on the screen."""
+        top = int(self.scroll_offset.y) - self.start
+        return self.rows[max(0, top) : max(0, top + self.size.height - 1)]
+
     def _note_key(self) -> None:
         row = self.selected
         if row is not None:
@@ -105,7 +116,7 @@ class Grid(ScrollView, can_focus=True):
         """Find out once what all lines need."""
         self._width = self.scrollable_content_region.width
         # marks have a place of their own, while there are any
-        self._laid = lay_out(self.columns, self._width - 2 if self.marked else self._width)
+        self._laid = lay_out(self.columns, self._width - 2 * bool(self.marked) - self.show_vertical_scrollbar)
         self._plain = self.rich_style + Style(dim=self.is_old)
         return super().render_lines(crop)
 
@@ -115,7 +126,7 @@ class Grid(ScrollView, can_focus=True):
         at = index - self.start
         if y == 0:
             titles = "".join(self._title(column, size) for column, size in self._laid)
-            return self._words(f"  {titles}" if self.marked else titles, Style(bold=True))
+            return self._words(f"  {titles}" if self.marked else titles, Style(bold=True, color="blue"))
         if index >= self.count:
             return self._words(clean(self.note) if y == 2 and not self.count else "", Style(dim=True))
         if not 0 <= at < len(self.rows):
@@ -133,16 +144,24 @@ class Grid(ScrollView, can_focus=True):
         return f"{title.rstrip()}{sign}".ljust(size + 2)
 
     def _row(self, row: Row, *, is_cursor: bool) -> Strip:
-        now = self.app.now_ns()
+        now, row = self.app.now_ns(), self.app.meter.added_to(row)
         segments: list[Segment] = []
-        base = self._plain + Style(reverse=self.has_focus, bold=True) if is_cursor else self._plain
+        base = (
+            self._plain + Style(color="cyan", reverse=self.has_focus, bold=True) if is_cursor else self._plain
+        )
         if self.marked:
             segments.append(Segment("✓ " if _identity(row) in self.marked else "  ", base))
         for column, size in self._laid:
             styled = column.styled(row, now)
             # colours on a reversed row are hard to read; the signs say the same
             style = base + Style.parse(styled.style) if styled.style and not base.reverse else base
-            segments.append(Segment(fit(styled.text, size, right=column.right), style))
+            text = fit(styled.text, size, right=column.right)
+            if "·" in text and style is not base:
+                # the empty part of a bar
+                first, last = text.index("·"), text.rindex("·") + 1
+                segments += [Segment(text[:first], style), Segment(text[first:last], base + _FAINT)]
+                text = text[last:]
+            segments.append(Segment(text, style))
             segments.append(Segment("  ", base))
         return Strip(segments).crop_extend(0, self._width, base)
 
@@ -151,7 +170,7 @@ class Grid(ScrollView, can_focus=True):
     def move_to(self, index: int) -> None:
         """Put the cursor on a row, and make it visible."""
         self.cursor = max(0, min(index, self.count - 1))
-        self._identity = ("", "")
+        self._identity, self._stays_on_top = ("", ""), False
         self._note_key()
         top, height = int(self.scroll_offset.y), max(1, self.size.height - 1)
         if self.cursor < top:
@@ -159,7 +178,13 @@ class Grid(ScrollView, can_focus=True):
         elif self.cursor >= top + height:
             self.scroll_to(y=self.cursor - height + 1, animate=False, immediate=True)
         self._ask()
+        self.post_message(self.Moved())
         self.refresh()
+
+    def forget_cursor(self) -> None:
+        """Go to the first line, and stay there while the order changes, until the user moves."""
+        self.move_to(0)
+        self._stays_on_top = True
 
     def _ask(self) -> None:
         """Ask for the rows around the cursor, before it gets to the end of those that are loaded."""

@@ -14,7 +14,7 @@ from tui.formatting import Styled, bar, fit, status
 from tui.tables import Row
 
 #: load in percent -> sign and colour, from low to high. The signs alone tell the steps apart.
-STEPS = ((10, "·", "green"), (40, "░", "green"), (70, "▒", "yellow"), (90, "▓", "yellow"), (101, "█", "red"))
+STEPS = ((10, "▁", "blue"), (40, "▂", "cyan"), (70, "▄", "green"), (90, "▅", "yellow"), (101, "▇", "red"))
 BAD = Styled("✖", "red")
 CLOSED = Styled("◐", "cyan")
 #: the most characters of the name of a place, and of a node.
@@ -82,7 +82,8 @@ def _size(counts: Sequence[int], name_width: int, room: int, height: int) -> tup
         if width <= room and lines(width, 1) + len(counts) - 1 <= height:
             return width, 1
     each = max(1, sum(counts) // (room * height))
-    while lines(1, each) > max(height, len(counts)):
+    gaps = len(counts) - 1 if height >= 4 * len(counts) else 0
+    while lines(1, each) > max(height - gaps, len(counts)):
         each += 1
     return 1, each
 
@@ -123,13 +124,13 @@ def worst(cell: Cell, source: str) -> Row:
 def about(cell: Cell, source: str) -> list[Styled]:
     """The line about the cell under the cursor."""
     node = worst(cell, source)
-    others = f"  worst of {len(cell.nodes)} here" if len(cell.nodes) > 1 else ""
+    others = f"  worst of {len(cell.nodes)}" if len(cell.nodes) > 1 else ""
     return [
         Styled(f"{clean(node['name'])}  ", "bold"),
         status(node["status"]),
         Styled("  CPU "),
         bar(node["cpu"], 5),
-        Styled("  memory "),
+        Styled("  mem "),
         bar(node["memory"], 5),
         Styled(f"  {many(node['allocs'], 'alloc')}"),
         Styled(others, "dim"),
@@ -138,7 +139,7 @@ def about(cell: Cell, source: str) -> list[Styled]:
 
 def legend(source: str) -> list[Styled]:
     """What the signs mean."""
-    found = [Styled(f"{'CPU' if source == 'cpu' else 'Memory'}  ", "bold")]
+    found = [Styled(f"{'CPU' if source == 'cpu' else 'Memory'} reserved  ", "bold")]
     for limit, sign, style in STEPS:
-        found += [Styled(f"{sign} ", style), Styled(f"<{limit}%  " if limit < 100 else "full  ")]
-    return [*found, CLOSED, Styled(" ineligible  "), BAD, Styled(" unreachable")]
+        found += [Styled(f"{sign} ", style), Styled(f"<{limit}% " if limit < 100 else "full ")]
+    return [*found, CLOSED, Styled(" ineligible "), BAD, Styled(" down")]

@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from datetime import tzinfo
 from typing import Any, ClassVar, Protocol
 
+from rich.console import Console
 from textual.screen import Screen
 
 from daemon.api.views import ViewFrame
 from daemon.cli.settings import Settings
 from tui.commands import Runner
 from tui.keyboard import Keyboard
+from tui.usage import Meter
 from tui.view_stream import ViewStream
 
 
@@ -21,8 +23,10 @@ class Host(Protocol):
     zone: ClassVar[tzinfo | None]
     runner: Runner
     stream: ViewStream
+    meter: Meter
+    shows_details: bool
     keyboard: Keyboard
-    first_connection: tuple[str, str]
+    first_settings: Settings
     own_keys: dict[str, str]
     namespace: str
     frame: ViewFrame | None
@@ -43,6 +47,10 @@ class Host(Protocol):
     def open(self, target: Mapping[str, str]) -> None: ...
     def open_prompt(self, text: str) -> None: ...
     def connect(self, address: str, key_file: str, region: str = "") -> None: ...
+    def switch_to(self, settings: Settings) -> None: ...
+    def action_page(self, name: str, search: str = "") -> None: ...
+    def measure(self) -> None: ...
+    def run_in_terminal(self, argv: Sequence[str], environment: Mapping[str, str] | None = None) -> int: ...
     def go_back(self) -> None: ...
     def names(self) -> list[str]: ...
     def execute(self, line: str) -> None: ...
@@ -50,6 +58,8 @@ class Host(Protocol):
 
     # inherited from Textual's App
 
+    @property
+    def console(self) -> Console: ...
     @property
     def screen_stack(self) -> list[Screen[Any]]: ...
     def push_screen(self, screen: Screen[Any], callback: Callable[[Any], Any] | None = None) -> Any: ...

@@ -7,7 +7,7 @@ import tomllib
 from pathlib import Path
 
 from daemon.model.text import NotText, read_text
-from tui.actions import ACTIONS
+from tui.actions import ACTIONS, name_of
 
 
 def read_keys() -> tuple[dict[str, str], str]:
@@ -20,7 +20,7 @@ def read_keys() -> tuple[dict[str, str], str]:
         return {}, ""
     except (OSError, NotText, tomllib.TOMLDecodeError) as error:
         return {}, f"{path} cannot be used: {error}"
-    known = {action.id for action in ACTIONS}
+    known = {name: action.id for action in ACTIONS for name in (action.id, name_of(action))}
     keys, problems = {}, []
     for name, key in given.items():
         if name not in known:
@@ -28,5 +28,5 @@ def read_keys() -> tuple[dict[str, str], str]:
         elif not isinstance(key, str) or not all(map(str.strip, key.split(","))):
             problems.append(f'{name} needs keys in quotes, such as "L" or "L,ctrl+l"')
         else:
-            keys[name] = ",".join(map(str.strip, key.split(",")))
+            keys[known[name]] = ",".join(map(str.strip, key.split(",")))
     return keys, f"{path}: {problems[0]}" if problems else ""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from typing import Any, ClassVar
 
+from rich.console import Console
 from rich.style import Style
 from rich.text import Text
 from textual.binding import BindingType
@@ -14,6 +15,7 @@ from textual.strip import Strip
 
 from tui.actions import bindings_of
 from tui.formatting import pattern_of
+from tui.syntax import highlighted
 
 #: lines that are kept of what a task goes on writing.
 KEPT = 20_000
@@ -30,6 +32,8 @@ class Lines(ScrollView, can_focus=True):
         self.follows = follows
         self.wraps = False
         self.is_old = False
+        #: the text is a job file, and gets syntax colours.
+        self.is_code = False
         self._texts: list[Text] = []
         self._problem: list[Text] = []
         #: what is drawn: the texts, or their parts when they are wrapped.
@@ -43,18 +47,18 @@ class Lines(ScrollView, can_focus=True):
 
     def show(self, text: str) -> None:
         """Replace all lines. The place of the reader stays."""
-        self._texts = [_line(line) for line in text.splitlines()]
+        self._texts = [styled_line(line) for line in text.splitlines()]
         self._problem = []
         self._draw()
 
     def show_problem(self, problem: str) -> None:
         """Say above the lines why they may be old, until the next `show`."""
-        self._problem = [_line(f"\x1b[33m{problem}\x1b[0m")]
+        self._problem = [styled_line(f"\x1b[33m{problem}\x1b[0m")]
         self._draw()
 
     def add(self, lines: list[str]) -> None:
         """Add lines at the end."""
-        self._texts += map(_line, lines)
+        self._texts += map(styled_line, lines)
         del self._texts[:-KEPT]
         self._draw()
 
@@ -63,7 +67,7 @@ class Lines(ScrollView, can_focus=True):
         texts = [*self._problem, *self._texts]
         if self.wraps:
             console = self.app.console
-            self._drawn = [part for text in texts for part in text.wrap(console, width) or [Text("")]]
+            self._drawn = [part for text in texts for part in wrapped(text, console, width)]
         else:
             self._drawn = texts
         longest = max((text.cell_len for text in self._drawn), default=0)
@@ -84,7 +88,7 @@ class Lines(ScrollView, can_focus=True):
         index, width = int(top) + y, self.scrollable_content_region.width
         if index >= len(self._drawn):
             return Strip.blank(width, self.rich_style)
-        text = self._drawn[index]
+        text = highlighted(self._drawn[index]) if self.is_code else self._drawn[index]
         if self._search is not None:
             text = text.copy()
             text.highlight_regex(self._search, "reverse")
@@ -93,9 +97,13 @@ class Lines(ScrollView, can_focus=True):
 
     # ---- searching ----
 
+    def mark(self, words: str) -> None:
+        """Mark a regular expression, or plain text."""
+        self._search = pattern_of(words) if words else None
+
     def search(self, words: str) -> None:
         """Mark a regular expression, or plain text, and go to the next place."""
-        self._search = pattern_of(words) if words else None
+        self.mark(words)
         if self._search is not None:
             self._go(1, include_here=True)
         self.refresh()
@@ -171,7 +179,17 @@ class Lines(ScrollView, can_focus=True):
         self._draw()
 
 
-def _line(line: str) -> Text:
+def wrapped(text: Text, console: Console, width: int) -> list[Text]:
+    """The parts of a long line keep its indentation, which shows the chain of causes in `job why`."""
+    if text.cell_len <= width:
+        return [text]
+    indent = min(width // 2, len(text.plain) - len(text.plain.lstrip(" ")))
+    return [
+        Text(" " * indent, end="").append_text(part) for part in text[indent:].wrap(console, width - indent)
+    ]
+
+
+def styled_line(line: str) -> Text:
     """A line with its colours; all other control characters are dropped."""
     text = Text.from_ansi(line.expandtabs(4), end="")
     if not text.plain.isprintable():

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from contextlib import aclosing
 from typing import Any, Literal, NamedTuple
 
 from textual.worker import Worker
 
-from daemon.model.errors import DeadlineExceeded, EncampError, NotLeader, Unavailable
+from daemon.model.errors import DeadlineExceeded, EncampError, NotFound, NotLeader, Unavailable
 from tui.commands import Failed
 from tui.host import Host
 from tui.lines import Lines
@@ -32,6 +33,10 @@ class Pane(NamedTuple):
     is_prose: bool = False
     #: the end stays visible.
     follows: bool = False
+    #: the command for when the first one finds nothing.
+    fallback: tuple[str, ...] = ()
+    #: a job file, with syntax colours.
+    is_code: bool = False
 
 
 class Output(Lines):
@@ -42,7 +47,7 @@ class Output(Lines):
     def __init__(self, pane: Pane, namespace: str) -> None:
         super().__init__(follows=pane.follows)
         self.pane = pane
-        self.wraps = pane.is_prose
+        self.wraps, self.is_code = pane.is_prose, pane.is_code
         self._namespace = namespace
         self._reading: Worker[None] | None = None
         #: index of the cluster's state when the text was read; None: it must be read again.
@@ -70,10 +75,18 @@ class Output(Lines):
         if self.pane.again == "always" or self._index != app.index:
             self.restart()
 
+    async def _text(self) -> str:
+        try:
+            return await self.app.runner.read(self.pane.command, self._namespace)
+        except NotFound:
+            if not self.pane.fallback:
+                raise
+            return await self.app.runner.read(self.pane.fallback, self._namespace)
+
     async def _read(self) -> None:
         self._index = self.app.index
         try:
-            text = await self.app.runner.read(self.pane.command, self._namespace)
+            text = await self._text()
         except Failed as error:
             text = str(error)
         except (Unavailable, DeadlineExceeded, NotLeader) as error:
@@ -85,9 +98,16 @@ class Output(Lines):
             text = f"\x1b[31m{error}\x1b[0m"
         self.show(text)
 
+    def take(self, lines: list[str]) -> bool:
+        """Show lines of a command that goes on. Returns whether more are wanted."""
+        self.add(lines)
+        return True
+
     async def _follow(self) -> None:
         self.show("")
-        async for lines in self.app.runner.follow(self.pane.command, self._namespace):
-            self.add(lines)
+        async with aclosing(self.app.runner.follow(self.pane.command, self._namespace)) as batches:
+            async for lines in batches:
+                if not self.take(lines):
+                    break
         if not self.plain:
             self.add(["\x1b[2mnothing was printed\x1b[0m"])

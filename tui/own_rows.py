@@ -6,8 +6,10 @@ from collections.abc import Sequence
 
 from daemon.api.views import ViewFrame, ViewSpec
 from tui.formatting import pattern_of
-from tui.page import NO_ROWS, Page
+from tui.page import Page
+from tui.page_view import NO_ROWS
 from tui.tables import Row
+from tui.usage import MEASURED, by_usage
 
 
 def chosen(rows: Sequence[Row], spec: ViewSpec) -> list[Row]:
@@ -20,6 +22,8 @@ def chosen(rows: Sequence[Row], spec: ViewSpec) -> list[Row]:
             for row in found
             if any(isinstance(cell, str) and pattern.search(cell) for cell in row.values()) != spec.invert
         ]
+    if spec.sort in MEASURED:
+        return by_usage(found, spec.sort, reverse=spec.reverse)
     if spec.sort:
         found.sort(key=lambda row: row[spec.sort])
     return found[::-1] if spec.reverse else found
@@ -46,10 +50,14 @@ class OwnRowsPage(Page):
         """Search and sort."""
         self.spec, grid = spec, self.grid
         if grid is not None:
-            rows = chosen(self._rows, spec)
+            rows = chosen([*map(self.app.meter.added_to, self._rows)], spec)
             grid.show_rows(rows, 0, len(rows), note="nothing matches" if self._rows else self._empty)
             self._note = f"{len(rows):,} of {self._counted}" if spec.search else self._counted
         self.draw()
+
+    def show_usage(self) -> None:
+        """The order may have changed."""
+        self.subscribe(self.spec)
 
     def on_frame(self, frame: ViewFrame) -> None:
         """Only the frame changes."""

@@ -1,8 +1,13 @@
-"""The menus that change where the UI looks: to another region, or to another server."""
+"""The menus that change where the UI looks: to another namespace, region, context or server."""
 
 from __future__ import annotations
 
+import os
+
+from daemon.api.namespaces import NAMESPACE_LIST
 from daemon.api.regions import REGION_LIST
+from daemon.cli import contexts
+from daemon.cli.settings import Settings, contexts_path
 from daemon.cli.text import clean
 from daemon.model.errors import EncampError
 from tui.dialogs import Menu
@@ -10,7 +15,37 @@ from tui.formatting import fit
 from tui.host import Host
 
 #: choices that are no address.
-_FIRST, _TYPED = "the first one", "a typed one"
+_FIRST, _TYPED, _CONTEXT = "the first one", "a typed one", "context "
+
+
+async def choose_namespace(app: Host, page: str) -> None:
+    """Ask for a namespace, and show this main page for it."""
+    try:
+        names = [each.name for found in await app.runner.pages(NAMESPACE_LIST) for each in found.namespaces]
+    except EncampError as error:
+        app.toast(str(error), is_error=True)
+        return
+
+    def chosen(name: str | None) -> None:
+        if name:
+            app.namespace = app.runner.settings.namespace = name
+            app.action_page(page)
+
+    app.push_screen(
+        Menu("Namespaces", [("*", "all namespaces"), *((name, clean(name)) for name in names)]), chosen
+    )
+
+
+def use_context(app: Host, name: str) -> None:
+    """Connect with a saved context. The current context of the command line stays as it is."""
+    settings = Settings(stale=app.runner.settings.stale)
+    settings.context = name
+    try:
+        settings.merge_environment(os.environ)
+    except EncampError as error:
+        app.toast(str(error), is_error=True)
+    else:
+        app.switch_to(settings)
 
 
 async def choose_region(app: Host) -> None:
@@ -33,20 +68,31 @@ async def choose_region(app: Host) -> None:
 
 
 def choose_server(app: Host) -> None:
-    """Ask for a server, and connect to it. Without a key, only agents on this machine answer."""
-    settings, (first_address, first_key_file) = app.runner.settings, app.first_connection
+    """Ask for a context or a server, and connect to it. Without a key, only agents on this machine answer."""
+    settings, first_address = app.runner.settings, app.first_settings.address
     known = app.frame.servers if app.frame is not None and settings.key_file else ()
 
     def chosen(address: str | None) -> None:
         if address == _FIRST:
-            app.connect(first_address, first_key_file)
+            app.switch_to(app.first_settings)
         elif address == _TYPED:
             app.open_prompt("connect ")
+        elif address and address.startswith(_CONTEXT):
+            use_context(app, address.removeprefix(_CONTEXT))
         elif address:
             app.connect(address, settings.key_file)
 
+    try:
+        saved = contexts.read(contexts_path(os.environ)).contexts
+    except EncampError as error:
+        saved = {}
+        app.toast(str(error), is_error=True)
     choices = {
-        each.address: f"{fit(clean(each.name), 18)} {fit(each.address, 26)} {each.status}"
+        _CONTEXT + name: f"{fit(clean(name), 18)} {fit(clean(each.address), 26)} context"
+        for name, each in sorted(saved.items())
+    }
+    choices |= {
+        each.address: f"{fit(clean(each.name), 18)} {fit(each.address, 26)} {'unknown' if app.lost else each.status}"
         for each in known
         if each.address
     }

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from daemon.cli.text import clean, size
+from daemon.cli.text import clean, size, span
 from tui import formatting
 from tui.formatting import Styled
 
@@ -30,7 +30,7 @@ def _text(source: str, title: str, width: int, rank: int = 0, *, grows: bool = F
 
 
 def _status(title: str = "Status") -> Column:
-    return Column("status", title, 14, lambda row, now: formatting.status(row["status"]))
+    return Column("status", title, 12, lambda row, now: formatting.status(row["status"]))
 
 
 def _age(source: str, title: str, rank: int = 0) -> Column:
@@ -53,8 +53,66 @@ def _running(row: Row, now: int) -> Styled:
     return formatting.share(row["running"], row["wanted"])
 
 
-def _drivers_bar(source: str, title: str) -> Column:
-    return Column(source, title, 15, lambda row, now: formatting.bar(row[source]), 1)
+def _percent(source: str, title: str, rank: int) -> Column:
+    return Column(source, title, 10, lambda row, now: formatting.bar(row.get(source, -1), 5), rank)
+
+
+def _amount(source: str, title: str, rank: int) -> Column:
+    """What an allocation or a task reserves, or what it uses, coloured by the share of its reservation."""
+    reserved = source.removesuffix("_used")
+    unit = formatting.hertz if reserved == "cpu" else formatting.megabytes
+
+    def styled(row: Row, now: int) -> Styled:
+        if source == reserved:
+            return Styled(unit(row[source]) if row.get(source) else "", "dim")
+        used = row.get(source, -1)
+        return (
+            Styled(unit(used), formatting.level_style(100 * used / max(1, row[reserved])))
+            if used >= 0
+            else Styled("")
+        )
+
+    return Column(source, title, 8, styled, rank, right=True)
+
+
+def _trend(rank: int) -> Column:
+    def styled(row: Row, now: int) -> Styled:
+        return Styled(
+            formatting.trend(row.get("cpu_trend", ()), 10, 100 if "pool" in row else row.get("cpu", 0)),
+            "cyan",
+        )
+
+    return Column("cpu_trend", "CPU trend", 10, styled, rank)
+
+
+def _quota(source: str, title: str, unit: Callable[[float], str]) -> Column:
+    def styled(row: Row, now: int) -> Styled:
+        used, limit = row[source], row[f"{source}_limit"]
+        if limit <= 0:
+            return Styled("forbidden" if limit else f"{unit(used)}, no limit", "dim")
+        text, style = formatting.bar(100 * used / limit, 6)
+        return Styled(f"{text} of {unit(limit)}", style)
+
+    return Column(source, title, 23, styled)
+
+
+def _expires(row: Row, now: int) -> Styled:
+    if not row["expires"]:
+        return Styled("never", "dim")
+    return (
+        Styled(f"in {span((row['expires'] - now) / 1e9)}")
+        if row["expires"] > now
+        else Styled("expired", "red")
+    )
+
+
+_USAGE = (
+    _amount("cpu_used", "CPU", 1),
+    _amount("cpu", "CPU res", 3),
+    _trend(4),
+    _amount("memory_used", "Memory", 1),
+    _amount("memory", "Mem res", 3),
+)
 
 
 #: table -> its columns. Rows have the cells that daemon/server/views/tables.py names.
@@ -71,26 +129,32 @@ TABLES: dict[str, tuple[Column, ...]] = {
         _age("submitted", "Age"),
     ),
     "allocs": (
-        _short(),
+        _short(5),
         _text("name", "Allocation", 18, grows=True),
+        _text("namespace", "Namespace", 10, 7),
         _text("node", "Node", 12, 1),
         _status(),
-        _text("desired", "Wanted", 6, 3),
-        _text("health", "Health", 9, 2),
-        _count("restarts", "Restarts", 8, "yellow", 2),
-        _count("version", "Version", 7, rank=4),
+        *_USAGE,
+        _text("desired", "Desired", 7, 6),
+        _text("health", "Health", 9, 6),
+        _count("restarts", "Restarts", 8, "yellow", 3),
+        _count("version", "Version", 7, rank=6),
         _age("created", "Age"),
     ),
     "nodes": (
-        _short(2),
-        _text("name", "Node", 14, grows=True),
-        _text("datacenter", "DC", 8, 2),
-        _text("pool", "Pool", 8, 4),
-        _text("class", "Class", 8, 3),
+        _short(4),
+        _text("name", "Node", 12, grows=True),
+        _text("datacenter", "DC", 6, 3),
+        _text("pool", "Pool", 8, 5),
+        _text("class", "Class", 8, 4),
         _status(),
-        _drivers_bar("cpu", "CPU"),
-        _drivers_bar("memory", "Memory"),
-        _count("allocs", "Allocs", 6),
+        _percent("cpu", "CPU res", 0),
+        _percent("cpu_used", "CPU in use", 0),
+        _trend(3),
+        _percent("memory", "Mem res", 0),
+        _percent("memory_used", "Mem in use", 0),
+        _count("allocs", "Allocs", 6, rank=2),
+        _text("version", "Version", 8, 6),
     ),
     "evals": (
         _short(),
@@ -124,6 +188,60 @@ TABLES: dict[str, tuple[Column, ...]] = {
             right=True,
         ),
         _text("tags", "Tags", 24, 2),
+    ),
+    "tasks": (
+        _text("name", "Task", 12, grows=True),
+        _status(),
+        *_USAGE,
+        _count("restarts", "Restarts", 8, "yellow", 4),
+    ),
+    "variables": (
+        _text("id", "Path", 30, grows=True),
+        _text("namespace", "Namespace", 12),
+        _text("jobs", "Shared with jobs", 24, 2),
+        _text("lock", "Lock", 4, 1),
+        _age("modified", "Age"),
+    ),
+    "items": (_text("id", "Key", 26), _text("value", "Value (enter reveals it)", 20, grows=True)),
+    "volumes": (
+        _text("name", "Volume", 16, grows=True),
+        _text("namespace", "Namespace", 10, 1),
+        _text("type", "Type", 4),
+        _status(),
+        _text("plugin", "Plugin", 10, 2),
+        _text("node", "Node", 8, 1),
+        Column(
+            "size", "Size", 9, lambda row, now: Styled(size(row["size"]) if row["size"] else ""), right=True
+        ),
+        _text("path", "Path or external ID", 36, 3),
+    ),
+    "namespaces": (
+        _text("id", "Namespace", 20),
+        _text("quota", "Quota", 14),
+        _text("default_pool", "Node pool", 14, 1),
+        _text("description", "Description", 20, grows=True),
+    ),
+    "pools": (
+        _text("id", "Node pool", 20),
+        _text("algorithm", "Algorithm", 10),
+        _text("join_key", "Join key", 8, 1),
+        _text("description", "Description", 20, grows=True),
+    ),
+    "quotas": (
+        _text("id", "Quota", 16),
+        _quota("mhz", "CPU", formatting.hertz),
+        _quota("mb", "Memory", formatting.megabytes),
+        _text("description", "Description", 20, 1, grows=True),
+    ),
+    "tokens": (
+        _text("name", "Token", 16, grows=True),
+        _text("id", "Accessor ID", 36, 3),
+        _text("type", "Type", 10),
+        _text("scope", "Scope", 6, 2),
+        _text("policies", "Policies", 20),
+        _text("roles", "Roles", 14, 2),
+        Column("expires", "Expires", 9, _expires),
+        _age("created", "Age"),
     ),
     "files": (
         _text("name", "Name", 30, grows=True),
@@ -167,6 +285,9 @@ TABLES: dict[str, tuple[Column, ...]] = {
 }
 
 
+_LONG = ("value", "description", "details")
+
+
 def lay_out(columns: Sequence[Column], width: int) -> list[tuple[Column, int]]:
     """The columns that fit, each with its width. The one that grows gets the rest."""
     chosen = list(columns)
@@ -176,4 +297,7 @@ def lay_out(columns: Sequence[Column], width: int) -> list[tuple[Column, int]]:
             break
         chosen.remove(next(column for column in reversed(chosen) if column.rank == least))
     rest = width - sum(column.width + 2 for column in chosen) + 2
-    return [(column, max(1, column.width + (rest if column.grows else 0))) for column in chosen]
+    # on a wide screen the other columns get a share, so that a name stays near its values
+    extra = max(0, rest - 24) // len(chosen) if chosen[-1].source not in _LONG else 0
+    rest -= extra * len(chosen)
+    return [(column, max(1, column.width + extra + (rest if column.grows else 0))) for column in chosen]

@@ -48,4 +48,29 @@ def _objects(table: str, row: Mapping[str, Any]) -> dict[str, str]:
     if table in ("evals", "deployments"):
         kind = table.removesuffix("s")
         return {kind: id_, "job": row["job"], "namespace": row["namespace"], "name": row["job"]}
+    if table == "volumes":
+        return {"volume": id_, "type": row["type"], "namespace": row["namespace"], "name": row["name"]}
+    if table in ("namespaces", "pools", "quotas"):
+        return {{"namespaces": "scope", "pools": "pool", "quotas": "quota"}[table]: id_, "name": id_}
     return {}
+
+
+_STATUS_COMMANDS = {
+    "job": "job status",
+    "alloc": "alloc status",
+    "node": "node status",
+    "eval": "eval status",
+    "deployment": "deployment status",
+    "service": "service info",
+    "volume": "volume status",
+    "scope": "namespace status",
+    "pool": "node pool info",
+    "quota": "quota status",
+}
+
+
+def command_for(target: Mapping[str, str]) -> tuple[str, ...]:
+    """The command that describes an object; () if there is none."""
+    kind = target.get("kind", "")
+    options = ("-type", target["type"]) if kind == "volume" else ()
+    return (*_STATUS_COMMANDS[kind].split(), *options, "--", target[kind]) if kind in _STATUS_COMMANDS else ()

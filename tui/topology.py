@@ -1,4 +1,4 @@
-"""The page with the heat map of all nodes."""
+"""The page with all nodes: cards with their allocations if they fit, else a heat map."""
 
 from __future__ import annotations
 
@@ -8,25 +8,27 @@ from typing import ClassVar
 
 from rich.segment import Segment
 from rich.style import Style
+from rich.text import Text
 from textual.binding import BindingType
+from textual.containers import Container
+from textual.geometry import Region
 from textual.strip import Strip
 from textual.widget import Widget
 
 from daemon.api.views import ViewFrame
-from daemon.cli.text import many
-from tui import heat
+from tui import blocks, heat
 from tui.actions import bindings_of
 from tui.formatting import Styled
+from tui.host import Host
 from tui.output import Pane
 from tui.page import Page
 from tui.tables import Row
-from tui.targets import target_of
 
 #: lines above the map: the legend, the node under the cursor, and a gap.
 _ABOVE = 3
 
 
-class HeatMap(Widget, can_focus=True):
+class HeatMap(Widget):
     """The map, with a cursor that stays on its node."""
 
     DEFAULT_CSS = "HeatMap { height: 1fr; }"
@@ -103,39 +105,166 @@ class HeatMap(Widget, can_focus=True):
 
 
 def _with_cursor(text: str) -> list[Styled]:
-    """A cell under the cursor, and its gap. A shaded sign would look like another load when it is reversed."""
+    """A cell under the cursor, and its gap. A bar would look like another load when it is reversed."""
     shown = text.rstrip()
     return [Styled(shown if len(shown) > 2 else "+" * len(shown), "reverse bold"), Styled(text[len(shown) :])]
 
 
+class Cards(Widget):
+    """A card for each node. The cursor is on a node or on one of its allocations, and stays there."""
+
+    DEFAULT_CSS = "Cards { height: 1fr; }"
+    app: Host  # type: ignore[assignment]
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.nodes: Sequence[Row] = ()
+        self._allocs: dict[str, list[Row]] = {}
+        self._colours: dict[tuple[str, str], str] = {}
+        self._node = self._alloc = ""
+        self._lines: list[Text] = []
+
+    def show_rows(self, nodes: Sequence[Row], allocs: Sequence[Row]) -> None:
+        """Show these nodes with these allocations."""
+        self.nodes, self._allocs = nodes, {node["id"]: [] for node in nodes}
+        for alloc in sorted(allocs, key=lambda each: (each["namespace"], each["name"], each["id"])):
+            self._allocs[alloc["node_id"]].append(alloc)
+        self._colours = blocks.colours_of(allocs)
+        self.refresh()
+
+    @property
+    def allocs(self) -> list[Row]:
+        """Those of all nodes, if the cards are large enough to list their usage."""
+        layout = blocks.layout_of(len(self.nodes), *self.size)
+        is_listed = layout is not None and layout.width >= 76 and layout.height > blocks.HEIGHT_MIN
+        return (
+            [each for found in self._allocs.values() for each in found[: layout.height]]
+            if layout and is_listed
+            else []
+        )
+
+    @property
+    def _cursor(self) -> tuple[int, int]:
+        at = next((at for at, node in enumerate(self.nodes) if node["id"] == self._node), 0)
+        allocs = self._allocs[self.nodes[at]["id"]]
+        return at, next((number for number, each in enumerate(allocs, 1) if each["id"] == self._alloc), 0)
+
+    @property
+    def selected(self) -> tuple[str, Row]:
+        """The table and the row under the cursor."""
+        at, number = self._cursor
+        node = self.nodes[at]
+        return ("allocs", self._allocs[node["id"]][number - 1]) if number else ("nodes", node)
+
+    def move(self, down: int, right: int) -> None:
+        """Down goes from node to node, right through the allocations of a node."""
+        at, number = self._cursor
+        self._node = self.nodes[max(0, min(at + down, len(self.nodes) - 1))]["id"]
+        ids = ["", *(each["id"] for each in self._allocs[self._node])]
+        self._alloc = "" if down else ids[max(0, min(number + right, len(ids) - 1))]
+        self.refresh()
+
+    def render_lines(self, crop: Region) -> list[Strip]:
+        """Draw the cards once for all lines."""
+        layout, used = blocks.layout_of(len(self.nodes), *self.size), self.app.meter.added_to
+        self._lines = []
+        if layout is not None:
+            chosen, number = self._cursor
+            cards = [
+                blocks.card(used(node), [*map(used, self._allocs[node["id"]])], self._colours, layout,
+                            number if at == chosen else None)
+                for at, node in enumerate(self.nodes)
+            ]  # fmt: skip
+            for at in range(0, len(cards), layout.across):
+                self._lines += map(Text().join, zip(*cards[at : at + layout.across], strict=True))
+        return super().render_lines(crop)
+
+    def render_line(self, y: int) -> Strip:
+        """One line."""
+        text = self._lines[y] if y < len(self._lines) else Text()
+        strip = Strip(text.render(self.app.console)).crop_extend(0, self.size.width, Style())
+        return strip.apply_style(self.rich_style + Style(dim=bool(self.app.lost) or None))
+
+
+class Topology(Container, can_focus=True):
+    """Holds the map and the cards, of which one is visible."""
+
+
 class TopologyPage(Page):
-    """The load of all nodes at one look."""
+    """What is reserved on all nodes at one look."""
 
     BINDINGS: ClassVar[list[BindingType]] = bindings_of("map")
     place = "map"
 
     def __init__(self) -> None:
-        self._map = HeatMap()
-        super().__init__("Topology", [Pane("Topology", "nodes", {"count": 20_000})])
+        self._map, self._cards = HeatMap(), Cards()
+        self._cards.display = False
+        super().__init__("Topology", [Pane("Topology", "nodes", {"count": 20_000, "with_allocs": True})])
 
     def body(self) -> Widget:
-        """The map."""
-        return self._map
+        """Both forms."""
+        return Topology(self._map, self._cards)
 
     def on_frame(self, frame: ViewFrame) -> None:
         """Draw the map again."""
         if frame.serial == self._serial:
             rows = [dict(zip(frame.columns, row, strict=False)) for row in frame.rows]
             self._map.show_rows(rows, "nothing matches" if self.spec.search else "there is no node yet")
+            allocs = [dict(zip(frame.alloc_columns, row, strict=False)) for row in frame.alloc_rows]
+            self._cards.show_rows(rows if frame.alloc_columns else (), allocs)
             away = sum(map(heat.is_away, rows))
-            self._note = many(len(rows), "node") + (f", {away:,} unreachable" if away else "")
+            self._note = f"{len(rows):,} node{'s' * (len(rows) != 1)}" + (
+                f", {away:,} unreachable" if away else ""
+            )
         self.draw()
 
+    def fit_panels(self) -> None:
+        """Cards, if there is room for all of them."""
+        super().fit_panels()
+        self.call_after_refresh(self._choose_form)
+        self._choose_form()
+
+    def _choose_form(self) -> None:
+        if self.query(Topology):
+            has_room = blocks.layout_of(len(self._cards.nodes), *self.content.size) is not None
+            is_other = has_room != self._cards.display
+            self._cards.display, self._map.display, self._map.is_old = (
+                has_room,
+                not has_room,
+                bool(self.app.lost),
+            )
+            if is_other:
+                self.draw()
+
     @property
-    def target(self) -> dict[str, str]:
-        """The node under the cursor."""
+    def selected(self) -> tuple[str, Row | None]:
+        """The node or the allocation under the cursor."""
+        if self._cards.display and self._cards.nodes:
+            return self._cards.selected
         cell = self._map.cell
-        return target_of("nodes", heat.worst(cell, self._map.source)) if cell is not None else {}
+        return "nodes", heat.worst(cell, self._map.source) if cell is not None else None
+
+    @property
+    def measured(self) -> list[Row]:
+        """The selected row, and all that the cards show."""
+        row = self.selected[1]
+        return [
+            *([row] if row else []),
+            *([*self._cards.nodes, *self._cards.allocs] if self._cards.display else []),
+        ]
+
+    def show_usage(self) -> None:
+        """The cards show it, too."""
+        self._cards.refresh()
+        self.fit_panels()
+
+    def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
+        """The cards show CPU and memory at once."""
+        return not self._cards.display if action == "measure" else super().check_action(action, parameters)
+
+    def _move(self, down: int, right: int) -> None:
+        (self._cards if self._cards.display and self._cards.nodes else self._map).move(down, right)
+        self.draw()
 
     def action_measure(self) -> None:
         """Change between CPU and memory."""
@@ -144,19 +273,19 @@ class TopologyPage(Page):
 
     def action_line_down(self) -> None:
         """One line down."""
-        self._map.move(1, 0)
+        self._move(1, 0)
 
     def action_line_up(self) -> None:
         """One line up."""
-        self._map.move(-1, 0)
+        self._move(-1, 0)
 
     def action_left(self) -> None:
         """One cell to the left."""
-        self._map.move(0, -1)
+        self._move(0, -1)
 
     def action_right(self) -> None:
         """One cell to the right."""
-        self._map.move(0, 1)
+        self._move(0, 1)
 
     def action_choose(self) -> None:
         """Open the node."""

@@ -11,6 +11,7 @@ import threading
 import time
 from collections.abc import Callable
 from contextlib import suppress
+from copy import copy
 
 from msgspec.structs import replace
 
@@ -57,10 +58,11 @@ class ViewStream:
         self._poke()
         return serial
 
-    def reconnect(self, address: str, key_file: str, region: str) -> None:
+    def reconnect(self, settings: Settings) -> None:
         """Connect somewhere else, and change the settings of all commands."""
         with self._lock:
-            self.settings.address, self.settings.key_file, self.settings.region = address, key_file, region
+            # in one step: threads that copy the settings must not mix one cluster's token with another's address
+            vars(self.settings).update(vars(settings))
             self._known, self._must_reconnect = (), True
         self._poke()
 
@@ -74,8 +76,8 @@ class ViewStream:
 
     def _run(self) -> None:
         while not self._is_over:
-            self._must_reconnect = False
-            first = self.settings.address
+            with self._lock:
+                self._must_reconnect, first = False, self.settings.address
             others = (
                 [each for each in self._known if each != first.removeprefix("tcp://")]
                 if self.settings.key_file and not is_http(first)
@@ -109,7 +111,10 @@ class ViewStream:
 
     def _stream(self, address: str) -> None:
         """Show frames until the connection ends."""
-        settings = self.settings
+        with self._lock:
+            if self._must_reconnect:
+                return
+            settings = copy(self.settings)
         connection = connect.open_to(address, settings)
         try:
             sent = self._spec

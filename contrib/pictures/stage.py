@@ -3,28 +3,43 @@
 from __future__ import annotations
 
 import json
+from collections import Counter
 from collections.abc import AsyncIterator, Sequence
 from datetime import UTC
 from typing import Any
 
 from msgspec.structs import replace
 
+from contrib.pictures.answers import Answers
+from contrib.pictures.texts import SOURCE, WHY, status_of
 from daemon.api.allocs import ALLOC_GET
 from daemon.api.autopilot import SERVER_MEMBERS, MembersResponse
 from daemon.api.jobs import JOB_GET, JOB_SOURCE
 from daemon.api.operation import Operation
 from daemon.api.regions import REGION_LIST, Region
-from daemon.api.views import KnownServer, Overview, RecentEvent, ViewFrame, ViewSpec
+from daemon.api.views import Capacity, KnownServer, Overview, RecentEvent, ViewFrame, ViewSpec
 from daemon.cli.settings import Settings
 from daemon.model.alloc import Allocation
-from daemon.model.job import Job, JobSource
+from daemon.model.job import Job, JobSource, TaskGroup
 from daemon.model.server import ServerHealth
 from daemon.model.tasks import TaskState
+from daemon.server.views.capacity import NODES_MAX
 from daemon.server.views.tables import TABLES
 from tui.app import Tui
 
 NOW_NS = 1_800_000_000 * 10**9
 _MINUTE = 60 * 10**9
+#: MHz and MB of the allocations of each job.
+_SIZES = (
+    (2000, 4096),
+    (1000, 2048),
+    (3000, 2048),
+    (500, 512),
+    (1500, 6144),
+    (2500, 8192),
+    (500, 3072),
+    (1000, 1024),
+)
 
 
 def _id(number: int) -> str:
@@ -57,20 +72,20 @@ def _nodes(count: int) -> list[tuple[Any, ...]]:
         cpu = 0 if status == "down" else (number * 37 + 20 * (number % 5)) % 100
         rows.append(
             (_id(number), f"{kind}-{number:04}", f"dc{number % 2 + 1}", "default", kind, status, cpu,
-             (number * 53) % 97, number % 9, "0.2.0")
+             (number * 53) % 97, number % 9, "0.2.0", 16_000, 32_768)
         )  # fmt: skip
     return rows
 
 
-def _allocs() -> list[tuple[Any, ...]]:
-    rows = []
-    for number in range(97):
+def _allocs(nodes: int) -> list[tuple[Any, ...]]:
+    rows, names = [], [row[1] for row in _nodes(min(nodes, 40))]
+    for number in range(min(97, 6 * nodes)):
         job = _jobs()[number % 8][0]
         status = "restarting" if job == "checkout" and number % 3 else "running"
         rows.append(
-            (_id(1000 + number), f"{job}.group[{number // 8}]", "default", job, f"compute-{number % 40:04}", status,
+            (_id(1000 + number), f"{job}.group[{number // 8}]", "default", job, names[number % len(names)], status,
              "run", "healthy" if status == "running" else "unhealthy", 4 if status != "running" else 0, 3,
-             NOW_NS - number * 11 * _MINUTE, _id(number % 40))
+             NOW_NS - number * 11 * _MINUTE, _id(number % min(nodes, 40)), *_SIZES[number % 8])
         )  # fmt: skip
     return rows
 
@@ -154,7 +169,6 @@ def _events() -> bytes:
 
 
 OVERVIEW = Overview(
-    nodes={"ready": 38, "draining": 1, "down": 1},
     jobs={"healthy": 5, "degraded": 1, "restarting": 1, "complete": 1},
     allocs={"running": 93, "queued": 4, "failed": 10, "complete": 214},
     evals={"blocked": 1, "complete": 59},
@@ -165,34 +179,23 @@ LATELY = tuple(
     RecentEvent(time_ns=NOW_NS - at * _MINUTE, status=status, text=text)
     for at, status, text in (
         (2, "down", "node compute-0013 is down"),
-        (3, "pending", "job checkout has version 12"),
+        (3, "pending", "job checkout was submitted as version 12"),
         (88, "successful", "deployment of web successful: all allocations are placed"),
-        (91, "pending", "job web has version 117"),
+        (91, "pending", "job web was submitted as version 117"),
         (140, "draining", "node compute-0007 is draining"),
     )
 )
 
-SOURCE = """job "billing" {
-  group "group" {
-    count = 6
 
-    task "server" {
-      driver = "docker"
-
-      config {
-        image = "shop/billing:4"
-      }
-    }
-  }
-}
-"""
-
-WHY = """Job "checkout": 2 missing in group "group".
-
-Group "group": 2 of 4 running, 2 missing
-  task 'server' of checkout.group[2] keeps restarting (4): Exit Code: 1.
-    | could not connect to db-2:5432: connection refused
-  Its deployment is in progress: 1 of 5 healthy."""
+def _capacity(nodes: Sequence[tuple[Any, ...]], busiest: int) -> Capacity:
+    return Capacity(
+        cpu=sum(row[6] * row[10] // 100 for row in nodes),
+        cpu_total=sum(row[10] for row in nodes),
+        memory_mb=sum(row[7] * row[11] // 100 for row in nodes),
+        memory_total_mb=sum(row[11] for row in nodes),
+        columns=TABLES["nodes"].columns,
+        rows=tuple(sorted(nodes, key=lambda row: -max(row[6:8]))[:busiest]),
+    )
 
 
 class StageStream:
@@ -210,10 +213,9 @@ class StageStream:
     def close(self) -> None:
         """Nothing to end."""
 
-    def reconnect(self, address: str, key_file: str, region: str) -> None:
+    def reconnect(self, settings: Settings) -> None:
         """Note where to."""
-        settings = self._app.runner.settings
-        settings.address, settings.key_file, settings.region = address, key_file, region
+        vars(self._app.runner.settings).update(vars(settings))
 
     def subscribe(self, spec: ViewSpec) -> int:
         """Show something else."""
@@ -238,8 +240,15 @@ class StageStream:
         if spec.sort:
             at = table.columns.index(spec.sort)
             rows.sort(key=lambda row: row[at], reverse=spec.reverse)
+        nodes, shown = self._app.tables["nodes"], {row[0] for row in rows}
+        has_allocs = spec.with_allocs and len(rows) <= NODES_MAX
         self._app.on_frame(
             ViewFrame(
+                capacity=_capacity(nodes, spec.busiest) if spec.busiest else None,
+                alloc_columns=TABLES["allocs"].columns if has_allocs else (),
+                alloc_rows=tuple(
+                    row for row in self._app.tables["allocs"] if has_allocs and row[11] in shown
+                ),
                 serial=spec.serial,
                 index=4711,
                 server="server-2",
@@ -249,7 +258,7 @@ class StageStream:
                     KnownServer(name=each.name, address=each.address, status=each.gossip)
                     for each in _servers().servers[:3]
                 ),
-                overview=OVERVIEW,
+                overview=replace(OVERVIEW, nodes=self._app.node_counts),
                 lately=LATELY,
                 columns=table.columns,
                 rows=tuple(rows[spec.start : spec.start + spec.count]),
@@ -270,9 +279,16 @@ class StageRunner:
         #: of each allocation.
         self.tasks = ["server"]
         self.source = JobSource(source=SOURCE)
-        self.job = Job(id="billing", version=4, job_modify_index=4700)
+        self.job = Job(
+            id="billing", version=4, job_modify_index=4700, task_groups=(TaskGroup(name="group", count=6),)
+        )
+        self.answers = Answers(NOW_NS)
         #: what a plan of that text finds.
         self.diff = "None"
+
+    def command(self, words: Sequence[str], namespace: str = "") -> list[str]:
+        """The arguments of a command."""
+        return ["encamp", *words]
 
     def environment(self) -> dict[str, str]:
         """The environment of a command."""
@@ -283,10 +299,16 @@ class StageRunner:
         self.ran.append(tuple(words))
         if words[:2] == ("alloc", "fs"):
             return json.dumps(_files())
+        if words[:2] == ("job", "inspect"):
+            return SOURCE
+        if words[:3] in (("alloc", "status", "--"), ("node", "status", "--")):
+            return status_of(words[0], words[3])
         return WHY if "why" in words else "\n".join(["$ encamp " + " ".join(words), "", *WHY.splitlines()])
 
     async def ask(self, method: Operation[Any, Any], namespace: str = "", **fields: Any) -> Any:
         """The answer to a call."""
+        if (answer := self.answers.to(method, self.job, fields)) is not None:
+            return answer
         alloc = Allocation(
             id=fields.get("id", ""),
             name="",
@@ -304,14 +326,20 @@ class StageRunner:
             ALLOC_GET.name: ALLOC_GET.response(allocation=alloc),
         }[method.name]
 
-    async def follow(self, words: Sequence[str], namespace: str = "") -> AsyncIterator[list[str]]:
+    async def pages(self, method: Operation[Any, Any], namespace: str = "") -> list[Any]:
+        """A list of one page."""
+        return [await self.ask(method, namespace)]
+
+    async def follow(
+        self, words: Sequence[str], namespace: str = "", check: bool = False
+    ) -> AsyncIterator[list[str]]:
         """A plan, or a log."""
         self.ran.append(tuple(words))
         if "-json-output" in words:
             yield json.dumps({"Diff": {"Type": self.diff}}, indent=2).splitlines()
             return
         yield [
-            f"2027-01-15T08:{number:02}:00Z GET /cart/{number * 17} {200 + 300 * (number % 7 == 3)}"
+            f"2027-01-15T08:{number:02}:00.000Z GET /cart/{number * 17} {200 + 300 * (number % 7 == 3)}"
             for number in range(50)
         ]
 
@@ -330,11 +358,12 @@ class StageTui(Tui):
         self.tables = {
             "jobs": _jobs(),
             "nodes": _nodes(nodes),
-            "allocs": _allocs(),
+            "allocs": _allocs(nodes),
             "evals": _evals(),
             "deployments": _deployments(),
             "services": _services(),
         }
+        self.node_counts = dict(Counter(row[5] for row in self.tables["nodes"]))
         super().__init__(Settings("10.0.0.2:4647", "operator.key"), **settings)
         self.trends = {
             "servers": 24 * [3],

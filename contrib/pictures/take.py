@@ -12,18 +12,38 @@ sys.path.insert(0, str(ROOT))
 
 from contrib.pictures.stage import StageTui  # noqa: E402
 
-SIZE = (100, 26)
-PICTURES = {"overview": (), "job": ("2", "j", "enter", "tab"), "topology": ("5", "j", "right", "right")}
+SIZE = (120, 40)
+#: name -> the number of nodes, and the keys.
+PICTURES = {
+    "overview": (40, ()),
+    "allocations": (40, ("3", "u", "j")),
+    "topology": (4, ("5", "right", "right")),
+    "heat-map": (10_000, ("5", "j", "right", "right")),
+}
+#: measurements before the picture, so that the trends have a history.
+ROUNDS = 60
 
 
-async def take(name: str, keys: tuple[str, ...]) -> None:
+async def take(name: str, nodes: int, keys: tuple[str, ...]) -> None:
     """Press the keys, and keep what is to be seen."""
-    app = StageTui(nodes=1000 if name == "topology" else 40)
+    app = StageTui(nodes=nodes)
+    answers = app.meter.runner.answers  # type: ignore[attr-defined]
+    answers.varies = True
     async with app.run_test(size=SIZE) as pilot:
         for key in ("", *keys):
             if key:
                 await pilot.press(key)
-            await pilot.pause(0.3)
+            await pilot.pause(0.4)
+        assert app.page is not None
+        app.is_paused = True
+        app.meter.forget()
+        answers.measured.clear()
+        for _ in range(ROUNDS):
+            await app.meter.measure(app.page.measured, again=True)
+        app.page.show_usage()
+        await pilot.pause(0.3)
+        app.is_paused = False
+        app.page.draw()
         picture = app.export_screenshot(title="encamp tui")
     # the same picture gets the same names of styles each time
     for number, each in enumerate(dict.fromkeys(re.findall(r"terminal-\d+", picture))):
@@ -35,8 +55,8 @@ async def take(name: str, keys: tuple[str, ...]) -> None:
 
 async def main() -> None:
     """All of them."""
-    for name, keys in PICTURES.items():
-        await take(name, keys)
+    for name, (nodes, keys) in PICTURES.items():
+        await take(name, nodes, keys)
 
 
 if __name__ == "__main__":

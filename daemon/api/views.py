@@ -6,7 +6,7 @@ The server answers with frames, at most four a second, and none while nothing ch
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, ClassVar
 
 from daemon.api.access import InCluster
 from daemon.api.base import Empty, Query
@@ -37,6 +37,12 @@ class ViewSpec(Wire, frozen=True, kw_only=True):
     count: int = 200
     #: the row whose position is asked for.
     key: str = ""
+    #: also send the capacity of the region, with this many of its busiest nodes.
+    busiest: int = 0
+    #: for nodes: also send their allocations, if there are few.
+    with_allocs: bool = False
+
+    newer: ClassVar[dict[str, int]] = {"busiest": 3, "with_allocs": 3}
 
 
 class ViewRequest(Query, frozen=True, kw_only=True):
@@ -71,6 +77,17 @@ class KnownServer(Wire, frozen=True, kw_only=True):
     status: str
 
 
+class Capacity(Wire, frozen=True, kw_only=True):
+    """What is reserved on all nodes and what they have, in MHz and MB, and the rows of the busiest nodes."""
+
+    cpu: int = 0
+    cpu_total: int = 0
+    memory_mb: int = 0
+    memory_total_mb: int = 0
+    columns: tuple[str, ...] = ()
+    rows: tuple[tuple[Any, ...], ...] = ()
+
+
 class ViewFrame(Wire, frozen=True, kw_only=True):
     """What can be seen now. The first cell of a row is its key."""
 
@@ -101,6 +118,12 @@ class ViewFrame(Wire, frozen=True, kw_only=True):
     capabilities: dict[str, tuple[str, ...]] | None = None
     #: why the spec cannot be answered.
     problem: str = ""
+    capacity: Capacity | None = None
+    #: the allocations on the nodes in `rows`; no columns: they were not asked for, or there are too many.
+    alloc_columns: tuple[str, ...] = ()
+    alloc_rows: tuple[tuple[Any, ...], ...] = ()
+
+    newer: ClassVar[dict[str, int]] = {"capacity": 3, "alloc_columns": 3, "alloc_rows": 3}
 
 
 # fmt: off

@@ -21,7 +21,7 @@ from daemon.cli.settings import TLS_OPTIONS, Settings
 from daemon.model.errors import EncampError
 
 GLOBAL_HELP = (
-    "Global options: -address -key-file -token -region -namespace -stale -no-color -force-color; "
+    "Global options: -context -address -key-file -token -region -namespace -stale -no-color -force-color; "
     "see `encamp --help`."
 )
 
@@ -96,6 +96,9 @@ def _global_params() -> list[click.Parameter]:
         return Option([f"-{name}", f"--{name}"], help=help_, expose_value=False, callback=callback, **more)
 
     return [
+        make(
+            "context", "Saved connection settings to use (ENCAMP_CONTEXT).", keep("context"), metavar="NAME"
+        ),
         make("address", "Address of the agent (ENCAMP_ADDR).", keep("address"), metavar="ADDR"),
         make(
             "key-file",

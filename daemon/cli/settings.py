@@ -1,11 +1,13 @@
-"""The global flags and the environment, as one value. Pure: the caller passes the environment.
+"""The global flags, the environment and the context, as one value.
 
 Theory: a flag overrides ENCAMP_*, which overrides NOMAD_*. NOMAD_ADDR counts only when the program is called as
-`nomad`, because it may name a cluster of Nomad.
+`nomad`, because it may name a cluster of Nomad. A context that is selected by name replaces the environment's values.
+The current context only fills the gaps, and is ignored when an address is given: its token belongs to its address.
 """
 
 from __future__ import annotations
 
+import os
 import sys
 from collections.abc import Mapping
 
@@ -17,6 +19,7 @@ TLS_OPTIONS = {
     "tls-server-name": ("TLS_SERVER_NAME", "NAME", "Host name that the agent's certificate must have"),
     "tls-skip-verify": ("SKIP_VERIFY", "", "Accept any certificate of the agent, which is not safe"),
 }
+CONTEXT_FIELDS = ("address", "key_file", "token", "region", "namespace")
 
 
 class Settings:
@@ -49,9 +52,28 @@ class Settings:
         self.token = token
         #: values by the names in TLS_OPTIONS.
         self.tls: dict[str, str] = {}
+        #: the name of the context; "none" or "": there is none.
+        self.context = ""
 
     def merge_environment(self, environment: Mapping[str, str]) -> None:
-        """Fill settings that no flag has set."""
+        """Fill settings that no flag has set. Raises: NotFound, InvalidInput for a context that cannot be used."""
+        self.context = self.context or environment.get("ENCAMP_CONTEXT", "")
+        if self.context in ("", "none"):
+            self._merge_variables(environment)
+        path = contexts_path(environment)
+        if self.context == "none" or (not self.context and (self.address or not os.path.exists(path))):
+            return
+        from daemon.cli import contexts
+
+        found = contexts.read(path)
+        self.context = self.context or found.current
+        if self.context:
+            context = found.get(self.context)
+            for field in CONTEXT_FIELDS:
+                setattr(self, field, (getattr(self, field) or getattr(context, field)).strip())
+            self.tls = context.tls | self.tls
+
+    def _merge_variables(self, environment: Mapping[str, str]) -> None:
         self.address = self.address or environment.get("ENCAMP_ADDR", "")
         if not self.address and sys.argv[0].rpartition("/")[2] == "nomad":
             self.address = environment.get("NOMAD_ADDR", "")
@@ -62,6 +84,12 @@ class Settings:
         self.region = self.region or _either(environment, "REGION")
         self.namespace = self.namespace or _either(environment, "NAMESPACE")
         self.token = (self.token or _either(environment, "TOKEN")).strip()
+
+
+def contexts_path(environment: Mapping[str, str]) -> str:
+    """The file of the user's contexts."""
+    home = environment.get("XDG_CONFIG_HOME") or os.path.join(environment.get("HOME") or "/", ".config")
+    return os.path.join(home, "encamp", "contexts.json")
 
 
 def _either(environment: Mapping[str, str], name: str) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from contextlib import asynccontextmanager, suppress
 from unittest import mock
 
@@ -66,7 +67,9 @@ class Hands:
 
     @property
     def lines(self):
-        return seen(self.app).splitlines()
+        """The lines without the borders of panels."""
+        lines = seen(self.app).splitlines()
+        return [re.sub(r"^(╭─|│) |[ ─]*[╮│]$", "", line) for line in lines if not line.startswith("╰")]
 
 
 @asynccontextmanager

@@ -24,6 +24,7 @@ from daemon.model.enums import ClientStatus, JobHealth, JobType
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
 from daemon.model.node import Node
+from daemon.model.resources import Usage, usage_of
 from daemon.model.service import Health
 from daemon.model.summary import JobSummary
 from daemon.server.job_health import counts_of, health_of
@@ -93,7 +94,7 @@ def _allocs(state: State, spec: ViewSpec, is_shown: Shown, fleet: Callable[[], F
         shown = (alloc for alloc in state.allocs_by_node(spec.node) if is_shown(alloc.namespace))
         on_node = sorted(shown, key=lambda alloc: -alloc.create_index)
         for alloc in on_node[:LOOKED_AT]:
-            yield _alloc(alloc, state, now_ns)
+            yield alloc_row(alloc, state, now_ns)
         return len(on_node)
 
     def wanted(namespace: str, job: str) -> bool:
@@ -102,7 +103,7 @@ def _allocs(state: State, spec: ViewSpec, is_shown: Shown, fleet: Callable[[], F
     found = list(islice(state.allocs_newest(state.index, wanted), LOOKED_AT))
     for each in found:
         made = each.make()
-        yield _alloc(made, state, now_ns) if made is not None else None
+        yield alloc_row(made, state, now_ns) if made is not None else None
     if len(found) < LOOKED_AT:
         return len(found)
     if not spec.job and all(map(is_shown, state.scopes.namespaces())):
@@ -118,7 +119,9 @@ def _count(summary: JobSummary) -> int:
     return sum(c.running + c.starting + c.complete + c.failed + c.lost + c.unknown for c in counts)
 
 
-def _alloc(alloc: Allocation, state: State, now_ns: int) -> Row:
+def alloc_row(alloc: Allocation, state: State, now_ns: int) -> Row:
+    """The cells of an allocation. One that has ended reserves nothing."""
+    reserved = Usage() if alloc.client_terminal else usage_of(alloc.allocated_resources)
     restarts = any(now_ns < task.restarting_until_ns for task in alloc.task_states.values())
     status = (
         "restarting"
@@ -139,6 +142,8 @@ def _alloc(alloc: Allocation, state: State, now_ns: int) -> Row:
         alloc.job_version,
         state.calendar.day_ns(alloc.create_time_ns),
         alloc.node_id,
+        reserved.cpu,
+        reserved.memory_mb,
     )
 
 
@@ -152,22 +157,33 @@ def _nodes(state: State, spec: ViewSpec, is_shown: Shown, fleet: Callable[[], Fl
     capacity = np.maximum(columns.capacity, 1)
     percent = np.minimum(100 * used // capacity, 100)
     cpu, memory, count = percent[0].tolist(), percent[1].tolist(), used[3].tolist()
+    cpu_total, memory_total = columns.capacity[:2].tolist()
     row_of = dict(columns.row_of)
     for node in found:
         at = row_of.get(node.id)
-        yield (
-            node.id,
-            node.name,
-            node.datacenter,
-            node.node_pool,
-            node.node_class,
-            node_status(node),
-            cpu[at] if at is not None else 0,
-            memory[at] if at is not None else 0,
-            count[at] if at is not None else 0,
-            node.attributes.get("encamp.version", ""),
-        )
+        if at is None:
+            yield node_row(node, 0, 0, 0, 0, 0)
+        else:
+            yield node_row(node, cpu[at], memory[at], count[at], cpu_total[at], memory_total[at])
     return len(found)
+
+
+def node_row(node: Node, cpu: int, memory: int, allocs: int, cpu_total: int, memory_total: int) -> Row:
+    """The cells of a node. `cpu` and `memory`: the reserved percentages of the totals, which are in MHz and MB."""
+    return (
+        node.id,
+        node.name,
+        node.datacenter,
+        node.node_pool,
+        node.node_class,
+        node_status(node),
+        cpu,
+        memory,
+        allocs,
+        node.attributes.get("encamp.version", ""),
+        cpu_total,
+        memory_total,
+    )
 
 
 def node_status(node: Node) -> str:
@@ -279,11 +295,12 @@ TABLES = {
     ),
     "allocs": Table(
         ("id", "name", "namespace", "job", "node", "status", "desired", "health", "restarts", "version",
-         "created", "node_id"),
+         "created", "node_id", "cpu", "memory"),
         "read-job", _allocs,
     ),
     "nodes": Table(
-        ("id", "name", "datacenter", "pool", "class", "status", "cpu", "memory", "allocs", "version"),
+        ("id", "name", "datacenter", "pool", "class", "status", "cpu", "memory", "allocs", "version",
+         "cpu_total", "memory_total"),
         "node:read", _nodes
     ),
     "evals": Table(

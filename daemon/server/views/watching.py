@@ -33,6 +33,7 @@ from daemon.rpc.stream import Stream
 from daemon.server.cluster.member import MemberInfo
 from daemon.server.context import ServerContext
 from daemon.server.leader import Leader
+from daemon.server.views.capacity import allocs_on, capacity_of
 from daemon.server.views.overview import FRESH_NS, Counts
 from daemon.server.views.recent import RecentEvents
 from daemon.server.views.tables import TABLES, Row
@@ -166,7 +167,15 @@ class Views:
         count = min(max(spec.count, 0), ROWS_MAX)
         keys = (at for at, row in enumerate(found.rows) if row[0] == spec.key)
         position = next(keys, -1) if spec.key else -1
+        state, rows = self._context.state, tuple(found.rows[max(spec.start, 0) : max(spec.start, 0) + count])
+        has_capacity = spec.busiest > 0 and call.rights.has("node:read")
+        allocs = None
+        if spec.with_allocs and spec.table == "nodes":
+            allocs = allocs_on(state, rows, call.rights, self._context.clock.now_ns())
         return ViewFrame(
+            capacity=capacity_of(state, self._fleet(), spec.busiest) if has_capacity else None,
+            alloc_columns=TABLES["allocs"].columns if allocs is not None else (),
+            alloc_rows=allocs or (),
             serial=spec.serial,
             index=found.at_index,
             server=self._name,
@@ -179,7 +188,7 @@ class Views:
                 replace(each, time_ns=day_ns(each.time_ns)) for each in self._news.read(call.rights)
             ),
             columns=TABLES[spec.table].columns if spec.table in TABLES else (),
-            rows=tuple(found.rows[max(spec.start, 0) : max(spec.start, 0) + count]),
+            rows=rows,
             start=max(spec.start, 0),
             matching=len(found.rows),
             searched=found.searched,

@@ -21,6 +21,7 @@ async def measure(nodes: int) -> dict[str, float]:
     from contrib.pictures.stage import StageTui
 
     app = StageTui(nodes=nodes, first="nodes")
+    app.meter.runner.answers.varies = True
     painted = asyncio.Event()
     real = app._display
 

@@ -23,6 +23,7 @@ from tests.meta.mutations import (
     scheduling,
     serving,
     streams,
+    terminal_ui,
     vault,
     writes,
 )
@@ -41,6 +42,7 @@ ALL = [
     *artifacts.MUTATIONS,
     *access.MUTATIONS,
     *quotas.MUTATIONS,
+    *terminal_ui.MUTATIONS,
     *vault.MUTATIONS,
     *namespaces.MUTATIONS,
     *login.MUTATIONS,

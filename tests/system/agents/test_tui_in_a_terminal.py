@@ -123,7 +123,7 @@ def test_a_failing_job_is_found_understood_and_mended(cluster: LocalCluster, tmp
         terminal.press("4")
         terminal.shows("node1", "node2")
         terminal.press("D")
-        terminal.shows("Migrate all allocations off node node1?")
+        terminal.shows("Migrate all allocations off node node1,")
         terminal.press("y")
         terminal.shows("ineligible")
         terminal.press("j", "Enter")

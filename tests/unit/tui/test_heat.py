@@ -31,7 +31,7 @@ def test_each_node_is_in_one_cell_and_the_map_fits(count, places, width, height)
 
 def test_few_nodes_have_their_names():
     (line,) = heat.heat_map(nodes(2, 1, cpu=45), "cpu", 80, 18)
-    assert [cell.styled.text.strip() for cell in line.cells] == ["▒ node-0  45%", "▒ node-1  45%"]
+    assert [cell.styled.text.strip() for cell in line.cells] == ["▄ node-0  45%", "▄ node-1  45%"]
 
 
 def test_the_steps_differ_without_colours_and_a_lost_node_is_never_hidden():

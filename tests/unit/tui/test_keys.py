@@ -17,13 +17,13 @@ from daemon.cli.framework import load
 from daemon.model.errors import Unavailable
 from daemon.model.job import JobSource
 from tests.support.tuikit import seen, stage
-from tui.actions import ACTIONS, by_id, possible
+from tui.actions import ACTIONS, WITH_INPUT, by_id, possible
 from tui.app import Tui
 from tui.commands import _split
 from tui.grid import Grid
 from tui.lines import Lines
+from tui.logs import LogsPage
 from tui.page import Page
-from tui.pages import LogsPage
 from tui.topology import TopologyPage
 
 
@@ -42,7 +42,7 @@ def test_the_registry_is_sound():
         owner = {"grid": Grid, "lines": Lines, "logs": LogsPage, "map": TopologyPage}.get(action.where, Page)
         if action.where:
             assert hasattr(owner, f"action_{action.id}"), action.id
-        if not action.where and not action.command:
+        if not action.where and not action.command and action.id not in WITH_INPUT:
             name = f"action_{action.id.partition('(')[0]}"
             assert hasattr(Tui, name) or hasattr(Page, name), action.id
         if action.command:
@@ -183,7 +183,9 @@ async def test_names_are_only_text():
 
 async def test_text_is_searched_and_wrapped():
     async with stage() as hands:
-        await hands.press("3", "l")
+        hands.app.execute("monitor")
+        await hands.settle()
+        await hands.press("f")
         lines = hands.app.page.content
         assert lines.follows and "833" in hands.lines[-2]
         await hands.press("slash")
@@ -246,8 +248,8 @@ async def test_one_output_or_both_and_the_load_of_nodes():
         for kind in ("-stdout", "-stderr", "-f"):
             await hands.press("o")
             assert hands.app.runner.ran[-1][2] == kind
-        await hands.press("escape", "5", "s")
-        assert hands.app.page.content.source == "memory"
+        await hands.press("escape", "5", "M")
+        assert hands.app.page._map.source == "memory"
 
 
 async def test_a_shell_gets_the_terminal(monkeypatch):
@@ -257,7 +259,7 @@ async def test_a_shell_gets_the_terminal(monkeypatch):
         return SimpleNamespace(returncode=3)
 
     ran = []
-    monkeypatch.setattr("tui.app.subprocess.run", run)
+    monkeypatch.setattr("tui.object_actions.subprocess.run", run)
     monkeypatch.setattr(Tui, "suspend", lambda self: nullcontext())
     monkeypatch.setattr(
         StageRunner, "command", lambda self, words, namespace: ["encamp", *words], raising=False

@@ -106,6 +106,25 @@ async def test_a_token_is_offered_only_what_it_may_do(kit):
         await live.shows("token not found")
 
 
+@pytest.mark.parametrize("kit", [WITH_ACLS], indirect=True)
+async def test_topology_and_lists_show_only_what_a_token_may_read(kit):
+    await kit.until("the feature level", lambda: kit.server.context.state.feature_level > 1)
+    node = await add_node(kit)
+    for name in ("ours", "theirs"):
+        await populate(kit, node, name)
+    rules = 'namespace "ours" {\npolicy = "write"\nvariables {\npath "*" { capabilities = ["list"] }\n}\n}\n'
+    token = await token_for(kit, "team", rules + 'node { policy = "read" }')
+    async with watching(kit, token.secret_id) as live:
+        await live.shows("Capacity", "reserved")
+        for page, words in (
+            ("topology", "ours.ours[0]"),
+            ("variables", "1 variable"),
+            ("volumes", "1 volume"),
+        ):
+            live.app.action_page(page)
+            assert "theirs" not in await live.shows(words)
+
+
 def job_file(count):
     return f"""job "web" {{
   type = "batch"
@@ -166,7 +185,7 @@ async def test_servers_and_events(kit):
         await kit.node("n7")
         await live.shows("Node", "n7", "ready")
         await kit.node("n8")
-        assert "n8" in (await live.shows("n8")).splitlines()[3] and live.app.page.grid.cursor == 0
+        assert "n8" in (await live.shows("n8")).splitlines()[4] and live.app.page.grid.cursor == 0
 
 
 async def test_an_error_of_the_server_is_shown(kit):
@@ -174,9 +193,12 @@ async def test_an_error_of_the_server_is_shown(kit):
         await kit.run(make_job("web"))
         await live.press("2")
         await live.shows("web")
-        # the servers refuse this: the job is not stopped
-        await live.press("m", "up", "up", "enter")
-        await live.shows("is not stopped")
+        # the servers refuse this: the job has no canaries
+        await live.press("P", "y")
+        await kit.until(
+            "the error", lambda: [each for each in live.app._notifications if each.severity == "error"]
+        )
+        await live.shows(next(iter(live.app._notifications)).message[:20])
 
 
 async def test_another_agent_is_found_when_this_one_comes_back(kit):

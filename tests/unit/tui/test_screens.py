@@ -44,6 +44,8 @@ PAGES = {
     "help": ("question_mark",),
     "menu": ("2", "m"),
     "question": ("2", "K"),
+    "tasks": ("3", "t"),
+    "variable": ("v", "enter", "j", "enter"),
 }
 
 

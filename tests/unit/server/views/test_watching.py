@@ -89,7 +89,10 @@ async def test_changes_are_sent_as_they_come(kit):
         frame = await watched.look(table="nodes")
         assert column(frame, "status") == ["ready"] and column(frame, "allocs") == [2]
         assert column(frame, "cpu") == [5] and frame.overview.allocs == {"running": 2}
-        assert [each.text for each in frame.lately] == ["job web has version 0", "node n1 is ready"]
+        assert [each.text for each in frame.lately] == [
+            "job web was submitted as version 0",
+            "node n1 is ready",
+        ]
         for table, found in (("evals", "complete"), ("deployments", "running")):
             assert found in column(await watched.look(table=table), "status")
 

@@ -1,0 +1,44 @@
+"""What commands print about the invented cluster."""
+
+from __future__ import annotations
+
+from daemon.cli.text import pairs, table
+
+SOURCE = """job "billing" {
+  group "group" {
+    count = 6
+
+    task "server" {
+      driver = "docker"
+
+      config {
+        image = "shop/billing:4"
+      }
+    }
+  }
+}
+"""
+
+WHY = """Job "checkout": 2 missing in group "group".
+
+Group "group": 2 of 4 running, 2 missing
+  task 'server' of checkout.group[2] keeps restarting (4): Exit Code: 1.
+    | could not connect to db-2:5432: connection refused
+  Its deployment is in progress: 1 of 5 healthy."""
+
+
+def status_of(kind: str, id_: str) -> str:
+    """A short status of a node or an allocation."""
+    if kind == "node":
+        items = [("Node Pool", "default"), ("Drain", "false"), ("Eligibility", "eligible")]
+        rest = table(
+            ("Driver", "Detected", "Healthy"),
+            [(name, "true", "true") for name in ("docker", "exec")],
+            color=True,
+        )
+    else:
+        items = [("Client Status", "running"), ("Desired Status", "run"), ("Job Version", "3")]
+        events = [("07:41:09", "Started", "Task started by client"), ("07:41:02", "Driver", "Downloading image"),
+                  ("07:41:02", "Received", "Task received by client")]  # fmt: skip
+        rest = table(("Time", "Type", "Description"), events, color=True)
+    return "\n".join([*pairs([("ID", id_), *items]), "", *rest])

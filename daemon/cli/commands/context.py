@@ -1,0 +1,101 @@
+"""`encamp context`: named settings for connecting to clusters."""
+
+from __future__ import annotations
+
+import os
+import sys
+
+import click
+
+from daemon.cli import contexts
+from daemon.cli.console import Console
+from daemon.cli.framework import command, json_option, settings_of
+from daemon.cli.settings import CONTEXT_FIELDS, contexts_path
+from daemon.cli.text import Cell, table
+from daemon.model.base import to_json
+
+
+@command(
+    "set",
+    example="encamp context set prod -address 10.0.0.1:4647 -key-file prod.key -namespace shop\n"
+    "encamp context set prod -token - < token.txt",
+)
+@click.argument("name")
+@click.pass_context
+def set_(ctx: click.Context, name: str) -> None:
+    """Create or update a context with the given -address, -key-file, -token, -region, -namespace and TLS options.
+
+    Options that are left out keep their values. `-token -` reads the token from stdin.
+    """
+    contexts.check_name(name)
+    given = settings_of(ctx)
+    typed = given.token
+    given.token = (sys.stdin.readline() if typed == "-" else typed).strip()
+    given.key_file = given.key_file and os.path.abspath(given.key_file)
+    with contexts.editing(contexts_path(os.environ)) as found:
+        context = found.contexts.setdefault(name, contexts.Context())
+        for field in CONTEXT_FIELDS:
+            setattr(context, field, getattr(given, field) or getattr(context, field))
+        for option, value in given.tls.items():
+            context.tls[option] = os.path.abspath(value) if option.endswith(("-cert", "-key")) else value
+    hint = "" if found.current == name else f" `encamp context use {name}` makes it the current one."
+    Console(given.color).line(f'Saved context "{name}".{hint}')
+
+
+@command("use", example="encamp context use prod\nencamp context use none")
+@click.argument("name")
+@click.pass_context
+def use(ctx: click.Context, name: str) -> None:
+    """Make a context the current one, which commands use unless they get an address. `none` selects no context."""
+    with contexts.editing(contexts_path(os.environ)) as found:
+        if name != contexts.NONE:
+            found.get(name)
+        found.current = "" if name == contexts.NONE else name
+    console = Console(settings_of(ctx).color)
+    console.line(f'The current context is "{name}".' if found.current else "No context is current.")
+    for variable in ("ENCAMP_CONTEXT", "ENCAMP_ADDR"):
+        if found.current and os.environ.get(variable):
+            console.warn(f"{variable} is set in this shell, and overrides the current context")
+
+
+@command("list", example="encamp context list")
+@json_option
+@click.pass_context
+def list_(ctx: click.Context, as_json: bool) -> None:
+    """List the contexts. Tokens are never printed."""
+    found, console = contexts.read(contexts_path(os.environ)), Console(settings_of(ctx).color)
+    listed = [
+        {
+            "Name": name,
+            "Current": name == found.current,
+            "Address": each.address,
+            "Region": each.region,
+            "Namespace": each.namespace,
+            "KeyFile": each.key_file,
+            "HasToken": bool(each.token),
+        }
+        for name, each in sorted(found.contexts.items())
+    ]
+    rows: list[list[Cell]] = [
+        [str(cell).lower() if isinstance(cell, bool) else str(cell) for cell in each.values()]
+        for each in listed
+    ]
+    if as_json:
+        console.json(to_json(listed, indent=2))
+    elif rows:
+        header = ["Name", "Current", "Address", "Region", "Namespace", "Key File", "Token"]
+        console.lines(table(header, rows, color=console.color))
+    else:
+        console.line("No contexts. `encamp context set NAME -address ADDR` creates one.")
+
+
+@command("delete", example="encamp context delete staging")
+@click.argument("name")
+@click.pass_context
+def delete(ctx: click.Context, name: str) -> None:
+    """Delete a context. Its token and its key stay valid."""
+    with contexts.editing(contexts_path(os.environ)) as found:
+        found.get(name)
+        del found.contexts[name]
+        found.current = "" if found.current == name else found.current
+    Console(settings_of(ctx).color).line(f'Deleted context "{name}".')

@@ -1,0 +1,101 @@
+"""Named contexts: how to reach a cluster, in a file that the command line and the terminal UI share.
+
+Theory: the file holds tokens, so only its owner may read it. A change replaces the whole file under a lock.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import re
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+
+import msgspec
+
+from daemon.model.errors import InvalidInput, NotFound
+
+#: the name that selects no context, although one is current.
+NONE = "none"
+BYTES_MAX = 1 << 20
+
+
+class Context(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
+    """Values for the global options of the same names."""
+
+    address: str = ""
+    key_file: str = ""
+    token: str = ""
+    region: str = ""
+    namespace: str = ""
+    tls: dict[str, str] = {}
+
+
+class Contexts(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
+    """The content of the file."""
+
+    current: str = ""
+    contexts: dict[str, Context] = {}
+
+    def get(self, name: str) -> Context:
+        """One context. Raises: NotFound."""
+        if name not in self.contexts:
+            known = ", ".join(sorted(self.contexts)) or "none"
+            raise NotFound(f"there is no context {name!r} (known: {known}); `encamp context set` creates one")
+        return self.contexts[name]
+
+
+def check_name(name: str) -> None:
+    """Raises: InvalidInput if a context cannot have this name."""
+    if name == NONE or not re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}", name):
+        raise InvalidInput(
+            f"{name!r} cannot be the name of a context: use up to 64 letters, digits, dots, dashes and underscores, "
+            f"and not {NONE!r}"
+        )
+
+
+def read(path: str) -> Contexts:
+    """All contexts; none if there is no file. Raises: InvalidInput."""
+    try:
+        with open(path, "rb") as file:
+            mode, data = os.fstat(file.fileno()).st_mode, file.read(BYTES_MAX)
+        found = msgspec.json.decode(data.removeprefix(b"\xef\xbb\xbf").strip() or b"{}", type=Contexts)
+    except FileNotFoundError:
+        return Contexts()
+    except (OSError, msgspec.DecodeError, UnicodeDecodeError) as error:
+        raise InvalidInput(
+            f"cannot read the contexts in {path}: {error}; repair or remove the file"
+        ) from None
+    if mode & 0o077 and any(each.token for each in found.contexts.values()):
+        raise InvalidInput(
+            f"{path} contains tokens, and other users have access to it; run `chmod 600 {path}`"
+        )
+    return found
+
+
+@contextmanager
+def editing(path: str) -> Iterator[Contexts]:
+    """The contexts, which are saved when the block ends without an error."""
+    path = os.path.realpath(path)
+    directory = os.path.dirname(path)
+    os.makedirs(directory, mode=0o700, exist_ok=True)
+    lock = os.open(directory, os.O_RDONLY)
+    try:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        found = read(path)
+        yield found
+        data = msgspec.json.format(msgspec.json.encode(found)) + b"\n"
+        # created with mode 0600
+        handle, temporary = tempfile.mkstemp(dir=directory, prefix=".contexts-")
+        try:
+            with open(handle, "wb") as file:
+                file.write(data)
+                file.flush()
+                os.fsync(handle)
+            os.replace(temporary, path)
+        finally:
+            with suppress(FileNotFoundError):
+                os.unlink(temporary)
+    finally:
+        os.close(lock)

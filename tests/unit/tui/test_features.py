@@ -1,0 +1,158 @@
+"""Live usage, actions with input, variables, namespaces, contexts, the cards of the topology, and logs."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import nullcontext
+
+import pytest
+from msgspec.structs import replace
+from rich.text import Text
+from textual.widgets import TextArea
+
+from contrib.pictures.answers import SECRET
+from daemon.cli import contexts
+from daemon.cli.settings import Settings, contexts_path
+from daemon.model.policies import ParameterizedConfig
+from daemon.model.tasks import TaskEvent, TaskState
+from tests.support.tuikit import seen, stage
+from tests.unit.tui.test_random_keys import burst, key
+from tui import blocks, usage
+from tui.app import Tui
+from tui.commands import Runner
+from tui.logs import previous_attempt
+from tui.syntax import highlighted
+
+
+async def slowly(hands, *keys):
+    for each in keys:
+        await burst(hands.app, [key(each)])
+
+
+async def test_only_visible_rows_are_measured_and_few_in_each_round():
+    async with stage(first="nodes", nodes=500) as hands:
+        measured, grid = hands.app.meter.runner.answers.measured, hands.app.page.grid
+        assert set(measured) == {row["id"] for row in grid.visible_rows if row["status"] != "down"}
+        before = measured.total()
+        await asyncio.sleep(3 * usage.ROUND_S)
+        assert measured.total() - before == 3 * usage.AGAIN_MAX and min(measured.values()) >= 2
+
+
+async def test_rows_are_sorted_by_their_usage():
+    async with stage(first="allocs", nodes=3) as hands:
+        for source in ("cpu_used", "memory_used"):
+            await hands.press("u")
+            values = [row[source] for row in hands.app.page.grid.rows]
+            assert values == sorted(values, reverse=True) and len(set(values)) > 3
+
+
+@pytest.mark.parametrize(
+    ("keys", "command"),
+    [
+        (("S", "9", "enter", "y"), ("scale", "-detach", "--", "billing", "group", "9")),
+        (("S", "x", "enter"), None),
+        (("B", "enter", "y"), ("revert", "-detach", "-prior-version=4", "--", "billing", "3")),
+        (("B", "enter", "n"), None),
+        (("I", "1", "enter", "y"), ("dispatch", "-detach", "-meta=day=1", "--", "billing")),
+        (("ctrl+r", "y"), ("restart", "--", "billing")),
+        (("P", "y"), ("promote", "-detach", "--", "billing")),
+    ],
+)
+async def test_actions_on_a_job(keys, command):
+    async with stage(first="jobs") as hands:
+        runner = hands.app.runner
+        runner.job = replace(runner.job, parameterized_job=ParameterizedConfig(meta_required=("day",)))
+        await slowly(hands, *keys)
+        assert runner.ran == ([("job", *command)] if command else [])
+
+
+async def test_a_value_is_hidden_until_it_is_asked_for():
+    async with stage((120, 40), first="variables") as hands:
+        await slowly(hands, "enter")
+        assert "password" in seen(hands.app) and SECRET not in seen(hands.app) + str(hands.app.page.grid.rows)
+        await slowly(hands, "enter")
+        assert SECRET in seen(hands.app)
+        await slowly(hands, "enter")
+        assert SECRET not in seen(hands.app)
+
+
+async def test_namespaces_and_contexts_are_switched(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+    with contexts.editing(contexts_path({"XDG_CONFIG_HOME": str(tmp_path)})) as saved:
+        saved.contexts["prod"] = contexts.Context(address="prod:4647", token="t", namespace="pay")
+    async with stage(first="allocs") as hands:
+        app, settings = hands.app, hands.app.runner.settings
+        await slowly(hands, "n", "up", "enter")
+        assert (app.stream.spec.table, app.stream.spec.namespace) == ("allocs", "shop")
+        await slowly(hands, "C", "enter")
+        assert (settings.address, settings.key_file, settings.token) == ("prod:4647", "", "t")
+        assert app.stream.spec.namespace == "pay" and " prod " in hands.lines[0]
+        app.execute("connect other:4647")
+        assert settings.token == ""
+        await hands.settle()
+
+
+def test_commands_get_no_settings_of_the_cluster_that_the_user_has_left(monkeypatch):
+    monkeypatch.setenv("NOMAD_TOKEN", "old")
+    monkeypatch.setenv("ENCAMP_ADDR", "old")
+    settings = Settings()
+    settings.merge_environment(Runner(Settings()).environment())
+    assert (settings.address, settings.token) == ("", "")
+
+
+async def test_the_users_editor_changes_the_text_and_the_plan_is_shown(monkeypatch):
+    monkeypatch.setenv("VISUAL", "sed -i s/billing:4/billing:5/")
+    monkeypatch.setattr(Tui, "suspend", lambda self: nullcontext())
+    async with stage(first="jobs") as hands:
+        await slowly(hands, "ctrl+e")
+        assert "billing:5" in hands.app.screen.query_one(TextArea).text
+        assert {words[1] for words in hands.app.runner.ran} == {"plan"}
+        monkeypatch.setenv("VISUAL", "no-such-editor")
+        await slowly(hands, "f6")
+        assert "cannot edit with" in seen(hands.app)
+
+
+async def test_a_block_of_the_topology_leads_to_its_allocation():
+    async with stage(first="topology", nodes=2) as hands:
+        await slowly(hands, "j", "right", "enter")
+        assert (
+            hands.app.page.subject["kind"] == "alloc"
+            and hands.app.page.subject["node_name"] == "compute-0001"
+        )
+
+
+def test_blocks_are_sized_by_their_resources():
+    assert blocks.widths_of([500, 250, 1], 1000, 40) == [20, 10, 1]
+    assert sum(blocks.widths_of(50 * [1], 10, 20)) == 20
+
+
+def test_a_comment_sign_in_a_string_is_no_comment():
+    line = highlighted(Text('url = "a#b" # c'))
+    assert [(line.plain[each.start : each.end], each.style) for each in line.spans] == [
+        ("url", "cyan"),
+        ('"a#b"', "green"),
+        ("# c", "dim"),
+    ]
+
+
+@pytest.mark.parametrize(
+    ("events", "times"),
+    [("S", None), ("SR", (0, 0)), ("SRS", (0, 15)), ("SRSR", (15, 0)), ("SRSRS", (15, 35))],
+)
+def test_the_previous_attempt(events, times):
+    names = {"S": "Started", "R": "Restarting"}
+    state = TaskState(
+        events=tuple(TaskEvent(type=names[each], time_ns=10 * at) for at, each in enumerate(events))
+    )
+    assert previous_attempt(state) == times
+
+
+async def test_logs_are_filtered_and_limited_in_age():
+    async with stage(first="jobs") as hands:
+        await slowly(hands, "l", "slash", *" 500", "enter")
+        log = hands.app.page.content
+        assert len(log.plain.splitlines()) == 7 and log.plain.startswith("08:03:00.000 GET /cart/51 500")
+        await slowly(hands, "t", "exclamation_mark")
+        assert len(log.plain.splitlines()) == 43 and log.plain.startswith("GET /cart/0 200")
+        await slowly(hands, "a", "j", "enter")
+        assert "-since 5m" in " ".join(hands.app.runner.ran[-1])

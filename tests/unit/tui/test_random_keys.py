@@ -1,0 +1,152 @@
+"""Bursts of random keys and pastes on every page: no crash, no change of order, no danger without a yes."""
+
+from __future__ import annotations
+
+import asyncio
+import random
+
+import pytest
+from textual.app import App
+from textual.events import Key, Paste
+from textual.keys import _character_to_key, key_to_character
+
+from contrib.pictures.stage import StageRunner
+from tests.support.banks import bank
+from tests.support.tuikit import stage
+from tui.actions import ACTIONS
+from tui.app import PAGES, Tui
+from tui.dialogs import Confirm
+
+#: name -> the first page, and the keys that lead from there.
+STARTS = {name: (name, ()) for name in PAGES} | {
+    "job": ("jobs", ("enter",)),
+    "allocation": ("allocs", ("enter",)),
+    "node": ("nodes", ("enter", "tab")),
+    "deployment": ("deployments", ("enter",)),
+    "logs": ("allocs", ("l",)),
+    "tasks": ("allocs", ("t",)),
+    "files": ("allocs", ("F",)),
+    "editor": ("jobs", ("e",)),
+    "variable": ("variables", ("enter",)),
+    "help": ("jobs", ("question_mark",)),
+}
+KEYS = [
+    key for action in ACTIONS for key in action.keys.split(",") if key and not action.id.startswith("page(")
+]
+KEYS += [*"KKDDPSSBBIyyyn0123456789v", "ctrl+r", "ctrl+p", "backspace", "f2", "f3", "f4", "f6", "f7"]
+KEYS += 6 * ["enter", "escape", "down"]
+PASTES = ("y", "yes\n", "Ky", "Dy\r", "[/bold] [red", "\x1b[2J\x07", "(((", "'", "界" * 300, "", "3")
+DANGEROUS = {"stop", "restart", "scale", "revert", "dispatch", "promote", "fail"}
+
+
+def key(name):
+    return Key(_character_to_key(name), name) if len(name) == 1 else Key(name, key_to_character(name))
+
+
+class Witness:
+    """Notes the input that the application handles, the questions answered with a typed y, and the commands."""
+
+    def __init__(self, monkeypatch):
+        self.handled, self.confirmed, self.unconfirmed, self.dangerous = [], [], [], 0
+        on_event, answer = App.on_event, Confirm.answer
+
+        async def handle(app, event):
+            if isinstance(event, Key | Paste) and not event.is_forwarded:
+                self.handled.append(event)
+            await on_event(app, event)
+
+        def answered(dialog, yes):
+            if yes and getattr(self.handled[-1], "character", "") in ("y", "Y"):
+                self.confirmed.append(dialog._question.lower())
+            answer(dialog, yes)
+
+        monkeypatch.setattr(App, "on_event", handle)
+        monkeypatch.setattr(Confirm, "answer", answered)
+        for name in ("read", "follow"):
+            monkeypatch.setattr(StageRunner, name, self._watching(getattr(StageRunner, name)))
+
+    def _watching(self, method):
+        def run(runner, words, *more, **options):
+            verb = "migrate" if "drain" in words and "-enable" in words else words[1] if words[1:] else ""
+            if verb in DANGEROUS or verb == "migrate":
+                self.dangerous += 1
+                # one question may stand for several marked rows
+                asked = [each for each in self.confirmed if verb in each or " times: " in each]
+                if not asked:
+                    self.unconfirmed.append(words)
+                elif " times: " not in asked[0]:
+                    self.confirmed.remove(asked[0])
+            return method(runner, words, *more, **options)
+
+        return run
+
+
+async def burst(app, events):
+    for event in events:
+        app.post_message(event)
+    await asyncio.sleep(0.01)
+    while app.keyboard._is_delivering:
+        await asyncio.sleep(0.1)
+    await asyncio.sleep(0.3)
+
+
+_LONG = [(name, seed) for name in STARTS for seed in range(1, 4)]
+
+
+@pytest.mark.parametrize(("name", "seed"), bank([("jobs", 0), ("topology", 0), ("logs", 0)], _LONG))
+async def test_random_input(name, seed, monkeypatch, tmp_path):
+    chance, witness, sent = random.Random(f"{name} {seed}"), Witness(monkeypatch), []
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+    monkeypatch.setattr(Tui, "exit", lambda self, *more, **options: None)
+    first, keys = STARTS[name]
+    size = chance.choice([(80, 24), (120, 40)])
+    async with stage(size, first=first, nodes=chance.choice([2, 300])) as hands:
+        app = hands.app
+
+        async def start_again():
+            while len(app.screen_stack) > 2:
+                await app.pop_screen()
+            app.action_page(first)
+            await burst(app, [])
+            for each in keys:
+                await burst(app, [key(each)])
+
+        for _ in range(2 if seed else 1):
+            await start_again()
+            for _ in range(3):
+                events = [
+                    Paste(chance.choice(PASTES)) if chance.random() < 0.12 else key(chance.choice(KEYS))
+                    for _ in range(chance.randint(2, 10))
+                ]
+                sent += events
+                await burst(app, events)
+        # keys are dropped after an answer, but never swapped
+        places = {id(event): at for at, event in enumerate(sent)}
+        order = [places[id(event)] for event in witness.handled if id(event) in places]
+        assert order and order == sorted(set(order))
+        assert not witness.unconfirmed
+        if name != "editor":
+            await start_again()
+            await _types_in_order(app, chance)
+
+
+async def _types_in_order(app, chance):
+    """Letters, pastes and backspaces take different ways through Textual."""
+    events, text = [key("colon")], ""
+    for choice in chance.choices(["backspace", "Ky ", *"KDyq"], k=10):
+        events.append(Paste(choice) if choice == "Ky " else key(choice))
+        text = text[:-1] if choice == "backspace" else text + choice
+    await burst(app, events)
+    assert app.page.prompt.value == text
+
+
+async def test_a_paste_confirms_nothing_and_a_typed_y_does(monkeypatch):
+    witness = Witness(monkeypatch)
+    async with stage(first="jobs") as hands:
+        await burst(hands.app, [Paste("Ky"), key("K"), Paste("y"), Paste("yes\n")])
+        assert isinstance(hands.app.screen, Confirm) and not witness.dangerous
+        await burst(hands.app, [key("y")])
+        assert witness.dangerous == 1 and not witness.unconfirmed
+        await hands.app.runner.read(("job", "stop", "web"))
+        assert witness.unconfirmed == [("job", "stop", "web")]

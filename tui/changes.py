@@ -1,0 +1,146 @@
+"""Runs the actions that change something, after their questions."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from os.path import expanduser
+
+from daemon.api.jobs import JOB_GET, JOB_VERSIONS
+from daemon.cli.text import clean, span
+from daemon.model.errors import EncampError, InvalidInput
+from tui.actions import Action
+from tui.dialogs import Ask, Confirm, Menu
+from tui.host import Host
+from tui.lines import styled_line
+from tui.targets import question_for
+
+Target = Mapping[str, str]
+#: the question and the command; None if the user has cancelled.
+Prepared = tuple[str, Sequence[str]] | None
+
+
+def run(app: Host, action: Action, targets: Sequence[Target], done: Callable[[], None]) -> None:
+    """Run the command of an action for each target. The work goes on when the page is closed."""
+
+    async def work() -> None:
+        output = ""
+        for number, target in enumerate(targets):
+            try:
+                argv = [arg.format(**target) for arg in action.command]
+                output = await _output(app, argv, target.get("namespace", ""))
+            except EncampError as error:
+                before = f"{number} of {len(targets)} are done, then: " if len(targets) > 1 else ""
+                app.toast(f"{before}{error}", is_error=True)
+                return
+        done()
+        app.toast(_last_line(output if len(targets) == 1 else "", action.label))
+
+    def answered(yes: bool | None) -> None:
+        if yes:
+            app.run_worker(work(), group="actions")
+
+    if question := question_for(action, targets):
+        app.confirm(question, answered)
+    else:
+        answered(True)
+
+
+async def _output(app: Host, argv: Sequence[str], namespace: str) -> str:
+    if tuple(argv[:2]) != ("job", "restart"):
+        return await app.runner.read(argv, namespace)
+    # it takes minutes, and a thread could not be ended when the user quits
+    app.toast(f"restarting {argv[-1]}; quitting the UI stops after the current allocation")
+    last = ""
+    async for lines in app.runner.follow(argv, namespace, check=True):
+        last = lines[-1]
+    return last
+
+
+def _last_line(output: str, label: str) -> str:
+    return styled_line(output.strip().splitlines()[-1]).plain if output.strip() else f"done: {label}"
+
+
+async def run_with_input(app: Host, action: Action, target: Target) -> None:
+    """Ask for the details of an action, then whether to run it."""
+    try:
+        prepared = await _PREPARE[action.id](app, target)
+        if prepared is not None and await app.push_screen_wait(Confirm(prepared[0])):
+            app.toast(_last_line(await app.runner.read(prepared[1], target["namespace"]), action.label))
+    except EncampError as error:
+        app.toast(str(error), is_error=True)
+
+
+async def _scale(app: Host, target: Target) -> Prepared:
+    job = (await app.runner.ask(JOB_GET, target["namespace"], id=target["job"])).job
+    counts = {group.name: group.count for group in job.task_groups}
+    choices = [(name, f"{clean(name):<40} count {count}") for name, count in counts.items()]
+    group = (
+        next(iter(counts)) if len(counts) == 1 else await app.push_screen_wait(Menu("Which group?", choices))
+    )
+    if not group:
+        return None
+    what = f'group "{clean(group)}" of job {clean(job.id)}'
+    count = await app.push_screen_wait(Ask(f"Scale {what}", "The new count", str(counts[group])))
+    if count is None:
+        return None
+    if not (count.isascii() and count.isdigit() and len(count) < 10):
+        raise InvalidInput(f"nothing was scaled: the count must be a whole number, not {count[:20]!r}")
+    return f"Scale {what} from {counts[group]} to {count}?", (
+        "job",
+        "scale",
+        "-detach",
+        "--",
+        job.id,
+        group,
+        count,
+    )
+
+
+async def _revert(app: Host, target: Target) -> Prepared:
+    current, *older = (await app.runner.ask(JOB_VERSIONS, target["namespace"], id=target["job"])).versions
+    if not older:
+        raise InvalidInput(f"job {current.id} has no earlier version")
+    choices = [
+        (
+            str(each.version),
+            f"version {each.version:<5} {span(max(0, app.now_ns() - each.submit_time_ns) / 1e9):>5} ago  "
+            f"{'stable' if each.stable else '':<7} {clean(each.version_tag.name) if each.version_tag else ''}",
+        )
+        for each in older
+    ]
+    version = await app.push_screen_wait(Menu(f"Revert {clean(current.id)} to", choices))
+    if not version:
+        return None
+    command = ("job", "revert", "-detach", f"-prior-version={current.version}", "--", current.id, version)
+    return f"Revert job {clean(current.id)} from version {current.version} to version {version}?", command
+
+
+async def _dispatch(app: Host, target: Target) -> Prepared:
+    job = (await app.runner.ask(JOB_GET, target["namespace"], id=target["job"])).job
+    wanted = job.parameterized_job
+    if wanted is None:
+        raise InvalidInput(f"job {job.id} cannot be dispatched: it has no parameterized block")
+    hint = "Metadata as KEY=VALUE"
+    hint += f"; optional: {', '.join(wanted.meta_optional)}" if wanted.meta_optional else ""
+    hint += f". Payload ({wanted.payload}): @FILE" if wanted.payload != "forbidden" else ""
+    required = " ".join(f"{key}=" for key in wanted.meta_required)
+    typed = await app.push_screen_wait(Ask(f"Dispatch {clean(job.id)}", clean(hint), required, select=False))
+    if typed is None:
+        return None
+    try:
+        words = shlex.split(typed)
+    except ValueError as error:
+        raise InvalidInput(f"nothing was dispatched: {error}") from None
+    meta = [f"-meta={word}" for word in words if not word.startswith("@")]
+    # the command would read "-" from the terminal
+    files = [expanduser(word[1:]) if word != "@-" else "./-" for word in words if word.startswith("@")]
+    question = f"Dispatch job {clean(job.id)}{f' with {clean(typed)}' if typed else ''}?"
+    return question, ("job", "dispatch", "-detach", *meta, "--", job.id, *files)
+
+
+_PREPARE: dict[str, Callable[[Host, Target], Awaitable[Prepared]]] = {
+    "scale": _scale,
+    "revert": _revert,
+    "dispatch": _dispatch,
+}

@@ -1,0 +1,163 @@
+"""Details: the panels below a table, which preview the selected row."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping, Sequence
+
+from rich.text import Text
+from textual.app import ComposeResult
+from textual.containers import Horizontal
+
+from daemon.cli.text import clean
+from daemon.model.errors import EncampError
+from tui import charts
+from tui.formatting import fit, hertz, megabytes, progress
+from tui.host import Host
+from tui.lines import styled_line, wrapped
+from tui.panel import Panel
+from tui.tables import TABLES, Row
+from tui.targets import command_for, target_of
+from tui.usage import Meter, Sample, is_measurable
+
+#: seconds for which the cursor must rest on a row, and between two readings of its preview.
+REST_S, READ_S = 0.12, 4.0
+#: the screen has room for the panels from this height on.
+HEIGHT_MIN = 32
+_LINES_MAX = 80
+_SHOWN_AS_GAUGES = ("cpu", "memory", "cpu_used", "memory_used", "cpu_trend")
+
+
+def facts(table: str, row: Row, now_ns: int) -> list[Text]:
+    """All cells of a row, also those for which the table has no room. Pure."""
+    cells = [
+        (each.title, each.styled(row, now_ns))
+        for each in TABLES[table]
+        if each.source not in _SHOWN_AS_GAUGES
+    ]
+    return [
+        Text.assemble((f"{title:<13}", "dim"), (cell.text, cell.style)) for title, cell in cells if cell.text
+    ]
+
+
+def usage(row: Row, meter: Meter, width: int, height: int) -> list[Text]:
+    """Gauges for what is reserved and in use, the tasks, and charts if there is room."""
+    history = meter.history(row)
+    last, is_node = history[-1] if history else Sample(-1, -1), "pool" in row
+    tasks = [
+        Text(f"{fit(clean(name), width - 22)} {hertz(each.cpu):>10} {megabytes(each.memory):>10}")
+        for name, each in meter.tasks(row).items()
+    ]
+    tasks = [Text(f"{'Task':<{width - 22}} {'CPU':>10} {'Memory':>10}", "bold blue"), *tasks] if tasks else []
+    gauges = 2 if is_node else 1
+    room = min(10, (height - len(tasks) - bool(tasks) - 3) // 2 - gauges)
+    lines: list[Text] = []
+    for at, (name, source, unit, style) in enumerate(
+        (("CPU", "cpu", hertz, "cyan"), ("Memory", "memory", megabytes, "magenta"))
+    ):
+        used, reserved = last[at], row[source]
+        if is_node:
+            lines.append(Text.assemble((name, "bold"), (f"  {unit(row.get(f'{source}_total', 0))}", "dim")))
+            lines += [
+                charts.gauge("reserved", reserved, "", width),
+                charts.gauge("in use  ", used, "", width),
+            ]
+        else:
+            amounts = f"  {unit(used) if history else '-'} of {unit(reserved)} reserved"
+            lines.append(Text.assemble((name, "bold"), (amounts, "dim")))
+            lines.append(charts.gauge("in use", 100 * used / max(1, reserved) if history else -1, "", width))
+        values = [each[at] for each in history]
+        lines += charts.chart(values, 100 if is_node else max([reserved, *values]), width, room, style)
+        lines += [Text()] if at == 0 or tasks else []
+    return lines + tasks
+
+
+class Details(Horizontal):
+    """On the left the usage or the cells of the row, on the right what a command says about its object."""
+
+    DEFAULT_CSS = """
+    Details { height: 1fr; min-height: 13; }
+    Details #facts { width: 34%; min-width: 36; max-width: 64; }
+    Details.alone #facts { width: 1fr; max-width: 100%; }
+    Details.alone #preview { display: none; }
+    """
+    app: Host  # type: ignore[assignment]
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._table = ""
+        self._row: Row | None = None
+        self._target: Mapping[str, str] = {}
+        self._preview: Sequence[Text] = ()
+        self._index = -1
+        self._is_reading = False
+        self._panels = Panel(self._left, "facts"), Panel(self._right, "preview")
+
+    def compose(self) -> ComposeResult:
+        """Both panels."""
+        yield from self._panels
+
+    def on_mount(self) -> None:
+        """Keep the preview up to date."""
+        self.set_interval(READ_S, self._read_if_stale)
+
+    def show(self, table: str, row: Row | None) -> None:
+        """Preview this row. Another row is shown when the cursor rests, so that scrolling stays fast."""
+        target = target_of(table, row or {})
+        is_other = (row is None) != (self._row is None) or command_for(target) != command_for(self._target)
+        is_other |= target.get("namespace") != self._target.get("namespace")
+        self._table, self._row, self._target = table, row, target
+        if is_other:
+            self._preview, self._is_reading = (), True
+            self.run_worker(self._read_after_rest, exclusive=True)  # type: ignore[arg-type]
+        else:
+            self._panels[0].redraw()
+
+    def _read_if_stale(self) -> None:
+        app = self.app
+        is_seen = self.display and app.page is self.screen and not (app.is_paused or app.lost)
+        if is_seen and self._index != app.index and not self._is_reading:
+            self._is_reading = True
+            self.run_worker(self._read, exclusive=True)  # type: ignore[arg-type]
+
+    async def _read_after_rest(self) -> None:
+        await asyncio.sleep(REST_S)
+        self.set_class(not command_for(self._target), "alone")
+        for panel in self._panels:
+            panel.redraw()
+        await self._read()
+
+    async def _read(self) -> None:
+        target, self._index, texts = self._target, self.app.index, []
+        commands = [command_for(target)] if command_for(target) else []
+        if target.get("kind") == "job":
+            commands.insert(0, ("job", "why", "--", target["job"]))
+        try:
+            for command in commands:
+                texts.append(await self.app.runner.read(command, target.get("namespace", "")))
+        except EncampError as error:
+            texts.append(f"\x1b[33m{error}\x1b[0m")
+        self._preview = [styled_line(line) for line in "\n\n".join(texts).splitlines()[:_LINES_MAX]]
+        self._is_reading = False
+        self._panels[1].redraw()
+
+    def _left(self, width: int, height: int) -> tuple[str, Sequence[Text]]:
+        row = self._row
+        if row is None:
+            return "Details", [Text("nothing is selected", "dim")]
+        title = clean(str(row.get("name") or row.get("job") or row["id"]))
+        if is_measurable(row):
+            return title, usage(row, self.app.meter, width, height)
+        lines = facts(self._table, row, self.app.now_ns())
+        if row.get("wanted"):
+            done = row.get("healthy", row.get("running", 0))
+            lines += [Text(), Text(*progress(done, row["wanted"], width - 12))]
+        return title, lines
+
+    def _right(self, width: int, height: int) -> tuple[str, Sequence[Text]]:
+        lines: list[Text] = []
+        for line in self._preview[:height]:
+            # sentences are wrapped, tables are cut
+            is_prose = "  " not in line.plain.strip() and line.cell_len > width
+            lines += wrapped(line, self.app.console, width) if is_prose else [line]
+        return "Status", lines

@@ -1,0 +1,225 @@
+"""Pages whose rows come from list calls: variables, volumes, namespaces, node pools, quotas, tokens and tasks."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping
+from functools import partial
+from typing import Any, TypeVar
+
+from daemon.api.acl import TOKEN_LIST
+from daemon.api.allocs import ALLOC_GET
+from daemon.api.csi import CSI_LIST
+from daemon.api.namespaces import NAMESPACE_LIST
+from daemon.api.node_pools import NODE_POOL_LIST
+from daemon.api.operation import Operation
+from daemon.api.quotas import QUOTA_LIST, QUOTA_USAGE_LIST
+from daemon.api.variables import VARIABLE_GET, VARIABLE_LIST
+from daemon.api.volumes import VOLUME_LIST
+from daemon.cli.text import clean, many
+from daemon.model.errors import EncampError, NotFound, PermissionDenied
+from daemon.model.quota import QuotaResources
+from tui.details import facts
+from tui.grid import Grid
+from tui.host import Host
+from tui.output import Pane
+from tui.own_rows import OwnRowsPage
+from tui.page import Page
+from tui.tables import Row
+
+A = TypeVar("A")
+
+READ_S = 5.0
+HIDDEN = "••••••••"
+
+
+class ListingPage(OwnRowsPage):
+    """Reads its rows again after the cluster has changed."""
+
+    def __init__(
+        self,
+        title: str,
+        table: str,
+        noun: str,
+        read: Callable[[Host], Awaitable[list[Row]]],
+        subject: Mapping[str, str] | None = None,
+    ) -> None:
+        super().__init__(title, [Pane(title, table)], subject)
+        self._noun, self._read = noun, read
+        self._index = -1
+
+    def on_mount(self) -> None:
+        """Keep reading."""
+        self.set_interval(READ_S, self._read_if_stale)
+
+    def begin(self) -> None:
+        """Read now."""
+        super().begin()
+        self._read_now()
+
+    def _read_if_stale(self) -> None:
+        if self._index != self.app.index and self.app.page is self and not self.app.is_paused:
+            self._read_now()
+
+    def _read_now(self) -> None:
+        self._index = self.app.index
+        self.run_worker(self._list, group="listing", exclusive=True)  # type: ignore[arg-type]
+
+    async def _list(self) -> None:
+        try:
+            rows, empty = await self._read(self.app), f"there are no {self._noun}s"
+        except EncampError as error:
+            rows, empty, self._index = list(self._rows) if self.app.lost else [], str(error), -1
+        if self.query(".body > *"):
+            self.have(rows, many(len(rows), self._noun), empty)
+
+    def open_row(self, grid: Grid) -> None:
+        """Open the object. A token shows only its cells, because the command would print its secret."""
+        table, row = self.panes[0].table, grid.selected
+        if row is not None and table == "variables":
+            self.app.push_screen(VariablePage(row["id"], row["namespace"]))
+        elif row is not None and table == "tokens":
+            text = "\n".join(line.plain for line in facts(table, row, self.app.now_ns()))
+            self.app.push_screen(Page(row["name"], [Pane("Token", text=text)]))
+        else:
+            super().open_row(grid)
+
+
+class VariablePage(ListingPage):
+    """The items of one variable. A hidden value is in no row, so it can be neither searched nor saved."""
+
+    def __init__(self, path: str, namespace: str) -> None:
+        super().__init__(path, "items", "item", self._items)
+        self._path, self._namespace = path, namespace
+        self._revealed: set[str] = set()
+
+    async def _items(self, app: Host) -> list[Row]:
+        found = (await app.runner.ask(VARIABLE_GET, self._namespace, path=self._path)).variable
+        if found is None:
+            raise NotFound(f"variable {self._path} no longer exists")
+        return [
+            {"id": key, "value": value if key in self._revealed else HIDDEN}
+            for key, value in sorted(found.items.items())
+        ]
+
+    def open_row(self, grid: Grid) -> None:
+        """Reveal the value, or hide it again. One that is too long for its cell opens as text."""
+        self.run_worker(self._toggle(grid.key), group="reveal")
+
+    async def _toggle(self, key: str) -> None:
+        self._revealed ^= {key}
+        await self._list()
+        value = next((row["value"] for row in self._rows if row["id"] == key), "")
+        if ("\n" in value or len(value) > self.size.width - 34) and self.app.page is self:
+            self._revealed.discard(key)
+            self.app.push_screen(Page(key, [Pane(key, text=value, is_prose=True)]))
+
+    def action_copy(self) -> None:
+        """Copy a revealed value."""
+        row = self.grid.selected if self.grid is not None else None
+        if row is not None and row["id"] in self._revealed:
+            self.app.copy_to_clipboard(row["value"])
+            self.app.toast(f"copied the value of {clean(row['id'])}")
+        else:
+            self.app.toast("reveal the value with enter first")
+
+
+async def _variables(app: Host) -> list[Row]:
+    return [
+        {"id": each.path, "namespace": each.namespace, "lock": "held" if each.lock else "",
+         "jobs": ", ".join(each.jobs), "modified": each.modify_time_ns}
+        for page in await app.runner.pages(VARIABLE_LIST, app.namespace)
+        for each in page.variables
+    ]  # fmt: skip
+
+
+async def _volumes(app: Host) -> list[Row]:
+    host: list[Row] = [
+        {"id": each.id, "name": each.name, "namespace": each.namespace, "type": "host", "status": each.state,
+         "plugin": each.plugin_id, "node": each.node_id[:8], "size": each.capacity_bytes, "path": each.host_path}
+        for page in await _permitted(app, VOLUME_LIST)
+        for each in page.volumes
+    ]  # fmt: skip
+    return host + [
+        {"id": each.id, "name": each.name or each.id, "namespace": each.namespace, "type": "csi", "status": each.state,
+         "plugin": each.plugin_id, "node": "", "size": each.capacity_bytes, "path": each.external_id}
+        for page in await _permitted(app, CSI_LIST)
+        for each in (found.volume for found in page.volumes)
+    ]  # fmt: skip
+
+
+async def _permitted(app: Host, method: Operation[Any, A]) -> list[A]:
+    """A token may have the right to list only one type of volume."""
+    try:
+        return await app.runner.pages(method, app.namespace)
+    except PermissionDenied:
+        return []
+
+
+async def _namespaces(app: Host) -> list[Row]:
+    return [
+        {"id": each.name, "quota": each.quota, "description": each.description,
+         "default_pool": each.node_pool_configuration.default if each.node_pool_configuration else ""}
+        for page in await app.runner.pages(NAMESPACE_LIST)
+        for each in page.namespaces
+    ]  # fmt: skip
+
+
+async def _pools(app: Host) -> list[Row]:
+    return [
+        {"id": each.name, "description": each.description, "join_key": "required" if each.require_join_key else "",
+         "algorithm": each.scheduler_configuration.scheduler_algorithm if each.scheduler_configuration else ""}
+        for page in await app.runner.pages(NODE_POOL_LIST)
+        for each in page.node_pools
+    ]  # fmt: skip
+
+
+async def _quotas(app: Host) -> list[Row]:
+    """With the limits and the usage in the region that is shown."""
+    usages = {each.name: each for page in await app.runner.pages(QUOTA_USAGE_LIST) for each in page.usages}
+    region, rows = app.frame.region if app.frame is not None else "", []
+    for quota in (each for page in await app.runner.pages(QUOTA_LIST) for each in page.quotas):
+        limit = next((each.region_limit for each in quota.limits if each.region == region), QuotaResources())
+        counted = usages[quota.name].used.values() if quota.name in usages else ()
+        used = next((each.region_limit for each in counted), QuotaResources())
+        rows.append(
+            {"id": quota.name, "description": quota.description, "mhz": used.cpu, "mhz_limit": limit.cpu,
+             "mb": used.memory_mb, "mb_limit": limit.memory_mb}
+        )  # fmt: skip
+    return [*rows]
+
+
+async def _tokens(app: Host) -> list[Row]:
+    return [
+        {"id": each.accessor_id, "name": each.name, "type": each.type, "scope": "global" if each.global_ else "local",
+         "policies": ", ".join(each.policies), "roles": ", ".join(role.name for role in each.roles),
+         "created": each.create_time_ns, "expires": each.expiration_time_ns}
+        for page in await app.runner.pages(TOKEN_LIST)
+        for each in page.tokens
+    ]  # fmt: skip
+
+
+def tasks_page(target: Mapping[str, str]) -> Page:
+    """The tasks of an allocation, with their usage."""
+
+    async def read(app: Host) -> list[Row]:
+        alloc = (await app.runner.ask(ALLOC_GET, target["namespace"], id=target["alloc"])).allocation
+        reserved = alloc.allocated_resources.tasks
+        return [
+            {"id": f"{alloc.id}/{name}", "alloc": alloc.id, "namespace": alloc.namespace, "name": name,
+             "status": str(each.state), "restarts": each.restarts,
+             "cpu": reserved[name].cpu_shares if name in reserved else 0,
+             "memory": reserved[name].memory_mb if name in reserved else 0}
+            for name, each in sorted(alloc.task_states.items())
+        ]  # fmt: skip
+
+    return ListingPage(f"tasks of {target['name']}", "tasks", "task", read, target)
+
+
+LISTINGS: dict[str, Callable[[], Page]] = {
+    "variables": partial(ListingPage, "Variables", "variables", "variable", _variables),
+    "volumes": partial(ListingPage, "Volumes", "volumes", "volume", _volumes),
+    "namespaces": partial(ListingPage, "Namespaces", "namespaces", "namespace", _namespaces),
+    "pools": partial(ListingPage, "Node pools", "pools", "node pool", _pools),
+    "quotas": partial(ListingPage, "Quotas", "quotas", "quota", _quotas),
+    "tokens": partial(ListingPage, "Tokens", "tokens", "token", _tokens),
+}

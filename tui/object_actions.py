@@ -1,0 +1,167 @@
+"""The part of the application that opens pages and menus about the selected object."""
+
+from __future__ import annotations
+
+import subprocess
+from collections.abc import Callable, Mapping, Sequence
+
+from textual.app import App, SuspendNotSupported
+
+from daemon.api.views import ViewFrame
+from daemon.cli.text import clean
+from daemon.model.errors import EncampError
+from tui.actions import by_id, call_of, possible
+from tui.commands import Runner
+from tui.dialogs import Menu, keys_of
+from tui.files import FilesPage
+from tui.listings import tasks_page
+from tui.logs import LogsPage
+from tui.page import Page
+from tui.pages import node_page, text_page
+from tui.tables import Row
+
+
+class ObjectActions(App[None]):
+    """The base of `tui.app.Tui`, which sets the attributes."""
+
+    runner: Runner
+    frame: ViewFrame | None
+    own_keys: dict[str, str]
+    read_only: bool
+
+    @property
+    def page(self) -> Page | None:
+        """The page that is visible, also below a dialog."""
+        return next((each for each in reversed(self.screen_stack) if isinstance(each, Page)), None)
+
+    def toast(self, text: str, *, is_error: bool = False) -> None:
+        """Show a short message, as plain text."""
+        self.notify(
+            text, severity="error" if is_error else "information", timeout=8 if is_error else 4, markup=False
+        )
+
+    def run_in_terminal(
+        self, argv: Sequence[str], environment: Mapping[str, str] | None = None, banner: str = ""
+    ) -> int:
+        """Give the terminal to a program until it ends. Returns its exit code. Raises: OSError."""
+        try:
+            with self.suspend():
+                print(banner, end="", flush=True)
+                try:
+                    return subprocess.run(argv, env=environment, check=False).returncode
+                except OSError as error:
+                    # Textual takes the terminal back only if the block ends without an exception
+                    failure = error
+        except SuspendNotSupported as error:
+            raise OSError("this terminal cannot run other programs") from error
+        raise failure
+
+    def action_menu(self) -> None:
+        """All that can be done with the selected object."""
+        page = self.page
+        if page is None:
+            return
+        target = page.target
+        choices = [
+            (action.id, f"{action.label:<42} {keys_of(action, self.own_keys)}")
+            for action in possible(target, self.frame, read_only=self.read_only)
+            if not _is_pointless(action.id, page.selected[1] if target.get("kind") == action.needs else None)
+        ]
+        if not choices:
+            self.toast("nothing is selected")
+            return
+
+        async def chosen(id_: str | None) -> None:
+            if id_:
+                await page.run_action(call_of(by_id(id_)))
+
+        self.push_screen(Menu(target.get("name", "this"), choices), chosen)
+
+    def action_logs(self) -> None:
+        """The output of the allocation, or of all tasks of the job."""
+        target = self.page.target if self.page is not None else {}
+
+        def of_task(task: str) -> None:
+            self.push_screen(LogsPage(f"logs of {task} in {target['name']}", target, task))
+
+        if target.get("alloc"):
+            self.run_worker(self._with_task(target, of_task), group="menu", exclusive=True)
+        elif target.get("job"):
+            self.push_screen(LogsPage(f"logs of {target['job']}", target))
+
+    async def _with_task(self, target: Mapping[str, str], work: Callable[[str], None]) -> None:
+        """Do something with a task of the allocation. If it has several, ask which."""
+        from daemon.api.allocs import ALLOC_GET
+        from daemon.cli.alloc_choice import task_names
+
+        try:
+            found = await self.runner.ask(ALLOC_GET, target["namespace"], id=target["alloc"])
+        except EncampError as error:
+            self.toast(str(error), is_error=True)
+            return
+        names, states = task_names(found.allocation, found.job), found.allocation.task_states
+        if len(names) == 1:
+            work(names[0])
+            return
+        choices = [
+            (name, f"{clean(name):<40} {states[name].state if name in states else ''}") for name in names
+        ]
+        self.push_screen(Menu("Which task?", choices), lambda name: work(name) if name else None)
+
+    def action_why(self) -> None:
+        """Why the job does not run."""
+        target = self.page.target if self.page is not None else {}
+        self.push_screen(text_page("why", target, "job", "why", target["job"], is_prose=True))
+
+    def action_tasks(self) -> None:
+        """The tasks of the allocation."""
+        if self.page is not None:
+            self.push_screen(tasks_page(self.page.target))
+
+    def action_edit_outside(self) -> None:
+        """Edit the job in the user's own editor."""
+        self.action_edit(outside=True)
+
+    def action_edit(self, *, outside: bool = False) -> None:
+        """Edit the job."""
+        # the first frame does not wait for it
+        from tui.editor import EditorPage
+
+        if self.page is not None:
+            self.push_screen(EditorPage(self.page.target, outside=outside))
+
+    def action_files(self) -> None:
+        """The files of the allocation."""
+        if self.page is not None:
+            self.push_screen(FilesPage(self.page.target))
+
+    def action_node(self) -> None:
+        """The node of the allocation."""
+        if self.page is not None:
+            self.push_screen(
+                node_page({key: self.page.target[key] for key in ("node", "node_name")} | {"kind": "node"})
+            )
+
+    def action_shell(self) -> None:
+        """A shell in the task; the UI comes back when it ends."""
+        target = self.page.target if self.page is not None else {}
+
+        def in_task(task: str) -> None:
+            command = ("alloc", "exec", "-task", task, target["alloc"], "/bin/sh")
+            banner = f"A shell in {clean(task)} of {clean(target['name'])}; `exit` or ~. returns to the UI.\n"
+            try:
+                argv = self.runner.command(command, target["namespace"])
+                code = self.run_in_terminal(argv, self.runner.environment(), banner)
+            except OSError as error:
+                self.toast(f"cannot open a shell: {error}", is_error=True)
+                return
+            if code:
+                self.toast(f"the shell has ended with {code}", is_error=True)
+
+        self.run_worker(self._with_task(target, in_task), group="menu", exclusive=True)
+
+
+def _is_pointless(action: str, row: Row | None) -> bool:
+    """Whether the status of the selected row rules an action out."""
+    needed = {"start_job": "stopped", "undrain": "draining"}.get(action)
+    return row is not None and needed is not None and row.get("status") != needed

@@ -1,0 +1,300 @@
+"""PageView: what one screen shows: its frame, its tabs, its rows, and the selected object."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import ClassVar
+
+from msgspec.structs import replace
+from rich.text import Text
+from textual.app import ComposeResult
+from textual.containers import Container
+from textual.screen import Screen
+from textual.widget import Widget
+from textual.widgets import Static
+
+from daemon.api.views import ViewFrame, ViewSpec
+from tui import changes
+from tui import frame as draw
+from tui.actions import ACTIONS, TAKE_TEXT, WITH_INPUT, by_id, is_permitted
+from tui.details import HEIGHT_MIN, Details
+from tui.grid import MARGIN, Grid
+from tui.host import Host
+from tui.lines import Lines
+from tui.output import Output, Pane
+from tui.prompt import Prompt
+from tui.tables import TABLES, Row
+from tui.targets import target_of
+from tui.usage import CANDIDATES, MEASURED, by_usage
+
+#: for pages that need only the frame around them.
+NO_ROWS = ViewSpec(table="jobs", count=0)
+
+
+class PageView(Screen[None]):
+    """Shows panes. Subclasses put other widgets into `body`."""
+
+    #: otherwise the closed prompt would get the keys of pages without a table or text.
+    AUTO_FOCUS = ""
+    DEFAULT_CSS = """
+    PageView { layout: vertical; }
+    PageView > Static { height: 1; }
+    PageView #head, PageView #foot { background: $surface; }
+    PageView .panel { border: round $secondary; border-title-color: $foreground; padding: 0 1; }
+    PageView #tabs { height: 1; }
+    PageView #main, PageView .body { height: 1fr; }
+    """
+    app: Host  # type: ignore[assignment]
+    #: the actions that only this page has, as the registry names their place.
+    place: ClassVar[str] = ""
+
+    def __init__(self, title: str, panes: Sequence[Pane], subject: Mapping[str, str] | None = None) -> None:
+        """`subject`: the object that the page is about, by kind."""
+        super().__init__()
+        self.heading = title
+        self.panes = tuple(panes)
+        self.subject = dict(subject or {})
+        self.active = 0
+        self.spec = ViewSpec()
+        self._serial = -1
+        self._note = ""
+        self._drawn: dict[str, Text] = {}
+        self.prompt = Prompt()
+        self._body = Container(classes="body")
+        #: the name of a main page; "" for others.
+        self.name_in_menu = ""
+
+    # ---- layout ----
+
+    def compose(self) -> ComposeResult:
+        """The frame around the main part."""
+        yield Static(id="head")
+        yield Static(id="ways")
+        yield from self.compose_main()
+        yield self.prompt
+        yield Static(id="foot")
+
+    def compose_main(self) -> ComposeResult:
+        """The first pane in its panel, and the details."""
+        with Container(id="main", classes="panel"):
+            if len(self.panes) > 1:
+                yield Static(id="tabs")
+            with self._body:
+                yield self.body()
+        yield Details()
+
+    def body(self) -> Widget:
+        """The widget of the active pane."""
+        pane = self.panes[self.active]
+        return Grid(TABLES[pane.table]) if pane.table else Output(pane, self.subject.get("namespace", ""))
+
+    def on_resize(self) -> None:
+        """The frame depends on the width."""
+        self.draw()
+
+    def on_screen_resume(self) -> None:
+        """The page is visible, for the first time or again."""
+        (self.prompt if self.prompt.kind else self.content).focus()
+        self.begin()
+
+    def begin(self) -> None:
+        """Look at what the active pane shows. The search and the order stay when the user comes back."""
+        pane, found = self.panes[self.active], self.content
+        if not pane.table:
+            self.subscribe(NO_ROWS)
+        elif self.spec.table == pane.table and self._serial >= 0:
+            self.subscribe(self.spec)
+        else:
+            # jobs of other namespaces may have the same name
+            namespace = self.subject.get("namespace", "") if "job" in pane.spec else ""
+            wanted = {"count": 3 * MARGIN, "search": self.spec.search, **pane.spec}
+            self.subscribe(ViewSpec(table=pane.table, namespace=namespace or self.app.namespace, **wanted))
+        if isinstance(found, Output):
+            found.refresh_if_stale()
+        self.draw()
+
+    @property
+    def content(self) -> Widget:
+        """The widget that shows the data."""
+        return self._body.children[0]
+
+    @property
+    def grid(self) -> Grid | None:
+        """The table, if this is one."""
+        found = self.content
+        return found if isinstance(found, Grid) else None
+
+    def subscribe(self, spec: ViewSpec) -> None:
+        """Ask for rows."""
+        self.spec = spec
+        if spec.sort in MEASURED:
+            spec = replace(spec, sort=MEASURED[spec.sort], reverse=True, start=0, count=CANDIDATES)
+        self._serial = self.app.stream.subscribe(spec)
+
+    # ---- data ----
+
+    def on_frame(self, frame: ViewFrame) -> None:
+        """New data has come."""
+        grid = self.grid
+        if grid is not None and frame.serial == self._serial:
+            self.show_rows(grid, frame)
+        self.draw()
+
+    def show_rows(self, grid: Grid, frame: ViewFrame) -> None:
+        """Show the rows of a frame."""
+        rows = [dict(zip(frame.columns, row, strict=False)) for row in frame.rows]
+        note = frame.problem or ("nothing matches" if self.spec.search else "there is nothing here yet")
+        self._note = draw.counted(frame)
+        if self.spec.sort in MEASURED:
+            rows_used = by_usage(
+                [*map(self.app.meter.added_to, rows)], self.spec.sort, reverse=self.spec.reverse
+            )
+            grid.show_rows(rows_used, 0, len(rows), note=note)
+            if len(rows) < frame.matching:
+                self._note = f"the {len(rows)} largest reservations of {frame.matching:,}"
+        else:
+            grid.show_rows(rows, frame.start, frame.matching, frame.position, note)
+
+    @property
+    def selected(self) -> tuple[str, Row | None]:
+        """The table and the row that the details are about."""
+        return self.panes[self.active].table, self.grid.selected if self.grid is not None else None
+
+    @property
+    def measured(self) -> list[Row]:
+        """The rows whose usage is shown, the selected one first."""
+        grid = self.grid
+        if grid is None or grid.selected is None:
+            return []
+        return [grid.selected, *(grid.rows if self.spec.sort in MEASURED else grid.visible_rows)]
+
+    def show_usage(self) -> None:
+        """New measurements have come."""
+        if self.spec.sort in MEASURED and self.app.frame is not None:
+            self.on_frame(self.app.frame)
+        self.content.refresh()
+        self.fit_panels()
+
+    def on_grid_moved(self) -> None:
+        """The details follow the cursor."""
+        self.fit_panels()
+        self.app.measure()
+
+    def draw(self) -> None:
+        """Write the frame again."""
+        app, found = self.app, self.content
+        if getattr(found, "is_old", None) is (not app.lost):
+            found.is_old = bool(app.lost)  # type: ignore[attr-defined]
+            found.refresh()
+        if isinstance(found, Grid):
+            found.order = self.spec.sort, self.spec.reverse
+        self.draw_frame()
+        self.fit_panels()
+        self.app.measure()
+
+    def draw_frame(self) -> None:
+        """Write the lines and the title that have changed."""
+        app, context = self.app, self.app.runner.settings.context
+        pages = [each for each in app.screen_stack if isinstance(each, PageView)]
+        texts = {
+            "head": draw.head(app.frame, app.lost, app.age_s, is_paused=app.is_paused, read_only=app.read_only,
+                              context=context, namespace=app.namespace),
+            "ways": draw.ways(app.own_keys, self.size.width, pages[0].name_in_menu if pages else ""),
+            "main": draw.crumbs([each.heading for each in pages], self._note, self.spec.search,
+                                inverted=self.spec.invert),
+            "tabs": draw.tabs([pane.title for pane in self.panes], self.active),
+            "foot": self.foot(),
+        }  # fmt: skip
+        self.query_one("#ways").display = self.size.height >= 30 or self.name_in_menu == "overview"
+        for id_, text in texts.items():
+            if self._drawn.get(id_) != text and (id_ != "tabs" or len(self.panes) > 1):
+                self._drawn[id_], widget = text, self.query_one(f"#{id_}")
+                if isinstance(widget, Static):
+                    widget.update(text, layout=False)
+                else:
+                    widget.border_title = text
+
+    def fit_panels(self) -> None:
+        """Show the details if there is room. They get the lines that a short table does not need."""
+        (table, row), details, height = self.selected, self.query_one(Details), self.size.height
+        details.display = (
+            self.app.shows_details and height >= HEIGHT_MIN and table not in ("", "files", "items")
+        )
+        lines = (
+            max(height // 4, self.grid.count + 3 + (len(self.panes) > 1)) if self.grid is not None else height
+        )
+        self.query_one("#main").styles.height = (
+            min(lines, height - 3 - max(13, height // 3)) if details.display else "1fr"
+        )
+        if details.display:
+            details.show(table, row)
+
+    def foot(self) -> Text:
+        """The last line."""
+        found = self.content
+        where = "grid" if isinstance(found, Grid) else "lines" if isinstance(found, Lines) else ""
+        actions = [
+            action
+            for action in ACTIONS
+            if action.foot
+            and action.where in ("", where, self.place)
+            # a log has enough keys of its own
+            and not (self.place == "logs" and action.needs)
+            and (action.id in TAKE_TEXT or self.check_action(action.id, ()))
+        ]
+        return draw.foot(actions, self.target, self.app.own_keys, self.size.width)
+
+    # ---- the selected object ----
+
+    @property
+    def target(self) -> dict[str, str]:
+        """The object that actions are about, by kind: that of the row, else that of the page."""
+        table, row = self.selected
+        return {**self.subject, **target_of(table, row or {})}
+
+    @property
+    def targets(self) -> list[dict[str, str]]:
+        """What a change is for: the marked rows, else the selected object."""
+        grid = self.grid
+        if grid is None or not grid.marked:
+            return [self.target]
+        return [target_of(self.panes[self.active].table, row) for row in grid.marked.values()]
+
+    def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
+        """Whether a key does something here."""
+        id_ = str(parameters[0]) if action == "run" and parameters else action
+        id_ = f"page({parameters[0]!r})" if action == "page" and parameters else id_
+        known = next((each for each in ACTIONS if each.id == id_), None)
+        if known is None:
+            return True
+        if known.changes and self.app.read_only:
+            return False
+        if known.capability and not is_permitted(
+            known,
+            self.app.frame,
+            self.target.get("namespace", "") if known.needs and self.is_mounted else None,
+        ):
+            return False
+        if id_ in TAKE_TEXT:
+            # where letters are text, these keys are text too
+            return self.focused is None or not self.focused.check_consume_key("a", "a")
+        if id_ == "next_tab":
+            return len(self.panes) > 1
+        if id_ == "choose" and self.grid is not None:
+            return self.grid.selected is not None and self.panes[self.active].table not in (
+                "servers",
+                "members",
+            )
+        return not known.needs or bool(self.is_mounted and self.target.get(known.needs))
+
+    def action_run(self, id_: str) -> None:
+        """Run an action that changes something, after its questions."""
+
+        def done() -> None:
+            if self.is_attached and self.query(Grid):
+                self.query_one(Grid).action_unmark()
+
+        if id_ in WITH_INPUT:
+            self.app.run_worker(changes.run_with_input(self.app, by_id(id_), self.target), group="actions")
+        else:
+            changes.run(self.app, by_id(id_), self.targets, done)
