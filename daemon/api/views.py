@@ -48,7 +48,11 @@ class ViewSpec(Wire, frozen=True, kw_only=True):
 class ViewRequest(Query, frozen=True, kw_only=True):
     """Open a view."""
 
+    newer: ClassVar[dict[str, int]] = {"without_counts": 3}
+
     spec: ViewSpec = ViewSpec()
+    #: leave `overview` empty, which spares the server a pass over all tables.
+    without_counts: bool = False
 
 
 class Overview(Wire, frozen=True, kw_only=True):

@@ -23,7 +23,7 @@ SILENCE_S = 60.0
 
 @route(VIEW_STREAM)
 async def view(exchange: Exchange) -> Response:
-    """Counts by status, and a page of a `table`; with `follow`, a line of JSON for each change. Only in encamp."""
+    """A page of a `table`, and `counts` by status; with `follow`, a line of JSON for each change. Only in encamp."""
     query, usual = exchange.query, ViewSpec()
     spec = ViewSpec(
         table=query.get("table", usual.table),
@@ -46,7 +46,9 @@ async def view(exchange: Exchange) -> Response:
 async def _lines(exchange: Exchange, spec: ViewSpec, *, follow: bool) -> Chunks:
     wanted = set(filter(None, exchange.query.get("columns", "").split(",")))
     try:
-        async with exchange.stream(VIEW_STREAM, spec=spec) as stream:
+        async with exchange.stream(
+            VIEW_STREAM, spec=spec, without_counts=not exchange.flag("counts")
+        ) as stream:
             while (data := await received(stream, SILENCE_S)) is not None:
                 yield _line(decode(data, ViewFrame), wanted)
                 if not follow:

@@ -27,8 +27,8 @@ export async function overview(page) {
   page.title = "Overview";
   let jobs, nodes, deployments;
   const read = async (query) => withRows(await page.get("encamp/view", { namespace: "*", count: ROWS, ...query }));
-  // the stream of the jobs also says when the others have changed; it is first, so that they share its counts
-  await page.table({ table: "jobs", namespace: "*", sort: "missing", reverse: true, count: ROWS }, (frame) => {
+  // the stream of the jobs also says when the others have changed
+  await page.table({ table: "jobs", namespace: "*", counts: true, sort: "missing", reverse: true, count: ROWS }, (frame) => {
     if (frame.Index !== jobs?.Index) page.refresh();
     jobs = frame;
   });

@@ -107,7 +107,7 @@ class Views:
     @handles(VIEW_STREAM)
     async def stream(self, request: ViewRequest, call: Call) -> None:
         """Send frames until the client ends the stream."""
-        watcher = _Watcher(request.spec, call)
+        watcher = _Watcher(request.spec, call, has_counts=not request.without_counts)
         self._watchers += 1
         try:
             async with Scope("view") as scope:
@@ -134,7 +134,8 @@ class Views:
             # one at a time: others who watch the same thing get what the first one has found
             async with self._reading:
                 found = await self._read(replace(spec, serial=0, start=0, count=0, key=""), rights, oldest)
-                overview = await self._drive(self._counts_for(rights).read(self._context.clock.now_ns()))
+                counting = self._counts_for(rights).read(self._context.clock.now_ns())
+                overview = await self._drive(counting) if watcher.has_counts else Overview()
             if rights is not watcher.call.rights:
                 # a policy has changed during the search
                 continue
@@ -314,8 +315,9 @@ class Views:
 class _Watcher:
     """One client, and what it watches."""
 
-    def __init__(self, spec: ViewSpec, call: Call) -> None:
+    def __init__(self, spec: ViewSpec, call: Call, *, has_counts: bool) -> None:
         self.spec = spec
+        self.has_counts = has_counts
         self.call = call
         self.changed = Signal()
 

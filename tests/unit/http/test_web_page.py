@@ -74,11 +74,12 @@ async def test_a_table_is_searched_sorted_and_paged(kit):
     for name in ("a1", "a2", "a3", "b1"):
         await http.put("/v1/jobs", job(name))
     answer = await http.send(
-        "GET", "/v1/encamp/view?search=^a&sort=id&reverse&start=2&count=5&columns=id,type"
+        "GET", "/v1/encamp/view?search=^a&sort=id&reverse&start=2&count=5&columns=id,type&counts"
     )
     frame = json.loads(answer.body)
     assert (frame["Columns"], frame["Rows"]) == (["id", "type"], [["a1", "service"]])
     assert (frame["Matching"], frame["Total"], sum(frame["Overview"]["Jobs"].values())) == (3, 4, 4)
+    assert not json.loads((await http.send("GET", "/v1/encamp/view")).body)["Overview"]["Jobs"]
     assert (await http.send("GET", "/v1/encamp/view?count=many")).status == 400
 
 
