@@ -130,7 +130,7 @@ TABLES: dict[str, tuple[Column, ...]] = {
     ),
     "allocs": (
         _short(5),
-        _text("name", "Allocation", 18, grows=True),
+        _text("name", "Allocation", 17, grows=True),
         _text("namespace", "Namespace", 10, 7),
         _text("node", "Node", 12, 1),
         _status(),

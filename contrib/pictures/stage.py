@@ -187,6 +187,13 @@ LATELY = tuple(
 )
 
 
+def _holding(node: tuple[Any, ...], allocs: Sequence[tuple[Any, ...]]) -> tuple[Any, ...]:
+    """The row of a node, with the reservations that its card shows as blocks."""
+    own = [row for row in allocs if row[11] == node[0]]
+    cpu, memory = (min(100, 100 * sum(row[at] for row in own) // node[at - 2]) for at in (12, 13))
+    return (*node[:6], cpu, memory, len(own), *node[9:])
+
+
 def _capacity(nodes: Sequence[tuple[Any, ...]], busiest: int) -> Capacity:
     return Capacity(
         cpu=sum(row[6] * row[10] // 100 for row in nodes),
@@ -363,6 +370,8 @@ class StageTui(Tui):
             "deployments": _deployments(),
             "services": _services(),
         }
+        if nodes <= 8:
+            self.tables["nodes"] = [_holding(row, self.tables["allocs"]) for row in self.tables["nodes"]]
         self.node_counts = dict(Counter(row[5] for row in self.tables["nodes"]))
         super().__init__(Settings("10.0.0.2:4647", "operator.key"), **settings)
         self.trends = {

@@ -17,7 +17,7 @@ SIZE = (120, 40)
 PICTURES = {
     "overview": (40, ()),
     "allocations": (40, ("3", "u", "j")),
-    "topology": (4, ("5", "right", "right")),
+    "topology": (2, ("5", "right", "right")),
     "heat-map": (10_000, ("5", "j", "right", "right")),
 }
 #: measurements before the picture, so that the trends have a history.
