@@ -80,7 +80,7 @@ const launches = (job) => !job.ParentID && (job.Periodic || job.ParameterizedJob
 
 /** A reason, with its commands set off and its allocation as a link. */
 function marked(line) {
-  return line.split(/(`[^`]+`|(?<=\] \()[0-9a-f]{8}(?= on ))/).map((part, at) =>
+  return line.split(/(`[^`]+`|(?<=\] \()[0-9a-f]{8}(?= on |\)))/).map((part, at) =>
     (at % 2 === 0 ? part : part.startsWith("`") ? h("code", part.slice(1, -1)) : link(to.alloc(part), mono(part))));
 }
 
