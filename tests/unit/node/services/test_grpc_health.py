@@ -11,11 +11,15 @@ from grpclib.const import Cardinality, Handler, Status
 from grpclib.encoding.base import CodecBase
 from grpclib.exceptions import GRPCError
 from grpclib.server import Server
+from msgspec.structs import replace
 
 from daemon.cli import certificates
+from daemon.model.policies import SECOND
+from daemon.model.service import Check, Service
 from daemon.node.services import probe
 from daemon.node.services.probes import Probe
 from plugins.tls import client_context
+from tests.support import nodekit
 
 #: request -> answer, as bytes, so that the server shares no code with the client.
 ANSWERS = {
@@ -113,3 +117,21 @@ async def test_the_certificate_must_have_the_server_name(tmp_path, monkeypatch):
             assert (await run(at, type=kind, protocol="https", server_name="db.example")).good
             assert (await run(at, type=kind, protocol="https", verifies=False)).good
             assert "mismatch" in (await run(at, type=kind, protocol="https")).output
+
+
+async def test_the_settings_of_a_job_reach_its_grpc_check(tmp_path):
+    async with serving() as port:
+        check = Check(type="grpc", interval_ns=SECOND // 20, timeout_ns=30 * SECOND)
+        services = tuple(
+            Service(name=name, port_label=str(port), address="127.0.0.1", checks=(replace(check, **facts),))
+            for name, facts in (
+                ("up", {}),
+                ("down", {"grpc_service": "down"}),
+                ("tls", {"grpc_use_tls": True}),
+            )
+        )
+        servers = nodekit.Server()
+        async with nodekit.running(tmp_path, servers):
+            alloc = servers.place(nodekit.make_job(services=services))
+            expected = ["passing", "failing", "failing"]
+            await nodekit.until(lambda: [each.status for each in servers.services.get(alloc, ())] == expected)
