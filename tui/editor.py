@@ -63,7 +63,8 @@ class EditorPage(Page):
     EditorPage TextArea, EditorPage TextArea:focus {
         height: 2fr; border: none; padding: 0; background: $background; scrollbar-size: 1 1;
     }
-    EditorPage Lines { height: 1fr; border-top: solid $secondary; border-title-color: $text-muted; }
+    EditorPage Lines.result { height: 2fr; }
+    EditorPage Lines { height: 4; border-top: solid $secondary; border-title-color: $text-muted; }
     """
 
     def __init__(self, target: Mapping[str, str], *, outside: bool = False) -> None:
@@ -214,6 +215,7 @@ class EditorPage(Page):
 
     async def _order(self, text: str, command: str, *options: str) -> None:
         said = self.query_one(Lines)
+        said.add_class("result")
         # a plan is read from its beginning, a deployment is followed
         said.follows = command == "run"
         said.show(f"\x1b[2mencamp job {command} ...\x1b[0m")
