@@ -116,7 +116,6 @@ def tabs(titles: Sequence[str], active: int) -> Text:
     text = Text(no_wrap=True, overflow="ellipsis")
     for at, title in enumerate(titles):
         text.append(f" {title} ", "reverse bold blue" if at == active else "dim")
-        text.append(" ")
     return text
 
 

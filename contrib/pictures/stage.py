@@ -20,6 +20,7 @@ from daemon.api.regions import REGION_LIST, Region
 from daemon.api.views import Capacity, KnownServer, Overview, RecentEvent, ViewFrame, ViewSpec
 from daemon.cli.settings import Settings
 from daemon.model.alloc import Allocation
+from daemon.model.enums import TaskStateName
 from daemon.model.job import Job, JobSource, TaskGroup
 from daemon.model.server import ServerHealth
 from daemon.model.tasks import TaskState
@@ -109,22 +110,13 @@ def _deployments() -> list[tuple[Any, ...]]:
 
 def _services() -> list[tuple[Any, ...]]:
     return [
-        (
-            f"default/{name}",
-            name,
-            "default",
-            name,
-            "failing" if name == "checkout" else "passing",
-            working,
-            count,
-            tag,
-        )
+        (f"default/{name}", name, "default", name, "failing" if name == "checkout" else "passing", working, count, tag)
         for name, working, count, tag in (
             ("billing", 6, 6, "internal"),
             ("checkout", 1, 2, "traefik.enable=true"),
             ("web", 24, 24, "traefik.enable=true"),
         )
-    ]
+    ]  # fmt: skip
 
 
 def _servers() -> MembersResponse:
@@ -322,7 +314,7 @@ class StageRunner:
             job_id="",
             task_group="",
             node_id="",
-            task_states={name: TaskState() for name in self.tasks},
+            task_states={name: TaskState(state=TaskStateName.RUNNING) for name in self.tasks},
         )
         regions = (Region(name="asia", servers=3, alive=2), Region(name="europe", servers=3, alive=3))
         return {
