@@ -89,7 +89,7 @@ soak: $(VENV)/.dev  ## simulate clusters from new seeds: MINUTES=10, PLAN=name
 	@$(BIN)/python -m tests.sim $(if $(MINUTES),--minutes $(MINUTES)) $(if $(PLAN),--plan $(PLAN))
 
 bench: $(VENV)/.dev $(if $(filter web,$(or $(NAME),web)),browser)  ## measure: NAME=c1m for one workload, SCALE=0.1 for a quick look, OUT=FILE for JSON
-	@$(BIN)/python -m tests.meta.bench $(if $(NAME),--name $(NAME)) $(if $(SCALE),--scale $(SCALE)) $(if $(OUT),--out $(OUT))
+	@ENCAMP_TEST_CACHE="$(CACHE)" $(BIN)/python -m tests.meta.bench $(if $(NAME),--name $(NAME)) $(if $(SCALE),--scale $(SCALE)) $(if $(OUT),--out $(OUT))
 
 docs: $(VENV)/.base  ## write the pages of docs/reference from the code's tables
 	@$(BIN)/python -m daemon.cli.reference.pages docs/reference

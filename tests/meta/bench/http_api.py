@@ -21,7 +21,8 @@ from tests.support.harness import Agent, wait_for
 from tests.support.own_network import own_network
 
 JOBS, CLIENTS, WAITING = 10_000, 16, 10_000
-NOMAD = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "encamp/interop/bin/nomad")
+_CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "encamp")
+NOMAD = Path(os.environ.get("ENCAMP_TEST_CACHE") or _CACHE, "interop/bin/nomad")
 BOTH = """
 server {
   enabled          = true
@@ -32,8 +33,9 @@ plugin "raw_exec" {
 }
 """
 OF_ENCAMP = 'client { enabled = true }\nhttp { access = "open" }'
-#: by default, Nomad asks for updates, for Consul, and for the metadata of clouds.
-OF_NOMAD = """
+#: by default, Nomad asks for updates, for Consul, and for the metadata of clouds. The second part is for `client`.
+NOMAD_KEEPS_LOCAL = (
+    """
 bind_addr            = "127.0.0.1"
 disable_update_check = true
 advertise {
@@ -41,17 +43,15 @@ advertise {
   rpc  = "127.0.0.1"
   serf = "127.0.0.1"
 }
-client {
-  enabled           = true
-  network_interface = "lo"
-  options           = { "fingerprint.denylist" = "env_aws,env_gce,env_azure,env_digitalocean,consul,vault" }
-}
 consul {
   auto_advertise   = false
   server_auto_join = false
   client_auto_join = false
 }
-"""
+""",
+    'options = { "fingerprint.denylist" = "env_aws,env_gce,env_azure,env_digitalocean,consul,vault" }',
+)
+OF_NOMAD = '{}client {{\n  enabled = true\n  network_interface = "lo"\n  {}\n}}\n'.format(*NOMAD_KEEPS_LOCAL)
 
 
 def run(scale: float) -> list[Figure]:
