@@ -67,6 +67,7 @@ class Mount(msgspec.Struct, frozen=True, kw_only=True):
 
     flags: words of mount(8), such as `noexec`, which `host_path` has. A driver that sets flags itself has to keep
         these. With any of them, `host_path` is also read-only already if the task shall have it so.
+    populate: if the directory is empty, it first gets the files that the task's image has at `task_path`.
     """
 
     host_path: str
@@ -74,6 +75,7 @@ class Mount(msgspec.Struct, frozen=True, kw_only=True):
     read_only: bool = False
     propagation: str = "private"
     flags: tuple[str, ...] = ()
+    populate: bool = False
 
 
 class DeviceNode(msgspec.Struct, frozen=True, kw_only=True):
@@ -332,6 +334,10 @@ class Driver(ABC):
     async def stats(self, task_id: str) -> TaskStats:
         """Current resource usage. Raises TaskNotFound."""
         raise DriverError(f"driver {self.name!r} does not report the resource usage of its tasks")
+
+    async def image_health(self, task_id: str) -> str:
+        """Why the health check of the task's image does not pass; "" if it does, or if there is none."""
+        return ""
 
     async def exec(
         self, task_id: str, argv: list[str], *, tty: bool, io: ExecIO, env: dict[str, str] | None = None

@@ -67,7 +67,11 @@ class JobValidateResponse(Answer, frozen=True, kw_only=True):
 class JobPlanRequest(JobRequest, frozen=True, kw_only=True):
     """Dry run of Register."""
 
+    newer: ClassVar[dict[str, int]] = {"only_diff": 3}
+
     diff: bool = True
+    #: check the job, but do not run the scheduler. The answer has no diff if the job is unchanged.
+    only_diff: bool = False
 
 
 class JobPlanResponse(Answer, frozen=True, kw_only=True):

@@ -7,10 +7,11 @@ from __future__ import annotations
 
 import gc
 import os
+import re
 import sys
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 import msgspec
@@ -24,10 +25,18 @@ from daemon.model.job import Job, JobSource
 from daemon.model.text import NotText, read_text
 
 if TYPE_CHECKING:
+    from daemon.cli.apply.resources import Resource
+    from daemon.compose.read import ComposeResult
     from daemon.jobspec.parse import ParseResult
 
 #: no job file written by hand is this large; a wrong file is refused before it is parsed.
 FILE_BYTES_MAX = 4 * 1024 * 1024
+#: a job file may have any name, and may contain a Compose file in a template.
+_JOB = re.compile(rb'^\s*job\s+"|\A\s*\{\s*"(Job|job|ID)"', re.MULTILINE)
+_SERVICES = re.compile(rb"^services:", re.MULTILINE)
+#: the parameters of `file_options`, except for the file.
+OPTIONS = ("variables", "var_files", "json_input", "hcl1", "overrides", "name", "env_files", "profiles")
+R = TypeVar("R", bound="ParseResult")
 
 
 class BadJobFile(EncampError):
@@ -48,6 +57,36 @@ def file_options(function: Callable[..., Any]) -> Callable[..., Any]:
             metavar="FILE",
             help="File with values of variables. Can be repeated.",
         ),
+    ):
+        function = wrap(function)
+    return compose_options(function)
+
+
+def compose_options(function: Callable[..., Any]) -> Callable[..., Any]:
+    """Those of them that apply to a Compose file."""
+    repeated: dict[str, Any] = {"multiple": True, "metavar": "FILE"}
+    for wrap in (
+        option(
+            "-profile",
+            "profiles",
+            multiple=True,
+            metavar="NAME",
+            help="Compose: enable a profile. Can be repeated.",
+        ),
+        option(
+            "-env-file",
+            "env_files",
+            help="Compose: read variables from this file, not from .env.",
+            **repeated,
+        ),
+        option(
+            "-name",
+            "name",
+            default="",
+            metavar="NAME",
+            help="Compose: name of the project, and so of the job.",
+        ),
+        option("-f", "overrides", help="Compose: a file that overrides FILE. Can be repeated.", **repeated),
         option(
             "-var",
             "variables",
@@ -103,9 +142,14 @@ def _variables(path: Path) -> str:
 
 
 def parse(
-    file: str, variables: Sequence[str], var_files: Sequence[str], json_input: bool, hcl1: bool
+    file: str,
+    variables: Sequence[str],
+    var_files: Sequence[str],
+    json_input: bool,
+    hcl1: bool,
+    **compose: Any,
 ) -> ParseResult:
-    """Read and parse a job file; prints nothing.
+    """Read and parse a job file or a Compose file; prints nothing.
 
     Raises: OSError; InvalidInput.
     """
@@ -114,6 +158,15 @@ def parse(
     # nothing here becomes garbage before the command ends, and collections would take half the time of a large file
     gc.set_threshold(100_000, 50, 100)
     name, data = read_file(file)
+    is_compose = file.lower().endswith((".yaml", ".yml")) or _SERVICES.search(data)
+    if is_compose and not (json_input or hcl1 or _JOB.search(data)):
+        if var_files:
+            raise InvalidInput("-var-file is for job files; a Compose file takes -env-file")
+        return parse_compose(name, data, variables, **compose)
+    if any(compose.values()):
+        raise InvalidInput(
+            f"-f, -name, -env-file and -profile are for Compose files, and {name} is a job file"
+        )
     return parse_job(
         data,
         filename=name,
@@ -125,31 +178,43 @@ def parse(
     )
 
 
+def parse_compose(label: str, data: bytes, /, variables: Sequence[str], **options: Any) -> ComposeResult:
+    """Parse a Compose file. `label`: its name in messages."""
+    from daemon.compose.project import Options
+    from daemon.compose.read import read_compose
+
+    environment = dict(os.environ) | dict(map(assignment, variables))
+    return read_compose(data, label, Options(environment=environment, **options))
+
+
+def checked(console: Console, file: str, result: R) -> R:
+    """Print the warnings of a result. Raises: BadJobFile after it has printed the errors."""
+    if result.diagnostics:
+        show(console, result)
+    if result.job is None or result.errors:
+        raise BadJobFile(f"{file} was refused: {many(len(result.errors), 'error')}; nothing was submitted")
+    return result
+
+
 def load(
-    console: Console,
-    settings: Settings,
-    *,
-    file: str,
-    variables: Sequence[str],
-    var_files: Sequence[str],
-    json_input: bool,
-    hcl1: bool,
-) -> tuple[Job, JobSource]:
-    """The job of a file, with region and namespace from the flags. Prints the warnings.
+    console: Console, settings: Settings, *, file: str, **given: Any
+) -> tuple[Job, JobSource, list[Resource]]:
+    """The job of a file, with region and namespace from the flags, and what a Compose file needs besides. Prints the
+    warnings.
 
     If the file names a region, the whole command goes there, unless a flag names another one. If it names no
     node pool, the job has none, and the servers choose that of its namespace.
     Raises: BadJobFile after it has printed the errors.
     """
-    result = parse(file, variables, var_files, json_input, hcl1)
-    if result.diagnostics:
-        show(console, result)
-    if result.job is None or any(each.is_error for each in result.diagnostics):
-        count = sum(each.is_error for each in result.diagnostics)
-        raise BadJobFile(f"{file} was refused: {many(count, 'error')}; nothing was submitted")
+    result = checked(console, file, parse(file, **given))
+    assert result.job is not None
     job = msgspec.structs.replace(placed_by_flags(result.job, settings), node_pool=result.node_pool)
     settings.region = settings.region or result.region
-    return job, result.source
+    if (needs := getattr(result, "needs", None)) is None:
+        return job, result.source, []
+    from daemon.cli.apply.resources import needed
+
+    return job, result.source, list(needed(job, needs))
 
 
 def show(console: Console, result: ParseResult) -> None:

@@ -82,7 +82,8 @@ def _incomplete(state: State, job: Job, group: TaskGroup, allocs: Sequence[Alloc
     newest = {
         alloc.node_id if everywhere else alloc.name: alloc
         for alloc in (without_outdated(allocs, is_changed) if group.once else sorted(allocs, key=_age))
-        if not is_changed(alloc) and (everywhere or alloc.index < group.count)
+        # after the count was lowered, the allocations that stay may have any numbers
+        if not is_changed(alloc) and (everywhere or alloc.index < group.count or not alloc.server_terminal)
     }.values()
     done = sum(map(_is_done, newest))
     needed = max(1, len(newest)) if everywhere else group.count

@@ -14,7 +14,7 @@ from daemon.jobspec.apijson import body_of_api_job, is_api_job
 from daemon.jobspec.body import Block
 from daemon.jobspec.diagnostics import DiagnosticError, error, nearest
 from daemon.jobspec.read import Document, is_json, read_classic_document, read_hcl
-from daemon.jobspec.source import Source
+from daemon.jobspec.source import Folder, Source
 
 if TYPE_CHECKING:
     from daemon.jobspec.hcl.nodes import RawBody
@@ -24,7 +24,7 @@ _TOP = ("job", "variable", "variables", "locals")
 
 
 def read_job_document(
-    source: Source, inputs: Inputs, *, json: bool, hcl1: bool, allow_files: bool
+    source: Source, inputs: Inputs, *, json: bool, hcl1: bool, allow_files: bool, root: str = ""
 ) -> Document:
     """Read a job file of any dialect. `allow_files`: functions may read files in the folder of the job file."""
     document = Document(source)
@@ -36,7 +36,7 @@ def read_job_document(
         else:
             raw = read_hcl(source, document)
             if raw is not None:
-                _evaluate(raw, inputs, document, _folder(source) if allow_files else None)
+                _evaluate(raw, inputs, document, Folder(_folder(source), root) if allow_files else None)
     except DiagnosticError as failure:
         document.found += failure.diagnostics
     if document.format == "hcl1" and document.body is not None:
@@ -63,7 +63,7 @@ def _read_json(source: Source, inputs: Inputs, document: Document) -> None:
     _evaluate(raw_body(value, TOP), inputs, document, None)
 
 
-def _evaluate(raw: RawBody, inputs: Inputs, document: Document, folder: str | None) -> None:
+def _evaluate(raw: RawBody, inputs: Inputs, document: Document, folder: Folder | None) -> None:
     from daemon.jobspec.hcl.expand import Expander, misplaced
     from daemon.jobspec.hcl.nodes import RawBody
     from daemon.jobspec.hcl.scope import Scope

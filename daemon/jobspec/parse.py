@@ -67,12 +67,14 @@ def parse_job(
     json: bool = False,
     hcl1: bool = False,
     allow_files: bool = True,
+    root: str = "",
     check_config: ConfigCheck | None = check_task_config,
 ) -> ParseResult:
     """Read a job file.
 
     `variables` come from -var, `var_files` are (name, text), `environment` may have NOMAD_VAR_x. `strict` refuses
-    values for undeclared variables. `allow_files` False (on servers) refuses functions that read files.
+    values for undeclared variables. `allow_files` False (on servers) refuses functions that read files, and
+    `root` confines them to a folder.
     """
     from daemon.jobspec.hcl.variables import Inputs
 
@@ -81,7 +83,7 @@ def parse_job(
     if found:
         return ParseResult(None, tuple(found), JobSource(variables=given))
     inputs = Inputs(given, list(var_files), environment or {}, strict)
-    document = read_job_document(source, inputs, json=json, hcl1=hcl1, allow_files=allow_files)
+    document = read_job_document(source, inputs, json=json, hcl1=hcl1, allow_files=allow_files, root=root)
     job, fields = _job_of(document, check_config)
     diagnostics = ordered(document.found)
     kept = JobSource(source=source.text, format=document.format, variables=given)

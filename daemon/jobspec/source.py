@@ -12,6 +12,14 @@ from dataclasses import dataclass, field
 import msgspec
 
 
+@dataclass(frozen=True, slots=True)
+class Folder:
+    """Where the relative paths in a text start. `root`: no path may lead outside of this folder; "": any may."""
+
+    path: str
+    root: str = ""
+
+
 @dataclass(eq=False, slots=True)
 class Source:
     """A text with the name that messages use for it: a path, `<stdin>`, `-var x`."""

@@ -22,6 +22,7 @@ from daemon.jobspec.rules.preferences import check_preferences
 from daemon.jobspec.rules.problem import Problem, Report, step
 from daemon.jobspec.rules.unsupported import check_unsupported
 from daemon.model.base import encode
+from daemon.model.enums import JobType
 from daemon.model.job import Job, JobUI, Task, TaskGroup
 
 #: problems of a driver's config as (path inside, message); None when the driver is not known on this machine.
@@ -96,6 +97,8 @@ def _check_all(job: Job, report: Report, check_config: ConfigCheck | None) -> No
     check_preferences(job, report)
     check_launches(job, report)
     check_dependencies(job, report)
+    if job.colocate and job.type in (JobType.SYSTEM, JobType.SYSBATCH):
+        report.error("colocate", f"a {job.type} job runs on all nodes", "remove colocate")
     if job.multiregion is not None:
         check_multiregion(job.multiregion, report.below("multiregion"))
     seen: Counter[str] = Counter()
@@ -108,6 +111,9 @@ def _check_all(job: Job, report: Report, check_config: ConfigCheck | None) -> No
         if seen[group.name] > 1:
             inner.error("", f'the job has two groups "{group.name}"', "give each group a unique name")
         inner.need(group.name.isprintable(), "", "a group's name cannot contain control characters")
+        if not job.colocate and not group.all_services and any(each.aliases for each in group.networks):
+            advice = "add a service, whose address the aliases get, or set colocate = true in the job"
+            inner.error("network[0]", "other nodes could not resolve the aliases of this group", advice)
         content = _content(group)
         if content not in sound:
             before = len(report.problems)

@@ -41,10 +41,14 @@ _KILL_MIN_NS = 5_000_000_000
 class VolumeMount(Wire, frozen=True, kw_only=True):
     """Where a volume of the group appears in a task."""
 
+    newer: ClassVar[dict[str, int]] = {"populate": 3}
+
     volume: str
     destination: str
     read_only: bool = False
     propagation_mode: str = "private"
+    #: not in Nomad: an empty volume gets the image's files.
+    populate: bool = False
 
 
 class MountOptions(Wire, frozen=True, kw_only=True):
@@ -283,7 +287,9 @@ SUBMITTER_SINCE = 3
 class Job(Wire, frozen=True, kw_only=True):
     """A job as the user describes it: groups of tasks, with rules. (namespace, id) identifies it."""
 
-    newer: ClassVar[dict[str, int]] = {"ui": 2, "depends_on": 3, "denied_host_volumes": 3, "multiregion": 3}
+    newer: ClassVar[dict[str, int]] = {"ui": 2} | dict.fromkeys(
+        ("depends_on", "denied_host_volumes", "multiregion", "colocate"), 3
+    )
 
     id: str
     name: str = ""
@@ -313,6 +319,8 @@ class Job(Wire, frozen=True, kw_only=True):
     max_running: int = 0
     #: not in Nomad: the dependencies of all groups.
     depends_on: tuple[Dependency, ...] = ()
+    #: not in Nomad: all allocations are on one node.
+    colocate: bool = False
     stop: bool = False
     stable: bool = False
     version: int = 0
@@ -328,6 +336,8 @@ class Job(Wire, frozen=True, kw_only=True):
     #: not in Nomad: the token or key that has made this version; "": the servers, or unknown. Not in `newer`, because
     #: nodes need not understand it; it is set from SUBMITTER_SINCE on.
     submitted_by: str = ""
+    #: not in Nomad: the git commit from which `encamp apply` has made this version. It is set as `submitted_by` is.
+    commit: str = ""
     #: set by the servers: the sources of type `csi` for which its submitter may not mount a host volume.
     denied_host_volumes: tuple[str, ...] = ()
     create_index: int = 0

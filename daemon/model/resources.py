@@ -12,11 +12,15 @@ class Port(Wire, frozen=True, kw_only=True):
     """A port. `value`: the static port (0: dynamic). `to`: the port inside (0: the same number, -1: the host's
     number)."""
 
+    newer: ClassVar[dict[str, int]] = {"loopback": 3}
+
     label: str
     value: int = 0
     to: int = 0
     host_network: str = "default"
     ignore_collision: bool = False
+    #: not in Nomad: it answers only at 127.0.0.1.
+    loopback: bool = False
 
 
 class DNSConfig(Wire, frozen=True, kw_only=True):
@@ -40,7 +44,7 @@ class CNIConfig(Wire, frozen=True, kw_only=True):
 class Network(Wire, frozen=True, kw_only=True):
     """The network that a group requests. Static ports are reserved, the others are dynamic."""
 
-    newer: ClassVar[dict[str, int]] = {"dns": 2, "cni": 2}
+    newer: ClassVar[dict[str, int]] = {"dns": 2, "cni": 2, "aliases": 3}
 
     mode: str = "host"
     hostname: str = ""
@@ -49,6 +53,8 @@ class Network(Wire, frozen=True, kw_only=True):
     dynamic_ports: tuple[Port, ...] = ()
     mbits: int = 0
     cni: CNIConfig | None = None
+    #: not in Nomad: names of the group that only its own job resolves, in lower case.
+    aliases: tuple[str, ...] = ()
 
     @property
     def is_own(self) -> bool:
@@ -79,12 +85,16 @@ class Resources(Wire, frozen=True, kw_only=True):
 class AllocatedPort(Wire, frozen=True, kw_only=True):
     """A port of an allocation. Only a port that is not `static` may get another number."""
 
+    newer: ClassVar[dict[str, int]] = {"loopback": 3}
+
     label: str
     value: int
     to: int = 0
     host_ip: str = ""
     static: bool = False
     ignore_collision: bool = False
+    #: as in `Port`. Only the node sets it, when it maps the port.
+    loopback: bool = False
 
 
 class AllocatedDevice(Wire, frozen=True, kw_only=True):

@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.policies import MigrateStrategy
+from daemon.model.resources import Network
 from daemon.model.service import Service
 
 
@@ -19,6 +20,7 @@ def with_own_fields(job: Job, stored: Job) -> Job:
         job,
         max_running=stored.max_running,
         depends_on=stored.depends_on,
+        colocate=stored.colocate,
         periodic=periodic,
         task_groups=groups,
     )
@@ -56,12 +58,24 @@ def _group(group: TaskGroup, stored: TaskGroup | None) -> TaskGroup:
         max_running=stored.max_running,
         depends_on=stored.depends_on,
         once=stored.once,
+        networks=tuple(map(_network, group.networks, stored.networks))
+        + group.networks[len(stored.networks) :],
         tasks=tasks,
         services=_services(group.services, stored.services),
     )
 
 
+def _network(network: Network, stored: Network) -> Network:
+    private = {port.label for port in (*stored.reserved_ports, *stored.dynamic_ports) if port.loopback}
+    reserved, dynamic = (
+        tuple(replace(port, loopback=port.label in private) for port in ports)
+        for ports in (network.reserved_ports, network.dynamic_ports)
+    )
+    return replace(network, aliases=stored.aliases, reserved_ports=reserved, dynamic_ports=dynamic)
+
+
 def _task(task: Task, stored: Task, ports: set[str]) -> Task:
+    populated = {mount.destination for mount in stored.volume_mounts if mount.populate}
     rolling = {template.destination: template.rolling for template in stored.templates}
     logs = stored.log_config
     return replace(
@@ -71,6 +85,9 @@ def _task(task: Task, stored: Task, ports: set[str]) -> Task:
         templates=tuple(
             replace(each, rolling=rolling.get(each.destination, each.rolling)) for each in task.templates
         ),
+        volume_mounts=tuple(
+            replace(each, populate=each.destination in populated) for each in task.volume_mounts
+        ),
         port_labels=task.port_labels
         or {own: label for own, label in stored.port_labels.items() if label in ports},
     )
@@ -78,7 +95,18 @@ def _task(task: Task, stored: Task, ports: set[str]) -> Task:
 
 def _services(services: tuple[Service, ...], stored: tuple[Service, ...]) -> tuple[Service, ...]:
     hidden = {(each.name, each.provider) for each in stored if each.nomad_only}
-    return tuple(replace(each, nomad_only=(each.name, each.provider) in hidden) for each in services)
+    of_image = {check.name for each in stored for check in each.checks if check.from_image}
+    return tuple(
+        replace(
+            each,
+            nomad_only=(each.name, each.provider) in hidden,
+            checks=tuple(
+                replace(check, from_image=check.name in of_image and not check.command)
+                for check in each.checks
+            ),
+        )
+        for each in services
+    )
 
 
 def without_nomad_only(job: Job) -> Job:

@@ -32,7 +32,17 @@ class Check(Wire, frozen=True, kw_only=True):
     """One test of a service, which its node repeats: `http`, `tcp`, `grpc` or `script`. Only a script can warn."""
 
     newer: ClassVar[dict[str, int]] = dict.fromkeys(
-        ("tls_server_name", "command", "args", "task_name", "grpc_service", "grpc_use_tls", "expose"), 3
+        (
+            "tls_server_name",
+            "command",
+            "args",
+            "task_name",
+            "grpc_service",
+            "grpc_use_tls",
+            "expose",
+            "from_image",
+        ),
+        3,
     )
 
     name: str = ""
@@ -65,6 +75,8 @@ class Check(Wire, frozen=True, kw_only=True):
     grpc_use_tls: bool = False
     #: it runs inside the allocation's network, against the service's own port.
     expose: bool = False
+    #: not in Nomad, for a script: the container's own health check replaces the command.
+    from_image: bool = False
 
     @property
     def may_fail(self) -> bool:

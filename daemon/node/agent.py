@@ -35,6 +35,7 @@ from daemon.node.config import NodeConfig
 from daemon.node.consul.front import ConsulFront
 from daemon.node.csi.manager import CSIManager
 from daemon.node.devices.manager import DeviceManager
+from daemon.node.dns.aliases import Aliases
 from daemon.node.dns.lookup import Lookup
 from daemon.node.dns.responder import Responder
 from daemon.node.drivers.manager import DriverManager, SupervisorFactory
@@ -212,7 +213,7 @@ class NodeAgent:
         self._probes = Fingerprints(config, self._probe_kinds, self._heartbeat.changed)
         self._migration = Migration(identity, self._server, self.runners, self._machine)
         self._lookup = Lookup(identity, self._server)
-        self.names = Responder(self._lookup)
+        self.names = Responder(self._lookup, Aliases(self.runners.values, self._lookup))
         self._collector = Collector(
             self.runners,
             store=self._store,

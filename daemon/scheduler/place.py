@@ -19,6 +19,7 @@ from daemon.model.job import Job, TaskGroup
 from daemon.model.metrics import AllocMetric
 from daemon.model.plan import EvalInput
 from daemon.model.resources import AllocatedResources
+from daemon.scheduler.colocation import colocation
 from daemon.scheduler.context import PlanContext
 from daemon.scheduler.explain.nearest import explained, for_group
 from daemon.scheduler.explain.report import GroupView, build_metric
@@ -159,10 +160,13 @@ class Placer:
         if again is not None:
             return again
         self._in_vain = None
-        view = self.view(group)
+        shared = []
+        if self.plan.job.colocate:
+            shared.append(colocation(self.plan, group, lambda each, only: self.view(each, only).ranker))
+        view = self.view(group, besides=shared)
         at = self.at(group, view.ranker, build_metric(view))
         if self.volumes.by_one(group):
-            view = self._by_volume(at, decision, view)
+            view = self._by_volume(at, decision, view, shared)
         else:
             for request in (*decision.destructive, *decision.replacements):
                 at.replace(request)
@@ -201,7 +205,9 @@ class Placer:
             return None
         return replace(placed, metric=for_group(placed.metric, last.name, group.name))
 
-    def _by_volume(self, whole: GroupPlacer, decision: GroupDecision, view: GroupView) -> GroupView:
+    def _by_volume(
+        self, whole: GroupPlacer, decision: GroupDecision, view: GroupView, shared: list[Check]
+    ) -> GroupView:
         """Place one at a time, each on the nodes that have its volumes. Returns the view of the last failure."""
         group, placed = whole.group, whole.placed
         fresh = [(index, True) for index in decision.canaries] + [(index, False) for index in decision.fresh]
@@ -211,7 +217,7 @@ class Placer:
         ]
         for index, request, canary in requests:
             failed, previous = placed.failed, request.previous if request is not None else None
-            own = self.view(group, besides=self.volumes.own(group, index, previous))
+            own = self.view(group, besides=[*self.volumes.own(group, index, previous), *shared])
             at = self.at(group, own.ranker, whole.metric, placed)
             if request is not None:
                 at.replace(request)

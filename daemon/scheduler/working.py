@@ -34,6 +34,8 @@ class Working:
         self.budget = budget
         #: the allocations that the plan stops in any case.
         self.ended: set[str] = set()
+        #: the row of a job with `colocate`, once it has been chosen; -1: no node suits it.
+        self.colocated: int | None = None
         self._used: Ints | None = None
         self._free_dynamic: Ints | None = None
         #: placed in bulk, but not yet in the columns: rows, counts, group, usage of one.

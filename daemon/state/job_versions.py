@@ -78,6 +78,7 @@ def _bare(job: Job) -> Job:
         reverts_to=-1,
         submit_time_ns=0,
         submitted_by="",
+        commit="",
         create_index=0,
         modify_index=0,
         job_modify_index=0,

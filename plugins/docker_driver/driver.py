@@ -26,7 +26,7 @@ from plugins.docker_driver.create import LABEL_TASK, container_name, joins_alloc
 from plugins.docker_driver.dangling import Dangling, own_tasks
 from plugins.docker_driver.engine import Engine, pauses
 from plugins.docker_driver.execution import run_exec
-from plugins.docker_driver.facts import attributes
+from plugins.docker_driver.facts import attributes, unhealthy
 from plugins.docker_driver.images import Images
 from plugins.docker_driver.launch import Launcher
 from plugins.docker_driver.logpump import LogPump
@@ -374,6 +374,10 @@ class DockerDriver(Driver):
         sample = await self.engine.call(lambda client: client.stats(container, stream=False, one_shot=True))
         found = tracked.meter.read(sample, time.monotonic_ns())
         return msgspec.structs.replace(found, timestamp_ns=time.time_ns())
+
+    async def image_health(self, task_id: str) -> str:
+        """The result of the HEALTHCHECK that the engine runs."""
+        return unhealthy(await self.engine.inspect(self._tracked(task_id).state.container_id))
 
     async def exec(
         self, task_id: str, argv: list[str], *, tty: bool, io: ExecIO, env: dict[str, str] | None = None

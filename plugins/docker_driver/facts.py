@@ -134,3 +134,12 @@ def _gateway(pool: dict[str, Any]) -> str:
         return str(next(iter(ipaddress.ip_network(str(pool.get("Subnet"))).hosts()), ""))
     except ValueError:
         return ""
+
+
+def unhealthy(container: dict[str, Any]) -> str:
+    """Why the engine's health check of an inspected container does not pass; "": it does, or there is none."""
+    health = (container.get("State") or {}).get("Health") or {}
+    if health.get("Status") not in ("starting", "unhealthy"):
+        return ""
+    last = (health.get("Log") or [{}])[-1].get("Output") or ""
+    return f"the image's HEALTHCHECK is {health['Status']}. {last}".strip()

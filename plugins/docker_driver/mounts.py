@@ -5,7 +5,8 @@ links are followed, because a task may have created one. Every other host path n
 true }`. The three directories of each task, and the mounts that the agent has resolved from host volumes, come from the
 agent itself and are always allowed.
 
-Pure except for `resolve`, which follows symbolic links, and `hold`, which prevents that they are changed (see pins).
+Pure except for `is_empty`, `resolve`, which follows symbolic links, and `hold`, which prevents that they are
+changed (see pins).
 """
 
 from __future__ import annotations
@@ -73,7 +74,10 @@ def task_mounts(
         propagation = (
             "" if mount.propagation == "private" else mount.propagation
         )  # the default of a volume_mount
-        mounts.append(_bind(mount.host_path, mount.task_path, read_only, propagation))
+        if mount.populate and is_empty(mount.host_path):
+            mounts.append(_populated(mount.host_path, mount.task_path, read_only))
+        else:
+            mounts.append(_bind(mount.host_path, mount.task_path, read_only, propagation))
     for block in (*config.mount, *config.mounts):
         mounts.append(_mount(task, block, settings, (resolve, hold)))
     binds += [_volume(task, text, config, settings, (resolve, hold)) for text in config.volumes]
@@ -92,6 +96,23 @@ def _bind(source: str, target: str, read_only: bool = False, propagation: str = 
         "Target": target,
         "ReadOnly": read_only,
         **_propagation(propagation),
+    }
+
+
+def is_empty(directory: str) -> bool:
+    """Whether a directory has no entries. Blocking. Raises: OSError."""
+    with os.scandir(directory) as entries:
+        return next(entries, None) is None
+
+
+def _populated(source: str, target: str, read_only: bool) -> dict[str, Any]:
+    """The engine fills only volumes. So the directory is bound to an anonymous one, whose removal keeps the data."""
+    driver = {"Name": "local", "Options": {"type": "none", "o": "bind", "device": source}}
+    return {
+        "Type": "volume",
+        "Target": target,
+        "ReadOnly": read_only,
+        "VolumeOptions": {"DriverConfig": driver},
     }
 
 

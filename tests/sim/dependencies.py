@@ -73,7 +73,7 @@ class DependencyRules:
                 target = None if dependency.job else job.group(dependency.group)
                 if target is not None and job.ends(target):
                     done = self.completed.get((job.id, target.name, target.tasks[0].env["MARK"]), set())
-                    is_ready = done >= set(range(target.count))
+                    is_ready = len(done) >= target.count
                 else:
                     is_ready = (dependency.job or job.id, dependency.group) in self.started
                 if not is_ready:

@@ -35,6 +35,11 @@ def test_a_cluster_survives(name):
 
 
 @pytest.mark.long
+def test_a_step_whose_count_is_lowered_while_it_runs_still_completes():
+    check(9897118, "dependencies")
+
+
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(1, 4))
 @pytest.mark.parametrize("name", SCENARIOS)
 def test_a_cluster_survives_more(name, seed):

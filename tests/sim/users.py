@@ -233,7 +233,10 @@ class Users:
             except Conflict:
                 break
             except InvalidInput as error:
-                self.world.violated(f"{method.name} was refused: {error}")
+                # a server that has just started may not have heard of the other region yet
+                if "there is no region" not in error.message:
+                    self.world.violated(f"{method.name} was refused: {error}")
+                await asyncio.sleep(0.5)
             except EncampError:
                 await asyncio.sleep(0.5)
         await client.close()

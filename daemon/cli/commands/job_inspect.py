@@ -79,6 +79,8 @@ def history(
         items.append(("Submit Date", iso(each.submit_time_ns)))
         if each.submitted_by:
             items.append(("Submitted By", each.submitted_by))
+        if each.commit:
+            items.append(("Commit", each.commit))
         if each.version_tag is not None:
             items.append(("Tag Name", each.version_tag.name))
             if each.version_tag.description:

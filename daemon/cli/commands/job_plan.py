@@ -7,13 +7,16 @@ import shlex
 from typing import Any
 
 import click
+from msgspec.structs import replace
 
 from daemon.api.jobs import JOB_PLAN
 from daemon.cli import connect, job_file
 from daemon.cli.console import Console
 from daemon.cli.framework import command, option, settings_of, verbose_option
+from daemon.cli.text import clean
 from daemon.cli.views import plan as view
 from daemon.model.base import to_json
+from daemon.model.job import Job, TaskGroup
 
 PLAN_S = 60.0
 CHANGES = 1
@@ -37,9 +40,12 @@ def plan(ctx: click.Context, /, file: str, diff: bool, json_output: bool, verbos
     settings = settings_of(ctx)
     settings.merge_environment(os.environ)
     console = Console(settings.color)
-    job, _ = job_file.load(console, settings, file=file, **given)
+    job, _, needs = job_file.load(console, settings, file=file, **given)
     changes = False
     with connect.session(settings, console) as session:
+        if missing := [(each.key, action) for each in needs if (action := each.compare(session).action)]:
+            console.note("\n".join(clean(f"`job run` would {action} the {key}.") for key, action in missing))
+            job, changes = _without(job, {key.name for key, _ in missing if key.kind == "volume"}), True
         for region in job.multiregion.names if job.multiregion is not None else [settings.region]:
             at: dict[str, Any] = {"namespace": job.namespace, "region": region}
             answer = session.call(JOB_PLAN, job=job, diff=diff or json_output, timeout_s=PLAN_S, **at)
@@ -60,3 +66,17 @@ def plan(ctx: click.Context, /, file: str, diff: bool, json_output: bool, verbos
                 )
                 console.section(f'Region "{region}"', lines[:cut])
     return CHANGES if changes else 0
+
+
+def _without(job: Job, sources: set[str]) -> Job:
+    """The job without the volumes that do not exist yet, since no node could take it with them."""
+
+    def reduced(group: TaskGroup) -> TaskGroup:
+        kept = {label: each for label, each in group.volumes.items() if each.source not in sources}
+        tasks = tuple(
+            replace(task, volume_mounts=tuple(each for each in task.volume_mounts if each.volume in kept))
+            for task in group.tasks
+        )
+        return replace(group, volumes=kept, tasks=tasks)
+
+    return replace(job, task_groups=tuple(map(reduced, job.task_groups)))

@@ -73,18 +73,8 @@ FOLLOW_S = 24 * 3600.0
 )
 @verbose_option
 @click.pass_context
-def run(
-    ctx: click.Context,
-    /,
-    file: str,
-    variables: tuple[str, ...],
-    var_files: tuple[str, ...],
-    json_input: bool,
-    hcl1: bool,
-    output: bool,
-    **wishes: Any,
-) -> int:
-    """Submit a job file, and follow the job until it has reached the requested state.
+def run(ctx: click.Context, /, file: str, output: bool, **wishes: Any) -> int:
+    """Submit a job file or a Compose file, and follow the job until it has reached the requested state.
 
     A service or system job has reached it when all allocations are healthy, that is, when their tasks have run for
     min_healthy_time, or when canaries wait for promotion. A deployment that fails or is reverted counts as a failure. A
@@ -99,19 +89,15 @@ def run(
     settings.merge_environment(os.environ)
     console = Console(settings.color)
     console.progress_to_stderr = bool(wishes["json_output"])
-    job, source = job_file.load(
-        console,
-        settings,
-        file=file,
-        variables=variables,
-        var_files=var_files,
-        json_input=json_input,
-        hcl1=hcl1,
-    )
+    given = {name: wishes.pop(name) for name in job_file.OPTIONS}
+    job, source, needs = job_file.load(console, settings, file=file, **given)
     if output:
         console.json(to_json({"Job": job}, indent=2))
         return 0
     with connect.session(settings, console) as session:
+        for each in needs:
+            if each.compare(session).action:
+                each.write(session)
         return _submit(session, job, source, **wishes)
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from typing import Any
 
 import click
 
@@ -17,23 +18,15 @@ from daemon.model.base import to_json
 @job_file.file_options
 @option("-json-output", "json_output", is_flag=True, help="Print the errors and warnings as JSON.")
 @click.pass_context
-def validate(
-    ctx: click.Context,
-    file: str,
-    variables: tuple[str, ...],
-    var_files: tuple[str, ...],
-    json_input: bool,
-    hcl1: bool,
-    json_output: bool,
-) -> int:
-    """Check a job file, and show all errors and warnings with line and column.
+def validate(ctx: click.Context, /, file: str, json_output: bool, **given: Any) -> int:
+    """Check a job file or a Compose file, and show all errors and warnings with line and column.
 
     It needs no agent. FILE may be `-` for stdin. Exits 0 when the file is valid, otherwise 1.
     """
     settings = settings_of(ctx)
     settings.merge_environment(os.environ)
     console = Console(settings.color)
-    result = job_file.parse(file, variables, var_files, json_input, hcl1)
+    result = job_file.parse(file, **given)
     good = result.job is not None and not any(each.is_error for each in result.diagnostics)
     if json_output:
         from daemon.jobspec.diagnostics import to_json as findings

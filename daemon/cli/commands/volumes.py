@@ -82,19 +82,26 @@ def _put(session: Session, file: str, volume_id: str, *, detach: bool, register:
     namespace = wanted.namespace or session.namespace
     if volume_id:
         wanted = replace(wanted, id=session.call(VOLUME_GET, id=volume_id, namespace=namespace).volume.id)
-    session.call(VOLUME_PUT, volume=wanted, is_new=wanted.id == new_id, namespace=namespace)
+    put_host_volume(session, wanted, namespace, is_new=wanted.id == new_id, detach=detach)
+
+
+def put_host_volume(
+    session: Session, wanted: DynamicVolume, namespace: str, *, is_new: bool, detach: bool = False
+) -> None:
+    """Create or change a host volume, and wait until it is ready. Raises: Conflict."""
+    session.call(VOLUME_PUT, volume=wanted, is_new=is_new, namespace=namespace)
     if detach:
         session.console.line(f'Volume "{wanted.name}" with ID {wanted.id} is pending.')
         return
     volume = _outcome(session, wanted.id, namespace)
     if volume.state == READY:
         place = f"node {short(volume.node_id)} at {clean(volume.host_path)}"
-        session.console.line(f'Volume "{volume.name}" with ID {volume.id} is ready on {place}.')
+        session.console.progress([f'Volume "{volume.name}" with ID {volume.id} is ready on {place}.'])
         return
-    if volume.id == new_id:
+    if is_new:
         # a record of what was never made would keep the name from the next try
         session.call(VOLUME_DELETE, id=volume.id, force=True, namespace=namespace)
-    state = "was not created" if volume.id == new_id else f"is {volume.state}"
+    state = "was not created" if is_new else f"is {volume.state}"
     raise Conflict(f'volume "{volume.name}" {state}: {clean(volume.state_description)}')
 
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from daemon.jobspec.diagnostics import DiagnosticError, error
-from daemon.jobspec.source import Range
+from daemon.jobspec.source import Folder, Range
 
 
 class _Poison:
@@ -24,7 +24,7 @@ class Scope:
 
     names: dict[str, Any] = field(default_factory=dict)
     #: folder for relative paths of file functions; None: these functions are refused.
-    folder: str | None = None
+    folder: Folder | None = None
     #: for messages about an undeclared name: what the members of a root are called.
     labels: Mapping[str, str] = field(default_factory=lambda: {"var": "variable", "local": "local value"})
     steps: list[int] = field(default_factory=lambda: [0])

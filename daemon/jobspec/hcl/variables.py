@@ -20,7 +20,7 @@ from daemon.jobspec.hcl.evaluate import constant, evaluate
 from daemon.jobspec.hcl.scope import POISON, Scope, fail
 from daemon.jobspec.hcl.types import ANY, Type, infer, read_type
 from daemon.jobspec.hcl.typing_marks import with_plain_spaces
-from daemon.jobspec.source import Range, Source
+from daemon.jobspec.source import Folder, Range, Source
 
 _PREFIX = "NOMAD_VAR_"
 _KEYS = ("type", "default", "description")
@@ -50,7 +50,7 @@ class _Variable:
 
 
 def resolve_variables(
-    body: n.RawBody, inputs: Inputs, folder: str | None
+    body: n.RawBody, inputs: Inputs, folder: Folder | None
 ) -> tuple[dict[str, Any], list[Diagnostic]]:
     """The values of all variables, and all errors."""
     found: list[Diagnostic] = []
@@ -208,7 +208,7 @@ def _read_file(
 
 
 def _validate(
-    variable: _Variable, values: dict[str, Any], folder: str | None, found: list[Diagnostic]
+    variable: _Variable, values: dict[str, Any], folder: Folder | None, found: list[Diagnostic]
 ) -> None:
     if values.get(variable.name) is POISON:
         return

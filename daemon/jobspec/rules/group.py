@@ -25,6 +25,7 @@ from daemon.model.resources import Network, Port
 from daemon.model.volume import ACCESS_MODES, ATTACHMENT_MODES, MOUNT_FLAGS
 
 #: characters that an environment variable cannot have in its name; tasks get an underscore instead.
+ALIAS = re.compile(r"(?=.{1,253}\Z)[\w-]{1,63}(\.[\w-]{1,63})*", re.ASCII)
 _NOT_A_NAME = re.compile(r"[^A-Za-z0-9_]")
 
 
@@ -179,6 +180,10 @@ def _check_names(network: Network, group: TaskGroup, report: Report) -> None:
     own = network.is_own
     message = 'requires a network namespace: set mode = "bridge"'
     report.need(own or not network.hostname, "hostname", f"hostname {message}")
+    report.need(network.mode == "bridge" or not network.aliases, "aliases", 'aliases require mode = "bridge"')
+    for alias in network.aliases:
+        advice = "use letters, digits, _ and -, with dots between the parts"
+        report.need(ALIAS.fullmatch(alias) is not None, "aliases", f'"{alias}" is not a host name', advice)
     dns = (*network.dns.servers, *network.dns.searches, *network.dns.options) if network.dns else ()
     for value in dns:
         report.need(value.isprintable(), "dns", f"{value!r} has a line break or another control character")
@@ -218,6 +223,7 @@ def _check_port(port: Port, network: Network, numbers: dict[tuple[int, str], Por
         if other is not port and not (port.ignore_collision and other.ignore_collision):
             report.error("static", f'port {port.value} is already used by "{other.label}" of the same group')
     alias = port.host_network
+    report.need(not port.loopback or alias in ("", "default"), "loopback", "loopback excludes a host_network")
     good = "${" not in alias or (alias.startswith(("${attr.", "${meta.", "${node.")) and alias.endswith("}"))
     report.need(good, "host_network", f'"{alias}" is neither a name nor a target such as ${{meta.net}}')
     if port.ignore_collision and network.mode != "host":

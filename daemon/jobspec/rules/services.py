@@ -122,12 +122,17 @@ def _check_check(
             has_sidecar, "expose", "only the checks of a service with a sidecar_service can be exposed"
         )
     if check.type == "script":
-        report.need(bool(check.command), "command", "a script check needs a command")
+        report.need(bool(check.command) or check.from_image, "command", "a script check needs a command")
+        report.need(not (check.command and check.from_image), "from_image", "from_image replaces the command")
     else:
         report.need(
             bool(check.port_label or service.port_label or check.expose), "port", "a check needs a port"
         )
-        report.need(not check.command and not check.args, "command", "only a script check runs a command")
+        report.need(
+            not (check.command or check.args or check.from_image),
+            "command",
+            "only a script check runs a command",
+        )
     one_of(
         report,
         "address_mode",

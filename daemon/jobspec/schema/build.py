@@ -34,7 +34,7 @@ from daemon.model.resources import DeviceRequest, Resources
 def build_job(fields: Fields, reader: Reader) -> Job:
     """Build the job. It is not canonical yet."""
     given = fields.pick("region", "namespace", "name", "priority", "all_at_once", "datacenters", "node_pool")
-    given |= fields.pick("max_running")
+    given |= fields.pick("max_running", "colocate")
     job_type = _job_type(fields, reader)
     groups = [build_group(each, fields, job_type, reader) for each in fields.blocks.get("group", [])]
     groups += [_lone_task(each, fields, job_type, reader) for each in fields.blocks.get("task", [])]
@@ -213,5 +213,5 @@ def _csi_plugin(fields: Fields | None) -> CSIPluginConfig | None:
 
 
 def _mount(fields: Fields) -> VolumeMount:
-    given = fields.pick("volume", "destination", "read_only", "propagation_mode")
+    given = fields.pick("volume", "destination", "read_only", "propagation_mode", "populate")
     return VolumeMount(**{"volume": "", "destination": "", **given})

@@ -17,7 +17,9 @@ from daemon.model.resources import CNIConfig, DNSConfig, Network, Port
 
 
 def _port(fields: Fields, label: str) -> Port:
-    return Port(label=label, **fields.pick("to", "ignore_collision", "host_network", value="static"))
+    return Port(
+        label=label, **fields.pick("to", "ignore_collision", "host_network", "loopback", value="static")
+    )
 
 
 def _split(ports: list[Port], mode: str) -> Network:
@@ -44,6 +46,7 @@ def group_networks(fields: Fields, reader: Reader) -> tuple[Network, ...]:
         msgspec.structs.replace(
             network,
             hostname=blocks[0].values.get("hostname", ""),
+            aliases=tuple(each.lower() for each in blocks[0].values.get("aliases", ())),
             dns=DNSConfig(**dns.pick("servers", "searches", "options")) if dns else None,
             cni=CNIConfig(**cni.pick("args")) if cni else None,
         ),

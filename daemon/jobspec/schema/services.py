@@ -48,6 +48,7 @@ def _check(fields: Fields, service: Fields, reader: Reader) -> Check:
         "args",
         "grpc_service",
         "grpc_use_tls",
+        "from_image",
         "expose",
         "success_before_passing",
         "failures_before_critical",

@@ -6,6 +6,7 @@ from daemon.jobspec.schema.blocks import Child, Key, block
 from daemon.jobspec.schema.connect import CONNECT
 from daemon.jobspec.schema.dependencies import DEPENDS_ON
 from daemon.jobspec.schema.multiregion import MULTIREGION
+from daemon.jobspec.schema.network_tables import NETWORK, TASK_NETWORK
 from daemon.jobspec.schema.vault import VAULT
 from daemon.jobspec.schema.volume_tables import CSI_PLUGIN, VOLUME, VOLUME_MOUNT
 
@@ -123,33 +124,6 @@ EPHEMERAL_DISK = block("ephemeral_disk", "The allocation's own directory on the 
     Key("sticky", "bool", "`false`", "Prefer the same node for a replacement, which then keeps the data."),
     Key("migrate", "bool", "`false`", "Also copy the data to a replacement on another node."),
 )
-PORT = block("port", "A port of the node. Tasks get its number as `NOMAD_PORT_<label>`.",
-    Key("static", "int", "a dynamic port", "A fixed port number on the node."),
-    Key("to", "int", "none",
-        "The port inside the allocation's network or container; -1 means the same number as on the node."),
-    Key("ignore_collision", "bool", "`false`", "Allow several allocations on one node to use this static port."),
-    Key("host_network", "string", "the node's address",
-        "The name of a `host_network` in the agent's configuration, whose address the port uses."),
-)
-DNS = block("dns",
-    "The resolver settings of the tasks. Keys that are left out keep the node's values. raw_exec ignores the "
-    "block.",
-    Key("servers", "strings", "the node's", "IP addresses of name servers."),
-    Key("searches", "strings", "the node's", "Search domains."),
-    Key("options", "strings", "the node's", "Resolver options, such as `ndots:2`."),
-)
-CNI = block("cni", "Settings for a network of the mode `cni/NAME`.",
-    Key("args", "map", "none", "Values that the CNI plugins get in `CNI_ARGS`."),
-)
-NETWORK = block("network", "The network and the ports of a group.",
-    Key("mode", "string", '`"host"`',
-        "`host` shares the node's network; `bridge`, `cni/NAME` and `none` give each allocation its own."),
-    Key("hostname", "string", "none", "The host name of the tasks, with the modes `bridge` and `cni/NAME`."),
-    Child("port", PORT, many=True, labels=1), Child("dns", DNS), Child("cni", CNI),
-)
-TASK_NETWORK = block("task network", "The legacy place for ports. They are moved to the group, with a warning.",
-    Child("port", PORT, many=True, labels=1),
-)
 CHECK_RESTART = block("check_restart",
     "Restarts the task, or all tasks for a service of the group, when a check keeps failing.",
     Key("limit", "int", "`0`", "Restart after this many failures in a row; 0 never restarts."),
@@ -176,6 +150,7 @@ CHECK = block("check", "A health check of the service, which the node repeats.",
     Key("grpc_use_tls", "bool", "`false`", "Make a `grpc` check over TLS."),
     Key("command", "string", "required for `script`", "The program that a `script` check runs inside the task."),
     Key("args", "strings", "none", "The arguments of `command`."),
+    Key("from_image", "bool", "`false`", "Instead of a `command`, use the result of the image's HEALTHCHECK."),
     Key("task", "string", "the service's", "The task in which a `script` check runs."),
     Key("on_update", "string", "the service's",
         "With `ignore_warnings`, warnings do not block a deployment; with `ignore`, failures do not either."),
@@ -383,6 +358,7 @@ JOB = block("job", "The outermost block. Its label is the job's id.",
         "From 1 to 100. Higher priorities are scheduled first, and may preempt jobs that are lower by at least "
         "10."),
     Key("all_at_once", "bool", "`false`", "Apply a plan completely or not at all when it conflicts with another one."),
+    Key("colocate", "bool", "`false`", "Place all allocations of the job on one node."),
     Key("datacenters", "strings", '`["*"]`', "The datacenters whose nodes may be used; `*` is a wildcard."),
     Key("node_pool", "string", '`"default"`',
         "The pool whose nodes may be used; `all` means every node. A namespace can have another default."),

@@ -28,6 +28,7 @@ VOLUME_MOUNT = block("volume_mount", "Mounts a volume of the group in the task."
     Key("volume", "string", "required", "The label of the group's `volume` block."),
     Key("destination", "string", "required", "The path inside the task."),
     Key("read_only", "bool", "`false`", "Mount it read-only."),
+    Key("populate", "bool", "`false`", "Fill an empty volume with what the container's image has at `destination`."),
     Key("propagation_mode", "string", '`"private"`',
         "How later mounts propagate: `private`, `host-to-task` or `bidirectional`."),
 )

@@ -103,6 +103,7 @@ def _mount(
         # a request of the type `csi` may have flags that only its storage knows
         flags=tuple(each for each in request.mount_flags if each in MOUNT_FLAGS and each not in ("ro", "rw")),
         propagation=propagation,
+        populate=mount.populate,
     )
 
 

@@ -20,6 +20,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from daemon.aio.scope import Scope
+from daemon.node.dns.aliases import Aliases
 from daemon.node.dns.lookup import TTL_S, Expiry, Lookup
 from daemon.node.dns.recent import RecentAnswers, Rotation
 from daemon.node.dns.upstream import Upstream, read_message, write_message
@@ -60,8 +61,9 @@ class Port:
 class Responder:
     """The node's DNS server. Owned by the node agent."""
 
-    def __init__(self, lookup: Lookup) -> None:
+    def __init__(self, lookup: Lookup, aliases: Aliases | None = None) -> None:
         self._lookup = lookup
+        self._aliases = aliases
         self._upstream = Upstream()
         self._recent = RecentAnswers()
         self._scope = Scope("dns")
@@ -131,7 +133,7 @@ class Responder:
 
     def _connected(self, connection: socket.socket, client: str, port: Port) -> None:
         is_known = ipaddress.IPv4Address(client) in port.clients
-        if is_known and (serving := self._admit(client, self._serve_stream(connection, port))):
+        if is_known and (serving := self._admit(client, self._serve_stream(connection, client, port))):
             serving.add_done_callback(lambda _: connection.close())
         else:
             connection.close()
@@ -154,24 +156,24 @@ class Responder:
     async def _serve_datagram(
         self, udp: socket.socket, query: bytes, sender: tuple[str, int], port: Port
     ) -> None:
-        if answer := await self._answer(query, port, is_stream=False):
+        if answer := await self._answer(query, sender[0], port, is_stream=False):
             _send(udp, answer, sender)
 
-    async def _serve_stream(self, connection: socket.socket, port: Port) -> None:
+    async def _serve_stream(self, connection: socket.socket, client: str, port: Port) -> None:
         with suppress(OSError, EOFError), ExitStack() as opened:
             reader, writer = await asyncio.open_connection(sock=connection)
             opened.callback(writer.transport.abort)
             while True:
                 async with asyncio.timeout(_TCP_TIMEOUT_S):
                     answer = await self._answer(
-                        (await read_message(reader))[:_QUERY_MAX], port, is_stream=True
+                        (await read_message(reader))[:_QUERY_MAX], client, port, is_stream=True
                     )
                     if not answer:
                         return
                     await write_message(writer, answer)
                 await asyncio.sleep(0)
 
-    async def _answer(self, query: bytes, port: Port, *, is_stream: bool) -> bytes:
+    async def _answer(self, query: bytes, client: str, port: Port, *, is_stream: bool) -> bytes:
         """The answer; empty when there is none."""
         if not self._is_loaded:
             # the library needs a tenth of a second to load, and many nodes are never asked
@@ -186,6 +188,10 @@ class Responder:
         if not question.is_ours:
             if not port.forwards:
                 return question.refusal()
+            if self._aliases is not None:
+                own = await self._aliases.find(client, question.name, port.substitutes)
+                if own is not None:
+                    return question.addresses(random.sample(own, len(own)))
             return await self._upstream.forward(query, is_stream=is_stream) or question.failure()
         now_s = asyncio.get_running_loop().time
         expiry = Expiry(now_s() + TTL_S)

@@ -96,6 +96,19 @@ class Question:
         if self.is_consul and self._labels[-1:] != ["service"]:
             self.service = self._tag = ""
 
+    @property
+    def name(self) -> str:
+        """The name that is asked for, in lower case."""
+        return self._name.to_text(omit_final_dot=True).lower()
+
+    def addresses(self, addresses: Sequence[str]) -> bytes:
+        """The answer for an alias of a group."""
+        response = self._response(Rcode.NOERROR if addresses else Rcode.NXDOMAIN)
+        response.flags |= dns.flags.AA
+        records = (_record(self._name, each) for each in map(_address, addresses[:INSTANCES_MAX]) if each)
+        response.answer += [each for each in records if self._type in (each.rdtype, RdataType.ANY)]
+        return self._wire(response)
+
     def refusal(self) -> bytes:
         """The client should ask another server."""
         return self._wire(self._response(Rcode.REFUSED))

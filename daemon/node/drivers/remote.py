@@ -75,6 +75,10 @@ class RemoteDriver:
         """Resource usage of a task."""
         return await self._host.call(self._driver.stats(task_id), timeout_s=10.0)
 
+    async def image_health(self, task_id: str) -> str:
+        """Why the health check of a task's image does not pass."""
+        return await self._host.call(self._driver.image_health(task_id))
+
     async def exec(
         self, task_id: str, argv: list[str], *, tty: bool, io: ExecIO, env: dict[str, str] | None = None
     ) -> ExitResult:

@@ -58,7 +58,11 @@ class AllNetworks:
         self, alloc: Allocation, job: Job, group: TaskGroup, texts: Callable[[], Interpolator]
     ) -> AllocNetwork:
         """Make the network of an allocation. Raises: NetworkProblem, OSError."""
-        ports = alloc.allocated_resources.shared.ports
+        wanted = (*group.networks[0].reserved_ports, *group.networks[0].dynamic_ports)
+        private = {port.label for port in wanted if port.loopback}
+        ports = [
+            replace(port, loopback=port.label in private) for port in alloc.allocated_resources.shared.ports
+        ]
         kind, _, name = group.networks[0].mode.partition("/")
         if kind == "cni":
             cni_args = arguments(job, group, texts())

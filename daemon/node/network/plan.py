@@ -89,7 +89,7 @@ def mappings(ports: Iterable[AllocatedPort], *, everywhere: bool) -> tuple[Mappi
     """How the ports of an allocation are mapped. `everywhere`: at all addresses of the node."""
     return tuple(
         Mapping(
-            "" if everywhere or port.host_ip in ("0.0.0.0", "::") else port.host_ip,
+            "" if (everywhere and not port.loopback) or port.host_ip in ("0.0.0.0", "::") else port.host_ip,
             port.value,
             port.to if port.to > 0 else port.value,
         )

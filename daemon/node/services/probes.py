@@ -27,7 +27,7 @@ class Probe(msgspec.Struct, frozen=True, kw_only=True):
     grpc_service: str = ""
     #: path of the network namespace from which it connects; "": the node's.
     network: str = ""
-    #: for a script: its task and its command line.
+    #: for a script: its task and its command line, which is empty for the health check of its image.
     task: str = ""
     argv: tuple[str, ...] = ()
 

@@ -170,7 +170,7 @@ def _registration(
         if check.type == "script":
             runs_in = task or placed.group.task(check.task_name) or placed.group.tasks[0]
             own = names if task is not None else interpolator_of(placed, runs_in, node)
-            argv = tuple(map(own.text, (check.command, *check.args)))
+            argv = () if check.from_image else tuple(map(own.text, (check.command, *check.args)))
             probe = replace(probe, task=runs_in.name, argv=argv)
         # checks without a name of their own share one
         duplicates = sum(check.name == other.name for other in service.checks[:at])

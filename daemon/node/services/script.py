@@ -36,6 +36,9 @@ async def run_script(find_task: FindTask, probe: Probe) -> Result:
     try:
         driver, task_id = find_task(probe.task)
         async with asyncio.timeout(probe.timeout_s):
+            if not probe.argv:
+                problem = await driver.image_health(task_id)
+                return Result(good=not problem, output=problem[-OUTPUT_MAX:])
             ended = await driver.exec(task_id, [*probe.argv], tty=False, io=io)
     except TimeoutError:
         return Result(good=False, output=f"the script did not end within {probe.timeout_s:g} s")

@@ -110,7 +110,7 @@ class Shortfall:
             return f"its driver {check.subject} is unhealthy"
         if kind == "version":
             return f"its agent is too old to support {check.subject}"
-        if kind == "csi":
+        if kind in ("csi", "colocate"):
             return check.reason
         if kind == "volume":
             return f'it offers no host volume "{check.subject}"'
@@ -218,6 +218,7 @@ _VOLUME_LACKS = {
 
 _SIMPLE = {
     "csi": "{subject}",
+    "colocate": "{subject}",
     "volume_sticky": 'drop sticky: host volume "{subject}" on {name} is static',
     "volume_state": 'see why host volume "{subject}" on {name} is not ready',
     "volume_mode": 'request host volume "{subject}" in a mode that it offers on {name}',

@@ -43,10 +43,18 @@ def _task_facts(task: Task) -> tuple[Any, ...]:
 
 def _network_facts(network: Network) -> tuple[Any, ...]:
     ports = sorted(
-        (port.label, port.value, port.to, port.host_network, port.ignore_collision)
+        (port.label, port.value, port.to, port.host_network, port.ignore_collision, port.loopback)
         for port in (*network.reserved_ports, *network.dynamic_ports)
     )
-    return (network.mode, network.hostname, network.dns, network.cni, network.mbits, ports)
+    return (
+        network.mode,
+        network.hostname,
+        network.dns,
+        network.cni,
+        network.mbits,
+        ports,
+        bool(network.aliases),
+    )
 
 
 def _mesh_facts(group: TaskGroup) -> dict[str, Any]:
@@ -76,7 +84,7 @@ def is_destructive(old_job: Job | None, new_job: Job, group_name: str) -> bool:
         return True
     if old.ephemeral_disk != new.ephemeral_disk or old.volumes != new.volumes:
         return True
-    if old.once != new.once or _mesh_facts(old) != _mesh_facts(new):
+    if old.once != new.once or new_job.colocate > old_job.colocate or _mesh_facts(old) != _mesh_facts(new):
         return True
     if old.restart_policy.render_templates != new.restart_policy.render_templates:
         return True

@@ -18,7 +18,7 @@ from daemon.model.alloc import DesiredTransition
 from daemon.model.defaults import canonicalize
 from daemon.model.enums import Trigger
 from daemon.model.errors import InvalidInput, NotFound
-from daemon.model.job import Job, JobSource, TaskGroup
+from daemon.model.job import SUBMITTER_SINCE, Job, JobSource, TaskGroup
 from daemon.model.metrics import AllocMetric
 from daemon.model.plan import GroupAnnotation
 from daemon.model.rollout import for_region
@@ -42,8 +42,10 @@ from daemon.server.why.job import why
 from daemon.state.apply.jobs import changed_kind
 from daemon.state.changes import JobRegistered
 from daemon.state.commands import AllocTransition, EvalsUpsert, JobDeregister, JobRegister
+from daemon.state.job_versions import same_spec
 
 SOURCE_BYTES_MAX = 1_000_000
+_COMMIT_MAX = 80
 
 
 class JobEndpoints:
@@ -147,6 +149,7 @@ class JobEndpoints:
             job,
             submit_time_ns=self._context.clock.now_ns(),
             submitted_by=self._context.submitter(call),
+            commit=job.commit[:_COMMIT_MAX] if self._context.state.feature_level >= SUBMITTER_SINCE else "",
             denied_host_volumes=denied_host_volumes(job, call.rights),
             parent_id="",
             dispatched=False,
@@ -199,6 +202,13 @@ class JobEndpoints:
         job = self._admit(request, call)
         state = self._context.state
         before = state.job(job.namespace, job.id)
+        if request.only_diff:
+            require_volumes(job, call)
+            is_same = before is not None and same_spec(before, job)
+            diff = None if is_same else await in_thread(diff_jobs, before, job)
+            return api.JobPlanResponse(
+                index=state.index, diff=diff, job_modify_index=before.job_modify_index if before else 0
+            )
         annotations: dict[str, GroupAnnotation] = {}
         failed: dict[str, AllocMetric] = {}
         explanations: dict[str, tuple[str, ...]] = {}

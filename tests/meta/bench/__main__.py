@@ -24,6 +24,7 @@ WORKLOADS = (
     "fleet",
     "services",
     "mesh",
+    "apply",
     "templates",
     "list",
     "full",

@@ -95,7 +95,7 @@ def test_all_other_drivers_are_refused():
 
 def test_a_new_field_of_tasks_or_groups_must_be_judged_for_restricted_namespaces():
     counts = [len(msgspec.structs.fields(each)) for each in (Task, TaskGroup, Network)]
-    assert counts == [28, 22, 7], "can the new field reach the host? See rules/restricted.py"
+    assert counts == [28, 22, 8], "can the new field reach the host? See rules/restricted.py"
 
 
 def checked(**check):

@@ -9,22 +9,33 @@ import re
 from pathlib import Path
 
 from daemon.jobspec.hcl.functions.registry import function
+from daemon.jobspec.source import Folder
 
 _SIZE_MAX = 4_000_000
 _WAYS_MAX = 64
 
 
-def _path(text: str, folder: str) -> Path:
+def _path(text: str, folder: Folder) -> Path:
     """The path relative to the job file's folder, or to the working directory if the file exists only there."""
-    path = Path(folder, os.path.expanduser(text))
+    if folder.root:
+        return _inside(Path(folder.path, text), folder)
+    path = Path(folder.path, os.path.expanduser(text))
     return path if path.exists() or not Path(text).exists() else Path.cwd() / text
 
 
-def _read(text: str, folder: str) -> bytes:
+def _inside(path: Path, folder: Folder) -> Path:
+    if folder.root and not Path(os.path.realpath(path)).is_relative_to(os.path.realpath(folder.root)):
+        raise ValueError(f"{path} leads outside of the repository")
+    return path
+
+
+def _read(text: str, folder: Folder) -> bytes:
     path = _path(text, folder)
     if not path.is_file():
         also = "" if path.is_absolute() and text == str(path) else f", nor {Path.cwd() / text}"
-        raise ValueError(f"there is no file {path}{also if Path(folder) != Path.cwd() else ''}")
+        raise ValueError(
+            f"there is no file {path}{also if Path(folder.path) != Path.cwd() and not folder.root else ''}"
+        )
     with path.open("rb") as file:
         data = file.read(_SIZE_MAX + 1)
     if len(data) > _SIZE_MAX:
@@ -33,31 +44,31 @@ def _read(text: str, folder: str) -> bytes:
 
 
 @function("abspath", "string", reads_files=True)
-def abspath(text: str, *, folder: str) -> str:
+def abspath(text: str, *, folder: Folder) -> str:
     """The absolute path."""
     return os.path.abspath(_path(text, folder))
 
 
 @function("basename", "string", reads_files=True)
-def basename(text: str, *, folder: str) -> str:
+def basename(text: str, *, folder: Folder) -> str:
     """The last part of a path."""
     return os.path.basename(text.rstrip("/")) or ("/" if text.startswith("/") else ".")
 
 
 @function("dirname", "string", reads_files=True)
-def dirname(text: str, *, folder: str) -> str:
+def dirname(text: str, *, folder: Folder) -> str:
     """The path without its last part."""
     return os.path.dirname(text) or "."
 
 
 @function("pathexpand", "string", reads_files=True)
-def pathexpand(text: str, *, folder: str) -> str:
+def pathexpand(text: str, *, folder: Folder) -> str:
     """The path with a leading `~` replaced by the home directory."""
-    return os.path.expanduser(text)
+    return text if folder.root else os.path.expanduser(text)
 
 
 @function("file", "string", reads_files=True)
-def file(text: str, *, folder: str) -> str:
+def file(text: str, *, folder: Folder) -> str:
     """The text of a file."""
     try:
         return _read(text, folder).decode()
@@ -66,24 +77,29 @@ def file(text: str, *, folder: str) -> str:
 
 
 @function("filebase64", "string", reads_files=True)
-def filebase64(text: str, *, folder: str) -> str:
+def filebase64(text: str, *, folder: Folder) -> str:
     """The content of a file as base64."""
     return base64.b64encode(_read(text, folder)).decode()
 
 
 @function("fileexists", "string", reads_files=True)
-def fileexists(text: str, *, folder: str) -> bool:
+def fileexists(text: str, *, folder: Folder) -> bool:
     """Whether the file exists."""
     return _path(text, folder).is_file()
 
 
 @function("fileset", "string", "string", reads_files=True)
-def fileset(base: str, pattern: str, *, folder: str) -> list[str]:
+def fileset(base: str, pattern: str, *, folder: Folder) -> list[str]:
     """The files below a folder that match a pattern."""
     if pattern.startswith("/") or ".." in pattern.split("/"):
         raise ValueError("the pattern must stay inside the directory")
     root = _path(base, folder)
-    found = {path for each in _without_braces(pattern) for path in root.glob(each) if path.is_file()}
+    found = {
+        path
+        for each in _without_braces(pattern)
+        for path in root.glob(each)
+        if _inside(path, folder).is_file()
+    }
     return sorted(str(path.relative_to(root)) for path in found)
 
 

@@ -1,0 +1,299 @@
+"""The kinds of objects that a folder can declare: how each is compared with the cluster, written, and removed."""
+
+from __future__ import annotations
+
+import hashlib
+import uuid
+from abc import ABC, abstractmethod
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from msgspec.structs import asdict, replace
+
+from daemon.api import acl, csi, jobs, namespaces, node_pools, quotas, variables, volumes
+from daemon.api.operation import Operation
+from daemon.cli.commands import csi as csi_command
+from daemon.cli.commands import volumes as volume_command
+from daemon.cli.session import Session
+from daemon.jobspec.render import render_diff
+from daemon.model.base import encode
+from daemon.model.errors import NotFound
+from daemon.model.job import Job, JobSource
+from daemon.model.policies import Constraint
+from daemon.model.volume import MKDIR, USUAL_CAPABILITIES, DynamicVolume
+
+if TYPE_CHECKING:
+    from daemon.compose.storage import Needs
+    from daemon.jobspec.csi_volume_file import CSIVolumeFile
+
+CREATE, UPDATE, REMOVE = "create", "update", "remove"
+#: in the order in which they are written.
+KINDS = ("quota", "pool", "namespace", "policy", "volume", "variable", "job")
+_JOB_S = 60.0
+
+
+class Key(NamedTuple):
+    """What identifies an object. The region is "" unless its file names one."""
+
+    kind: str
+    region: str
+    namespace: str
+    name: str
+
+    def __str__(self) -> str:
+        """For messages."""
+        where = f' in namespace "{self.namespace}"' if self.namespace not in ("", "default") else ""
+        return f'{self.kind} "{self.name}"{where}' + (f' of region "{self.region}"' if self.region else "")
+
+    def at(self, session: Session) -> dict[str, Any]:
+        """The fields of a request about it."""
+        return {"namespace": self.namespace, "region": self.region or session.settings.region}
+
+
+class Difference(NamedTuple):
+    """`action` is "" when there is none."""
+
+    action: str = ""
+    details: tuple[str, ...] = ()
+
+
+@dataclass
+class Resource(ABC):
+    """One declared object."""
+
+    key: Key
+
+    @abstractmethod
+    def compare(self, session: Session) -> Difference:
+        """What the cluster lacks."""
+
+    @abstractmethod
+    def write(self, session: Session) -> int:
+        """Create or update it. Returns the create index, if the object is new; 0: it is unknown."""
+
+
+class _Calls(NamedTuple):
+    get: Operation[Any, Any]
+    got: str
+    put: Operation[Any, Any]
+    given: str
+    delete: Operation[Any, Any]
+
+
+_NAMED = {
+    "quota": _Calls(quotas.QUOTA_GET, "quota", quotas.QUOTA_PUT, "quota", quotas.QUOTA_DELETE),
+    "pool": _Calls(
+        node_pools.NODE_POOL_GET, "node_pool", node_pools.NODE_POOL_PUT, "pool", node_pools.NODE_POOL_DELETE
+    ),
+    "namespace": _Calls(
+        namespaces.NAMESPACE_GET, "namespace", namespaces.NAMESPACE_PUT, "spec", namespaces.NAMESPACE_DELETE
+    ),
+    "policy": _Calls(acl.POLICY_GET, "policy", acl.POLICY_PUT, "policy", acl.POLICY_DELETE),
+}
+
+
+def stored(session: Session, key: Key) -> Any:
+    """The object in the cluster; None when there is none. Not for volumes."""
+    at = key.at(session) | {"allow_stale": False}
+    try:
+        if key.kind == "job":
+            return session.call(jobs.JOB_GET, id=key.name, **at).job
+        if key.kind == "variable":
+            return session.call(variables.VARIABLE_GET, path=key.name, **at).variable
+        return getattr(session.call(_NAMED[key.kind].get, name=key.name, **at), _NAMED[key.kind].got)
+    except NotFound:
+        return None
+
+
+def remove(session: Session, key: Key, found: Any) -> None:
+    """Remove an object that `stored` has found."""
+    if key.kind == "job":
+        everywhere = found.multiregion is not None
+        session.call(jobs.JOB_DEREGISTER, id=key.name, purge=True, global_=everywhere, **key.at(session))
+    elif key.kind == "variable":
+        session.call(variables.VARIABLE_DELETE, path=key.name, **key.at(session))
+    else:
+        session.call(_NAMED[key.kind].delete, name=key.name)
+
+
+def _changed(old: Any, new: Any, names: Any) -> Difference:
+    differing = tuple(f"{name} changes" for name in names if getattr(old, name) != getattr(new, name))
+    return Difference(UPDATE if differing else "", differing)
+
+
+@dataclass
+class Named(Resource):
+    """A quota, node pool, namespace or policy."""
+
+    spec: Any
+
+    def compare(self, session: Session) -> Difference:
+        """Field by field."""
+        found = stored(session, self.key)
+        if found is None:
+            return Difference(CREATE)
+        if self.key.kind == "quota":
+            found = replace(found, limits=tuple(replace(each, hash=b"") for each in found.limits))
+        if self.key.kind == "policy":
+            # a file has only the rules
+            self.spec = replace(self.spec, description=found.description, job_acl=found.job_acl)
+        return _changed(found, self.spec, (name for name in asdict(self.spec) if not name.endswith("_index")))
+
+    def write(self, session: Session) -> int:
+        """Replace all its settings."""
+        calls = _NAMED[self.key.kind]
+        session.call(calls.put, **{calls.given: self.spec})
+        return int(getattr(stored(session, self.key), "create_index", 0))
+
+
+@dataclass(repr=False)
+class Secrets(Resource):
+    """A variable with the secrets of a Compose service."""
+
+    items: dict[str, str]
+
+    def compare(self, session: Session) -> Difference:
+        """Other items of the variable do not count, and no value is shown."""
+        found = stored(session, self.key)
+        if found is None:
+            return Difference(CREATE)
+        differing = tuple(
+            f"{name} changes" for name, value in self.items.items() if found.items.get(name) != value
+        )
+        return Difference(UPDATE if differing else "", differing)
+
+    def write(self, session: Session) -> int:
+        """Other items are kept."""
+        found = stored(session, self.key)
+        wish: dict[str, Any] = {
+            "items": (found.items if found else {}) | self.items,
+            "check_index": found.modify_index if found else 0,
+        }
+        wish["jobs"] = found.jobs if found else ()
+        return session.call(variables.VARIABLE_PUT, path=self.key.name, **wish, **self.key.at(session)).index
+
+
+@dataclass
+class HostVolume(Resource):
+    """A dynamic host volume, which its name identifies."""
+
+    #: None: somebody else provides it.
+    spec: DynamicVolume | None
+    #: for those of a Compose project: the names of all of them, which must be on one node.
+    beside: tuple[str, ...] = ()
+
+    def _all(self, session: Session) -> list[DynamicVolume]:
+        return [
+            each
+            for page in session.pages(volumes.VOLUME_LIST, **self.key.at(session))
+            for each in page.volumes
+        ]
+
+    def _own(self, session: Session) -> DynamicVolume | None:
+        return next((each for each in self._all(session) if each.name == self.key.name), None)
+
+    def compare(self, session: Session) -> Difference:
+        """The volume of a Compose project only has to exist."""
+        if self.spec is None:
+            return Difference()
+        found = self._own(session)
+        if found is None:
+            return Difference(CREATE)
+        names = ("capabilities", "parameters", "requested_capacity_min_bytes", "requested_capacity_max_bytes")
+        return _changed(found, self.spec, () if self.beside else names)
+
+    def write(self, session: Session) -> int:
+        """Wait until it is ready."""
+        assert self.spec is not None
+        found, spec = self._own(session), self.spec
+        if self.beside:
+            nodes = (each.node_id for each in self._all(session) if each.name in self.beside)
+            spec = replace(spec, node_id=next(nodes, ""))
+        volume_command.put_host_volume(
+            session, replace(spec, id=(found or spec).id), self.key.namespace, is_new=found is None
+        )
+        return 0
+
+
+@dataclass(repr=False)
+class StorageVolume(Resource):
+    """A CSI volume. It is created, but never changed."""
+
+    spec: CSIVolumeFile
+
+    def compare(self, session: Session) -> Difference:
+        """Whether it exists."""
+        try:
+            session.call(csi.CSI_GET, id=self.key.name, **self.key.at(session))
+        except NotFound:
+            return Difference(CREATE)
+        return Difference()
+
+    def write(self, session: Session) -> int:
+        """Wait until it is ready."""
+        csi_command.put(session, self.spec, detach=False)
+        return 0
+
+
+@dataclass
+class DeclaredJob(Resource):
+    """A job."""
+
+    job: Job
+    source: JobSource
+    #: of the job in the cluster when it was compared.
+    modify_index: int = 0
+    answer: jobs.JobRegisterResponse | None = None
+
+    @property
+    def digest(self) -> str:
+        """Identifies what the file says."""
+        return hashlib.sha256(encode(replace(self.job, commit=""))).hexdigest()[:10]
+
+    def compare(self, session: Session) -> Difference:
+        """The servers also check the job."""
+        block, details, actions = self.job.multiregion, [], set()
+        for at in [{"region": name} for name in block.names] if block else [{}]:
+            wish = self.key.at(session) | at
+            answer = session.call(jobs.JOB_PLAN, job=self.job, only_diff=True, timeout_s=_JOB_S, **wish)
+            self.modify_index = answer.job_modify_index
+            if answer.diff is not None:
+                actions.add(UPDATE if answer.job_modify_index else CREATE)
+                details += (
+                    render_diff(answer.diff, brief=True).splitlines()[1:] if answer.job_modify_index else []
+                )
+        return Difference(max(actions, default=""), tuple(details))
+
+    def write(self, session: Session) -> int:
+        """Raises: Conflict, if somebody has changed the job since it was compared."""
+        is_local = self.job.multiregion is None
+        wish = {"enforce_index": is_local, "job_modify_index": self.modify_index, **self.key.at(session)}
+        self.answer = session.call(
+            jobs.JOB_REGISTER, job=self.job, submission=self.source, timeout_s=_JOB_S, **wish
+        )
+        for warning in self.answer.warnings:
+            session.console.warn(f"{self.key}: {warning}")
+        return self.answer.job_modify_index
+
+
+def needed(job: Job, needs: Needs, region: str = "") -> Iterator[Resource]:
+    """The volumes and variables of a Compose project."""
+    for name, is_own in needs.volumes.items():
+        spec = DynamicVolume(
+            id=str(uuid.uuid4()),
+            name=name,
+            node_id="",
+            node_pool=job.node_pool,
+            plugin_id=MKDIR,
+            capabilities=USUAL_CAPABILITIES,
+            constraints=(Constraint(l_target="${attr.driver.docker}", operand="is_set"),),
+            # as in Docker; the directory above it is closed
+            parameters={"mode": "0755"},
+            revision=1,
+        )
+        yield HostVolume(
+            Key("volume", region, job.namespace, name), spec if is_own else None, tuple(needs.volumes)
+        )
+    for path, items in needs.variables.items():
+        yield Secrets(Key("variable", region, job.namespace, path), items)

@@ -1,0 +1,163 @@
+"""`encamp apply`."""
+
+from __future__ import annotations
+
+import gc
+import os
+import signal
+import sys
+from pathlib import Path
+
+import click
+
+from daemon.cli import connect
+from daemon.cli.apply import git, health
+from daemon.cli.apply.changes import Run
+from daemon.cli.apply.folder import Folder
+from daemon.cli.apply.record import Record
+from daemon.cli.apply.resources import DeclaredJob
+from daemon.cli.apply.sets import ApplySet
+from daemon.cli.apply.watch import Watch
+from daemon.cli.console import Console
+from daemon.cli.durations import DURATION
+from daemon.cli.framework import command, option, settings_of
+from daemon.model.errors import Conflict, InvalidInput
+
+DRIFT = 2
+
+
+@command(
+    "apply",
+    example="encamp apply cluster/\nencamp apply -check cluster/\nencamp apply -watch -prune https://git.example/ops.git",
+)
+@click.argument("source", metavar="DIR|URL")
+@option("-yes", is_flag=True, help="Do not ask before applying the plan.")
+@option("-check", is_flag=True, help="Only show the plan. Exits 2 when the cluster differs from the folder.")
+@option(
+    "-prune", is_flag=True, help="Remove what this set has created and no longer declares, except volumes."
+)
+@option(
+    "-set",
+    "name",
+    default="",
+    metavar="NAME",
+    help="Name of the set. Default: that of the folder or repository.",
+)
+@option("-detach", is_flag=True, help="Do not wait until the jobs are healthy.")
+@option(
+    "-timeout",
+    "timeout_s",
+    type=DURATION,
+    default=900.0,
+    metavar="TIME",
+    help="Longest wait for that. Default: 15m.",
+)
+@option("-watch", is_flag=True, help="Follow a git repository, and apply each new commit without asking.")
+@option(
+    "-branch", default="", metavar="NAME", help="With -watch: the branch. Default: that of the repository."
+)
+@option(
+    "-path", default="", metavar="DIR", help="With -watch: the folder in the repository. Default: all of it."
+)
+@option(
+    "-interval",
+    "interval_s",
+    type=DURATION,
+    default=30.0,
+    metavar="TIME",
+    help="With -watch: time between two polls. Default: 30s.",
+)
+@option(
+    "-with-policies", "with_policies", is_flag=True, help="With -watch: also apply ACL policies and quotas."
+)
+@click.pass_context
+def apply(
+    ctx: click.Context,
+    /,
+    source: str,
+    *,
+    yes: bool,
+    check: bool,
+    prune: bool,
+    name: str,
+    detach: bool,
+    timeout_s: float,
+    watch: bool,
+    branch: str,
+    path: str,
+    interval_s: float,
+    with_policies: bool,
+) -> int:
+    """Make the cluster match a folder of jobs, Compose files, namespaces, node pools, policies, quotas and volumes.
+
+    It shows one plan, asks, applies it in the order of dependencies, and waits until all jobs are healthy. If any file
+    has an error, nothing is applied. `encamp help apply` explains the names of the files.
+
+    Exits 0 when all is as declared, 1 on an error or a failed job, and 2 when jobs are not healthy in time.
+    """
+    settings = settings_of(ctx)
+    settings.merge_environment(os.environ)
+    console = Console(settings.color)
+    if check if watch else (branch or path):
+        raise InvalidInput("-check cannot be used with -watch, and -branch and -path need it")
+    location = str(Path(source).resolve()) if Path(source).exists() or not watch else source
+    if watch:
+        shown = " ".join(filter(None, (git.without_password(location), branch, path)))
+        skipped = () if with_policies else ("policy", "quota")
+        # so that the lock is released, and the checkout removed
+        signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
+        of = ApplySet.of(shown, name, path or location)
+        Watch(settings, console, location, branch or "HEAD", path, of, prune, skipped).run(
+            max(interval_s, 0.1)
+        )
+    if not Path(source).is_dir():
+        raise InvalidInput(
+            f"{git.without_password(source)} is not a folder; use `job run` for a file, or -watch for a URL"
+        )
+    # almost nothing becomes garbage before the command ends
+    gc.set_threshold(100_000, 50, 100)
+    of, commit = ApplySet.of(location, name, location), git.commit_of(Path(source))
+    declared = Folder(Path(source), settings, console, os.environ, commit=commit).read()
+    if not declared and not prune:
+        raise InvalidInput(
+            f"{source} declares nothing; `encamp help apply` lists the names of the files that count"
+        )
+    with connect.session(settings, console) as session:
+        run = Run(session, Record(session, of.name), declared, prune)
+        if check:
+            changes = run.plan()
+            console.lines(run.lines(changes))
+            return DRIFT if changes else 0
+        _apply(run, of, commit, is_confirmed=yes)
+        return (
+            0
+            if detach
+            else health.wait(session, [each for each in declared if isinstance(each, DeclaredJob)], timeout_s)
+        )
+
+
+def _apply(run: Run, of: ApplySet, commit: str, *, is_confirmed: bool) -> None:
+    """The lock is not held while a person reads the plan, so the plan is made again under it."""
+    console, shown = run.session.console, None
+    if not is_confirmed:
+        of.claim(run.record, prune=run.prune)
+        shown = run.plan()
+        console.lines(run.lines(shown))
+        if not shown:
+            return
+        if not sys.stdin.isatty():
+            raise InvalidInput("nothing was applied, because there is no terminal to ask; add -yes")
+        click.confirm("Apply this plan?", default=False, abort=True)
+    with run.record.locked():
+        of.claim(run.record, prune=run.prune)
+        changes = run.plan()
+        if shown is None:
+            console.lines(run.lines(changes))
+        elif changes != shown:
+            raise Conflict(
+                "the cluster has changed since the plan was shown; nothing was applied, so run the command again"
+            )
+        run.record.notes |= {"commit": "", "error": ""}
+        run.apply(changes)
+        run.record.notes["commit"] = commit
+        run.record.save()

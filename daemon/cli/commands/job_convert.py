@@ -1,0 +1,40 @@
+"""`encamp job convert`: prints the job file that a Compose file becomes."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import click
+
+from daemon.cli import job_file
+from daemon.cli.console import Console
+from daemon.cli.framework import command, settings_of
+from daemon.cli.text import clean
+
+
+@command("convert", example="encamp job convert compose.yaml > shop.nomad.hcl")
+@job_file.compose_options
+@click.pass_context
+def convert(ctx: click.Context, /, file: str, **given: Any) -> None:
+    """Print a Compose file as the job file that `job run` would submit. It needs no agent.
+
+    `job run` creates the volumes and variables of a Compose file, but not those of a job file. A comment lists them.
+    """
+    console = Console(settings_of(ctx).color)
+    result = job_file.checked(console, file, job_file.parse_compose(*job_file.read_file(file), **given))
+    head, _, rest = result.source.source.partition("\n")
+    needs = [
+        f"echo 'name = \"{name}\"' | encamp volume create -"
+        for name, is_own in result.needs.volumes.items()
+        if is_own
+    ]
+    needs += [
+        f"encamp var put {path} {' '.join(f'{key}=...' for key in items)}"
+        for path, items in result.needs.variables.items()
+    ]
+    lines = [
+        head,
+        *(["# Unless they exist, create these first:"] if needs else []),
+        *(clean(f"#   {each}") for each in needs),
+    ]
+    console.write_bytes("\n".join((*lines, rest)).encode())

@@ -1,0 +1,228 @@
+"""Checks the values of a service, and rewrites each short form as the long one. Pure.
+
+Theory: after this step a key has one form, that of `docker compose config`, so that files can be merged.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+from collections.abc import Callable
+from typing import Any, NoReturn
+
+from daemon.jobspec.body import Value, wrap
+from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, error, nearest
+from daemon.jobspec.duration import parse_duration
+
+#: takes a value and the folder of its file. Raises: DiagnosticError.
+Form = Callable[[Value, str], Any]
+PORTS_MAX = 256
+_SIZE = re.compile(r"([0-9]{1,15}(?:\.[0-9]{1,9})?) ?([kmgt]?)i?b?")
+_RANGE = r"[0-9]{1,5}(?:-[0-9]{1,5})?"
+_PORT = re.compile(rf"(?:(?:(\[.*\]|[0-9a-fA-F.:]*):)?({_RANGE})?:)?({_RANGE})(?:/(\w+))?")
+_TRUTH = dict.fromkeys(("true", "yes", "y", "on"), True) | dict.fromkeys(("false", "no", "n", "off"), False)
+
+
+def refuse(value: Value, message: str, advice: str = "") -> NoReturn:
+    """Raises: DiagnosticError."""
+    raise DiagnosticError(error(message, value.range, suggestion=advice))
+
+
+def apply(form: Form, value: Value, folder: str) -> Value:
+    """The long form of a value. It keeps its place, and its tag for merging."""
+    if value.data is None:
+        return value
+    result = form(value, folder)
+    result = result if isinstance(result, Value) else wrap(result, value.range)
+    return type(value)(result.data, value.range, result.keys)
+
+
+def text(value: Value, _: str = "") -> str:
+    """A string; numbers and booleans as Compose prints them."""
+    data = value.data
+    if isinstance(data, dict | list) or data is None:
+        refuse(value, f"expected a string, found {value.kind}")
+    if isinstance(data, float) and data.is_integer() and abs(data) < 1e21:
+        return str(int(data))
+    return str(data).lower() if isinstance(data, bool) else str(data)
+
+
+def flag(value: Value, _: str = "") -> bool:
+    """A boolean, which a variable may have provided."""
+    found = _TRUTH.get(text(value).lower())
+    return refuse(value, "expected true or false") if found is None else found
+
+
+def number(value: Value, _: str = "") -> float:
+    """A number that is not negative."""
+    word = text(value)
+    return (
+        float(word)
+        if re.fullmatch(r"[0-9]{1,9}(\.[0-9]*)?|\.[0-9]+", word)
+        else refuse(value, "expected a number")
+    )
+
+
+def integer(value: Value, _: str = "") -> int:
+    """A whole number."""
+    word = text(value)
+    return int(word) if re.fullmatch(r"-?[0-9]{1,18}", word) else refuse(value, "expected a whole number")
+
+
+def mode(value: Value, _: str = "") -> int:
+    """Permissions; in a string they are octal."""
+    is_octal = isinstance(value.data, str) and re.fullmatch(r"[0-7]{1,5}", value.data)
+    return int(value.data, 8) if is_octal else integer(value)
+
+
+def size(value: Value, _: str = "") -> int:
+    """Bytes."""
+    found = _SIZE.fullmatch(text(value).lower()) or refuse(value, "expected a size such as 512m")
+    return int(float(found[1]) * 1024 ** " kmgt".index(found[2] or " "))
+
+
+def duration(value: Value, _: str = "") -> int:
+    """Nanoseconds."""
+    try:
+        return parse_duration(text(value))
+    except ValueError:
+        refuse(value, "expected a duration such as 1m30s")
+
+
+def path(value: Value, folder: str) -> str:
+    """A path on the machine of the command."""
+    return os.path.normpath(os.path.join(folder, text(value)))
+
+
+def anything(value: Value, _: str = "") -> Value:
+    """A value that is not used."""
+    return value
+
+
+def words(value: Value, _: str = "") -> list[str]:
+    """A command line."""
+    if isinstance(value.data, list):
+        return [text(each) for each in value.data]
+    try:
+        return shlex.split(text(value))
+    except ValueError as failure:
+        refuse(value, f"this command cannot be split into words: {str(failure).lower()}")
+
+
+def each_of(form: Form, *, or_one: bool = False) -> Form:
+    """A list. An entry may stand for several, which its form returns as a tuple."""
+
+    def read(value: Value, folder: str) -> Value:
+        if not isinstance(value.data, list) and not or_one:
+            refuse(value, f"expected a list, found {value.kind}")
+        entries = []
+        for entry in value.data if isinstance(value.data, list) else [value]:
+            result = form(entry, folder)
+            for each in result if isinstance(result, tuple) else (result,):
+                entries.append(each if isinstance(each, Value) else wrap(each, entry.range))
+        return Value(entries, value.range)
+
+    return read
+
+
+def named(form: Form, short: Callable[[str], tuple[str, Any]] | None = None) -> Form:
+    """A mapping of names. `short`: the name and the value of a string, if a list of strings may replace the mapping."""
+
+    def read(value: Value, folder: str) -> Value:
+        if isinstance(value.data, list) and short is not None:
+            pairs = [(*short(text(each)), each.range) for each in value.data]
+            data = {name: wrap(inner, place) for name, inner, place in pairs}
+            value = Value(data, value.range, {name: place for name, _, place in pairs})
+        if not isinstance(value.data, dict):
+            refuse(value, f"expected a mapping, found {value.kind}")
+        return Value(_all(value, dict.fromkeys(value.data, form), folder), value.range, value.keys)
+
+    return read
+
+
+def keyed(forms: dict[str, Form], short: Callable[[Value, str], Any] | None = None) -> Form:
+    """A mapping with known keys. `short`: the form of anything else."""
+
+    def read(value: Value, folder: str) -> Any:
+        if not isinstance(value.data, dict):
+            return short(value, folder) if short else refuse(value, f"expected a mapping, found {value.kind}")
+        return Value(_all(value, forms, folder), value.range, value.keys)
+
+    return read
+
+
+def _all(value: Value, forms: dict[str, Form], folder: str) -> dict[str, Value]:
+    """Reports all errors together."""
+    result, found = {}, list[Diagnostic]()
+    for key, inner in value.data.items():
+        if key in forms:
+            try:
+                result[key] = apply(forms[key], inner, folder)
+            except DiagnosticError as failure:
+                found += failure.diagnostics
+        elif not key.startswith("x-"):
+            place = value.keys.get(key, inner.range)
+            found.append(error(f'there is no key "{key}" here', place, suggestion=nearest(key, forms)))
+    if found:
+        raise DiagnosticError(*found)
+    return result
+
+
+def forms(form: Form, names: str) -> dict[str, Form]:
+    """The same form for several keys."""
+    return dict.fromkeys(names.split(), form)
+
+
+def assignment(word: str) -> tuple[str, str | None]:
+    """`NAME=VALUE`; without the sign, the value is None."""
+    name, sign, value = word.partition("=")
+    return name, value if sign else None
+
+
+def numbers(value: Value, span: str) -> range:
+    """The ports of `80` or `8000-8010`."""
+    low, _, high = span.partition("-")
+    found = range(int(low), int(high or low) + 1) if re.fullmatch(_RANGE, span) else range(0)
+    if not found or found[-1] > 65535 or len(found) > PORTS_MAX:
+        refuse(value, f"expected a port up to 65535, or a range of at most {PORTS_MAX}")
+    return found
+
+
+def ports(value: Value, _: str) -> tuple[dict[str, Any], ...]:
+    """`[[IP:]PUBLISHED:]TARGET[/PROTOCOL]`."""
+    found = _PORT.fullmatch(text(value)) or refuse(
+        value, 'expected ports such as "8080:80" or "127.0.0.1:53:53/udp"'
+    )
+    address, outer, inner, protocol = found.groups("")
+    targets = numbers(value, inner)
+    published = (
+        [str(each) for each in numbers(value, outer)]
+        if outer and len(targets) > 1
+        else [outer] * len(targets)
+    )
+    if len(published) != len(targets):
+        refuse(value, "the two ranges of ports have different lengths")
+    rest = {"protocol": protocol.lower() or "tcp", "host_ip": address.strip("[]")}
+    return tuple({"target": to, "published": at, **rest} for at, to in zip(published, targets, strict=True))
+
+
+def mount(value: Value, _: str) -> dict[str, Any]:
+    """`[SOURCE:]TARGET[:OPTIONS]`."""
+    parts = text(value).split(":")
+    if len(parts) > 3 or not all(parts):
+        refuse(value, "expected SOURCE:TARGET, or SOURCE:TARGET:OPTIONS")
+    source, target, options = ["", *parts, ""] if len(parts) == 1 else [*parts, ""][:3]
+    result: dict[str, Any] = {"type": "bind" if source[:1] in (".", "/", "~") else "volume", "source": source}
+    flags = options.split(",")
+    result |= {"target": target, "read_only": "ro" in flags, "volume": {"nocopy": "nocopy" in flags}}
+    propagation = next((each for each in flags if each.endswith(("shared", "slave", "private"))), "")
+    return result | {"bind": {"propagation": propagation}}
+
+
+def hosts(value: Value, _: str) -> list[str]:
+    """`NAME=ADDRESS` for each entry of `extra_hosts`."""
+    if isinstance(value.data, dict):
+        listed = each_of(text, or_one=True)
+        return [f"{name}={each}" for name, inner in value.data.items() for each in listed(inner, "").plain()]
+    return [each if "=" in each else each.replace(":", "=", 1) for each in each_of(text)(value, "").plain()]

@@ -1,0 +1,165 @@
+"""The keys of a Compose file, each with its form. Pure.
+
+Source: the Compose Specification.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from daemon.compose import forms as f
+from daemon.compose.forms import Form, each_of, forms, keyed, named
+from daemon.jobspec.body import Value, wrap
+
+#: keys of a service that have no meaning in a cluster.
+IGNORED = """attach develop annotations isolation cgroup_parent blkio_config memswap_limit mem_swappiness
+oom_kill_disable cpu_count cpu_percent cpu_period cpu_quota cpu_rt_period cpu_rt_runtime cpu_shares"""
+#: key -> what to do instead.
+REFUSED = {
+    "volumes_from": "mount the same named volumes in both services",
+    "external_links": "use the name of the other job's service: NAME.service.encamp",
+    "label_file": "write the labels into the file",
+    "use_api_socket": "mount /var/run/docker.sock",
+    **dict.fromkeys(("post_start", "pre_stop"), "convert the file, and add a task with a lifecycle block"),
+    **dict.fromkeys(
+        ("mac_address", "credential_spec", "device_cgroup_rules", "provider", "models"), "remove it"
+    ),
+}
+_TEXTS, _TEXT_OR_MORE = each_of(f.text), each_of(f.text, or_one=True)
+_PAIRS = named(f.text, f.assignment)
+
+
+def _mount(value: Value, folder: str) -> Value:
+    """A relative path becomes `local`: a path on the machine of the command, and not of the node."""
+    found = _MOUNT(value, folder)
+    found = found if isinstance(found, Value) else wrap(found, value.range)
+    plain = found.plain()
+    if not plain.get("target") or not plain.get("type"):
+        f.refuse(value, "a mount needs a type and a target")
+    found.data["target"] = Value(plain["target"].rstrip("/") or "/", value.range)
+    if plain["type"] == "bind" and not (plain.get("source") or "/").startswith(("/", "~")):
+        found.data["local"] = Value(f.path(found.data["source"], folder), value.range)
+    return found
+
+
+def _device(value: Value, _: str) -> dict[str, Any]:
+    source, target, access = [*f.text(value).split(":"), "", ""][:3]
+    target, access = (target, access) if target.startswith("/") else (source, target)
+    return {"source": source, "target": target, "permissions": access or "rwm"}
+
+
+def _test(value: Value, folder: str) -> Any:
+    return _TEXTS(value, folder) if isinstance(value.data, list) else ["CMD-SHELL", f.text(value)]
+
+
+_MOUNT = keyed(
+    {
+        **forms(f.text, "type source target consistency"),
+        "read_only": f.flag,
+        "bind": keyed(forms(f.text, "propagation selinux recursive") | {"create_host_path": f.flag}),
+        "volume": keyed({"nocopy": f.flag, "subpath": f.text, "labels": f.anything}),
+        "tmpfs": keyed({"size": f.size, "mode": f.mode}),
+        "image": f.anything,
+    },
+    f.mount,
+)
+_PORT = keyed(
+    forms(f.text, "name published host_ip protocol app_protocol mode") | {"target": f.integer}, f.ports
+)
+_GRANT = keyed(
+    {**forms(f.text, "source target"), **forms(f.integer, "uid gid"), "mode": f.mode},
+    lambda value, _: {"source": f.text(value)},
+)
+_ENV_FILE = keyed(
+    {"path": f.path, "required": f.flag, "format": f.text},
+    lambda value, folder: {"path": f.path(value, folder)},
+)
+_HEALTHCHECK = keyed(
+    {"test": _test, "retries": f.integer, "disable": f.flag}
+    | forms(f.duration, "interval timeout start_period start_interval")
+)
+_DEPENDENCY = keyed({"condition": f.text, **forms(f.flag, "restart required")})
+_ATTACHMENT = keyed(
+    {"aliases": _TEXTS}
+    | forms(f.anything, "priority gw_priority driver_opts interface_name")
+    | forms(f.anything, "ipv4_address ipv6_address link_local_ips mac_address")
+)
+_GPU = keyed(
+    forms(f.text, "driver count") | forms(_TEXTS, "capabilities device_ids") | {"options": f.anything}
+)
+_RESOURCES = keyed({"cpus": f.number, "memory": f.size, "pids": f.integer, "devices": each_of(_GPU)})
+_DEPLOY = keyed(
+    {
+        "replicas": f.integer,
+        "labels": _PAIRS,
+        "resources": keyed(forms(_RESOURCES, "limits reservations")),
+        "restart_policy": keyed(
+            {"condition": f.text, "max_attempts": f.integer} | forms(f.duration, "delay window")
+        ),
+        **forms(f.text, "mode endpoint_mode"),
+        **forms(f.anything, "placement update_config rollback_config"),
+    }
+)
+_LIMIT = keyed(
+    forms(f.integer, "soft hard"), lambda value, _: dict.fromkeys(("soft", "hard"), f.integer(value))
+)
+SERVICE: dict[str, Form] = {
+    **forms(f.anything, f"build {IGNORED} {' '.join(REFUSED)}"),
+    **forms(
+        f.text, "image restart container_name hostname domainname network_mode user working_dir stop_signal"
+    ),
+    **forms(f.text, "runtime platform pull_policy cpuset pid ipc uts userns_mode cgroup"),
+    **forms(f.flag, "read_only init stdin_open tty privileged"),
+    **forms(f.integer, "scale pids_limit oom_score_adj"),
+    **forms(f.size, "mem_limit mem_reservation shm_size"),
+    **forms(f.words, "command entrypoint"),
+    **forms(_TEXTS, "expose links cap_add cap_drop security_opt dns_opt group_add profiles"),
+    **forms(_TEXT_OR_MORE, "dns dns_search tmpfs"),
+    **forms(_PAIRS, "environment labels sysctls storage_opt"),
+    **forms(each_of(_GRANT), "secrets configs"),
+    "cpus": f.number,
+    "gpus": each_of(lambda value, folder: {} if value.data == "all" else _GPU(value, folder), or_one=True),
+    "stop_grace_period": f.duration,
+    "env_file": each_of(_ENV_FILE, or_one=True),
+    "ports": each_of(_PORT),
+    "volumes": each_of(_mount),
+    "devices": each_of(keyed(forms(f.text, "source target permissions"), _device)),
+    "extra_hosts": f.hosts,
+    "healthcheck": _HEALTHCHECK,
+    "depends_on": named(_DEPENDENCY, lambda name: (name, {"condition": "service_started"})),
+    "networks": named(_ATTACHMENT, lambda name: (name, None)),
+    "deploy": _DEPLOY,
+    "ulimits": named(_LIMIT),
+    "logging": keyed({"driver": f.text, "options": _PAIRS}),
+    "extends": keyed({"service": f.text, "file": f.path}, lambda value, _: {"service": f.text(value)}),
+    "x-encamp": keyed({"once": f.flag}),
+}
+_SHARED: dict[str, Form] = {
+    **forms(f.text, "name driver"),
+    **forms(f.anything, "labels driver_opts"),
+    "external": lambda value, _: isinstance(value.data, dict) or f.flag(value),
+}
+_CONTENT = keyed(_SHARED | {"file": f.path} | forms(f.text, "environment content template_driver"))
+_PATHS = each_of(f.path, or_one=True)
+FILE = keyed(
+    {
+        **forms(f.text, "name version"),
+        "services": named(keyed(SERVICE)),
+        "volumes": named(keyed(_SHARED)),
+        "networks": named(
+            keyed(
+                _SHARED | {"internal": f.flag} | forms(f.anything, "ipam attachable enable_ipv4 enable_ipv6")
+            )
+        ),
+        **forms(named(_CONTENT), "secrets configs"),
+        "include": each_of(
+            keyed(
+                {"path": _PATHS, "env_file": _PATHS, "project_directory": f.path},
+                lambda value, folder: {"path": [f.path(value, folder)]},
+            )
+        ),
+        "x-encamp": keyed(
+            {"spread": f.flag, "namespace": f.text, "node_pool": f.text, "datacenters": _TEXTS}
+        ),
+    }
+)

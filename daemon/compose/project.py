@@ -1,0 +1,251 @@
+"""Makes one project of Compose files: merges them, and resolves `extends`, `include`, profiles and `env_file`."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+from daemon.compose import forms
+from daemon.compose.files import Files
+from daemon.compose.keys import FILE
+from daemon.compose.variables import Variables, read_env_file
+from daemon.compose.yaml_text import Replacing, read_yaml
+from daemon.jobspec.body import Value, wrap
+from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, error, nearest
+from daemon.jobspec.source import Range, Source
+
+#: of `extends` and `include`.
+_CHAIN_MAX = 16
+_SECTIONS = ("services", "volumes", "networks", "secrets", "configs")
+
+
+@dataclass(frozen=True)
+class Options:
+    """What the command adds to a Compose file."""
+
+    #: further files, which override it.
+    overrides: Sequence[str] = ()
+    name: str = ""
+    #: for a project that has no name of its own; "": that of its folder.
+    default_name: str = ""
+    profiles: Sequence[str] = ()
+    #: (): `.env` beside the file, if there is one.
+    env_files: Sequence[str] = ()
+    environment: Mapping[str, str] = field(default_factory=dict)
+    #: no file outside of this folder is read; "": any.
+    root: str = ""
+
+
+@dataclass(frozen=True)
+class Project:
+    """The long form of all files together. Keys with the value null are left out."""
+
+    name: str
+    whole: Value
+    environment: Mapping[str, str]
+    files: Files
+
+    def section(self, name: str) -> dict[str, Value]:
+        """The services, the volumes, and so on."""
+        return entries(self.whole, name)
+
+
+def entries(value: Value, key: str) -> dict[str, Value]:
+    """A mapping inside a mapping. Its entries without a value are empty mappings."""
+    inner = value.data[key].data or {} if key in value.data else {}
+    return {name: Value({}, each.range) if each.data is None else each for name, each in inner.items()}
+
+
+def load(source: Source, options: Options, found: list[Diagnostic]) -> Project:
+    """The project of a file. Raises: DiagnosticError."""
+    files, folder = Files(options.root), os.path.dirname(source.name) or "."
+    environment = _environment(files, folder, options.env_files, options.environment, found)
+    sources = [source, *(files.text(each, None) for each in options.overrides)]
+    documents = [read_yaml(each) for each in sources]
+    name = options.name or environment.get("COMPOSE_PROJECT_NAME", "")
+    for document in reversed(documents):
+        if not name and isinstance(document.data, dict) and "name" in document.data:
+            name = forms.text(Variables(environment, found).value(document.data["name"]))
+    name = re.sub(
+        r"[^a-z0-9_-]", "", (name or options.default_name or Path(folder).resolve().name).lower()
+    ).lstrip("_-")
+    if not name:
+        raise DiagnosticError(
+            error("the project has no name", source.whole(), suggestion="add `name:`, or use -name")
+        )
+    environment["COMPOSE_PROJECT_NAME"] = name
+    whole = _Loader(files, environment, found, ()).project(documents, folder)
+    profiles = options.profiles or environment.get("COMPOSE_PROFILES", "").split(",")
+    services = {
+        label: service
+        for label, service in entries(whole, "services").items()
+        if "*" in profiles or not (own := service.plain().get("profiles")) or set(own) & set(profiles)
+    }
+    if not services:
+        advice = "a Compose file has `services:`, and -profile enables those that have profiles"
+        raise DiagnosticError(error("the project has no services", source.whole(), suggestion=advice))
+    whole.data["services"].data = services
+    return Project(name, whole, environment, files)
+
+
+def _environment(
+    files: Files, folder: str, env_files: Sequence[str], outer: Mapping[str, str], found: list[Diagnostic]
+) -> dict[str, str]:
+    usual = os.path.normpath(f"{folder}/.env")
+    values: dict[str, str] = {}
+    # a folder of that name is usually a virtual environment
+    for path in env_files or ([usual] if files.exists(usual, None) and not Path(usual).is_dir() else []):
+        values |= read_env_file(files.text(path, None), values | dict(outer), found)
+    return values | dict(outer)
+
+
+@dataclass
+class _Loader:
+    files: Files
+    environment: Mapping[str, str]
+    found: list[Diagnostic]
+    #: the files that include this one.
+    chain: tuple[str, ...]
+    #: files that are extended.
+    _bases: dict[str, Value] = field(default_factory=dict)
+
+    def project(self, documents: Sequence[Value], folder: str) -> Value:
+        whole = Value({}, documents[0].range, {})
+        for document in documents:
+            one = self._file(document, folder)
+            for name in entries(one, "services"):
+                one.data["services"].data[name] = self._extended(one, name, one.range, 0)
+            for each in one.data.pop("include").data or () if "include" in one.data else ():
+                one = merged(self._included(each), one)
+            whole = merged(whole, one)
+        whole = _without_nulls(whole)
+        for service in entries(whole, "services").values():
+            self._resolve_environment(service)
+        return whole
+
+    def _file(self, document: Value, folder: str) -> Value:
+        if not isinstance(document.data, dict):
+            forms.refuse(document, f"expected a mapping with `services:`, found {document.kind}")
+        return forms.apply(FILE, Variables(self.environment, self.found).value(document), folder)
+
+    def _extended(self, whole: Value, name: str, place: Range, depth: int) -> Value:
+        services = entries(whole, "services")
+        if name not in services:
+            raise DiagnosticError(
+                error(f'there is no service "{name}" to extend', place, suggestion=nearest(name, services))
+            )
+        service = services[name]
+        extends = service.data.get("extends")
+        if extends is None or extends.data is None:
+            return service
+        if depth > _CHAIN_MAX:
+            forms.refuse(
+                extends, f"these services extend each other in a cycle, or more than {_CHAIN_MAX} times"
+            )
+        wanted = extends.plain()
+        if path := wanted.get("file"):
+            if path not in self._bases:
+                document = read_yaml(self.files.text(path, extends.range))
+                self._bases[path] = self._file(document, str(Path(path).parent))
+            whole = self._bases[path]
+        own = Value(
+            {key: each for key, each in service.data.items() if key != "extends"}, service.range, service.keys
+        )
+        return merged(self._extended(whole, wanted.get("service") or "", extends.range, depth + 1), own)
+
+    def _included(self, include: Value) -> Value:
+        wanted = include.plain()
+        paths = wanted.get("path") or forms.refuse(include, "an include needs a path")
+        if paths[0] in self.chain or len(self.chain) > _CHAIN_MAX:
+            forms.refuse(
+                include, f"these files include each other in a cycle, or more than {_CHAIN_MAX} deep"
+            )
+        folder = wanted.get("project_directory") or str(Path(paths[0]).parent)
+        environment = _environment(
+            self.files, folder, wanted.get("env_file") or (), self.environment, self.found
+        )
+        documents = [read_yaml(self.files.text(each, include.range)) for each in paths]
+        other = _Loader(self.files, environment, self.found, (*self.chain, paths[0])).project(
+            documents, folder
+        )
+        return Value(
+            {key: each for key, each in other.data.items() if key in _SECTIONS}, other.range, other.keys
+        )
+
+    def _resolve_environment(self, service: Value) -> None:
+        """Fold `env_file` into `environment`, and give the names without a value that of the command's environment."""
+        own = {
+            name: self.environment.get(name) if each.data is None else each.data
+            for name, each in (
+                service.data["environment"].data if "environment" in service.data else {}
+            ).items()
+        }
+        values: dict[str, Any] = {}
+        for entry in service.data.pop("env_file").data if "env_file" in service.data else ():
+            wanted = entry.plain()
+            path = wanted.get("path") or forms.refuse(entry, "an env_file needs a path")
+            if wanted.get("required", True) or self.files.exists(path, entry.range):
+                source = self.files.text(path, entry.range)
+                if wanted.get("format") == "raw":
+                    lines = (
+                        each for each in source.text.split("\n") if "=" in each and not each.startswith("#")
+                    )
+                    values |= dict(map(forms.assignment, lines))
+                else:
+                    values |= read_env_file(source, values | dict(self.environment), self.found)
+        values = {name: each for name, each in (values | own).items() if each is not None}
+        service.data["environment"] = wrap(values, service.keys.get("environment", service.range))
+
+
+def merged(base: Value, over: Value, key: str = "") -> Value:
+    """A value of an earlier file, with that of a later one."""
+    if isinstance(over, Replacing):
+        return over
+    if isinstance(base.data, dict) and isinstance(over.data, dict):
+        both = {
+            name: merged(base.data[name], each, name) for name, each in over.data.items() if name in base.data
+        }
+        return Value(base.data | over.data | both, over.range, base.keys | over.keys)
+    if over.data is None and isinstance(base.data, dict | list) and key not in ("command", "entrypoint"):
+        return base
+    if (
+        isinstance(base.data, list)
+        and isinstance(over.data, list)
+        and key not in ("command", "entrypoint", "test")
+    ):
+        return Value(
+            list({_identity(key, each): each for each in base.data + over.data}.values()), over.range
+        )
+    return over
+
+
+def _identity(key: str, entry: Value) -> str:
+    """A later entry of a list replaces the earlier one with the same identity."""
+    plain = entry.plain()
+    if isinstance(plain, dict) and key in ("volumes", "devices", "secrets", "configs"):
+        return str(plain.get("target") or plain.get("source"))
+    if isinstance(plain, dict) and key == "ports":
+        return repr(
+            [plain.get(each) or "" for each in ("host_ip", "published", "target")]
+            + [plain.get("protocol") or "tcp"]
+        )
+    return repr(plain)
+
+
+def _without_nulls(value: Value, key: str = "") -> Value:
+    """Null stays only where it declares a name."""
+    if isinstance(value.data, list):
+        return Value([_without_nulls(each) for each in value.data], value.range)
+    if not isinstance(value.data, dict):
+        return value
+    declares = key in (*_SECTIONS, "environment", "labels", "depends_on")
+    data = {
+        name: _without_nulls(each, "" if declares else name)
+        for name, each in value.data.items()
+        if each.data is not None or (declares and not isinstance(each, Replacing))
+    }
+    return Value(data, value.range, value.keys)

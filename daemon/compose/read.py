@@ -1,0 +1,42 @@
+"""The entry point: turns a Compose file into a job, and reports every error and warning at its place in that file."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field, replace
+
+from daemon.compose.convert import convert
+from daemon.compose.project import Options, load
+from daemon.compose.storage import Needs
+from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, ordered
+from daemon.jobspec.hcl.layout import laid_out
+from daemon.jobspec.parse import ParseResult, parse_job
+from daemon.jobspec.read import decode_text
+from daemon.model.job import JobSource
+
+
+@dataclass(frozen=True, slots=True)
+class ComposeResult(ParseResult):
+    """`source` is the text of the converted job file."""
+
+    needs: Needs = field(default_factory=Needs)
+
+
+def read_compose(data: bytes, name: str, options: Options) -> ComposeResult:
+    """Read a Compose file, and the files that it names."""
+    source, found = decode_text(data, name)
+    try:
+        if not found:
+            out, needs = convert(load(source, options, found), found)
+    except DiagnosticError as failure:
+        found += failure.diagnostics
+    if any(each.is_error for each in found):
+        return ComposeResult(None, ordered(found), JobSource())
+    result = parse_job(laid_out("\n".join(out.lines) + "\n"), filename=name, allow_files=False)
+
+    def moved(each: Diagnostic) -> Diagnostic:
+        line = min(each.range.line, len(out.places)) if each.range else 1
+        return replace(each, range=out.places[line - 1])
+
+    # warnings would be about keys that a Compose file cannot set
+    diagnostics = ordered([*found, *map(moved, result.errors)])
+    return ComposeResult(result.job, diagnostics, result.source, result.fields, needs)

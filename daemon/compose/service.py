@@ -1,0 +1,55 @@
+"""One service on its way into a job file: its values, and where messages about them go. Pure."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from daemon.compose.project import Project
+from daemon.jobspec.body import Value
+from daemon.jobspec.diagnostics import Diagnostic, error, warning
+from daemon.jobspec.source import Range
+
+
+class Service:
+    """A service of a project, in its long form."""
+
+    def __init__(self, project: Project, name: str, found: list[Diagnostic]) -> None:
+        self.project = project
+        self.name = name
+        self.value = project.section("services")[name]
+        self.place = project.whole.data["services"].keys.get(name, self.value.range)
+        self.found = found
+        self._plain = self.value.plain()
+
+    def get(self, path: str, default: Any = None) -> Any:
+        """The plain value at a path such as `deploy.replicas`."""
+        found = self._plain
+        for key in path.split("."):
+            found = (found or {}).get(key)
+        return default if found is None else found
+
+    def listed(self, key: str) -> list[Value]:
+        """The entries of a list, with their places."""
+        return self.value.data[key].data if key in self.value.data else []
+
+    def at(self, path: str) -> Range:
+        """The place of a key, or of the nearest one that exists."""
+        value = self.value
+        place: Range = self.place
+        for key in path.split("."):
+            if not isinstance(value.data, dict) or key not in value.data:
+                break
+            value, place = value.data[key], value.keys.get(key, value.data[key].range)
+        return place
+
+    def error(self, where: str | Value, message: str, advice: str = "") -> None:
+        """Report an error at a key or an entry."""
+        self.found.append(
+            error(message, self.at(where) if isinstance(where, str) else where.range, suggestion=advice)
+        )
+
+    def warn(self, where: str | Value, message: str, advice: str = "") -> None:
+        """Report a warning at a key or an entry."""
+        self.found.append(
+            warning(message, self.at(where) if isinstance(where, str) else where.range, suggestion=advice)
+        )

@@ -1,0 +1,225 @@
+"""What Compose files become, and how mistakes in them are reported."""
+
+import os
+import random
+import time
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from daemon.compose.project import Options
+from daemon.compose.read import read_compose
+from daemon.compose.writer import literal
+from daemon.jobspec.diagnostics import render
+from daemon.jobspec.read import read_plain
+from daemon.jobspec.source import Source
+from tests.support.compose_projects import PROJECTS, one, read, write
+
+SECOND = 10**9
+
+
+@pytest.fixture
+def job(tmp_path):
+    def convert(name):
+        result = read(tmp_path / "shop", PROJECTS.get(name, name))
+        assert result.job is not None, render(result.diagnostics)
+        convert.result = result
+        return result.job
+
+    return convert
+
+
+@pytest.mark.parametrize("name", PROJECTS)
+def test_each_service_becomes_a_group_with_one_container(job, name):
+    assert all([task.driver for task in group.tasks] == ["docker"] for group in job(name).task_groups)
+
+
+def test_dependencies_keep_their_conditions_and_an_awaited_service_runs_once(job):
+    made = job("depends_long")
+    assert made.colocate and [(each.group, each.condition) for each in made.group("app").depends_on] == [
+        ("db", "healthy"),
+        ("init", "complete"),
+        ("c", "started"),
+    ]
+    assert [group.name for group in made.task_groups if group.once] == ["init"]
+    assert made.group("init").restart_policy.attempts == 0
+
+
+def test_ports_keep_their_numbers_and_their_addresses(job):
+    [network] = job("ports").group("app").networks
+    assert [
+        (each.value, each.to, each.loopback) for each in (*network.reserved_ports, *network.dynamic_ports)
+    ] == [
+        *((22, 22, False), (8080, 81, False), (5432, 5432, True), (90, 91, False), (92, 92, True)),
+        *((0, 80, False), (0, 93, True)),
+    ]
+
+
+def test_a_spread_project_has_each_listed_port_at_its_own_number(job):
+    made = job("spread")
+    assert not made.colocate
+    assert [[each.value for each in group.networks[0].reserved_ports] for group in made.task_groups] == [
+        [8080, 80],
+        [5432],
+    ]
+
+
+@pytest.mark.parametrize(
+    ("name", "group", "aliases"),
+    [
+        ("names", "app", ("app", "shop_app", "front")),
+        ("links", "db", ("db", "database")),
+        ("networks", "app", ("app", "www")),
+    ],
+)
+def test_all_names_of_a_service_are_aliases(job, name, group, aliases):
+    assert job(name).group(group).networks[0].aliases == aliases
+
+
+def test_traefik_gets_the_port_that_leads_to_the_one_in_its_label(job):
+    group = job("traefik").group("app")
+    assert group.services[0].tags == ("traefik.enable=true", "traefik.http.routers.a.rule=Host(`a.test`)")
+    assert [(each.label, each.to) for each in group.networks[0].dynamic_ports] == [
+        (group.services[0].port_label, 3000)
+    ]
+    assert group.tasks[0].config["labels"] == [{"team": "shop", "bare": ""}]
+
+
+@pytest.mark.parametrize(
+    ("name", "wanted"),
+    [("plain", (1, 100, 64, -1)), ("deploy", (7, 500, 100, 1536)), ("limits", (2, 1500, 32, 256))],
+)
+def test_counts_and_resources(job, name, wanted):
+    group = job(name).group("app")
+    resources = group.tasks[0].resources
+    assert (group.count, resources.cpu, resources.memory_mb, resources.memory_max_mb) == wanted
+
+
+def test_a_healthcheck_is_a_script_and_else_that_of_the_image_counts(job):
+    [check] = job("healthcheck").group("app").services[0].checks
+    assert (check.command, *check.args) == ("/bin/sh", "-c", "curl -f localhost")
+    assert (check.interval_ns, check.timeout_ns, check.failures_before_critical) == (90 * SECOND, SECOND, 5)
+    assert job("plain").group("app").services[0].checks[0].from_image
+    assert not job("healthcheck_off").group("app").has_checks
+
+
+def test_volumes_are_named_after_the_project_and_only_its_own_are_created(job):
+    mounts = job("volumes").group("app").tasks[0].volume_mounts
+    assert job.result.needs.volumes == {"shop-data": True, "kept": False}
+    assert [(each.destination, each.read_only, each.populate) for each in mounts] == [
+        *(("/data", False, True), ("/again", True, True), ("/old", False, False))
+    ]
+
+
+def test_the_values_of_secrets_are_not_in_the_job(job):
+    job("secrets")
+    assert job.result.needs.variables == {"nomad/jobs/shop/app": {"password": "hunter2\n", "token": "s3cret"}}
+    assert (
+        "hunter2" not in job.result.source.source + repr(job.result)
+        and "s3cret" not in job.result.source.source
+    )
+
+
+@given(st.text(st.sampled_from('$%{}\\"\n\rau é\U0001f600'), max_size=12))
+def test_any_text_stays_the_same_text_in_the_job_file(text):
+    document = read_plain(Source("", f"a = {literal(text)}\n"))
+    assert document.body.attributes[0].value.data == text, document.found
+
+
+BOMB = "a: &a [x, x, x, x, x, x, x, x]\n" + "".join(
+    f"{new}: &{new} [{f'*{old}, ' * 9}]\n" for old, new in zip("abcdefgh", "bcdefghi", strict=True)
+)
+MISTAKES = [
+    ("services: {app: {build: .}}", 1, "build and push the image first"),
+    (one("enviroment: {}"), 4, 'did you mean "environment"'),
+    (one("ports: [http]"), 4, "expected ports such as"),
+    (one("ports: ['192.0.2.1:80:80']"), 4, "host_network"),
+    (one("scale: 2\nports:\n- 80:80"), 6, "2 replicas on one node"),
+    (one("volumes: ['./data:/var/db']"), 4, "write `data:/var/db`"),
+    (one("volumes: ['data:/d']"), 4, 'no volume "data"'),
+    (one("volumes_from: [db]"), 4, "mount the same named volumes"),
+    (one("depends_on: [db]"), 4, 'there is no service "db"'),
+    (one("init: true\ndepends_on: [db]", "  db: {image: d, depends_on: [app]}"), 5, "wait for each other"),
+    (one("init: true\nstop_signal: LOUD"), 5, "SIGLOUD"),
+    (one("user: ${NOBODY:?say who}"), 4, "say who"),
+    (one("user: ${a b}"), 4, "write $$"),
+    (one("extends: app"), 4, "in a cycle"),
+    (one("env_file: none.env"), 4, "there is no file"),
+    (one("image: twice"), 4, "given twice"),
+    (one("network_mode: service:db"), 4, "not supported"),
+    ("include: [compose.yaml]\n" + one("init: true"), 1, "in a cycle"),
+    ("services:\n\tapp: {}", 2, "not with tabs"),
+    ("- a list", 1, "expected a mapping"),
+    ("", 1, "expected a mapping"),
+    ("a: &a [*a]", 1, "no complete value"),
+    pytest.param(BOMB, 6, "more than 100000 values", id="aliases"),
+    pytest.param("a: " + "[" * 100_000, 1, "nest", id="nesting"),
+]
+
+
+@pytest.mark.parametrize(("text", "line", "words"), MISTAKES)
+def test_a_mistake_is_reported_at_its_line(tmp_path, text, line, words):
+    before = time.process_time()
+    result = read(tmp_path, text)
+    assert result.job is None and words in render(result.errors), render(result.diagnostics)
+    assert result.errors[0].range.line == line and time.process_time() - before < 2
+
+
+def test_an_error_in_an_env_file_does_not_show_the_line(tmp_path):
+    said = render(read(tmp_path, one("init: true", "--- .env\nA=1\nPASSWORD='hunter2\n")).errors)
+    assert ".env:2:" in said and "hunter2" not in said
+
+
+@pytest.mark.parametrize(
+    "keys",
+    [
+        "env_file: %s",
+        "volumes: ['%s:/x:ro']",
+        "volumes: ['./links:/x:ro']",
+        "extends: {file: %s, service: a}",
+        "secrets: [s]",
+    ],
+)
+@pytest.mark.parametrize("path", ["../outside", "./links/out"])
+def test_no_file_outside_of_the_root_is_read(tmp_path, keys, path):
+    root = tmp_path / "root"
+    write(root, one(keys.replace("%s", path), f"secrets: {{s: {{file: {path}}}}}"))
+    (tmp_path / "outside").write_text("A=1\n")
+    (root / "links").mkdir()
+    (root / "links/out").symlink_to(tmp_path / "outside")
+    result = read_compose(
+        (root / "compose.yaml").read_bytes(), str(root / "compose.yaml"), Options(root=str(root))
+    )
+    assert result.job is None and "leads outside" in render(result.errors)
+
+
+@pytest.mark.parametrize("rounds", [3, pytest.param(400, marks=pytest.mark.long)])
+def test_damaged_projects_give_a_job_or_an_error(tmp_path, rounds):
+    chance = random.Random(os.environ.get("SEED", rounds))
+    pieces = [
+        "",
+        "[]",
+        "{}",
+        "~",
+        "[~]",
+        "[[1]]",
+        "{a: }",
+        "-1",
+        "''",
+        "true",
+        "99999999999",
+        "$",
+        "!reset",
+        "a:b:c:d",
+        "\n",
+    ]
+    for name, text in PROJECTS.items():
+        for _ in range(rounds):
+            main, mark, rest = text.partition("\n--- ")
+            at = chance.choice([at + 1 for at, char in enumerate(main) if char in " [\n"])
+            end = chance.choice(
+                [at, at + 1, *[found for each in ",]}\n" if (found := main.find(each, at)) > 0]]
+            )
+            result = read(tmp_path / name, main[:at] + chance.choice(pieces) + main[end:] + mark + rest)
+            assert (result.job is None) == bool(result.errors)
