@@ -25,8 +25,8 @@ from daemon.model.job import Job, JobSource
 from daemon.model.text import NotText, read_text
 
 if TYPE_CHECKING:
-    from daemon.cli.apply.resources import Resource
     from daemon.compose.read import ComposeResult
+    from daemon.compose.storage import Needs
     from daemon.jobspec.parse import ParseResult
 
 #: no job file written by hand is this large; a wrong file is refused before it is parsed.
@@ -198,7 +198,7 @@ def checked(console: Console, file: str, result: R) -> R:
 
 def load(
     console: Console, settings: Settings, *, file: str, **given: Any
-) -> tuple[Job, JobSource, list[Resource]]:
+) -> tuple[Job, JobSource, Needs | None]:
     """The job of a file, with region and namespace from the flags, and what a Compose file needs besides. Prints the
     warnings.
 
@@ -210,11 +210,7 @@ def load(
     assert result.job is not None
     job = msgspec.structs.replace(placed_by_flags(result.job, settings), node_pool=result.node_pool)
     settings.region = settings.region or result.region
-    if (needs := getattr(result, "needs", None)) is None:
-        return job, result.source, []
-    from daemon.cli.apply.resources import needed
-
-    return job, result.source, list(needed(job, needs))
+    return job, result.source, getattr(result, "needs", None)
 
 
 def show(console: Console, result: ParseResult) -> None:

@@ -25,8 +25,9 @@ def colocation(
     plan: PlanContext, first: TaskGroup, ranker_of: Callable[[TaskGroup, Mask | None], Ranker]
 ) -> Check:
     """The check that only that node passes. `first`: the group whose preferences choose among new nodes."""
-    fleet, row = plan.fleet, plan.working.colocated
-    if row is None and (row := _current(plan)) < 0:
+    fleet, chosen = plan.fleet, plan.working.colocated
+    row = _current(plan) if chosen is None else chosen
+    if row < 0 and chosen is None:
         groups = [group for group in plan.job.task_groups if group.count]
         total = sum(np.array(amounts(group_usage(group)), dtype=np.int64) * group.count for group in groups)
         suitable = (plan.working.used + np.reshape(total, (-1, 1)) <= fleet.capacity).all(axis=0)

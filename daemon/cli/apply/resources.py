@@ -277,7 +277,7 @@ class DeclaredJob(Resource):
         return self.answer.job_modify_index
 
 
-def needed(job: Job, needs: Needs, region: str = "") -> Iterator[Resource]:
+def needed(job: Job, needs: Needs) -> Iterator[Resource]:
     """The volumes and variables of a Compose project."""
     for name, is_own in needs.volumes.items():
         spec = DynamicVolume(
@@ -293,7 +293,7 @@ def needed(job: Job, needs: Needs, region: str = "") -> Iterator[Resource]:
             revision=1,
         )
         yield HostVolume(
-            Key("volume", region, job.namespace, name), spec if is_own else None, tuple(needs.volumes)
+            Key("volume", "", job.namespace, name), spec if is_own else None, tuple(needs.volumes)
         )
     for path, items in needs.variables.items():
-        yield Secrets(Key("variable", region, job.namespace, path), items)
+        yield Secrets(Key("variable", "", job.namespace, path), items)

@@ -94,5 +94,5 @@ class Watch:
         with suppress(EncampError), connect.session(self.settings, self.console, is_typed=False) as session:
             record = Record(session, self.of.name)
             with record.locked():
-                record.notes["error"] = error[:_ERROR_MAX]
+                record.notes["error"] = error[:_ERROR_MAX].encode(errors="replace").decode()
                 record.save()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import shlex
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 from msgspec.structs import replace
@@ -13,10 +13,15 @@ from daemon.api.jobs import JOB_PLAN
 from daemon.cli import connect, job_file
 from daemon.cli.console import Console
 from daemon.cli.framework import command, option, settings_of, verbose_option
+from daemon.cli.session import Session
 from daemon.cli.text import clean
 from daemon.cli.views import plan as view
 from daemon.model.base import to_json
 from daemon.model.job import Job, TaskGroup
+
+if TYPE_CHECKING:
+    from daemon.cli.apply.resources import Key
+    from daemon.compose.storage import Needs
 
 PLAN_S = 60.0
 CHANGES = 1
@@ -43,7 +48,7 @@ def plan(ctx: click.Context, /, file: str, diff: bool, json_output: bool, verbos
     job, _, needs = job_file.load(console, settings, file=file, **given)
     changes = False
     with connect.session(settings, console) as session:
-        if missing := [(each.key, action) for each in needs if (action := each.compare(session).action)]:
+        if needs is not None and (missing := _missing(session, job, needs)):
             console.note("\n".join(clean(f"`job run` would {action} the {key}.") for key, action in missing))
             job, changes = _without(job, {key.name for key, _ in missing if key.kind == "volume"}), True
         for region in job.multiregion.names if job.multiregion is not None else [settings.region]:
@@ -66,6 +71,13 @@ def plan(ctx: click.Context, /, file: str, diff: bool, json_output: bool, verbos
                 )
                 console.section(f'Region "{region}"', lines[:cut])
     return CHANGES if changes else 0
+
+
+def _missing(session: Session, job: Job, needs: Needs) -> list[tuple[Key, str]]:
+    """What `job run` would write before it submits a Compose file, each with the action."""
+    from daemon.cli.apply.resources import needed
+
+    return [(each.key, action) for each in needed(job, needs) if (action := each.compare(session).action)]
 
 
 def _without(job: Job, sources: set[str]) -> Job:

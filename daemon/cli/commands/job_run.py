@@ -95,9 +95,12 @@ def run(ctx: click.Context, /, file: str, output: bool, **wishes: Any) -> int:
         console.json(to_json({"Job": job}, indent=2))
         return 0
     with connect.session(settings, console) as session:
-        for each in needs:
-            if each.compare(session).action:
-                each.write(session)
+        if needs is not None:
+            from daemon.cli.apply.resources import needed
+
+            for each in needed(job, needs):
+                if each.compare(session).action:
+                    each.write(session)
         return _submit(session, job, source, **wishes)
 
 

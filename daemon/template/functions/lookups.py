@@ -161,7 +161,7 @@ class Lookups:
         )
         return [_node_service(row) for row in rows if row.node_id == node.id]
 
-    def _datacenters(self, *only_healthy: bool) -> Strings:
+    def _datacenters(self, *_only_healthy: bool) -> Strings:
         return Strings(sorted({each.datacenter for each in self._sources.nodes()}))
 
     # variables

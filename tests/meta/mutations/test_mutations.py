@@ -8,6 +8,7 @@ import pytest
 
 from tests.meta.mutations import (
     access,
+    applications,
     artifacts,
     clocks,
     clusters,
@@ -48,6 +49,7 @@ ALL = [
     *login.MUTATIONS,
     *streams.MUTATIONS,
     *mesh.MUTATIONS,
+    *applications.MUTATIONS,
     *csi.MUTATIONS,
 ]
 QUICK = ALL[3::50]

@@ -1,0 +1,21 @@
+"""Mistakes about Compose files, colocation, and jobs in several regions."""
+
+from __future__ import annotations
+
+from tests.meta.mutations.mutate import Mutation
+
+_COMPOSE = ("tests/unit/compose/test_convert.py",)
+_COLOCATION = ("tests/unit/server/test_colocation.py",)
+_ROLLOUTS = ("tests/unit/server/multiregion/test_rollouts.py",)
+
+MUTATIONS = [
+    Mutation(
+        "daemon/compose/files.py", "Path(os.path.realpath(path))", "Path(os.path.abspath(path))", _COMPOSE
+    ),
+    Mutation("daemon/compose/network.py", '"loopback": is_loopback or None', '"loopback": None', _COMPOSE),
+    Mutation("daemon/scheduler/colocation.py", "suitable &= ranker_of", "_ = ranker_of", _COLOCATION),
+    Mutation(
+        "daemon/server/multiregion/rules.py", "len(busy) < strategy", "len(busy) <= strategy", _ROLLOUTS
+    ),
+    Mutation("daemon/server/multiregion/rules.py", '"fail_all": rest', '"fail_all": before', _ROLLOUTS),
+]
