@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 from daemon.compose.convert import convert
 from daemon.compose.project import Options, load
 from daemon.compose.storage import Needs
-from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, ordered
+from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, ordered, warning
 from daemon.jobspec.hcl.layout import laid_out
 from daemon.jobspec.parse import ParseResult, parse_job
 from daemon.jobspec.read import decode_text
@@ -26,6 +26,15 @@ def read_compose(data: bytes, name: str, options: Options) -> ComposeResult:
     source, found = decode_text(data, name)
     try:
         if not found:
+            if (at := source.text.find("\u00a0")) >= 0:
+                advice = "if the text was copied from a web page, replace all of them with spaces"
+                found.append(
+                    warning(
+                        "a no-break space does not separate words",
+                        source.range(at, at + 1),
+                        suggestion=advice,
+                    )
+                )
             out, needs = convert(load(source, options, found), found)
     except DiagnosticError as failure:
         found += failure.diagnostics

@@ -166,6 +166,11 @@ def test_a_mistake_is_reported_at_its_line(tmp_path, text, line, words):
     assert result.errors[0].range.line == line and time.process_time() - before < 2
 
 
+def test_a_no_break_space_gets_a_warning(tmp_path):
+    [warning] = read(tmp_path, one("command: echo\u00a0a")).warnings
+    assert "no-break space" in warning.summary and warning.range.line == 4
+
+
 def test_an_error_in_an_env_file_does_not_show_the_line(tmp_path):
     said = render(read(tmp_path, one("init: true", "--- .env\nA=1\nPASSWORD='hunter2\n")).errors)
     assert ".env:2:" in said and "hunter2" not in said
