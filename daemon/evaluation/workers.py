@@ -1,9 +1,12 @@
 """Manages the worker processes: starts them, keeps them alive, and sends them bytes.
 
-Theory: a ROUTER socket listens on an ipc path with mode 0600. Each process has a name that is used only once, so a late
-message from a killed worker cannot be mistaken for one from its successor. The processes live as long as the server.
+Theory: a ROUTER socket listens on an ipc path with mode 0600. Each worker has a name that is used only once, so a late
+message from a killed worker cannot be mistaken for one from its successor. The workers live as long as the server.
 Their owner changes with the leader. `use` gives them to the new owner: idle workers at once; busy ones are replaced,
 because the new owner has not asked for their answers.
+
+The process of an idle worker is ended to save its memory, and the next message starts another under the same name. The
+owner sees only that the answer takes longer, and that the worker asks for the whole fleet again.
 
 Not here: the content of the messages (pool.py, remote_workers.py).
 """
@@ -20,6 +23,7 @@ import sys
 import tempfile
 import time
 from contextlib import suppress
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Protocol
 
@@ -34,6 +38,10 @@ log = logging.getLogger("encamp.pool")
 
 #: seconds to wait before a dead worker is replaced, if another died within the last minute.
 RESTART_DELAY_S = 1.0
+#: seconds without a message after which the process of a worker is ended.
+IDLE_S = 30.0
+#: a process that got a message of this size is kept: its fleet or its jobs are large, and a new start would take long.
+LARGE_BYTES = 2**20
 _PREFIX = "encamp-pool-"
 _SOCKET = "workers"
 #: seconds; directories younger than this are never removed.
@@ -115,6 +123,18 @@ def _is_left(directory: Path) -> bool:
     return False
 
 
+@dataclass
+class _Demand:
+    """What decides whether a worker has a process."""
+
+    #: when its process last sent a message.
+    used_at: float = field(default_factory=time.monotonic)
+    is_large: bool = False
+    #: messages that wait for its next process; None unless it was ended for being idle.
+    held: list[bytes] | None = None
+    wanted: asyncio.Event = field(default_factory=asyncio.Event)
+
+
 class WorkerProcesses:
     """Real operating-system processes."""
 
@@ -126,6 +146,7 @@ class WorkerProcesses:
         self._processes: dict[str, asyncio.subprocess.Process] = {}
         #: workers that have reported that they are ready -> number of messages without an answer.
         self._owed: dict[str, int] = {}
+        self._demand: dict[str, _Demand] = {}
         #: workers that were killed intentionally.
         self._told: set[str] = set()
         self._scope = Scope("workers", on_failure=self._failed)
@@ -149,6 +170,8 @@ class WorkerProcesses:
         self._socket = self._context.socket(zmq.ROUTER)
         self._socket.setsockopt(zmq.LINGER, 0)
         self._socket.setsockopt(zmq.ROUTER_MANDATORY, 1)
+        # the socket may not have noticed yet that the last process of that name is gone
+        self._socket.setsockopt(zmq.ROUTER_HANDOVER, 1)
         self._address = f"ipc://{Path(self._directory.name) / _SOCKET}"
         self._socket.bind(self._address)
         self._pump = Pump(self._socket, self._on_message, on_unreachable=lambda identity: None)
@@ -168,11 +191,21 @@ class WorkerProcesses:
         """Send one message to a worker. If it has ended, nothing is sent; `on_ended` reports it."""
         if self._pump is not None and name in self._owed:
             self._owed[name] += 1
-            self._pump.send([name.encode(), data])
+            demand = self._demand[name]
+            demand.is_large |= len(data) >= LARGE_BYTES
+            if demand.held is None:
+                self._pump.send([name.encode(), data])
+            else:
+                demand.held.append(data)
+                demand.wanted.set()
 
     def kill(self, name: str) -> None:
         """Replace a worker."""
         self._owed.pop(name, None)
+        demand = self._demand.get(name)
+        if demand is not None and demand.held is not None:
+            self._told.add(name)
+            demand.wanted.set()
         process = self._processes.get(name)
         if process is not None and process.returncode is None:
             self._told.add(name)
@@ -191,6 +224,15 @@ class WorkerProcesses:
         name = parts[0].decode("ascii", "replace")
         if name not in self._processes or len(parts) != 2:
             return
+        demand = self._demand[name]
+        demand.used_at = time.monotonic()
+        if demand.held is not None:
+            # the new process of an idle worker is ready; the owner knows that worker already
+            held, demand.held = demand.held, None
+            for data in held:
+                assert self._pump is not None
+                self._pump.send([name.encode(), data])
+            return
         if name not in self._owed:
             if self._processes[name].returncode is None:
                 self._owed[name] = 0
@@ -206,28 +248,53 @@ class WorkerProcesses:
         died_at = -60.0
         while True:
             name = f"worker-{next(self._names)}"
-            process = self._processes[name] = await self._spawn(name)
+            demand = self._demand[name] = _Demand()
             try:
-                code = await process.wait()
+                pid, code = await self._run(name, demand)
             finally:
-                if process.returncode is None:
-                    process.kill()
-                    await process.wait()
                 self._owed.pop(name, None)
-                del self._processes[name]
+                del self._demand[name]
             self.replaced += 1
             was_told = name in self._told
             self._told.discard(name)
             level = logging.DEBUG if was_told else logging.WARNING
-            log.log(
-                level, "evaluation worker %s (pid %d) ended with %d; it is replaced", name, process.pid, code
-            )
+            log.log(level, "evaluation worker %s (pid %d) ended with %d; it is replaced", name, pid, code)
             if self._owner is not None:
                 self._owner.on_ended(name, f"worker {name} ended with {code}")
             now = time.monotonic()
             if now - died_at < 60:
                 await asyncio.sleep(RESTART_DELAY_S)
             died_at = now
+
+    async def _run(self, name: str, demand: _Demand) -> tuple[int, int]:
+        """Run a worker until it dies or is killed. Returns the id and the exit code of its last process."""
+        while True:
+            process = self._processes[name] = await self._spawn(name)
+            try:
+                is_idle = name not in self._told and await self._until_idle(name, process, demand)
+                if is_idle:
+                    demand.held = []
+                    demand.wanted.clear()
+            finally:
+                if process.returncode is None:
+                    process.kill()
+                code = await process.wait()
+                del self._processes[name]
+            if is_idle:
+                await demand.wanted.wait()
+            if not is_idle or name in self._told:
+                return process.pid, code
+
+    async def _until_idle(self, name: str, process: asyncio.subprocess.Process, demand: _Demand) -> bool:
+        """Wait until the process has been idle for long enough (True) or has ended (False)."""
+        while process.returncode is None:
+            left_s = demand.used_at + IDLE_S - time.monotonic()
+            if left_s <= 0 and self._owed.get(name) == 0 and not demand.is_large:
+                return True
+            with suppress(TimeoutError):
+                async with asyncio.timeout(left_s if left_s > 0 else IDLE_S):
+                    await process.wait()
+        return False
 
     async def _spawn(self, name: str) -> asyncio.subprocess.Process:
         return await asyncio.create_subprocess_exec(
