@@ -1,7 +1,8 @@
 """Reports the states of allocations to the servers, in batches, and retries until they are accepted.
 
 Theory: only the latest state of each allocation is queued. A state that is being sent is kept until the servers have
-accepted it. A newer state is sent after it. Nothing is lost, however long the servers are away.
+accepted it. A newer state is sent after it. Nothing is lost, however long the servers are away. A pause follows
+each batch. On a quiet node, the end of an allocation cuts it short, because other work may wait for that end.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ import asyncio
 import logging
 import random
 from collections.abc import Callable
+from contextlib import suppress
 from typing import NamedTuple
 
 import msgspec
@@ -51,6 +53,8 @@ class Reporter:
         self._waiting: dict[str, _State] = {}
         self._sending: dict[str, _State] = {}
         self._woken = asyncio.Event()
+        #: set while the end of an allocation is queued.
+        self._ended = asyncio.Event()
         #: seconds between two batches; the server sets it.
         self.interval_s = REPORT_S
         self._random = random.Random()
@@ -63,6 +67,8 @@ class Reporter:
         """Queue the latest state of an allocation. `services`: all its instances; None when its group has none."""
         self._waiting.pop(update.id, None)
         self._waiting[update.id] = _State(update, services)
+        if update.client_terminal:
+            self._ended.set()
         self._woken.set()
 
     def refuse(self, alloc: Allocation, why: str, *, status: ClientStatus = ClientStatus.FAILED) -> None:
@@ -91,12 +97,22 @@ class Reporter:
         tries = 0
         while True:
             await self._woken.wait()
+            is_quiet = len(self._waiting) == 1
             if await self._send():
                 tries = 0
-                await asyncio.sleep(self.interval_s)
+                await self._pause(is_quiet)
             else:
                 tries += 1
                 await asyncio.sleep(backoff_s(tries, first_s=0.2, max_s=_RETRY_MAX_S, random_=self._random))
+
+    async def _pause(self, is_quiet: bool) -> None:
+        """Let changes gather for the next batch. `is_quiet`: the last batch had only one allocation."""
+        if not is_quiet:
+            await asyncio.sleep(self.interval_s)
+            return
+        with suppress(TimeoutError):
+            async with asyncio.timeout(self.interval_s):
+                await self._ended.wait()
 
     async def flush(self) -> bool:
         """Try once to send everything in the queue. False when the servers did not accept it."""
@@ -111,6 +127,7 @@ class Reporter:
 
     async def _send_batch(self) -> bool:
         self._woken.clear()
+        self._ended.clear()
         if self.is_mute:
             self._waiting.clear()
             return True
