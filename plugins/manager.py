@@ -15,7 +15,8 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Collection
-from importlib.metadata import EntryPoint, entry_points
+from functools import cached_property
+from importlib import import_module
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
@@ -29,6 +30,8 @@ from plugins.fingerprint.base import Fingerprinter
 from plugins.signatures import check_methods
 
 if TYPE_CHECKING:
+    from importlib.metadata import EntryPoint
+
     from plugins.hosts.calls import Description
     from plugins.hosts.hosts import Hosts
 
@@ -74,7 +77,7 @@ class PluginManager:
         self.failures: dict[str, str] = {}
         #: plugin name -> why it, or a part of it, is not used: it has taken a name.
         self.refused: dict[str, str] = {}
-        self._points = installed_points() if points is None else dict(points)
+        self._given = None if points is None else dict(points)
         self._pluggy = pluggy.PluginManager(spec.PROJECT)
         self._pluggy.add_hookspecs(spec)
         #: driver name -> (class, name of its plugin).
@@ -84,6 +87,11 @@ class PluginManager:
         self._forms: dict[str, _Forms] = {}
         self._hosts = hosts
         self._may_replace = may_replace
+
+    @cached_property
+    def _points(self) -> dict[str, EntryPoint]:
+        """Found at the first use: the search would take a tenth of `job validate`, which mostly does not need it."""
+        return installed_points() if self._given is None else self._given
 
     def names(self) -> list[str]:
         """Names of all installed plugins, sorted. Imports nothing."""
@@ -105,17 +113,18 @@ class PluginManager:
         """Import and register one plugin. Idempotent. Raises PluginError; then nothing of it is registered."""
         if self._pluggy.has_plugin(name):
             return
-        point = self._points.get(name)
-        if point is None:
+        is_built_in = self._given is None and name in BUILT_IN
+        if not is_built_in and name not in self._points:
             known = ", ".join(self.names()) or "none"
             raise PluginError(f"no plugin {name!r} is installed (installed: {known})")
         try:
-            module = point.load()
+            module = import_module(BUILT_IN[name]) if is_built_in else self._points[name].load()
         except BaseException as error:
             if isinstance(error, (KeyboardInterrupt, MemoryError)):
                 raise
+            value = self._points[name].value
             raise PluginError(
-                f"plugin {name!r} ({point.value}) cannot be imported: {type(error).__name__}: {error}"
+                f"plugin {name!r} ({value}) cannot be imported: {type(error).__name__}: {error}"
             ) from error
         self.register(module, name)
 
@@ -299,6 +308,8 @@ def _flat(lists: list[Any]) -> list[Any]:
 
 def installed_points() -> dict[str, EntryPoint]:
     """The installed entry points by name. The built-in ones are included even if encamp itself is not installed."""
+    from importlib.metadata import EntryPoint, entry_points
+
     found = {
         name: EntryPoint(name=name, value=module, group=spec.ENTRY_POINT_GROUP)
         for name, module in BUILT_IN.items()
@@ -312,6 +323,8 @@ def installed_points() -> dict[str, EntryPoint]:
 
 def usurpers() -> dict[str, str]:
     """Installed plugins that are not used because they have the name of a built-in one, and what to do about it."""
+    from importlib.metadata import entry_points
+
     return {
         point.name: f"plugin {point.name!r} ({point.value}) is not used, because encamp has a plugin of this name: "
         "rename its entry point"

@@ -117,3 +117,8 @@ def landlock_version() -> int:
         return _syscall(_LANDLOCK_CREATE_RULESET, 0, 0, _LANDLOCK_VERSION_FLAG)
     except OSError:
         return 0
+
+
+def load_library(name: str) -> None:
+    """Load a shared library into this process. Raises: OSError."""
+    ctypes.CDLL(name)

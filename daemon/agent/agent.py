@@ -37,7 +37,6 @@ from daemon.config.settings import AgentConfig
 from daemon.jobspec import driverconfig
 from daemon.model.base import decode, encode
 from daemon.model.errors import DeadlineExceeded, Unavailable
-from daemon.node.agent import NodeAgent
 from daemon.node.identity import load_identity
 from daemon.rpc.address import Address, host_port, parse_address
 from daemon.rpc.client import Client
@@ -45,13 +44,12 @@ from daemon.rpc.discovery import Discovery
 from daemon.rpc.dispatch import Dispatcher
 from daemon.rpc.peer import Peer
 from daemon.rpc.transport.listener import Listener
-from plugins.hosts.hosts import RECORDS, Hosts
-from plugins.manager import PluginManager
 from plugins.private import private_directory
-from plugins.supervisor.client import SupervisorClient
 
 if TYPE_CHECKING:
     from daemon.consensus.sockets import RaftSockets
+    from daemon.node.agent import NodeAgent
+    from plugins.hosts.hosts import Hosts
 
 log = logging.getLogger("encamp.agent")
 
@@ -192,6 +190,11 @@ class Agent:
         log.info("connected to server %s", self._client.address if self._client else "")
 
     async def _start_node(self) -> None:
+        from daemon.node.agent import NodeAgent
+        from plugins.hosts.hosts import RECORDS, Hosts
+        from plugins.manager import PluginManager
+        from plugins.supervisor.client import SupervisorClient
+
         self._plugins = Hosts(
             self.data_dir / RECORDS, logging.getLogger("encamp.plugin"), self.config.plugins
         )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -12,12 +13,17 @@ from daemon.model.base import NS_PER_S
 from daemon.model.node import HostVolume, NodeReserved
 from daemon.node.config import ArtifactLimits, GcLimits, HostNetworkRule, NodeConfig
 from daemon.node.network.plan import Bridge
-from daemon.server.config import AclConfig, BackupConfig, ServerConfig
-from daemon.server.gc.rules import Ages
+
+if TYPE_CHECKING:
+    from daemon.server.config import ServerConfig
 
 
 def server_config(config: AgentConfig, data_dir: Path) -> ServerConfig:
     """Configuration of the server role. With `-dev`, the server keeps nothing on disk."""
+    # these load the state and numpy: 13 MB that a node does not need
+    from daemon.server.config import AclConfig, BackupConfig, ServerConfig
+    from daemon.server.gc.rules import Ages
+
     server = config.server
     return ServerConfig(
         data_dir=None if config.dev else data_dir / "server",

@@ -50,7 +50,7 @@ def _knowing(driver: str) -> PluginManager:
                 manager.load(name)
             except PluginError:
                 continue
-        others = manager.foreign()
+        others = {} if manager.knows(driver) else manager.foreign()
         for names in ({driver} & set(others), set(others)):
             wanted = {name: others[name] for name in names - _asked}
             if wanted and not manager.knows(driver):

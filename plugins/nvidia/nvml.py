@@ -9,9 +9,11 @@ Source: https://docs.nvidia.com/deploy/nvml-api
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterator
 from typing import Any, Final, NamedTuple
 
+from plugins import syscalls
 from plugins.device import DriverError, Figure
 
 MIB: Final = 2**20
@@ -39,6 +41,12 @@ class Gpu(NamedTuple):
 
 def open_library() -> Any:
     """The bindings, after the library has been started. Raises: NoGpus; DriverError when the library does not work."""
+    if "pynvml" not in sys.modules:
+        # the bindings take 2 MB, which a machine without the library can save
+        try:
+            syscalls.load_library("libnvidia-ml.so.1")
+        except OSError as error:
+            raise NoGpus(f"there is no NVIDIA driver: {error}") from error
     try:
         import pynvml
     except ImportError as error:

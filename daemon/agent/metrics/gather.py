@@ -17,12 +17,10 @@ from daemon.agent.metrics.names import METRICS
 from daemon.api.agent import Figure
 from daemon.model.connect import Traffic
 from daemon.model.errors import Unavailable
-from daemon.node.runner.alloc_runner import AllocRunner
-from daemon.node.runner.status import client_status
-from daemon.node.serve.stats import host_usage, task_usage
 
 if TYPE_CHECKING:
     from daemon.node.agent import NodeAgent
+    from daemon.node.runner.alloc_runner import AllocRunner
     from daemon.server.server import Server
     from daemon.state.state import State
 
@@ -126,6 +124,10 @@ async def _in_turns(items: Iterable[T]) -> AsyncIterator[list[T]]:
 
 async def of_node(node: NodeAgent, *, with_tasks: bool) -> list[Figure]:
     """The node role: its allocations, the machine, and each running task."""
+    # a server without the node role does not load these
+    from daemon.node.runner.status import client_status
+    from daemon.node.serve.stats import host_usage
+
     runners = list(node.runners.values())
     counts = Counter(str(client_status(runner.core)) for runner in runners)
     found = [figure("encamp_node_allocations", count, status) for status, count in sorted(counts.items())]
@@ -162,6 +164,8 @@ def _of_mesh(traffic: Iterable[Traffic]) -> Iterator[Figure]:
 
 
 async def _of_tasks(runner: AllocRunner, turns: asyncio.Semaphore) -> list[Figure]:
+    from daemon.node.serve.stats import task_usage
+
     async with turns:
         used = await task_usage(runner, 0)
     alloc = runner.placed.alloc

@@ -15,7 +15,6 @@ import re
 import stat
 import sys
 import threading
-from importlib.metadata import version
 from pathlib import Path
 from typing import Any
 
@@ -35,6 +34,9 @@ _prepared = False
 
 def cache_file() -> str:
     """Path of the grammar's cache file, or "" when there is no safe place for one."""
+    import hcl2.version
+    import lark
+
     base = os.environ.get("XDG_CACHE_HOME") or ""
     home = os.environ.get("HOME") or ""
     root = Path(base) if base.startswith("/") else Path(home) / ".cache" if home.startswith("/") else None
@@ -50,7 +52,7 @@ def cache_file() -> str:
         return ""
     if not os.access(folder, os.W_OK):
         return ""
-    name = f"hcl2-{version('python-hcl2')}-lark-{version('lark')}-{sys.implementation.cache_tag}.bin"
+    name = f"hcl2-{hcl2.version.__version__}-lark-{lark.__version__}-{sys.implementation.cache_tag}.bin"
     return str(folder / name)
 
 

@@ -1,0 +1,18 @@
+"""An agent loads the code of a role only when it has that role."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+
+import pytest
+
+
+@pytest.mark.parametrize(
+    ("role", "unwanted"),
+    [("daemon.node.agent", {"numpy", "cryptography"}), ("daemon.server.server", {"daemon.node.agent"})],
+)
+def test_a_role_does_not_load_the_other(role: str, unwanted: set[str]) -> None:
+    code = f"import sys, daemon.agent.run, {role}; print(*sys.modules)"
+    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
+    assert not unwanted & set(done.stdout.split())
