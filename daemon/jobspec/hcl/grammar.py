@@ -34,6 +34,7 @@ _prepared = False
 
 def cache_file() -> str:
     """Path of the grammar's cache file, or "" when there is no safe place for one."""
+    import hcl2
     import hcl2.version
     import lark
 
