@@ -138,11 +138,10 @@ class Bench:
 
     def log(self, task: TaskConfig, stream: str) -> bytes:
         """Return the complete log of a task's stream."""
-        names = sorted(os.listdir(task.logs.dir), key=lambda name: int(name.rpartition(".")[2]))
         prefix = f"{task.task}.{stream}."
-        return b"".join(
-            (Path(task.logs.dir) / name).read_bytes() for name in names if name.startswith(prefix)
-        )
+        names = [name for name in os.listdir(task.logs.dir) if name.startswith(prefix)]
+        names.sort(key=lambda name: int(name.rpartition(".")[2]))
+        return b"".join((Path(task.logs.dir) / name).read_bytes() for name in names)
 
     async def close(self) -> None:
         """Stop everything, and fail if the test has left a task."""
