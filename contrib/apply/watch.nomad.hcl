@@ -1,6 +1,7 @@
 # Follows a git repository from inside the cluster. `encamp help apply` has the policy that this job needs.
 variable "repository" {
-  type = string
+  description = "The URL of the repository."
+  default     = "https://git.example/ops.git"
 }
 
 variable "encamp" {

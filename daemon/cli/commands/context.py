@@ -17,7 +17,7 @@ from daemon.model.base import to_json
 
 @command(
     "set",
-    example="encamp context set prod -address 10.0.0.1:4647 -key-file prod.key -namespace shop\n"
+    example="encamp context set prod -address 10.0.0.1:4647 -key-file prod.key\n"
     "encamp context set prod -token - < token.txt",
 )
 @click.argument("name")

@@ -9,7 +9,7 @@ from daemon.model.deployment import GroupDeployment
 from daemon.model.enums import DeploymentStatus, JobStatus
 from daemon.model.job import VersionTag
 
-ACTIVE = (DeploymentStatus.RUNNING, DeploymentStatus.PAUSED)
+ACTIVE = (DeploymentStatus.RUNNING, DeploymentStatus.PAUSED, DeploymentStatus.BLOCKED)
 
 
 class RolloutTwin:

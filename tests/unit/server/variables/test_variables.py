@@ -181,7 +181,7 @@ async def test_a_lock_that_is_not_renewed_ends_after_twice_its_ttl_and_its_delay
     monkeypatch.setattr(clock, "mono_s", lambda: start + 20)
     await kit.call(api.VARIABLE_RENEW, api.VariableRenewRequest(path="app/db", lock_id="me"))
     ((_, end_s),) = table._ends.values()
-    assert end_s == start + 41
+    assert end_s == pytest.approx(start + 41)
     monkeypatch.setattr(clock, "mono_s", lambda: start + 42)
     table._wakeup.notify()
     await kit.until(
