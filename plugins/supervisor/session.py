@@ -10,7 +10,7 @@ import os
 
 from plugins import syscalls
 from plugins.supervisor import spawn
-from plugins.supervisor.kernel import read_stat
+from plugins.supervisor.kernel import all_stats, read_stat
 from plugins.supervisor.kill import kill_members
 from plugins.supervisor.loop import Loop
 from plugins.supervisor.task import StartError, exit_of
@@ -91,6 +91,9 @@ class Session:
             with open(path, encoding="ascii") as file:
                 pid = int(file.read() or 0)
         except (OSError, ValueError):
+            # the file is not written yet, or the driver has removed it already. The process is the runtime's child
+            for child in [each for each in all_stats() if each.ppid == self.pid]:
+                kill_members(child.pid, child.start)
             return
         stat = read_stat(pid)
         # the runtime wrote the file after this command was started, so an older process is a different one

@@ -34,6 +34,9 @@ class ScriptChecks:
 
             hanging = asyncio.ensure_future(run(hang))
             await until(lambda: len(_sleepers(seconds)) == 3)
+            # on a busy machine, the exec driver removes this file before the supervisor has read it
+            for pid_file in tmp_path.rglob("exec-????????????"):
+                pid_file.unlink()
             hanging.cancel()  # as the timeout does
             await asyncio.wait([hanging])
             await until(lambda: not _sleepers(seconds))

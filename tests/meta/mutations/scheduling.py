@@ -113,7 +113,7 @@ _TEXTS: list[tuple[tuple[str, tuple[str, ...]], str, str]] = [
     (_SYSTEM_NODES, "missing & view.ranker.mask & ranker.mask", "missing & ranker.mask"),
     (_SYSTEM_NODES, "taken.update(true_rows(~rule.open_rows(placer.plan.working)).tolist())", "pass"),
     (_ALIKE, "replace(group, name=last.name) != last", "False"),
-    (_ALIKE, "self._in_vain = None\n        view", "view"),
+    (_ALIKE, "self._in_vain = None\n        shared", "shared"),
     (_ALIKE, "for_group(placed.metric, last.name, group.name)", "placed.metric"),
     (_DRIVERS, "holding(fleet, column, {str(DRIVER_DETECTED), str(DRIVER_HEALTHY)})", "told"),
 ]  # fmt: skip

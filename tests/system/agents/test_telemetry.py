@@ -57,7 +57,8 @@ def metrics(agent: Agent) -> set[str]:
 
 
 def test_all_metrics_of_the_table_are_there(agent: Agent) -> None:
-    assert metrics(agent) == set(METRICS)
+    # those of the mesh exist only while a sidecar runs; test_mesh.py reads them
+    assert metrics(agent) == {name for name in METRICS if not name.startswith("encamp_connect_")}
 
 
 def test_prometheus_reads_them(agent: Agent) -> None:
