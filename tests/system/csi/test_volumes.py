@@ -161,11 +161,12 @@ def test_a_node_that_has_lost_its_local_state_still_unmounts(site, storage):
 @pytest.mark.long
 @pytest.mark.parametrize("fault", ["", "INTERNAL"])
 def test_a_development_agent_removes_its_directory_but_no_data_of_a_volume(
-    storage, tmp_path, monkeypatch, fault
+    storage, tmp_path_factory, monkeypatch, fault
 ):
-    (temporary := tmp_path / "agent/tmp").mkdir(parents=True)
+    # a short path: if that of the socket is too long, the agent puts it elsewhere
+    (temporary := tmp_path_factory.mktemp("dev") / "tmp").mkdir()
     monkeypatch.setenv("TMPDIR", str(temporary))
-    agent = Agent(tmp_path / "agent")
+    agent = Agent(temporary.parent)
     agent.config.write_text("ports {\n rpc = 0\n http = 0\n}\nconsul { serve = false }")
     site = Site(storage, lambda *words: agent.run(*words, check=False), agent.tail)
     try:
