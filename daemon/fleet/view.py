@@ -124,16 +124,13 @@ def _that_matter(allocs: tuple[Allocation, ...]) -> tuple[Allocation, ...]:
 
 
 def _matters(alloc: Allocation) -> bool:
-    """Whether a rule may still need it: it has not ended on both sides, or it has failed and has no replacement yet."""
+    """Whether a rule may still need it: it has not ended on both sides, or is failed or lost and not replaced yet."""
     if alloc.client_terminal and alloc.next_allocation:
         # it ended while its node was disconnected: the scheduler must still choose between it and its replacement.
         return alloc.away_since_ns > 0 and not alloc.server_terminal
     if not (alloc.server_terminal and alloc.client_terminal):
         return True
-    if alloc.client_status == ClientStatus.LOST and alloc.followup_eval_id:
-        # its group waits until the disconnected node stops it itself.
-        return not alloc.next_allocation
-    return alloc.client_status == ClientStatus.FAILED and not alloc.next_allocation
+    return alloc.client_status in (ClientStatus.FAILED, ClientStatus.LOST)
 
 
 def _nodes(state: State, allocs: tuple[Allocation, ...], now_ns: int, *, asked: bool) -> tuple[NodeView, ...]:

@@ -123,6 +123,11 @@ class Allocation(Wire, frozen=True, kw_only=True):
         return self.server_terminal or self.client_terminal
 
     @property
+    def is_lost_without_replacement(self) -> bool:
+        """True when it was lost with its node, and no allocation has been placed as its replacement."""
+        return self.client_status == ClientStatus.LOST and not self.next_allocation
+
+    @property
     def began(self) -> bool:
         """True when at least one of its tasks has ever started."""
         return any(state.started_at_ns for state in self.task_states.values())

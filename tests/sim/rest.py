@@ -100,10 +100,17 @@ def _of_job(state, job, blocked):
 
 
 def _may_lack(state, job):
-    """A replacement is due later; or the rollout of this version failed, and places nothing more."""
+    """A replacement is due later; or the rollout of this version failed, and replaces only what is lost."""
     rollout = state.latest_deployment(*job.key)
     failed = rollout is not None and rollout.status == "failed" and rollout.job_version == job.version
-    return failed or any(
+    allocs = list(state.allocs_by_job(*job.key))
+    used = {each.name for each in allocs if not each.server_terminal}
+    is_owed = job.type == JobType.SERVICE and any(
+        each.is_lost_without_replacement and each.name not in used and each.index < job.task_groups[0].count
+        for each in allocs
+        if not (each.deployment_status and each.deployment_status.canary)
+    )
+    return (failed and not is_owed) or any(
         e.status == EvalStatus.PENDING and e.wait_until_ns for e in state.evals_by_job(*job.key)
     )
 

@@ -40,6 +40,11 @@ def test_a_step_whose_count_is_lowered_while_it_runs_still_completes():
 
 
 @pytest.mark.long
+def test_a_lost_controller_of_a_failed_deployment_is_replaced():
+    check(6836652, "csi_short")
+
+
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(1, 4))
 @pytest.mark.parametrize("name", SCENARIOS)
 def test_a_cluster_survives_more(name, seed):

@@ -57,11 +57,7 @@ def _hold_back(at: GroupFacts, away: Away) -> None:
     if limit_ns is None:
         return
     at.decision.delayed = [(now_ns + limit_ns, alloc) for alloc in at.sets.lost]
-    before = [
-        alloc
-        for alloc in at.sets.ignored
-        if alloc.client_status == ClientStatus.LOST and alloc.followup_eval_id and not alloc.next_allocation
-    ]
+    before = [each for each in at.sets.ignored if each.is_lost_without_replacement and each.followup_eval_id]
     due = [
         alloc
         for alloc in before

@@ -148,6 +148,8 @@ class GroupPass(GroupFacts):
         place.
         """
         older = [alloc for alloc in canaries.forget_marked(self.allocs) if self.job.outdated(alloc)]
+        # what was lost long ago may be of a version that has failed since
+        older = [alloc for alloc in older if not alloc.is_lost_without_replacement] or older
         version = max((alloc.job_version for alloc in older), default=None)
         base = None if version is None else self.job.versions.get(version)
         return base if base is not None and is_destructive(base, self.job.job, self.group.name) else None
@@ -232,9 +234,24 @@ class GroupPass(GroupFacts):
             vacant -= 1
         if deployment.open:
             decision.fresh.extend(names.take(vacant))
-        else:
-            decision.held += vacant
+            return missing
+        for alloc in _first(self._lost_earlier(), vacant):
+            decision.replacements.append(Replace(names.claim(alloc.index), alloc, tied=False))
+            vacant -= 1
+        decision.held += vacant
         return missing
+
+    def _lost_earlier(self) -> list[Allocation]:
+        """Lost allocations whose replacements found no room at the time; one for each number that is still vacant."""
+        sets, ended = self.sets, self.ended
+        pools = (sets.untainted, sets.migrate, sets.lost, ended.now, ended.renew)
+        used = {alloc.index for pool in pools for alloc in pool}
+        lost = {
+            alloc.index: alloc
+            for alloc in canaries.forget_marked(sets.ignored)
+            if alloc.is_lost_without_replacement and alloc.index not in used
+        }
+        return [alloc for index, alloc in lost.items() if index < self.group.count]
 
     def _roll(self, destructive: list[Allocation]) -> None:
         """Begin as many destructive updates as the deployment permits."""

@@ -15,7 +15,15 @@ import msgspec
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
 from daemon.model.deployment import Deployment
-from daemon.model.enums import ClientStatus, DeploymentStatus, DesiredStatus, JobStatus, JobType, NodeStatus
+from daemon.model.enums import (
+    ClientStatus,
+    DeploymentStatus,
+    DesiredStatus,
+    EvalStatus,
+    JobStatus,
+    JobType,
+    NodeStatus,
+)
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
 from daemon.state.commands import Collect
@@ -145,8 +153,19 @@ def _evaluation(state: State, evaluation: Evaluation, now_ns: int, ages: Ages) -
         # a finished batch job must not run again because its allocations were forgotten
         old = [a.id for a in allocs if a.terminal and a.job_version < job.version and _old(a, now_ns, age_ns)]
         return False, old
-    going = [alloc.id for alloc in allocs if _alloc(alloc, job, now_ns, age_ns)]
-    return len(going) == len(allocs), going
+    going = [alloc for alloc in allocs if _alloc(alloc, job, now_ns, age_ns)]
+    if (
+        job is not None
+        and any(each.is_lost_without_replacement for each in going)
+        and _lacks_room(state, job)
+    ):
+        # while a deployment holds new allocations back, only these records permit the replacements
+        going = [each for each in going if not each.is_lost_without_replacement]
+    return len(going) == len(allocs), [each.id for each in going]
+
+
+def _lacks_room(state: State, job: Job) -> bool:
+    return any(each.status == EvalStatus.BLOCKED for each in state.evals_by_job(*job.key))
 
 
 def _old(alloc: Allocation, now_ns: int, age_ns: int) -> bool:

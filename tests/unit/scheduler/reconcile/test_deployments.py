@@ -241,6 +241,29 @@ def test_a_paused_or_failed_deployment_only_replaces_what_is_lost(status: Deploy
     assert w.run(job).plan.empty
 
 
+@pytest.mark.parametrize(
+    ("status", "canary"),
+    [(DeploymentStatus.PAUSED, 0), (DeploymentStatus.FAILED, 0), (DeploymentStatus.RUNNING, 1)],
+)
+def test_a_lost_allocation_is_replaced_when_there_is_room_again(status, canary) -> None:
+    job = job_of(4, canary=canary, max_parallel=1)
+    w = settled(job)
+    job = changed(job, 600)
+    w.run(job)
+    w.all_running(healthy=True)
+    w.finish_stopping()
+    w.set_deployment(status)
+    nodes = list(w.nodes.values())
+    for node in nodes:
+        lose(w, node.id)
+    assert not w.run(job).plan.placements and not w.live()
+    for node in nodes:
+        w.set_node(node)
+    w.run(job)
+    assert sorted(alloc.index for alloc in w.live() if not is_canary(alloc)) == [0, 1, 2, 3]
+    assert w.run(job).plan.empty
+
+
 @pytest.mark.parametrize("status", [DeploymentStatus.PAUSED, DeploymentStatus.FAILED])
 def test_no_canaries_and_nothing_new_while_paused_or_failed(status: DeploymentStatus) -> None:
     job = job_of(3, canary=2)

@@ -5,11 +5,11 @@ from __future__ import annotations
 import pytest
 
 from daemon.model.base import NS_PER_S
-from daemon.model.enums import ClientStatus, DesiredStatus, JobStatus, JobType
+from daemon.model.enums import ClientStatus, DesiredStatus, EvalStatus, JobStatus, JobType
 from daemon.model.policies import PeriodicConfig
 from daemon.server.gc.rules import Ages, collectable
 from daemon.state import commands as c
-from tests.support.state_factory import World, alloc, done, stop
+from tests.support.state_factory import World, alloc, done, evaluation, plan, stop
 
 HOUR = 3600 * NS_PER_S
 START = 100 * HOUR
@@ -51,6 +51,18 @@ def test_an_evaluation_goes_with_all_of_its_allocations_or_not_at_all(last: Clie
     running = last == ClientStatus.RUNNING
     assert (world.state.alloc(second) is not None) is running
     assert (world.state.eval(evaluation.id) is not None) is running
+
+
+@pytest.mark.parametrize("status", [EvalStatus.BLOCKED, EvalStatus.COMPLETE])
+def test_a_lost_allocation_stays_while_its_replacement_waits_for_room(status: EvalStatus) -> None:
+    world = World()
+    lost, complete = ended(world, ClientStatus.RUNNING, ClientStatus.COMPLETE)
+    gone = stop(lost, next(world.state.nodes()), client_status=ClientStatus.LOST)
+    world.apply(plan(world.state.job("default", "web"), time_ns=START, stops=(gone,)))
+    world.apply(c.EvalsUpsert(time_ns=START, evaluations=(evaluation(2, "web", status=status),)))
+    collect(world, 2)
+    assert world.state.alloc(complete) is None
+    assert (world.state.alloc(lost) is not None) is (status == EvalStatus.BLOCKED)
 
 
 def test_a_finished_batch_job_keeps_its_allocations_until_the_job_goes() -> None:
