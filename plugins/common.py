@@ -51,3 +51,11 @@ class DriverError(Exception):
 
 class TaskNotFound(DriverError):
     """The driver does not know this task: it never started here, or it was destroyed or lost."""
+
+
+class ConfigError(Exception):
+    """A driver's task or plugin configuration is wrong. `problems`: (path inside config, message)."""
+
+    def __init__(self, problems: list[tuple[str, str]]) -> None:
+        super().__init__("; ".join(f"{path}: {why}" if path else why for path, why in problems))
+        self.problems = problems

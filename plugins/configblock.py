@@ -18,7 +18,6 @@ Not here: positions in files. The reader of the file finds them by the path.
 
 from __future__ import annotations
 
-import difflib
 import functools
 import operator
 import re
@@ -28,7 +27,7 @@ from typing import Any, Final, TypeVar
 import msgspec
 from msgspec import inspect
 
-from plugins.driver import ConfigError
+from plugins.common import ConfigError
 
 Problems = list[tuple[str, str]]
 StructT = TypeVar("StructT", bound=msgspec.Struct)
@@ -207,6 +206,8 @@ class _Reader:
             self.wrong(_join(path, key), f"is not supported: {unsupported[key]}")
             return
         names = sorted(field.encode_name for field in kind.fields)
+        import difflib
+
         close = difflib.get_close_matches(str(key), names, n=1)
         hint = f"did you mean {close[0]!r}?" if close else f"known keys: {', '.join(names)}"
         self.wrong(_join(path, str(key)), f"unknown key; {hint}")

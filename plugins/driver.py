@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Literal
 
 import msgspec
 
+from plugins.common import ConfigError as ConfigError
 from plugins.common import DriverError as DriverError
 from plugins.common import ExitResult as ExitResult
 from plugins.common import LogConfig as LogConfig
@@ -211,14 +212,6 @@ class DriverEvent(msgspec.Struct, frozen=True, kw_only=True):
     task_id: str
     message: str
     details: dict[str, str] = {}
-
-
-class ConfigError(Exception):
-    """A driver's task or plugin configuration is wrong. `problems`: (path inside config, message)."""
-
-    def __init__(self, problems: list[tuple[str, str]]) -> None:
-        super().__init__("; ".join(f"{path}: {why}" if path else why for path, why in problems))
-        self.problems = problems
 
 
 class ExecIO(ABC):

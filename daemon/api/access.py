@@ -5,8 +5,6 @@ passes calls `authenticate` and `admit`. With ACLs, a token takes the place of t
 handles the request judges it (daemon/server/auth/).
 """
 
-from __future__ import annotations
-
 from enum import StrEnum
 from operator import attrgetter
 from typing import Any, Literal, NoReturn, get_args

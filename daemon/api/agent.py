@@ -1,7 +1,5 @@
 """Messages about the agent and the system. Pure."""
 
-from __future__ import annotations
-
 from typing import Any, ClassVar
 
 from daemon.api.access import Filtered, InCluster, Target

@@ -1,7 +1,5 @@
 """Messages about an allocation's files and logs, and about commands that run inside a task. Pure."""
 
-from __future__ import annotations
-
 from daemon.api.access import InNamespace, Target
 from daemon.api.base import Answer, Empty, Query
 from daemon.api.operation import Kind, Operation

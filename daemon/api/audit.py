@@ -1,7 +1,5 @@
 """Messages about the audit log. Pure."""
 
-from __future__ import annotations
-
 from daemon.api.access import InCluster, Servers
 from daemon.api.base import Answer, Query
 from daemon.api.operation import Kind, Operation

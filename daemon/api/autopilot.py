@@ -1,7 +1,5 @@
 """Messages of operators about the servers themselves. Pure."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from daemon.api.access import InCluster

@@ -1,7 +1,5 @@
 """Bases of all requests and answers. Pure."""
 
-from __future__ import annotations
-
 from daemon.api.access import Principal
 from daemon.model.base import Wire
 from daemon.model.write import WriteId

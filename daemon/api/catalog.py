@@ -24,6 +24,7 @@ from daemon.api.jobs import *
 from daemon.api.keys import *
 from daemon.api.login import *
 from daemon.api.namespaces import *
+from daemon.api.node_list import *
 from daemon.api.node_meta import *
 from daemon.api.node_pools import *
 from daemon.api.nodes import *

@@ -1,7 +1,5 @@
 """Messages between servers, and about them. Pure."""
 
-from __future__ import annotations
-
 from daemon.api.access import Servers
 from daemon.api.base import Answer, Empty, Query, Write
 from daemon.api.operation import Kind, Operation

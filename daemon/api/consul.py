@@ -1,7 +1,5 @@
 """Messages by which a node keeps a copy of the catalog, from which it answers Consul's HTTP API. Pure."""
 
-from __future__ import annotations
-
 from daemon.api.access import OwnNode
 from daemon.api.base import Answer, Query
 from daemon.api.operation import Kind, Operation

@@ -1,7 +1,5 @@
 """Messages about CSI volumes and plugins. Pure."""
 
-from __future__ import annotations
-
 from daemon.api.access import Filtered, InCluster, InNamespace, OwnNode
 from daemon.api.base import Answer, Empty, IdQuery, Query, Write
 from daemon.api.operation import Kind, Operation

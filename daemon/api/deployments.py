@@ -1,7 +1,5 @@
 """Messages about deployments and the versions of a job. Pure."""
 
-from __future__ import annotations
-
 from daemon.api.access import Filtered, InNamespace, Target
 from daemon.api.allocs import AllocListResponse
 from daemon.api.base import Answer, Empty, IdQuery, Query, Write

@@ -1,7 +1,5 @@
 """Statistics of devices, as part of the answers about nodes and allocations. Pure."""
 
-from __future__ import annotations
-
 from daemon.model.base import Wire
 
 

@@ -1,7 +1,5 @@
 """Messages that carry the data of an allocation to its replacement on another node. Pure."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from msgspec import Meta

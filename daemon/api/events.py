@@ -1,7 +1,5 @@
 """Messages of the event stream that the HTTP API serves. Pure."""
 
-from __future__ import annotations
-
 from daemon.api.access import InCluster
 from daemon.api.base import Empty, Query
 from daemon.api.operation import Kind, Operation

@@ -1,7 +1,5 @@
 """Messages about the gossip between servers. The server that is asked carries them out. Pure."""
 
-from __future__ import annotations
-
 from daemon.api.access import InCluster
 from daemon.api.base import Answer, Write
 from daemon.api.operation import Kind, Operation

@@ -4,8 +4,6 @@ Theory: `job status` is the most frequent command. This module is separate so th
 jobs.
 """
 
-from __future__ import annotations
-
 from daemon.api.access import Filtered
 from daemon.api.base import Answer, Query
 from daemon.api.operation import Kind, Operation

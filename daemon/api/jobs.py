@@ -1,7 +1,5 @@
 """Messages about jobs. Pure."""
 
-from __future__ import annotations
-
 from typing import Any, ClassVar
 
 from daemon.api.access import InNamespace, Target
@@ -9,11 +7,11 @@ from daemon.api.base import Answer, Empty, EvalIdResponse, IdQuery, Query, Write
 from daemon.api.job_list import JobChildren
 from daemon.api.operation import Kind, Operation
 from daemon.jobspec.difftypes import JobDiff
+from daemon.model.annotation import GroupAnnotation
 from daemon.model.base import Wire
 from daemon.model.job import Job, JobSource
 from daemon.model.launch import Launches
 from daemon.model.metrics import AllocMetric
-from daemon.model.plan import GroupAnnotation
 from daemon.model.scaling import ScalingEvent
 from daemon.model.summary import GroupSummary
 

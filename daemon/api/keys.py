@@ -1,7 +1,5 @@
 """Messages about keys. Pure."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from daemon.api.access import InCluster, OwnKey

@@ -1,7 +1,5 @@
 """Messages about auth methods, binding rules and logins. Pure."""
 
-from __future__ import annotations
-
 from daemon.api.access import InCluster
 from daemon.api.acl import IdWrite, NameQuery, NameWrite, TokenResponse
 from daemon.api.base import Answer, Empty, IdQuery, Query, Write

@@ -1,7 +1,5 @@
 """Messages about the metadata of a node. The node itself keeps it. Pure."""
 
-from __future__ import annotations
-
 from daemon.api.access import InCluster, Target
 from daemon.api.base import Answer, IdQuery, Write
 from daemon.api.operation import Kind, Operation

@@ -1,14 +1,12 @@
 """Messages about node pools. Pure."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from daemon.api.access import InCluster, OnNamed
 from daemon.api.acl import NameQuery, NameWrite
 from daemon.api.base import Answer, Empty, Query, Write
 from daemon.api.job_list import JobListRequest, JobListResponse
-from daemon.api.nodes import NodeListRequest, NodeListResponse
+from daemon.api.node_list import NodeListRequest, NodeListResponse
 from daemon.api.operation import Kind, Operation
 from daemon.model.scopes import NodePool
 

@@ -1,7 +1,5 @@
 """Messages about nodes, and messages that nodes send. Pure."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from daemon.api.access import InCluster, OwnNode, Servers, Target
@@ -12,76 +10,10 @@ from daemon.model.alloc import Allocation
 from daemon.model.base import Wire
 from daemon.model.csi import ControllerCall, CSIAttachment
 from daemon.model.job import Job
-from daemon.model.node import DrainMetadata, DriverInfo, HostVolume, Node
+from daemon.model.node import Node
 from daemon.model.service import ServiceInstance
 from daemon.model.volume import DynamicVolume
 from daemon.model.write import WriteId
-
-
-class NodeStub(Wire, frozen=True, kw_only=True):
-    """A node in a list."""
-
-    newer: ClassVar[dict[str, int]] = {"host_volumes": 3, "last_drain": 3}
-
-    id: str
-    name: str
-    datacenter: str
-    node_class: str
-    node_pool: str
-    address: str = ""
-    version: str = ""
-    drain: bool = False
-    scheduling_eligibility: str = "eligible"
-    #: why the node takes no new work although it is eligible.
-    quarantine: str = ""
-    status: str = ""
-    status_description: str = ""
-    drivers: dict[str, DriverInfo] = {}
-    host_volumes: dict[str, HostVolume] = {}
-    last_drain: DrainMetadata | None = None
-    create_index: int = 0
-    modify_index: int = 0
-
-
-def node_stub(node: Node) -> NodeStub:
-    """A node as lists show it."""
-    return NodeStub(
-        id=node.id,
-        name=node.name,
-        datacenter=node.datacenter,
-        node_class=node.node_class,
-        node_pool=node.node_pool,
-        address=node.attributes.get("unique.network.ip-address", ""),
-        version=node.attributes.get("nomad.version", ""),
-        drain=node.drain_strategy is not None,
-        scheduling_eligibility=node.scheduling_eligibility.value,
-        quarantine=node.quarantine.reason if node.quarantine is not None and node.quarantined else "",
-        status=node.status.value,
-        status_description=node.status_description,
-        drivers=node.drivers,
-        host_volumes=node.host_volumes,
-        last_drain=node.last_drain,
-        create_index=node.create_index,
-        modify_index=node.modify_index,
-    )
-
-
-class NodeListRequest(Query, frozen=True, kw_only=True):
-    """List nodes. `whole`: their whole records, instead of stubs."""
-
-    newer: ClassVar[dict[str, int]] = {"whole": 3}
-
-    whole: bool = False
-
-
-class NodeListResponse(Answer, frozen=True, kw_only=True):
-    """Nodes, ordered by id."""
-
-    newer: ClassVar[dict[str, int]] = {"whole": 3}
-
-    nodes: tuple[NodeStub, ...] = ()
-    #: their secrets are blanked.
-    whole: tuple[Node, ...] = ()
 
 
 class NodeResponse(Answer, frozen=True, kw_only=True):
@@ -297,8 +229,6 @@ class NodeUpdateAllocRequest(Write, frozen=True, kw_only=True):
 
 
 # fmt: off
-NODE_LIST = Operation(
-    "Node.List", NodeListRequest, NodeListResponse, Kind.READ, needs=InCluster("node:read"), http="GET /v1/nodes")
 NODE_GET = Operation(
     "Node.GetNode", IdQuery, NodeResponse, Kind.READ,
     needs=InCluster("node:read", of=Target("node"), or_own_node=True), http="GET /v1/node/{id}")

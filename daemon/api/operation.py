@@ -1,7 +1,5 @@
 """How an operation is declared: its name, its messages, its permission, its HTTP route, and who serves it. Pure."""
 
-from __future__ import annotations
-
 from enum import Enum, auto
 from typing import Any, Generic, Literal, TypeVar
 

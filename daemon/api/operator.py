@@ -1,7 +1,5 @@
 """Messages of operators. Pure."""
 
-from __future__ import annotations
-
 from daemon.api.access import InCluster
 from daemon.api.base import Answer, Empty, Query, Write
 from daemon.api.operation import Kind, Operation

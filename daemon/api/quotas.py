@@ -1,7 +1,5 @@
 """Messages about quotas. Pure."""
 
-from __future__ import annotations
-
 from daemon.api.access import InCluster
 from daemon.api.acl import NameQuery, NameWrite
 from daemon.api.base import Answer, Empty, Query, Write

@@ -1,7 +1,5 @@
 """Messages about regions, and from one region to another. Pure."""
 
-from __future__ import annotations
-
 from daemon.api.access import InCluster, Servers
 from daemon.api.base import Answer, Empty, Query
 from daemon.api.operation import Kind, Operation

@@ -1,7 +1,5 @@
 """Messages about jobs in several regions. Pure."""
 
-from __future__ import annotations
-
 from daemon.api.access import InNamespace, Servers, Target
 from daemon.api.base import Answer, Empty, IdQuery, Query, Write
 from daemon.api.deployments import DeploymentFailRequest, DeploymentUpdateResponse

@@ -1,7 +1,5 @@
 """Messages about the scaling policies of jobs, which external autoscalers read. Pure."""
 
-from __future__ import annotations
-
 from daemon.api.access import Filtered
 from daemon.api.base import Answer, IdQuery, Query
 from daemon.api.operation import Kind, Operation

@@ -1,7 +1,5 @@
 """Messages of the search for objects by their ids and names. Pure."""
 
-from __future__ import annotations
-
 from daemon.api.access import InCluster
 from daemon.api.base import Answer, Query
 from daemon.api.operation import Kind, Operation

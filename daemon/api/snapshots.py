@@ -1,7 +1,5 @@
 """Messages about backups. The backup itself travels as frames of the stream. Pure."""
 
-from __future__ import annotations
-
 from daemon.api.access import InCluster
 from daemon.api.base import Answer, Empty, Query, Write
 from daemon.api.operation import Kind, Operation

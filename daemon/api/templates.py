@@ -1,7 +1,5 @@
 """Messages about what a node's templates read: variables and services. Pure."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 from typing import ClassVar
 

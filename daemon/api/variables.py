@@ -1,7 +1,5 @@
 """Messages about variables and the keys that encrypt them. Pure."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from daemon.api.access import Filtered, InCluster, OnVariable

@@ -1,7 +1,5 @@
 """Messages about the grants and certificates with which encamp stands in for Vault. Pure."""
 
-from __future__ import annotations
-
 from daemon.api.access import Filtered, InCluster, InNamespace, OwnNode
 from daemon.api.base import Answer, Empty, Query, Write
 from daemon.api.operation import Kind, Operation

@@ -4,8 +4,6 @@ The client opens one stream with the first ViewSpec, and sends another one as da
 The server answers with frames, at most four a second, and none while nothing changes.
 """
 
-from __future__ import annotations
-
 from typing import Any, ClassVar
 
 from daemon.api.access import InCluster

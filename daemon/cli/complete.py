@@ -47,7 +47,7 @@ def deployments(ctx: click.Context, param: click.Parameter, incomplete: str) -> 
 
 def nodes(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
     """Ids of nodes."""
-    from daemon.api.nodes import NODE_LIST
+    from daemon.api.node_list import NODE_LIST
 
     return _ids(ctx, NODE_LIST, "nodes", incomplete)
 

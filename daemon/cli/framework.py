@@ -9,6 +9,7 @@ a command only when it is called.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
+from functools import cache
 from importlib import import_module
 from typing import Any, NoReturn
 
@@ -28,6 +29,11 @@ GLOBAL_HELP = (
 
 class Option(click.Option):
     """An option that the help shows with a single dash."""
+
+    def __init__(self, *args: Any, help: str | None = None, **settings: Any) -> None:
+        super().__init__(*args, **settings)
+        # click would import `inspect` to remove indentation, which these texts do not have
+        self.help = help
 
     def get_help_record(self, ctx: click.Context) -> tuple[str, str] | None:
         """Both columns of the option's help, without the `--name` form."""
@@ -80,6 +86,7 @@ short_option = option("-short", "is_short", is_flag=True, help="Show only the fi
 verbose_option = option("-verbose", "verbose", is_flag=True, help="Print full ids and all details.")
 
 
+@cache
 def _global_params() -> list[click.Parameter]:
     def keep(name: str, fixed: Any = None) -> Callable[[click.Context, click.Parameter, Any], None]:
         def callback(ctx: click.Context, _: click.Parameter, value: Any) -> None:
@@ -155,16 +162,16 @@ class _Common(click.Command):
         self._own_help: click.Option | None = None
 
     def get_help_option(self, ctx: click.Context) -> click.Option | None:
-        """The help option. Click's own one searches the disk for translations of its text, in every command."""
+        """The help option. Click's own one would import `inspect`, in every command."""
         if self._own_help is None:
             self._own_help = click.Option(
                 [*self.get_help_option_names(ctx), "_help"],
                 is_flag=True,
                 is_eager=True,
                 expose_value=False,
-                help="Show this message and exit.",
                 callback=_show_help,
             )
+            self._own_help.help = "Show this message and exit."
         return self._own_help
 
     def get_params(self, ctx: click.Context) -> list[click.Parameter]:

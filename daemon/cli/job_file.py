@@ -10,7 +10,6 @@ import os
 import re
 import sys
 from collections.abc import Callable, Sequence
-from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
@@ -115,10 +114,9 @@ def read_file(file: str) -> tuple[str, bytes]:
         return "<stdin>", sys.stdin.buffer.read(FILE_BYTES_MAX + 1)
     if file.startswith(("http://", "https://")):
         raise InvalidInput(f"{file}: URLs are not supported; use `curl -fsS {file} | encamp job run -`")
-    path = Path(file)
-    if path.is_dir():
+    if os.path.isdir(file):
         raise InvalidInput(f"{file} is a directory; specify a job file")
-    with path.open("rb") as opened:
+    with open(file, "rb") as opened:
         return file, opened.read(FILE_BYTES_MAX + 1)
 
 
@@ -133,10 +131,11 @@ def assignment(text: str) -> tuple[str, str]:
     return name.strip(), value
 
 
-def _variables(path: Path) -> str:
+def _variables(path: str) -> str:
     """The text of a file with variables. Raises: InvalidInput, OSError."""
     try:
-        return read_text(path.read_bytes())
+        with open(path, "rb") as file:
+            return read_text(file.read())
     except NotText as error:
         raise InvalidInput(f"{path}: {error.message}") from None
 
@@ -171,7 +170,7 @@ def parse(
         data,
         filename=name,
         variables=dict(assignment(each) for each in variables),
-        var_files=[(each, _variables(Path(each))) for each in var_files],
+        var_files=[(each, _variables(each)) for each in var_files],
         environment=dict(os.environ),
         json=json_input,
         hcl1=hcl1,

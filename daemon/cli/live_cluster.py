@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING
 from daemon.api.allocs import ALLOC_LIST
 from daemon.api.job_list import JOB_LIST
 from daemon.api.jobs import JOB_VERSIONS
-from daemon.api.nodes import NODE_GET, NODE_LIST
+from daemon.api.node_list import NODE_LIST
+from daemon.api.nodes import NODE_GET
 from daemon.api.operator import SCHEDULER_GET_CONFIG
 from daemon.cli.session import Session
 

@@ -9,8 +9,9 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
-from dataclasses import dataclass, field
 from typing import Any
+
+from msgspec import Struct, field
 
 from daemon.api.operation import Operation
 from daemon.cli.node_stream import NodeStream
@@ -22,8 +23,7 @@ QUIET_S = 0.3
 WINDOW_BYTES_MAX = 64 * 1024 * 1024
 
 
-@dataclass(slots=True)
-class Source:
+class Source(Struct):
     """One stream. `show` gets its bytes; `finish` is called at its end."""
 
     stream: NodeStream

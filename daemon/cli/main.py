@@ -13,6 +13,8 @@ import os
 import sys
 from collections.abc import Sequence
 
+from daemon.cli import libraries
+
 OLDEST_PYTHON = (3, 11)
 INTERRUPTED = 130
 PIPE_CLOSED = 141
@@ -30,7 +32,10 @@ def main(args: Sequence[str] | None = None) -> int:
     # short command
     gc.set_threshold(50_000, 10, 10)
     try:
+        libraries.load()
         return _guarded(sys.argv[1:])
+    except KeyboardInterrupt:
+        return _interrupted()
     finally:
         gc.freeze()
 

@@ -15,7 +15,7 @@ from daemon.cli.text import table
 from daemon.model.errors import InvalidInput, NotFound
 
 if TYPE_CHECKING:
-    from daemon.api.nodes import NodeStub
+    from daemon.api.node_list import NodeStub
     from daemon.model.alloc import Allocation
     from daemon.model.deployment import Deployment
 
@@ -126,7 +126,7 @@ def deployment(session: Session, typed: str) -> Deployment:
 
 def node(session: Session, typed: str) -> NodeStub:
     """The node with that id, prefix or name."""
-    from daemon.api.nodes import NODE_LIST
+    from daemon.api.node_list import NODE_LIST
 
     check_prefix(typed, "node")
     found = [stub for page in session.pages(NODE_LIST, prefix=typed) for stub in page.nodes]

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass, field
+
+from msgspec import Struct, field
 
 #: a longer line is shown in pieces as it arrives, and only its beginning is compared with the pattern.
 LINE_BYTES_MAX = 1024 * 1024
@@ -28,8 +29,7 @@ def enough_lines(data: bytes, count: int, window: int) -> bool:
     return len(data) < window or data.count(b"\n", 0, len(data) - 1) >= count
 
 
-@dataclass(slots=True)
-class Lines:
+class Lines(Struct):
     """Splits a stream into lines, keeps those that match, and puts a prefix before each."""
 
     prefix: bytes = b""
@@ -75,8 +75,7 @@ class Lines:
         return b"".join(self.prefix + line + b"\n" for line in kept)
 
 
-@dataclass(slots=True)
-class Escape:
+class Escape(Struct):
     """Detects `~.` at the beginning of a line in the user's input, which ends a session that hangs."""
 
     char: bytes

@@ -66,21 +66,22 @@ def paint(text: str, style: str, on: bool) -> str:
 def table(header: Sequence[str], rows: Iterable[Sequence[Cell]], *, color: bool = False) -> list[str]:
     """A table with aligned columns, two spaces apart, and a bold header. Empty cells are `<none>`."""
     body = [[_cell(cell) for cell in row] for row in rows]
-    widths = [max([len(name), *(len(row[at].text) for row in body)]) for at, name in enumerate(header)]
-    lines = [paint(_join([Styled(name, "") for name in header], widths, False), "bold", color)]
+    widths = [max([len(name), *(len(row[at][0]) for row in body)]) for at, name in enumerate(header)]
+    lines = [paint(_join([(name, "") for name in header], widths, False), "bold", color)]
     lines += [_join(row, widths, color) for row in body]
     return lines
 
 
-def _cell(cell: Cell) -> Styled:
+def _cell(cell: Cell) -> tuple[str, str]:
+    """Its text and its style."""
     text, style = cell if isinstance(cell, Styled) else (cell, "")
-    return Styled(clean(text) or NONE, style)
+    return clean(text) or NONE, style
 
 
-def _join(row: Sequence[Styled], widths: Sequence[int], color: bool) -> str:
+def _join(row: Sequence[tuple[str, str]], widths: Sequence[int], color: bool) -> str:
     cells = [
-        paint(cell.text, cell.style, color) + " " * (width - len(cell.text))
-        for cell, width in zip(row, widths, strict=True)
+        paint(text, style, color) + " " * (width - len(text))
+        for (text, style), width in zip(row, widths, strict=True)
     ]
     return "  ".join(cells).rstrip()
 
@@ -89,7 +90,7 @@ def pairs(items: Iterable[tuple[str, Cell]], *, color: bool = False) -> list[str
     """A block of `Key = value` lines with aligned equals signs."""
     listed = [(key, _cell(value)) for key, value in items]
     width = max((len(key) for key, _ in listed), default=0)
-    return [f"{key:<{width}} = {paint(cell.text, cell.style, color)}" for key, cell in listed]
+    return [f"{key:<{width}} = {paint(text, style, color)}" for key, (text, style) in listed]
 
 
 def title(text: str, *, color: bool = False) -> str:

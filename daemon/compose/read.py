@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field, replace
+from msgspec import field
+from msgspec.structs import replace
 
 from daemon.compose.convert import convert
 from daemon.compose.project import Options, load
@@ -14,8 +15,7 @@ from daemon.jobspec.read import decode_text
 from daemon.model.job import JobSource
 
 
-@dataclass(frozen=True, slots=True)
-class ComposeResult(ParseResult):
+class ComposeResult(ParseResult, frozen=True):
     """`source` is the text of the converted job file."""
 
     needs: Needs = field(default_factory=Needs)

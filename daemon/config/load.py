@@ -7,12 +7,12 @@ its first character.
 
 from __future__ import annotations
 
-import dataclasses
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
 import msgspec
+from msgspec.structs import replace
 
 from daemon.config.address_templates import render_addresses
 from daemon.config.build import build_config
@@ -129,4 +129,4 @@ def _without_secret(found: Diagnostic) -> Diagnostic:
         ("encrypt", '"encrypt"'), found.range.start
     ):
         return found
-    return dataclasses.replace(found, summary=f"{found.range}: {found.summary}", range=None)
+    return replace(found, summary=f"{found.range}: {found.summary}", range=None)

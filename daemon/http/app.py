@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, get_origin
 
 import msgspec
 from msgspec.structs import replace
@@ -107,7 +107,7 @@ async def translate(exchange: Exchange) -> Any:
     """The handler of a route without a function."""
     operation, field = exchange.route.operation, exchange.route.answer
     assert operation is not None
-    if field and getattr(operation.response, "__annotations__", {}).get(field, "").startswith("tuple["):
+    if field and get_origin(operation.response.__annotations__.get(field)) is tuple:
         return await listed(exchange, operation, field, **exchange.given())
     answer = await exchange.ask(operation, **exchange.given())
     return Response() if field is None else getattr(answer, field) if field else answer

@@ -5,14 +5,14 @@ Some fields of artifacts, templates and identities have two names: Nomad's, and 
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
 from typing import Any
+
+from msgspec import Struct, field
 
 from daemon.model.base import wire_name
 
 
-@dataclass(frozen=True, slots=True)
-class ApiBlock:
+class ApiBlock(Struct, frozen=True):
     """The fields of one kind of block, by their API name.
 
     `attributes`: API name -> key. `blocks`: API name -> (block, kind, field with the label; {}: the keys are labels).

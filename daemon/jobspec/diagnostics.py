@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import difflib
 from collections.abc import Iterable
-from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any
+
+from msgspec import Struct
 
 from daemon.jobspec.source import Range
 
@@ -23,8 +23,7 @@ class Severity(StrEnum):
     WARNING = "warning"
 
 
-@dataclass(frozen=True, slots=True)
-class Diagnostic:
+class Diagnostic(Struct, frozen=True):
     """One error or warning. `suggestion` says what to do, if that is known exactly."""
 
     severity: Severity
@@ -73,6 +72,8 @@ def nearest(word: str, known: Iterable[str]) -> str:
     lower = {option.lower(): option for option in options}
     if word.lower() in lower and lower[word.lower()] != word:
         return f'did you mean "{lower[word.lower()]}"?'
+    import difflib
+
     found = difflib.get_close_matches(word, options, n=1, cutoff=0.7)
     return f'did you mean "{found[0]}"?' if found else ""
 

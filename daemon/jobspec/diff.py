@@ -15,9 +15,9 @@ from typing import Any
 import msgspec
 
 from daemon.jobspec.difftypes import FieldDiff, JobDiff, ObjectDiff, TaskDiff, TaskGroupDiff
+from daemon.model.annotation import GroupAnnotation
 from daemon.model.base import encode, wire_name
 from daemon.model.job import Job, Task, TaskGroup
-from daemon.model.plan import GroupAnnotation
 from daemon.model.resources import Network
 
 #: fields that servers set, or that identify the job.

@@ -7,7 +7,6 @@ Anything else at the top level of the file is checked here.
 from __future__ import annotations
 
 import os
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 from daemon.jobspec.apijson import body_of_api_job, is_api_job
@@ -45,7 +44,7 @@ def read_job_document(
 
 
 def _folder(source: Source) -> str:
-    return str(Path(source.name).resolve().parent) if os.path.exists(source.name) else str(Path.cwd())
+    return os.path.dirname(os.path.realpath(source.name)) if os.path.exists(source.name) else os.getcwd()
 
 
 def _read_json(source: Source, inputs: Inputs, document: Document) -> None:

@@ -8,13 +8,22 @@ used leaves its driver unknown, which is no error here: the agent reports it.
 from __future__ import annotations
 
 import threading
-from pathlib import Path
+from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 from daemon.jobspec.diagnostics import nearest
 
 if TYPE_CHECKING:
     from plugins.manager import PluginManager
+
+#: the `task_config` of the built-in drivers. A command checks a job with these, without importing the drivers.
+TASK_CONFIGS = {
+    "raw_exec": "plugins.raw_exec.config:RawExecConfig",
+    "exec": "plugins.exec_driver.config:ExecConfig",
+    "docker": "plugins.docker_driver.config:DockerConfig",
+    "podman": "plugins.podman_driver.config:PodmanConfig",
+    "java": "plugins.java_driver.config:JavaConfig",
+}
 
 _lock = threading.Lock()
 _manager: PluginManager | None = None
@@ -64,6 +73,11 @@ def _knowing(driver: str) -> PluginManager:
 
 def check_task_config(driver: str, config: dict[str, Any]) -> list[tuple[str, str]] | None:
     """Problems as (path inside config, message); None when no plugin on this machine has the driver."""
+    if _manager is None and driver in TASK_CONFIGS:
+        from plugins import configblock
+
+        module, _, name = TASK_CONFIGS[driver].partition(":")
+        return configblock.check(getattr(import_module(module), name), config)
     manager = _knowing(driver)
     return list(manager.check_task_config(driver, config)) if manager.knows(driver) else None
 
@@ -91,6 +105,8 @@ def goes_by_record(plugin: str, config: dict[str, Any], data_dir: str) -> bool:
     So it is when they fit what the plugin said when it last worked: the start does not wait for one that hangs now. And
     when the plugin is gone or does not load: the agent must start for all other tasks.
     """
+    from pathlib import Path
+
     from plugins.hosts.hosts import RECORDS, remembered
     from plugins.manager import BUILT_IN, PluginManager
 

@@ -9,7 +9,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from daemon.jobspec.diagnostics import Diagnostic, error, ordered, warning
 from daemon.jobspec.document import find_job, read_job_document
@@ -25,8 +26,7 @@ from daemon.model.defaults import canonicalize
 from daemon.model.job import Job, JobSource
 
 
-@dataclass(frozen=True, slots=True)
-class ParseResult:
+class ParseResult(Struct, frozen=True):
     """The result of reading a job file: a canonical job, or None and at least one error."""
 
     job: Job | None

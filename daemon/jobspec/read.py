@@ -9,8 +9,9 @@ nothing.
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
+
+from msgspec import Struct, field
 
 from daemon.jobspec.body import Attribute, Body, Value
 from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, error
@@ -26,8 +27,7 @@ SIZE_MAX_BYTES = 2 * 1024 * 1024
 _NO_TEXT = re.compile("[\x00-\x08\x0e-\x1f\ud800-\udfff]")
 
 
-@dataclass(slots=True)
-class Document:
+class Document(Struct):
     """The result of reading. `format` is hcl2, hcl1 or json; `is_api`: the HTTP API's JSON form."""
 
     source: Source

@@ -7,26 +7,23 @@ only when they are shown to people. Columns count characters from 1.
 from __future__ import annotations
 
 from bisect import bisect_right
-from dataclasses import dataclass, field
 
-import msgspec
+from msgspec import Struct
 
 
-@dataclass(frozen=True, slots=True)
-class Folder:
+class Folder(Struct, frozen=True):
     """Where the relative paths in a text start. `root`: no path may lead outside of this folder; "": any may."""
 
     path: str
     root: str = ""
 
 
-@dataclass(eq=False, slots=True)
-class Source:
+class Source(Struct, eq=False):
     """A text with the name that messages use for it: a path, `<stdin>`, `-var x`."""
 
     name: str
     text: str
-    _starts: list[int] | None = field(default=None, repr=False)
+    _starts: list[int] | None = None
 
     def position(self, offset: int) -> tuple[int, int]:
         """(line, column) of an offset, both from 1.
@@ -62,8 +59,7 @@ class Source:
         return self.range(0, 1)
 
 
-# a struct of msgspec: a large file has hundreds of thousands of ranges, and a frozen dataclass takes four times as long
-class Range(msgspec.Struct, frozen=True, eq=False, gc=False):
+class Range(Struct, frozen=True, eq=False, gc=False):
     """Characters `start` to `end` (exclusive) of a source."""
 
     source: Source

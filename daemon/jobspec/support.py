@@ -9,8 +9,9 @@ docs/reference/unsupported.md is generated from these tables.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
 from typing import Any
+
+from msgspec import Struct, field
 
 MESSAGE = "{what} is not supported by this version of encamp; see `encamp help compatibility`"
 
@@ -106,8 +107,7 @@ REFUSED: dict[tuple[str, str], str] = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class Support:
+class Support(Struct, frozen=True):
     """The four tables for one kind of file, in the form that the reader uses."""
 
     unsupported: dict[tuple[str, str], tuple[Any, ...]]

@@ -5,8 +5,6 @@ once, and columns for what differs. `AllocBlock.row(i)` creates the i-th allocat
 changes on its own. An allocation refers to (job id, version) and never contains the job.
 """
 
-from __future__ import annotations
-
 from array import array
 from typing import ClassVar
 

@@ -1,7 +1,5 @@
 """Artifacts: files and folders that a node downloads for a task before its first start. Pure."""
 
-from __future__ import annotations
-
 from daemon.model.base import Wire
 
 

@@ -1,7 +1,5 @@
 """Certificate authorities that the servers keep. Pure."""
 
-from __future__ import annotations
-
 from daemon.model.acl import Sealed
 from daemon.model.base import Strict
 

@@ -1,7 +1,5 @@
 """AutopilotConfig: the settings by which the leader manages the servers; operators change them at run time. Pure."""
 
-from __future__ import annotations
-
 from daemon.model.base import NS_PER_S, Wire
 
 

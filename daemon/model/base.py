@@ -10,8 +10,6 @@ field (`to_plain`).
 Pure.
 """
 
-from __future__ import annotations
-
 from functools import cache
 from typing import Any, TypeVar
 

@@ -6,8 +6,6 @@ leaves over is not available to the same plan. Therefore the order of the placem
 the scheduler has fitted into a quota passes when it is applied to the same usage.
 """
 
-from __future__ import annotations
-
 from daemon.model.alloc import Allocation
 from daemon.model.base import Wire
 from daemon.model.quota import DEVICE, UNBOUNDED, Amounts, charge_of

@@ -5,8 +5,6 @@ capability (`submit-job` includes `register-job`), or through a shorthand (`poli
 Nomad's. Those that nothing in encamp needs are accepted too, so that Nomad's policy files work unchanged.
 """
 
-from __future__ import annotations
-
 from typing import Literal, NamedTuple, get_args
 
 # fmt: off

@@ -1,7 +1,5 @@
 """Connect, the service mesh: what a service asks of its node's proxy. Pure."""
 
-from __future__ import annotations
-
 from daemon.model.base import Wire
 
 #: the catalog lists under this suffix where a service accepts connections from the mesh.

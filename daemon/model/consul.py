@@ -1,7 +1,5 @@
 """What programs that were written for Consul see of a cluster: its members, its own services, and statuses. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 
 import msgspec

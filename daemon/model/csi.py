@@ -9,8 +9,6 @@ its allocations and without its node. Each state is stored before the call that 
 Source: https://github.com/container-storage-interface/spec
 """
 
-from __future__ import annotations
-
 from enum import StrEnum
 from typing import NamedTuple
 
@@ -307,7 +305,7 @@ class NodeMounts(Wire, frozen=True, kw_only=True):
     targets: dict[str, bool] = {}
 
     @classmethod
-    def of(cls, row: CSIAttachment) -> NodeMounts:
+    def of(cls, row: CSIAttachment) -> "NodeMounts":
         """The record before the first call for an attachment."""
         return cls(**{name: getattr(row, name) for name in cls.__struct_fields__ if name != "targets"})
 

@@ -1,7 +1,5 @@
 """`depends_on`: what must hold before a group gets new allocations. Pure."""
 
-from __future__ import annotations
-
 from daemon.model.base import Wire
 
 CONDITIONS = ("started", "healthy", "complete")

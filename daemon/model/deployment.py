@@ -1,7 +1,5 @@
 """Deployment: the update of a job to one version. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import ClassVar
 

@@ -1,7 +1,5 @@
 """All enumerations. Their values are those on the wire. Pure."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 

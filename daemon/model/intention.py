@@ -3,8 +3,6 @@
 An identity is `NAMESPACE/SERVICE`. Certificates carry it as a SPIFFE ID, in the form that Consul uses.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 

@@ -1,7 +1,5 @@
 """Job, task group, task: what the user asks for. Pure."""
 
-from __future__ import annotations
-
 from functools import lru_cache
 from typing import Any, ClassVar
 
@@ -386,7 +384,7 @@ class JobSource(Wire, frozen=True, kw_only=True):
     #: group -> the count that the text says, for groups that have another one in this version.
     written_counts: dict[str, int] = {}
 
-    def recounted(self, before: Job, after: Job) -> JobSource:
+    def recounted(self, before: Job, after: Job) -> "JobSource":
         """The source of `before`, for a version that differs from it only in counts."""
         written = {group.name: group.count for group in before.task_groups} | self.written_counts
         differing = {

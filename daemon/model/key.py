@@ -1,7 +1,5 @@
 """EnrolledKey: the owner of a key, as the cluster knows it. The public half identifies the key. Pure."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 from typing import ClassVar
 

@@ -1,7 +1,5 @@
 """Launches of a periodic or parameterized job: the last one, the next one, and the outcome of each. Pure."""
 
-from __future__ import annotations
-
 from daemon.model.base import Wire
 
 #: launches kept for each job, newest first.

@@ -6,14 +6,11 @@ with the level of the version that added them. So a server can compare a value w
 it writes, sends or places it. Only fields that are set count: a field with its default value is not written (base.py).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import cache
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, get_args
 
 import msgspec
-from msgspec import inspect
 
 from daemon.model.base import Wire
 
@@ -88,16 +85,16 @@ def _newer_of(kind: type) -> dict[str, int]:
     return found
 
 
+_fields = cache(msgspec.structs.fields)
+
+
 @cache
 def _ways(kind: type) -> tuple[_Way, ...]:
     """The fields that are newer or contain newer ones. Most structs have none, so that they need no search."""
     newer = _newer_of(kind)
-    found = inspect.type_info(kind)
-    assert isinstance(found, inspect.StructType)
-    defaults = {field.name: field for field in msgspec.structs.fields(kind)}
     return tuple(
-        _Way(field.name, newer.get(field.name, 0), _default(defaults[field.name]))
-        for field in found.fields
+        _Way(field.name, newer.get(field.name, 0), _default(field))
+        for field in _fields(kind)
         if field.name in newer or _leads(field.type, {kind})
     )
 
@@ -106,17 +103,11 @@ def _default(field: msgspec.structs.FieldInfo) -> Any:
     return field.default if field.default_factory is msgspec.NODEFAULT else field.default_factory()
 
 
-def _leads(found: inspect.Type, seen: set[type]) -> bool:
+def _leads(annotation: Any, seen: set[type]) -> bool:
     """Whether a newer field can be reached from this type."""
-    if isinstance(found, inspect.StructType):
-        if found.cls in seen:
-            return False
-        seen.add(found.cls)
-        return bool(_newer_of(found.cls)) or any(_leads(field.type, seen) for field in found.fields)
-    if isinstance(found, inspect.UnionType):
-        return any(_leads(each, seen) for each in found.types)
-    if isinstance(found, inspect.DictType):
-        return _leads(found.value_type, seen)
-    if isinstance(found, inspect.ListType | inspect.VarTupleType):
-        return _leads(found.item_type, seen)
-    return isinstance(found, inspect.TupleType) and any(_leads(each, seen) for each in found.item_types)
+    if not (isinstance(annotation, type) and issubclass(annotation, msgspec.Struct)):
+        return any(_leads(each, seen) for each in get_args(annotation))
+    if annotation in seen:
+        return False
+    seen.add(annotation)
+    return bool(_newer_of(annotation)) or any(_leads(field.type, seen) for field in _fields(annotation))

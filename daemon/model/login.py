@@ -1,7 +1,5 @@
 """Auth methods and binding rules: whose tokens are accepted for a login, and which rights they get. Pure."""
 
-from __future__ import annotations
-
 from typing import Literal
 from urllib.parse import urlsplit
 

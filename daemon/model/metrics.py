@@ -1,7 +1,5 @@
 """Why a group was placed or not placed: counts, and an explanation in plain words. Pure."""
 
-from __future__ import annotations
-
 from daemon.model.base import Wire
 
 #: the class under which nodes without a class are counted.

@@ -1,7 +1,5 @@
 """The `multiregion` block: one job in several regions. Pure."""
 
-from __future__ import annotations
-
 from daemon.model.base import Wire
 
 ON_FAILURE = ("", "fail_all", "fail_local")

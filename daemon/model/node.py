@@ -1,7 +1,5 @@
 """Node: the record of a machine. Pure."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from daemon.model.base import Wire

@@ -4,9 +4,8 @@ Theory: the scheduler is a function `(EvalInput, Fleet) -> Attempt`. It never bl
 of a plan is committed, the leader starts the evaluation again with newer data, and counts the attempts.
 """
 
-from __future__ import annotations
-
 from daemon.model.alloc import Allocation, AllocBlock, RescheduleTracker
+from daemon.model.annotation import GroupAnnotation
 from daemon.model.base import Wire
 from daemon.model.budget import QuotaView
 from daemon.model.csi import CSIView
@@ -57,21 +56,6 @@ class AllocMark(Wire, frozen=True, kw_only=True):
     reconnected: bool = False
     followup_eval_id: str | None = None
     reschedule_tracker: RescheduleTracker | None = None
-
-
-class GroupAnnotation(Wire, frozen=True, kw_only=True):
-    """What a plan does to one group. `job plan` prints it."""
-
-    ignore: int = 0
-    place: int = 0
-    migrate: int = 0
-    stop: int = 0
-    in_place_update: int = 0
-    destructive_update: int = 0
-    canary: int = 0
-    preemptions: int = 0
-    reschedule_now: int = 0
-    reschedule_later: int = 0
 
 
 class Plan(Wire, frozen=True, kw_only=True):

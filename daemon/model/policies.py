@@ -4,8 +4,6 @@ The defaults of the structs are those of an empty block. `daemon.model.defaults`
 job's type.
 """
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from daemon.model.base import NS_PER_S, Wire

@@ -8,8 +8,6 @@ same keys.
 Not here: what a plan may still place (budget.py).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 

@@ -1,7 +1,5 @@
 """The resources that tasks request and that allocations get. Integers: MHz, MB, ports. Pure."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from daemon.model.base import Wire

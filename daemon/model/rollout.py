@@ -1,7 +1,5 @@
 """Rollout: one region's part in the deployment of a multiregion job. Pure."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 from msgspec.structs import replace
@@ -52,7 +50,7 @@ class Rollout(Wire, frozen=True, kw_only=True):
         """True while its phase may change."""
         return self.phase not in (Phase.SUCCESSFUL, Phase.FAILED)
 
-    def ended(self, phase: Phase, description: str) -> Rollout:
+    def ended(self, phase: Phase, description: str) -> "Rollout":
         """The same in a final phase."""
         return replace(self, phase=phase, description=description, job=None, source=None)
 

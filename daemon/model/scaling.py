@@ -1,7 +1,5 @@
 """Scaling of groups: the limits, and a history of requests with their reasons. Pure."""
 
-from __future__ import annotations
-
 from typing import Any, ClassVar
 
 from daemon.model.base import Wire

@@ -3,8 +3,6 @@
 Theory: nothing is stored. The id is derived from the target, so every server and every version of the job agree on it.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """SchedulerConfig: settings of the schedulers that an operator can change at run time. Pure."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from daemon.model.base import NS_PER_S, Wire

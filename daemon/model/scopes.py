@@ -4,8 +4,6 @@ Theory: the namespace `default` and the pools `default` and `all` (every node) a
 an operator has changed them. A pool may have its own scheduler settings; for the others, those of the cluster apply.
 """
 
-from __future__ import annotations
-
 import re
 from typing import ClassVar
 

@@ -1,8 +1,5 @@
 """Services and checks: how programs find an allocation, and how its node tests whether it works. Pure."""
 
-from __future__ import annotations
-
-import hashlib
 from collections.abc import Iterable
 from enum import StrEnum
 from typing import ClassVar
@@ -185,4 +182,6 @@ def rank(instance: ServiceInstance, key: str) -> str:
         *instance.tags,
         key,
     )
+    import hashlib  # every command imports this module, and OpenSSL is slow to load
+
     return hashlib.sha256(instance.port.to_bytes(8, "big") + "".join(parts).encode()).hexdigest()

@@ -4,8 +4,6 @@ Theory: the counts are updated when changes are applied, so a list of jobs reads
 in the counts after they were garbage-collected, because people expect a history.
 """
 
-from __future__ import annotations
-
 from daemon.model.base import Wire
 
 

@@ -1,7 +1,5 @@
 """State and events of a task as its node reports them. Pure."""
 
-from __future__ import annotations
-
 from daemon.model.base import NS_PER_S, Wire
 from daemon.model.enums import TaskStateName
 

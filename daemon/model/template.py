@@ -1,7 +1,5 @@
 """What a task gets besides its configuration: rendered files, secrets, and commands that people may run in it. Pure."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from daemon.model.base import NS_PER_S, Wire

@@ -5,8 +5,6 @@ carriage returns (Windows). All of these can be recognised from the bytes. A leg
 refused, with a message that names the cause: a guess could change letters.
 """
 
-from __future__ import annotations
-
 import codecs
 
 from daemon.model.errors import InvalidInput

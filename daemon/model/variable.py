@@ -4,8 +4,6 @@ Theory: people and jobs read a `Variable`. The servers store a `SealedVariable`,
 key. A `RootKey` is stored too, but only encrypted ("wrapped") with keys that follow from the servers' key files.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Iterable, Mapping

@@ -9,9 +9,6 @@ The record says what an operator wants, and each wish has a revision. The node c
 of that revision. So a crash of anybody loses nothing, and data is only removed where a record says `deleting`.
 """
 
-from __future__ import annotations
-
-import hashlib
 from typing import ClassVar
 
 from msgspec.structs import replace
@@ -111,6 +108,8 @@ class VolumeClaim(Wire, frozen=True, kw_only=True):
     @property
     def id(self) -> str:
         """An id in the form of a UUID, which follows from the fields."""
+        import hashlib
+
         text = hashlib.sha256(f"{self.volume_id} {self.alloc_id}".encode()).hexdigest()
         return f"{text[:8]}-{text[8:12]}-{text[12:16]}-{text[16:20]}-{text[20:32]}"
 

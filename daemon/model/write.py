@@ -4,8 +4,6 @@ Theory: a client numbers its writes. A copy may come late: a server sent it agai
 packet was delayed. Its number is then equal to or lower than that of a write that has already taken effect.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from daemon.model.base import Strict, Wire

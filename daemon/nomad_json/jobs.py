@@ -6,12 +6,12 @@ from base64 import b64encode
 from typing import Any
 
 from daemon.api.job_list import JobChildren, JobStub, WholeJobStub
+from daemon.model.annotation import GroupAnnotation
 from daemon.model.artifact import Artifact
 from daemon.model.base import decode
 from daemon.model.enums import JobType
 from daemon.model.job import Job, JobSource, Task, TaskGroup, VolumeMount
 from daemon.model.payload import unpack_payload
-from daemon.model.plan import GroupAnnotation
 from daemon.model.policies import MigrateStrategy, PeriodicConfig
 from daemon.model.resources import Network, Resources
 from daemon.model.scaling import ScalingEvent, ScalingPolicy

@@ -5,8 +5,9 @@ from __future__ import annotations
 from typing import Any
 
 from daemon.api.devices import DeviceFigure, DeviceUsage
+from daemon.api.node_list import NodeStub, node_stub
 from daemon.api.node_meta import NodeMetaResponse
-from daemon.api.nodes import HostStatsResponse, NodeStub, node_stub
+from daemon.api.nodes import HostStatsResponse
 from daemon.model.base import NS_PER_S
 from daemon.model.node import (
     DrainMetadata,

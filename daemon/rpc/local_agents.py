@@ -9,7 +9,9 @@ functions that use them.
 
 from __future__ import annotations
 
+import _socket  # `socket` is a thin layer over it that takes several times as long to import
 import os
+from contextlib import closing
 
 PathText = str | os.PathLike[str]
 
@@ -38,9 +40,7 @@ def others(asked: PathText) -> tuple[str, ...]:
 
 def answers(path: PathText) -> bool:
     """True when a process accepts connections at this path."""
-    import socket
-
-    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as probe:
+    with closing(_socket.socket(_socket.AF_UNIX)) as probe:
         probe.settimeout(0.5)
         try:
             probe.connect(os.fspath(path))

@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import os
-import select
 import socket
 import ssl
 import time
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -23,6 +22,7 @@ from daemon.model.errors import EncampError, InvalidInput, PermissionDenied, Una
 from daemon.rpc.address import SOCKET_BYTES_MAX, Address, host_port
 from daemon.rpc.frames import MESSAGE_BYTES_MAX, RPC_ROUTE, Header, join_frame, split_frame
 from daemon.rpc.sync_client import Calls
+from daemon.rpc.transport.ipc_dealer import readable
 from plugins.tls import client_context
 
 #: time for connecting, which includes the start of the agent's HTTP process, and for sending one frame.
@@ -157,12 +157,13 @@ class HttpConnection(Calls):
         while not self._arrived:
             if self._is_lost:
                 raise self._end_streams()
-            poller = select.poll()
-            poller.register(self._socket, select.POLLIN)
-            if not poller.poll(max(0.0, until - time.monotonic()) * 1000):
+            if not readable([self._socket.fileno()], until - time.monotonic()):
                 return None
             self._read()
         return self._arrived.popleft()
+
+    def _wait(self, fds: Sequence[int], timeout_s: float | None) -> list[int]:
+        return [fd for fd in readable([self._socket.fileno(), *fds], timeout_s) if fd in fds]
 
     def _dispatch(self, timeout_s: float) -> bool:
         """The streams report a loss, after the frames that they have got."""

@@ -9,10 +9,8 @@ import os
 import time
 from abc import ABC, abstractmethod
 from collections import deque
-from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any, TypeVar
-
-import zmq
+from collections.abc import Mapping, Sequence
+from typing import Any, Protocol, TypeVar
 
 from daemon.api import operation
 from daemon.api.base import Write
@@ -21,7 +19,6 @@ from daemon.model.base import decode, encode
 from daemon.model.errors import DeadlineExceeded, EncampError, PermissionDenied, Unavailable
 from daemon.rpc.address import Address, candidates, default_socket
 from daemon.rpc.frames import (
-    MESSAGE_BYTES_MAX,
     STREAM_CREDIT,
     Header,
     Kind,
@@ -31,11 +28,7 @@ from daemon.rpc.frames import (
     frames_of,
 )
 from daemon.rpc.local_agents import live_sockets, others
-from daemon.rpc.transport.handshake import EVENTS, failure, is_unconfirmed, read_event
 from daemon.rpc.write_ids import WriteIds
-
-if TYPE_CHECKING:
-    from daemon.rpc.transport.curve import Credentials
 
 Q = TypeVar("Q")
 A = TypeVar("A")
@@ -43,15 +36,9 @@ A = TypeVar("A")
 #: a stream is dead when nothing has come on it for this long, not even a ping.
 IDLE_TIMEOUT_S = 20.0
 
-#: before each round of handshakes. A server that is dying still accepts connections for a moment.
-_HANDSHAKE_PAUSES_S = (0.0, 0.05, 0.25)
-
 
 class Calls(ABC):
     """The calls and streams on a connection to one agent. Each thread may have one call or stream at a time."""
-
-    #: what `Stream.poll` waits for.
-    _socket: Any
 
     def __init__(self, address: Address) -> None:
         self.address = address
@@ -116,28 +103,54 @@ class Calls(ABC):
     def _receive(self, timeout_s: float) -> tuple[Header, bytes] | None:
         """The next frame, or None on timeout."""
 
+    @abstractmethod
+    def _wait(self, fds: Sequence[int], timeout_s: float | None) -> list[int]:
+        """Those of the file descriptors that are readable; it returns early when the agent has sent something."""
+
+
+class Dealer(Protocol):
+    """A connected DEALER socket of ZeroMQ. It connects again after a loss."""
+
+    def send(self, parts: Sequence[bytes]) -> None:
+        """Send a message, or keep it for the next connection. Raises: TimeoutError."""
+
+    def receive(self, timeout_s: float) -> list[bytes] | None:
+        """The next message, or None on timeout."""
+
+    def wait(self, fds: Sequence[int], timeout_s: float | None) -> list[int]:
+        """As `Calls._wait`."""
+
+    def was_closed(self) -> bool:
+        """Whether the agent has closed the connection since this was first asked."""
+
+    def close(self) -> None:
+        """Close the connection."""
+
+
+def _dealer(target: Address, key_file: str, timeout_s: float) -> Dealer:
+    """Imports only what this address needs. Raises: Unavailable, PermissionDenied, InvalidInput."""
+    if target.transport == "ipc":
+        from daemon.rpc.transport.ipc_dealer import IpcDealer
+
+        return IpcDealer(target, timeout_s)
+    from daemon.rpc.transport.tcp_dealer import TcpDealer
+
+    credentials = None
+    if key_file:
+        from daemon.rpc.transport.curve import operator_credentials
+
+        credentials = operator_credentials(key_file)
+    if credentials is None:
+        target.need_keys()
+    return TcpDealer(target, credentials, timeout_s)
+
 
 class Connection(Calls):
     """A connection over ZeroMQ."""
 
-    def __init__(
-        self,
-        address: Address,
-        context: zmq.Context[zmq.Socket[bytes]],
-        credentials: Credentials | None = None,
-        attempt: int = 0,
-    ) -> None:
+    def __init__(self, address: Address, socket: Dealer) -> None:
         super().__init__(address)
-        self._context = context
-        self._socket = context.socket(zmq.DEALER)
-        self._socket.setsockopt(zmq.LINGER, 100)
-        self._socket.setsockopt(zmq.MAXMSGSIZE, MESSAGE_BYTES_MAX)
-        self._has_keys = credentials is not None
-        if credentials is not None:
-            from daemon.rpc.transport.curve import connect
-
-            connect(self._socket, credentials, attempt)
-        self._monitor: zmq.Socket[bytes] | None = None
+        self._socket = socket
 
     @classmethod
     def open(
@@ -157,28 +170,18 @@ class Connection(Calls):
         environment = os.environ if environment is None else environment
         targets = list(candidates(address, environment))
         key_file = key_file or environment.get("ENCAMP_KEY_FILE", "")
-        context: zmq.Context[zmq.Socket[bytes]] = zmq.Context(io_threads=1)
         refused: EncampError | None = None
-        try:
-            for target in targets:
-                credentials = None
-                if target.transport == "tcp" and key_file:
-                    # most commands call an agent on their own machine, without keys
-                    from daemon.rpc.transport.curve import operator_credentials
-
-                    credentials = operator_credentials(key_file)
-                if credentials is None:
-                    target.need_keys()
-                result = cls._connect(target, context, credentials, timeout_s)
-                if isinstance(result, Connection):
-                    if target.transport == "ipc" and not (address or environment.get("ENCAMP_ADDR")):
-                        result.others = others(target.target)
-                    return result
-                refused = result if isinstance(result, PermissionDenied) else refused
-        except BaseException:
-            context.destroy(0)
-            raise
-        context.term()
+        for target in targets:
+            try:
+                connection = cls(target, _dealer(target, key_file, timeout_s))
+            except PermissionDenied as error:
+                refused = error
+            except Unavailable:
+                continue
+            else:
+                if target.transport == "ipc" and not (address or environment.get("ENCAMP_ADDR")):
+                    connection.others = others(target.target)
+                return connection
         if refused is not None:
             raise refused
         tried = " or ".join(str(target) for target in targets)
@@ -197,42 +200,6 @@ class Connection(Calls):
             "with -address or ENCAMP_ADDR"
         )
 
-    @classmethod
-    def _connect(
-        cls,
-        target: Address,
-        context: zmq.Context[zmq.Socket[bytes]],
-        credentials: Credentials | None,
-        timeout_s: float,
-    ) -> Connection | EncampError:
-        """A connection with any of the servers' keys, or the reason why there is none."""
-        for pause_s in _HANDSHAKE_PAUSES_S:
-            time.sleep(pause_s)
-            errors = []
-            for attempt in range(len(credentials.servers) if credentials is not None else 1):
-                connection = cls(target, context, credentials, attempt)
-                error = connection._failure(timeout_s)
-                if error is None:
-                    return connection
-                connection._socket.close(0)
-                errors.append(error)
-            if not any(map(is_unconfirmed, errors)):
-                break
-        # an explicit refusal is more informative than an interrupted handshake
-        return min(errors, key=lambda each: (not isinstance(each, PermissionDenied), is_unconfirmed(each)))
-
-    def _failure(self, timeout_s: float) -> EncampError | None:
-        """Connect. Returns None once the connection is established, or the reason why it cannot be."""
-        monitor = self._socket.get_monitor_socket(EVENTS)
-        try:
-            self._socket.connect(str(self.address))
-            if not monitor.poll(int(timeout_s * 1000)):
-                return Unavailable(f"no answer from {self.address} within {timeout_s:g} s")
-            return failure(read_event(monitor.recv_multipart()), self.address, has_keys=self._has_keys)
-        finally:
-            self._socket.disable_monitor()
-            monitor.close(0)
-
     def __enter__(self) -> Connection:
         return self
 
@@ -240,37 +207,29 @@ class Connection(Calls):
         self.close()
 
     def close(self) -> None:
-        """Close the connection. Messages that are still queued get 100 ms to leave."""
-        if self._monitor is not None:
-            self._socket.disable_monitor()
-            self._monitor.close(0)
-        self._socket.close(100)
-        self._context.term()
+        """Close the connection."""
+        self._socket.close()
 
     def was_closed(self) -> bool:
         """Whether the agent has closed the connection since this was first asked. Streams do not report it."""
-        if self._monitor is None:
-            self._monitor = self._socket.get_monitor_socket(zmq.EVENT_DISCONNECTED, "inproc://closed")
-        return bool(self._monitor.poll(0))
-
-    def fileno(self) -> int:
-        """ZeroMQ's file descriptor. It is edge-triggered: use `Stream.poll` instead of a select on it."""
-        return int(self._socket.getsockopt(zmq.FD))
+        return self._socket.was_closed()
 
     def _send(self, header: Header, body: bytes = b"") -> None:
-        self._socket.setsockopt(zmq.SNDTIMEO, 10_000)
         try:
-            self._socket.send_multipart([encode_header(header), body])
-        except zmq.Again as error:
+            self._socket.send([encode_header(header), body])
+        except TimeoutError as error:
             raise Unavailable(f"the agent at {self.address} does not read what it is sent") from error
 
     def _receive(self, timeout_s: float) -> tuple[Header, bytes] | None:
-        """The next frame, or None on timeout."""
         if not self._arrived:
-            if not self._socket.poll(max(0, int(timeout_s * 1000))):
+            parts = self._socket.receive(timeout_s)
+            if parts is None:
                 return None
-            self._arrived.extend(frames_of(self._socket.recv_multipart()))
+            self._arrived.extend(frames_of(parts))
         return self._arrived.popleft()
+
+    def _wait(self, fds: Sequence[int], timeout_s: float | None) -> list[int]:
+        return self._socket.wait(fds, timeout_s)
 
 
 class Stream:
@@ -333,21 +292,16 @@ class Stream:
 
     def poll(self, fds: list[int], timeout_s: float | None = None) -> tuple[bool, list[int]]:
         """Wait until the stream has a frame or has ended, or until one of the file descriptors is readable."""
-        poller = zmq.Poller()
-        poller.register(self._connection._socket, zmq.POLLIN)
-        for fd in fds:
-            poller.register(fd, zmq.POLLIN)
         until = None if timeout_s is None else time.monotonic() + timeout_s
         ready: list[int] = []
         while not (self._incoming or self._done or ready):
             left = None if until is None else max(0.0, until - time.monotonic())
             if self._connection._arrived:
                 left = 0.0
-            events = dict(poller.poll(None if left is None else int(left * 1000)))
+            ready = self._connection._wait(fds, left)
             while self._connection._dispatch(0):
                 pass
-            ready = [fd for fd in fds if fd in events]
-            if not events and until is not None and time.monotonic() >= until:
+            if until is not None and time.monotonic() >= until:
                 break
         return bool(self._incoming or self._done), ready
 

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from daemon.fleet.fleet import Fleet
 from daemon.model.alloc import Allocation
+from daemon.model.annotation import GroupAnnotation
 from daemon.model.job import Job
-from daemon.model.plan import AllocStop, Attempt, EvalInput, GroupAnnotation, InPlaceUpdate
+from daemon.model.plan import AllocStop, Attempt, EvalInput, InPlaceUpdate
 from daemon.scheduler.ids import Ids
 from daemon.scheduler.outcome import Outcome
 from daemon.scheduler.place import Placer

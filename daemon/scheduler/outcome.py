@@ -8,6 +8,7 @@ import msgspec
 
 from daemon.fleet.fleet import Fleet
 from daemon.model.alloc import Allocation, AllocBlock
+from daemon.model.annotation import GroupAnnotation
 from daemon.model.deployment import Deployment, DeploymentChange
 from daemon.model.enums import EvalStatus, Trigger
 from daemon.model.evaluation import Evaluation
@@ -18,7 +19,6 @@ from daemon.model.plan import (
     AllocStop,
     Attempt,
     EvalInput,
-    GroupAnnotation,
     Hold,
     InPlaceUpdate,
     Plan,

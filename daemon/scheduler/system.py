@@ -14,9 +14,10 @@ import numpy as np
 from daemon.fleet.columns import Mask, true_rows
 from daemon.fleet.fleet import Fleet
 from daemon.model.alloc import Allocation
+from daemon.model.annotation import GroupAnnotation
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.job import Job, TaskGroup
-from daemon.model.plan import Attempt, EvalInput, GroupAnnotation
+from daemon.model.plan import Attempt, EvalInput
 from daemon.model.policies import UpdateStrategy
 from daemon.scheduler.blocks import block_of
 from daemon.scheduler.explain.nearest import explained

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from daemon.model.annotation import GroupAnnotation
 from daemon.model.base import Wire
 from daemon.model.metrics import NodeScore
-from daemon.model.plan import GroupAnnotation
 
 #: `Move.note` of what ends with its node.
 NOT_REPLACED = "its job does not replace it"

@@ -9,11 +9,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from daemon.model.alloc import Allocation
+from daemon.model.annotation import GroupAnnotation
 from daemon.model.enums import JobType
 from daemon.model.job import Job, TaskGroup
 from daemon.model.metrics import AllocMetric
 from daemon.model.node import Node
-from daemon.model.plan import GroupAnnotation
 from daemon.scheduler.explain.explain import explain_metric
 from daemon.scheduler.reconcile.classify import did_its_work
 from daemon.simulate.kinds import Kind, value_of

@@ -19,6 +19,7 @@ from daemon.fleet.neighbours import neighbours
 from daemon.fleet.tracker import FleetTracker
 from daemon.fleet.view import eval_input
 from daemon.model.alloc import Allocation, AllocHealth
+from daemon.model.annotation import GroupAnnotation
 from daemon.model.defaults import canonicalize
 from daemon.model.enums import ClientStatus, JobType, NodeStatus, Trigger
 from daemon.model.errors import EncampError
@@ -26,7 +27,7 @@ from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
 from daemon.model.metrics import AllocMetric
 from daemon.model.node import Node
-from daemon.model.plan import Attempt, GroupAnnotation
+from daemon.model.plan import Attempt
 from daemon.scheduler.reconcile.run_limits import limited
 from daemon.scheduler.schedule import schedule_seeing
 from daemon.state.changes import Changes

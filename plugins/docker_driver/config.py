@@ -4,8 +4,6 @@ Theory: plugins.configblock decodes the block. It accepts blocks as maps or as l
 with its path. A key of Nomad's driver that encamp does not support is refused by name, never ignored.
 """
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 import msgspec

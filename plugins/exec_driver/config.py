@@ -1,7 +1,5 @@
 """Configuration of the exec driver: a task's `config` block and the agent's `plugin "exec"` block."""
 
-from __future__ import annotations
-
 import os
 
 import msgspec

@@ -1,7 +1,5 @@
 """Configuration of a java task, and the command line that it stands for. Pure."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

@@ -3,8 +3,6 @@
 Durations have the form `1h2m3.5s` or `200ms`, or are a number of nanoseconds.
 """
 
-from __future__ import annotations
-
 import re
 
 import msgspec

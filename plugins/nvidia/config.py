@@ -1,7 +1,5 @@
 """The agent's `plugin "nvidia-gpu" { config { ... } }` block. Pure."""
 
-from __future__ import annotations
-
 import msgspec
 
 from plugins.configblock import Problems

@@ -5,8 +5,6 @@ renamed there, or become options of the container that the docker driver does no
 then check the result; they have none for a key that is renamed.
 """
 
-from __future__ import annotations
-
 from typing import Any, ClassVar, Final
 
 import msgspec

@@ -7,7 +7,8 @@ import sys
 import click
 
 from daemon.api.agent import AGENT_SELF
-from daemon.api.nodes import NODE_DRAIN, DrainSpec, NodeDrainResponse, NodeStub
+from daemon.api.node_list import NodeStub
+from daemon.api.nodes import NODE_DRAIN, DrainSpec, NodeDrainResponse
 from daemon.cli import complete, resolve
 from daemon.cli.durations import DURATION
 from daemon.cli.following import drain_follow

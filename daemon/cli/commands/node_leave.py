@@ -5,7 +5,8 @@ from __future__ import annotations
 import time
 
 from daemon.api.agent import AGENT_SELF
-from daemon.api.nodes import NODE_DRAIN, NODE_GET, NODE_LIST, DrainSpec, NodeResponse
+from daemon.api.node_list import NODE_LIST
+from daemon.api.nodes import NODE_DRAIN, NODE_GET, DrainSpec, NodeResponse
 from daemon.cli.durations import DURATION
 from daemon.cli.framework import command, option
 from daemon.cli.session import Session

@@ -8,7 +8,8 @@ wants to see the rest.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+
+from msgspec import Struct, field
 
 from daemon.cli.following.judge import Outcome, Verdict, why_bad
 from daemon.cli.following.watch import Line
@@ -18,8 +19,7 @@ from daemon.model.deployment import Deployment
 from daemon.model.enums import DeploymentStatus
 
 
-@dataclass(slots=True)
-class DeploymentWatch:
+class DeploymentWatch(Struct):
     """Follows the deployment of one job version. `until_healthy`: continue after canaries that wait for a person."""
 
     job_id: str

@@ -10,7 +10,8 @@ from __future__ import annotations
 import time
 
 from daemon.api.allocs import ALLOC_LIST
-from daemon.api.nodes import NODE_GET, NodeStub
+from daemon.api.node_list import NodeStub
+from daemon.api.nodes import NODE_GET
 from daemon.cli.following.drain_watch import DrainWatch
 from daemon.cli.following.follow import Follower
 from daemon.cli.following.watch import Line

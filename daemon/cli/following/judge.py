@@ -11,8 +11,9 @@ allocations; during a deployment, a failure is therefore only reported, and does
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
 from enum import StrEnum
+
+from msgspec import Struct, field
 
 from daemon.api.jobs import GroupWhy
 from daemon.cli.following.watch import Line
@@ -23,7 +24,6 @@ from daemon.model.base import NS_PER_S
 from daemon.model.enums import ClientStatus, DesiredStatus, JobType
 from daemon.model.job import Job, TaskGroup
 from daemon.model.policies import UpdateStrategy
-from daemon.scheduler.reconcile.classify import did_its_work
 
 #: extra seconds for a node to report the health of tasks that have been seen running for min_healthy_time.
 GRACE_S = 5.0
@@ -47,8 +47,7 @@ class Outcome(StrEnum):
 _GOOD = frozenset(Outcome) - {Outcome.BLOCKED, Outcome.UNHEALTHY, Outcome.FAILED, Outcome.TIMED_OUT}
 
 
-@dataclass(frozen=True, slots=True)
-class Verdict:
+class Verdict(Struct, frozen=True):
     """The final result. `lines` explain it to a person."""
 
     outcome: Outcome
@@ -63,16 +62,14 @@ class Verdict:
         return 2 if self.outcome is Outcome.BLOCKED else 1
 
 
-@dataclass(slots=True)
-class _Progress:
+class _Progress(Struct):
     """What a judge remembers about one group."""
 
     healthy: int = -1
     since_s: float = 0.0
 
 
-@dataclass(slots=True)
-class HealthJudge:
+class HealthJudge(Struct):
     """Decides whether a service or system job is healthy."""
 
     job: Job
@@ -304,6 +301,8 @@ def with_abandoned(job: Job, verdict: Verdict, groups: Iterable[GroupWhy]) -> Ve
 
 def _cut_short(alloc: Allocation) -> bool:
     """True when the servers stopped the allocation before its work was done."""
+    from daemon.scheduler.reconcile.classify import did_its_work
+
     return alloc.server_terminal and not did_its_work(alloc)
 
 

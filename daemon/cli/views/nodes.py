@@ -4,11 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from datetime import tzinfo
+from typing import TYPE_CHECKING
 
-from daemon.api.nodes import HostStatsResponse, NodeResponse, NodeStub
-from daemon.cli.following.drain_watch import deadline_words
+from daemon.api.node_list import NodeStub
 from daemon.cli.text import Cell, clean, iso, pairs, short, size, span, status, table
 from daemon.model.node import PLUGIN_PROBLEM, DrainMetadata, Node, NodeQuarantine
+
+if TYPE_CHECKING:
+    from daemon.api.nodes import HostStatsResponse, NodeResponse
 
 
 def node_list(stubs: Sequence[NodeStub], *, verbose: bool = False, color: bool = False) -> list[str]:
@@ -62,6 +65,8 @@ def node_pairs(
     if mark is not None:
         items.append(("Quarantine", clean(_quarantine(mark, zone))))
     if node.drain_strategy is not None:
+        from daemon.cli.following.drain_watch import deadline_words
+
         items.append(("Drain Deadline", deadline_words(node.drain_strategy, time_ns)))
     if node.last_drain is not None:
         items.append(("Last Drain", _last_drain(node.last_drain, zone)))

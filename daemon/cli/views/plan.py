@@ -9,7 +9,7 @@ from daemon.api.jobs import JobPlanResponse
 from daemon.cli.text import clean, iso, paint, title
 from daemon.cli.views.metrics import failures
 from daemon.jobspec.difftypes import JobDiff
-from daemon.model.plan import GroupAnnotation
+from daemon.model.annotation import GroupAnnotation
 
 #: field of the annotation, its word, whether it changes running allocations.
 _WORDS = (

@@ -9,10 +9,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Any
 
 from hcl.lexer import Lexer
+from msgspec import Struct
 
 from daemon.jobspec.hcl.scan import scan
 from daemon.jobspec.source import Range, Source
@@ -24,8 +24,7 @@ _HEREDOC = re.compile(r"<<(-?)(\S+?)(\r?)\n")
 _ROOT = re.compile(r"\$\{\s*(var|local)\.")
 
 
-@dataclass(frozen=True, slots=True)
-class Token:
+class Token(Struct, frozen=True):
     """A token: pyhcl's type, the value as read here, and the place."""
 
     type: str

@@ -15,7 +15,6 @@ import re
 import stat
 import sys
 import threading
-from pathlib import Path
 from typing import Any
 
 from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, error
@@ -34,6 +33,8 @@ _prepared = False
 
 def cache_file() -> str:
     """Path of the grammar's cache file, or "" when there is no safe place for one."""
+    from pathlib import Path
+
     import hcl2
     import hcl2.version
     import lark

@@ -9,7 +9,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 #: far more than any real file needs, and far below Python's recursion limit.
 DEPTH_MAX = 80
@@ -20,8 +21,7 @@ _INTEREST = re.compile(r'["{}\[\]()#]|//|/\*|<<|\Z')
 _STRING = re.compile(r'\\.|\$\$\{|%%\{|\$\{|%\{|"|\n|\Z', re.DOTALL)
 
 
-@dataclass(frozen=True, slots=True)
-class ScanResult:
+class ScanResult(Struct, frozen=True):
     """The result: the place and kind of the first problem, or the end of the scan."""
 
     #: "ok", "deep", "open" (a bracket that is never closed), "string", "comment", "heredoc" (never closed).

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
 from typing import Any
+
+from msgspec import Struct, field
 
 from daemon.jobspec.diagnostics import DiagnosticError, error
 from daemon.jobspec.source import Folder, Range
@@ -18,8 +19,7 @@ class _Poison:
 POISON = _Poison()
 
 
-@dataclass(slots=True)
-class Scope:
+class Scope(Struct):
     """The names that an expression can use, and whether functions may read files."""
 
     names: dict[str, Any] = field(default_factory=dict)

@@ -13,7 +13,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from daemon.jobspec.diagnostics import DiagnosticError, error
 from daemon.jobspec.hcl.nodes import Literal, Name, Node, Template, TemplateFor, TemplateIf
@@ -24,8 +25,7 @@ from daemon.jobspec.source import Range, Source
 ReadExpression = Callable[[int, int], Node]
 
 
-@dataclass(slots=True)
-class Piece:
+class Piece(Struct):
     """One flat piece. `kind`: text, interp, if, else, endif, for, endfor."""
 
     kind: str

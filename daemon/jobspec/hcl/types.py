@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Any, NamedTuple
+
+from msgspec import Struct
 
 from daemon.jobspec.body import kind_of
 from daemon.jobspec.diagnostics import nearest
@@ -25,8 +26,7 @@ class Attribute(NamedTuple):
     default: Any = None
 
 
-@dataclass(frozen=True, slots=True)
-class Type:
+class Type(Struct, frozen=True):
     """A type: `name`, with the type of its elements, its attributes (object) or its items (tuple)."""
 
     name: str

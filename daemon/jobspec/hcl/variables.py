@@ -9,8 +9,9 @@ evaluated repeatedly until none is left. A circular reference is an error.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
 from typing import Any
+
+from msgspec import Struct, field
 
 from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, error, nearest
 from daemon.jobspec.hcl import nodes as n
@@ -26,8 +27,7 @@ _PREFIX = "NOMAD_VAR_"
 _KEYS = ("type", "default", "description")
 
 
-@dataclass(slots=True)
-class Inputs:
+class Inputs(Struct):
     """Values from outside the job file."""
 
     variables: Mapping[str, str] = field(default_factory=dict)
@@ -36,8 +36,7 @@ class Inputs:
     strict: bool = True
 
 
-@dataclass(slots=True)
-class _Variable:
+class _Variable(Struct):
     name: str
     range: Range
     type: Type = ANY

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import ipaddress
-
 from daemon.jobspec.rules.problem import Report, step
 from daemon.jobspec.rules.services import SERVICE_NAME
 from daemon.model.connect import LOOPBACK, Gateway, SidecarService
@@ -166,6 +164,8 @@ def _check_name(report: Report, key: str, name: str, *, may_interpolate: bool) -
 
 
 def _check_address(report: Report, key: str, address: str) -> None:
+    import ipaddress
+
     try:
         ipaddress.ip_address(address)
     except ValueError:

@@ -7,7 +7,6 @@ from collections import Counter
 
 from daemon.jobspec.rules.connect import check_connect
 from daemon.jobspec.rules.constraints import check_constraints
-from daemon.jobspec.rules.csi import check_request
 from daemon.jobspec.rules.policies import (
     check_disconnect,
     check_migrate,
@@ -66,6 +65,8 @@ def _check_volumes(job: Job, group: TaskGroup, report: Report) -> None:
             "a volume needs a source: the name of a host volume or a CSI volume",
         )
         if volume.type == "csi":
+            from daemon.jobspec.rules.csi import check_request
+
             check_request(volume, group, inner)
         else:
             _check_host_volume(volume, inner)

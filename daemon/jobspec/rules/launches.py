@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from daemon.jobspec.cron import spec_doubt, spec_problem, zone_problem
 from daemon.jobspec.rules.problem import Report, step
 from daemon.model.enums import JobType
 from daemon.model.job import Job
@@ -46,6 +45,8 @@ def check_launches(job: Job, report: Report) -> None:
 
 
 def _check_periodic(periodic: PeriodicConfig, report: Report) -> None:
+    from daemon.jobspec.cron import spec_doubt, spec_problem, zone_problem
+
     report.need(
         bool(periodic.specs), "crons", "a periodic job needs at least one cron spec", 'crons = ["@daily"]'
     )

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from msgspec import Struct, field
 
 Path = tuple[str, ...]
 
@@ -12,8 +12,7 @@ def step(kind: str, name: str, number: int = 1) -> str:
     return f'{kind} "{name}"' + (f" #{number}" if number > 1 else "")
 
 
-@dataclass(frozen=True, slots=True)
-class Problem:
+class Problem(Struct, frozen=True):
     """One violated rule. `path` is `('group "g"', 'task "t"', 'driver')`; it is empty for the job itself."""
 
     path: Path
@@ -28,8 +27,7 @@ class Problem:
         return f"{where}{self.message}{advice}"
 
 
-@dataclass(slots=True)
-class Report:
+class Report(Struct):
     """Collects problems below a path."""
 
     path: Path = ()

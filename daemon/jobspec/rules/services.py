@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ipaddress
 import re
 from collections import Counter
 from collections.abc import Collection, Sequence
@@ -92,6 +91,8 @@ def _check_service(service: Service, labels: Collection[str], modes: tuple[str, 
 
 
 def _is_unspecified(address: str) -> bool:
+    import ipaddress
+
     try:
         return ipaddress.ip_address(address).is_unspecified
     except ValueError:

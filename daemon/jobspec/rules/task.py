@@ -7,9 +7,7 @@ from collections import Counter
 from typing import Any
 
 from daemon.jobspec.diagnostics import nearest
-from daemon.jobspec.rules.artifacts import check_artifacts
 from daemon.jobspec.rules.constraints import check_constraints
-from daemon.jobspec.rules.csi import check_plugin
 from daemon.jobspec.rules.identities import check_identities
 from daemon.jobspec.rules.policies import check_restart, one_of
 from daemon.jobspec.rules.preferences import check_affinities
@@ -38,6 +36,8 @@ def check_task(task: Task, group: TaskGroup, report: Report) -> None:
     report.need(task.shutdown_delay_ns >= 0, "shutdown_delay", "shutdown_delay cannot be negative")
     check_signal(task.kill_signal, "kill_signal", report)
     if task.artifacts:
+        from daemon.jobspec.rules.artifacts import check_artifacts
+
         check_artifacts(task, report)
     check_templates(task, report)
     check_secrets_and_actions(task, report)
@@ -63,6 +63,8 @@ def check_task(task: Task, group: TaskGroup, report: Report) -> None:
     _check_mounts(task, group, report)
     _check_scaling(task, report)
     if task.csi_plugin_config is not None:
+        from daemon.jobspec.rules.csi import check_plugin
+
         check_plugin(task.csi_plugin_config, task.driver, report.below("csi_plugin"))
     if task.dispatch_payload is not None:
         check_inside(task.dispatch_payload.file, "file", report.below("dispatch_payload"))

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from functools import cached_property
 
+from msgspec import Struct
 
-@dataclass(frozen=True, slots=True)
-class Key:
+
+class Key(Struct, frozen=True):
     """An attribute. `kind`: string, int, number, bool, duration, strings, map, size."""
 
     name: str
@@ -19,8 +19,7 @@ class Key:
     hidden: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class Child:
+class Child(Struct, frozen=True):
     """A block inside a block. `many`: it may be repeated. `block` None: it is free-form, and is read as one object."""
 
     name: str
@@ -33,8 +32,7 @@ class Child:
     doc: str = ""
 
 
-@dataclass(frozen=True)
-class BlockDef:
+class BlockDef(Struct, frozen=True, dict=True):
     """A block with its keys and inner blocks."""
 
     name: str

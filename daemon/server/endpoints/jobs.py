@@ -15,12 +15,12 @@ from daemon.jobspec.rules.dependencies import cycle, cycle_text
 from daemon.jobspec.rules.problem import Problem
 from daemon.jobspec.validate import JOB_COUNT_MAX, PRIORITY_MAX, SoundJobs, validate_job
 from daemon.model.alloc import DesiredTransition
+from daemon.model.annotation import GroupAnnotation
 from daemon.model.defaults import canonicalize
 from daemon.model.enums import Trigger
 from daemon.model.errors import InvalidInput, NotFound
 from daemon.model.job import SUBMITTER_SINCE, Job, JobSource, TaskGroup
 from daemon.model.metrics import AllocMetric
-from daemon.model.plan import GroupAnnotation
 from daemon.model.rollout import for_region
 from daemon.model.round_trip import spelled_as, with_own_fields, without_nomad_only
 from daemon.model.vault import VaultSettings

@@ -179,10 +179,11 @@ def test_init_writes_and_never_overwrites(
     )
 
 
-def imported(*args: str) -> set[str]:
+def imported(*args: str, also: str = "") -> set[str]:
     """Modules that a command line loads, in a fresh interpreter."""
     code = (
-        "import sys; from daemon.cli.main import main; main(sys.argv[1:]);"
+        "import sys; from daemon.cli.main import main; main();"
+        f"import {also or 'sys'};"
         "sys.stderr.write('\\n@' + ' '.join(sys.modules))"
     )
     done = subprocess.run([sys.executable, "-c", code, *args], capture_output=True, text=True, timeout=60)
@@ -220,6 +221,42 @@ def test_queries_load_nothing_heavy(args: tuple[str, ...]) -> None:
     assert not {
         name for name in modules if name.startswith(("daemon.jobspec", "daemon.server", "daemon.node"))
     }
+
+
+#: each of these would add 2-20% to the time of a short command.
+SLOW = set(
+    "zmq inspect dataclasses typing_extensions hashlib ssl socket logging pathlib difflib ipaddress json platform "
+    "gettext textwrap pluggy zoneinfo daemon.model.plan daemon.model.csi".split()
+)
+
+
+@pytest.mark.parametrize(
+    ("line", "own_max"),
+    [
+        ("node status", 45),
+        ("job status web", 80),
+        ("alloc logs abcd", 70),
+        ("job validate {file}", 115),
+        ("job run -detach {file}", 160),
+    ],
+)
+def test_frequent_commands_load_nothing_slow(
+    line: str, own_max: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    file = tmp_path / "web.hcl"
+    file.write_text(
+        'job "web" {\n group "g" {\n task "t" {\n driver = "docker"\n config {\n image = "x"\n}\n}\n}\n}\n'
+    )
+    monkeypatch.setenv("ENCAMP_ADDR", f"ipc://{tmp_path}/none")
+    # without an agent, `job status` would end before it imports this
+    modules = imported(*line.format(file=file).split(), also="daemon.cli.commands.one_job" * ("web" in line))
+    assert ("plugins.docker_driver.config" in modules) == ("{file}" in line)
+    assert modules & (HEAVY | SLOW) == set()
+    assert len({name for name in modules if name.startswith(("daemon", "plugins"))}) <= own_max
+
+
+def test_the_libraries_get_the_deferred_modules_when_they_use_them() -> None:
+    assert {"inspect", "textwrap"} <= imported("job", "status", "-help")
 
 
 def test_the_list_of_jobs_loads_no_message_of_other_subjects() -> None:

@@ -11,9 +11,9 @@ from daemon.jobspec.diff import annotate, diff_jobs
 from daemon.jobspec.difftypes import JobDiff
 from daemon.jobspec.parse import parse_job
 from daemon.jobspec.render import DURATIONS, render_diff
+from daemon.model.annotation import GroupAnnotation
 from daemon.model.base import to_json, wire_name
 from daemon.model.job import Job, Task, TaskGroup
-from daemon.model.plan import GroupAnnotation
 from daemon.model.policies import DisconnectStrategy, ReschedulePolicy, RestartPolicy, UpdateStrategy
 from daemon.model.service import Check, CheckRestart
 

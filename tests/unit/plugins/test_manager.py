@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import pkgutil
 import subprocess
 import sys
 import types
@@ -13,6 +14,7 @@ from typing import Any, ClassVar
 import msgspec
 import pytest
 
+from daemon.jobspec.driverconfig import TASK_CONFIGS
 from plugins.device import DevicePlugin
 from plugins.docker_driver.config import DockerConfig
 from plugins.docker_driver.driver import DockerDriver
@@ -209,3 +211,10 @@ def test_plugin_config() -> None:
     assert found.check_plugin_config("docker", {"infra_image": "x"})[0][0] == "infra_image"
     assert found.check_plugin_config("docker", {"gc": {"image_delay": "soon"}})[0][0] == "gc.image_delay"
     assert "no plugin 'qemu' is installed" in found.check_plugin_config("qemu", {})[0][1]
+
+
+@pytest.mark.parametrize(("driver", "target"), TASK_CONFIGS.items())
+def test_commands_check_a_config_with_the_struct_of_its_driver(driver: str, target: str) -> None:
+    manager = PluginManager()
+    manager.load(driver)
+    assert manager.task_config_type(driver) is pkgutil.resolve_name(target)

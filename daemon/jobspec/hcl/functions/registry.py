@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import importlib
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Any, TypeVar
+
+from msgspec import Struct
 
 from daemon.jobspec.hcl.convert import to_bool, to_int, to_list, to_map, to_number, to_text
 
@@ -23,8 +24,7 @@ CONVERT: dict[str, Callable[[Any], Any]] = {
 _MODULES = ("numbers", "strings", "formats", "collections", "encoding", "network", "times", "files")
 
 
-@dataclass(frozen=True, slots=True)
-class Function:
+class Function(Struct, frozen=True):
     """A function and its signature.
 
     `params`: kinds of the parameters. `rest`: the kind of any further arguments. `least`: how many arguments are

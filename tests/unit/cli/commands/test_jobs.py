@@ -11,13 +11,13 @@ import msgspec
 import pytest
 
 from daemon.api import catalog as api
+from daemon.model.annotation import GroupAnnotation
 from daemon.model.deployment import Deployment, GroupDeployment
 from daemon.model.enums import DeploymentStatus
 from daemon.model.errors import Conflict, InvalidInput, Unavailable
 from daemon.model.job import JobSource, Task
 from daemon.model.launch import Launches, Run
 from daemon.model.metrics import AllocMetric
-from daemon.model.plan import GroupAnnotation
 from daemon.model.policies import PeriodicConfig
 from tests.support.cli.records import (
     ALLOC_2,

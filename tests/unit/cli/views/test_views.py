@@ -9,19 +9,20 @@ import pytest
 from daemon.api.allocs import TaskUsage
 from daemon.api.devices import DeviceFigure, DeviceUsage
 from daemon.api.jobs import GroupWhy, JobPlanResponse, JobResponse, JobWhyResponse
-from daemon.api.nodes import HostStatsResponse, NodeResponse, NodeStub
+from daemon.api.node_list import NodeStub
+from daemon.api.nodes import HostStatsResponse, NodeResponse
 from daemon.cli.restart_plan import batches, restarted
 from daemon.cli.views import allocs, devices, evals, jobs, nodes
 from daemon.cli.views.metrics import score_lines
 from daemon.cli.views.plan import changes, group_words, plan
 from daemon.cli.views.why import why
 from daemon.jobspec.diff import annotate, diff_jobs
+from daemon.model.annotation import GroupAnnotation
 from daemon.model.base import decode, encode
 from daemon.model.enums import TaskStateName
 from daemon.model.errors import InvalidInput
 from daemon.model.metrics import AllocMetric, NodeScore
 from daemon.model.node import DeviceInstance, DriverInfo, Node, NodeDevice, NodeEvent, NodeResources
-from daemon.model.plan import GroupAnnotation
 from daemon.model.resources import (
     AllocatedDevice,
     AllocatedPort,

@@ -1,0 +1,77 @@
+"""Shows one node, for `encamp node status NODE`. The list of nodes starts faster without these imports."""
+
+from __future__ import annotations
+
+import time
+
+from daemon.api.allocs import ALLOC_LIST, ALLOC_STATS
+from daemon.api.nodes import NODE_GET, NODE_STATS, NodeResponse
+from daemon.cli.session import Session
+from daemon.cli.text import size, table
+from daemon.cli.views import devices
+from daemon.cli.views import nodes as view
+from daemon.cli.views.jobs import alloc_table
+from daemon.model.alloc import Allocation
+from daemon.model.base import to_json
+from daemon.model.errors import EncampError
+
+
+def show(session: Session, node_id: str, stats: bool, verbose: bool, as_json: bool) -> None:
+    """Print the node with its allocations. Raises: EncampError."""
+    answer = session.call(NODE_GET, id=node_id)
+    allocs = [
+        each for page in session.pages(ALLOC_LIST, node=node_id, namespace="*") for each in page.allocations
+    ]
+    console = session.console
+    if as_json:
+        console.json(to_json({"Node": answer.node, "Allocations": allocs}, indent=2))
+        return
+    _details(session, answer, verbose)
+    if stats:
+        _stats(session, answer, allocs, verbose)
+    shown = allocs if verbose else [each for each in allocs if not each.terminal]
+    rows = alloc_table(shown, time.time_ns(), verbose=verbose, color=console.color, by_node=True)
+    console.section("Allocations", rows or ["No allocations placed"])
+
+
+def _details(session: Session, answer: NodeResponse, verbose: bool) -> None:
+    console, color = session.console, session.console.color
+    console.lines(view.node_pairs(answer.node, volumes=answer.volumes, time_ns=time.time_ns(), color=color))
+    console.section("Drivers", view.drivers(answer.node, color=color))
+    console.section("Devices", devices.devices(answer.node, color=color))
+    console.section("Plugin Problems", view.plugin_problems(answer.node))
+    console.section("Node Events", view.node_events(answer.node, color=color))
+    console.section("Allocated Resources", view.allocated(answer, color=color))
+    if verbose:
+        console.section("Device Group Attributes", devices.attributes(answer.node, color=color))
+        console.section("Attributes", view.facts(answer.node.attributes, color=color))
+        console.section("Meta", view.facts(answer.node.meta, color=color))
+
+
+def _stats(session: Session, answer: NodeResponse, allocs: list[Allocation], verbose: bool) -> None:
+    console = session.console
+    try:
+        usage = session.call(NODE_STATS, id=answer.node.id)
+    except EncampError as error:
+        console.warn(f"cannot read the resource usage of node {answer.node.id[:8]}: {error}")
+        return
+    console.section("Host Resource Utilization", view.host_usage(usage, color=console.color))
+    measured = devices.usage(usage.devices, verbose=verbose, color=console.color)
+    console.section("Device Resource Utilization", measured)
+    rows: list[list[str]] = []
+    for alloc in allocs:
+        if alloc.client_status != "running":
+            continue
+        try:
+            tasks = session.call(ALLOC_STATS, id=alloc.id, namespace=alloc.namespace).tasks
+        except EncampError as error:
+            console.warn(f"cannot read the resource usage of allocation {alloc.id[:8]}: {error}")
+            continue
+        rows += [
+            [alloc.id[:8], name, f"{used.cpu_mhz:.0f} MHz", size(used.memory_rss_bytes), str(used.pids)]
+            for name, used in sorted(tasks.items())
+        ]
+    header = ("Alloc ID", "Task", "CPU", "Memory", "Processes")
+    console.section(
+        "Allocation Resource Utilization", table(header, rows, color=console.color) if rows else []
+    )
