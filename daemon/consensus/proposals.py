@@ -2,6 +2,7 @@
 
 Theory: a command is encoded, and decoded again, before it is queued. So every logged command can be read, and this
 server applies exactly what the other servers will apply. The decoded command is kept, so nothing is decoded twice.
+Plans that are accepted whole are the exception: they are large, and were decoded when they came from their worker.
 """
 
 from __future__ import annotations
@@ -58,7 +59,8 @@ class ProposalQueue:
                 "split it"
             )
         future: asyncio.Future[Changes] = asyncio.get_running_loop().create_future()
-        self._waiting.append(Proposal(decode_strict(data, Envelope).command, data, future))
+        as_read = command if command.is_decoded else decode_strict(data, Envelope).command
+        self._waiting.append(Proposal(as_read, data, future))
         self._bytes += len(data)
         return future
 

@@ -77,7 +77,7 @@ class Commits:
     def submit_all(self, answers: Sequence[tuple[Flight, Attempt]]) -> None:
         """Submit all plans of one message, in their order: in a single log entry if they fit together."""
         plans = [attempt.plan for _, attempt in answers]
-        held = fit_together(self._tracker, plans) if len(answers) > 1 else None
+        held = fit_together(self._tracker, plans) if answers else None
         if held is None:
             for flight, attempt in answers:
                 self.submit(flight, attempt)
@@ -91,9 +91,8 @@ class Commits:
             self._broker.pause(flight.evaluation.id, flight.token)
             outcome = (attempt.evaluation, *attempt.new_evals)
             commands.append(plan_apply(attempt.plan, time_ns=now_ns, evaluations=outcome))
-        self._send(
-            PlansApply(time_ns=now_ns, plans=tuple(commands)), [flight for flight, _ in answers], plans
-        )
+        command = PlansApply(time_ns=now_ns, plans=tuple(commands))
+        self._send(command, [flight for flight, _ in answers], plans)
 
     def _send(self, command: Command, flights: list[Flight], plans: list[Plan]) -> None:
         """Propose plans that are checked and reserved."""

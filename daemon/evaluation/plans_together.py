@@ -1,4 +1,4 @@
-"""Checks several small plans at once. Pure.
+"""Checks the plans of one answer at once. Pure.
 
 Theory: normally plans are checked one after the other, and each check includes what the earlier plans take. If all
 plans fit together, each one would also have fitted in its turn, and a few operations on columns prove it for all.
@@ -16,7 +16,13 @@ import numpy as np
 from daemon.fleet.columns import Ints
 from daemon.fleet.deltas import READY
 from daemon.fleet.fleet import Fleet
-from daemon.fleet.reservations import Reservation, block_ports, block_positions, reservation_of_blocks
+from daemon.fleet.reservations import (
+    Reservation,
+    block_ports,
+    block_positions,
+    node_rows_of,
+    reservation_of_blocks,
+)
 from daemon.fleet.tracker import FleetTracker
 from daemon.model.alloc import AllocBlock
 from daemon.model.plan import Plan
@@ -33,8 +39,7 @@ def fit_together(tracker: FleetTracker, plans: Sequence[Plan]) -> Reservation | 
         return None
     fleet = tracker.fleet
     blocks = list(chain.from_iterable(plan.blocks for plan in plans))
-    names = list(chain.from_iterable(block.nodes for block in blocks))
-    rows = np.array([fleet.row_of.get(name, -1) for name in names], dtype=np.int64)
+    rows = node_rows_of(blocks, fleet.row_of)
     epochs = np.fromiter(chain.from_iterable(block.node_epochs for block in blocks), dtype=np.int64)
     if len(epochs) != len(rows) or (rows < 0).any():
         return None

@@ -72,6 +72,7 @@ def run(address: str, name: str) -> None:
     worker = Worker(name)
     # what is loaded now stays in memory: the garbage collector need not check it again
     gc.freeze()
+    gc.set_threshold(10_000)
     socket.send(encode(Answer()))
     while True:
         socket.send(encode(worker.handle(decode(socket.recv(), Work))))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from itertools import repeat
+from itertools import chain, repeat
 
 import msgspec
 import numpy as np
@@ -37,7 +37,13 @@ class Reservation(msgspec.Struct, frozen=True):
 
 def block_rows(block: AllocBlock, row_of: dict[str, int]) -> Ints:
     """The fleet row of each of the block's nodes; -1 for a node that the fleet does not know."""
-    return np.array(list(map(row_of.get, block.nodes, repeat(-1))), dtype=np.int64)
+    return node_rows_of((block,), row_of)
+
+
+def node_rows_of(blocks: Sequence[AllocBlock], row_of: dict[str, int]) -> Ints:
+    """The same for several blocks, one after the other."""
+    nodes = chain.from_iterable([block.nodes for block in blocks])
+    return np.fromiter(map(row_of.get, nodes, repeat(-1)), dtype=np.int64)
 
 
 def block_positions(block: AllocBlock) -> Ints:
@@ -92,6 +98,10 @@ def reservation_of(plan: Plan, row_of: dict[str, int]) -> Reservation:
         and (held := _one_a_node(plan.blocks[0], row_of)) is not None
     ):
         return held
+    if len(plan.blocks) > 1 and not plan.allocs and not any(block.ports for block in plan.blocks):
+        rows = node_rows_of(plan.blocks, row_of)
+        if rows.min(initial=0) >= 0:
+            return reservation_of_blocks(plan.blocks, rows)
     row_parts: list[Ints] = []
     amount_parts: list[Ints] = []
     ports: list[tuple[int, int]] = []

@@ -6,8 +6,9 @@ with the level of the version that added them. So a server can compare a value w
 it writes, sends or places it. Only fields that are set count: a field with its default value is not written (base.py).
 """
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from functools import cache
+from operator import attrgetter
 from typing import Any, NamedTuple, get_args
 
 import msgspec
@@ -39,26 +40,51 @@ class _Way(NamedTuple):
     #: the level that added it; 0: it is as old as the struct.
     level: int
     default: Any
+    #: a newer field can be reached through it.
+    leads: bool
+
+
+_Reader = Callable[[Any], tuple[Any, ...]]
+_SEQUENCES = (tuple, list)
 
 
 def newest(value: Wire, besides: str = "") -> Newer:
     """The level that is needed to understand the whole value, and the field that requires it. `besides`: a field to
     ignore."""
     # nearly every value uses no newer field, and this runs for each evaluation
-    return max(_found(value, "", besides)) if _uses_newer(value, besides) else OLDEST
+    return max(_found(value, "", besides)) if newest_level(value, besides) > 1 else OLDEST
 
 
-def _uses_newer(value: Any, besides: str = "") -> bool:
-    if isinstance(value, msgspec.Struct):
-        for name, level, default in _ways(type(value)):
-            if name != besides:
-                inner = getattr(value, name)
-                if (level and inner != default) or (inner and _uses_newer(inner)):
-                    return True
-        return False
-    if isinstance(value, tuple | list | dict):
-        return any(map(_uses_newer, value.values() if isinstance(value, dict) else value))
-    return False
+def newest_level(value: Wire, besides: str = "") -> int:
+    """The level of `newest` alone, which is several times cheaper than finding the field."""
+    level = 1
+    pending: list[Any] = [value]
+    for each in pending:
+        if isinstance(each, msgspec.Struct):
+            newer, read_newer, defaults, read_inner = _readers(type(each), besides if each is value else "")
+            if (values := read_newer(each)) != defaults:
+                used = (way.level for way, one in zip(newer, values, strict=True) if one != way.default)
+                level = max(level, *used)
+            pending += filter(None, read_inner(each))
+        elif isinstance(each, dict):
+            pending += each.values()
+        elif isinstance(each, _SEQUENCES):
+            pending += each
+    return level
+
+
+@cache
+def _readers(kind: type, besides: str) -> tuple[list[_Way], _Reader, tuple[Any, ...], _Reader]:
+    """The newer fields, a reader of them, their defaults, and a reader of the fields that may contain newer ones."""
+    ways = [way for way in _ways(kind) if way.name != besides]
+    newer, inner = [way for way in ways if way.level], [way for way in ways if way.leads]
+    return newer, _reader(newer), tuple(way.default for way in newer), _reader(inner)
+
+
+def _reader(ways: list[_Way]) -> _Reader:
+    if len(ways) > 1:
+        return attrgetter(*(way.name for way in ways))
+    return (lambda value: (getattr(value, ways[0].name),)) if ways else (lambda value: ())
 
 
 def _found(value: Any, place: str, besides: str = "") -> Iterator[Newer]:
@@ -92,11 +118,11 @@ _fields = cache(msgspec.structs.fields)
 def _ways(kind: type) -> tuple[_Way, ...]:
     """The fields that are newer or contain newer ones. Most structs have none, so that they need no search."""
     newer = _newer_of(kind)
-    return tuple(
-        _Way(field.name, newer.get(field.name, 0), _default(field))
+    ways = (
+        _Way(field.name, newer.get(field.name, 0), _default(field), _leads(field.type, {kind}))
         for field in _fields(kind)
-        if field.name in newer or _leads(field.type, {kind})
     )
+    return tuple(way for way in ways if way.level or way.leads)
 
 
 def _default(field: msgspec.structs.FieldInfo) -> Any:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 import numpy as np
 
-from daemon.fleet.columns import Ints
+from daemon.fleet.columns import Ints, true_rows
 from daemon.fleet.fleet import Fleet
 from daemon.model.alloc import Allocation, AllocBlock, AllocHealth, PortColumn, u32_column
 from daemon.model.errors import InvariantBroken
@@ -53,8 +53,8 @@ def block_of(at: GroupContext, rows: list[int], indexes: list[int], *, canary: b
         canary=canary,
         count=len(rows),
         ids=plan.ids.uuids(len(rows)),
-        nodes=tuple(fleet.ids[row] for row in nodes),
-        node_names=tuple(fleet.names[row] for row in nodes),
+        nodes=tuple([fleet.ids[row] for row in nodes]),
+        node_names=tuple([fleet.names[row] for row in nodes]),
         node_epochs=tuple(fleet.epochs[distinct].tolist()),
         node_rows=u32_column(positions),
         indexes=u32_column(indexes[: len(rows)]),
@@ -68,8 +68,11 @@ def block_of(at: GroupContext, rows: list[int], indexes: list[int], *, canary: b
 def _tallied(rows: list[int]) -> tuple[Ints, list[int], Ints]:
     """The distinct rows in order, the position of each placement's row among them, and how often each row occurs."""
     if len(rows) > _FEW:
-        found = np.unique(np.array(rows, dtype=np.int64), return_inverse=True, return_counts=True)
-        return found[0], found[1].tolist(), found[2]
+        # np.unique takes three times as long
+        chosen = np.array(rows, dtype=np.int64)
+        counts = np.bincount(chosen)
+        found = true_rows(counts > 0)
+        return found, found.searchsorted(chosen).tolist(), counts[found]
     tally: dict[int, int] = {}
     for row in rows:
         tally[row] = tally.get(row, 0) + 1

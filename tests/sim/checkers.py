@@ -104,7 +104,7 @@ class Checkers:
             self.world.saw("another term has begun")
         if is_first and kind == "PeriodicLaunch" and not result:
             self.world.saw("a periodic job was launched")
-        if is_first and changes.dropped and kind == "PlanApply":
+        if is_first and changes.dropped and kind in ("PlanApply", "PlansApply"):
             self.world.saw("apply left out a part of a plan")
         if is_first:
             self._check_time(changes)

@@ -13,6 +13,7 @@ def newer(struct, field, level):
     before = struct.__dict__.get("newer")
     struct.newer = (before or {}) | {field: level}
     levels._ways.cache_clear()
+    levels._readers.cache_clear()
     try:
         yield
     finally:
@@ -21,3 +22,4 @@ def newer(struct, field, level):
         else:
             struct.newer = before
         levels._ways.cache_clear()
+        levels._readers.cache_clear()

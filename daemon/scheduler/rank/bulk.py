@@ -20,10 +20,18 @@ from daemon.scheduler.rank.score import (
     best_of,
     crowding,
     key_one,
+    key_rows,
     least_again,
+    pack_rows,
     part_key,
     share_numbers,
 )
+from daemon.scheduler.rank.score_cache import lines_of
+
+#: up to this many placements, plain Python is faster than numpy.
+_FEW = 24
+#: more than a score in single precision can differ from the exact one.
+_ROUNDING = 1e-5
 
 
 class Filling:
@@ -79,6 +87,18 @@ def near_rows(ranker: Ranker, count: int) -> list[int]:
     return own if enough and near else rows
 
 
+def _taken_once(ranker: Ranker, rows: list[int], worst_key: int) -> frozenset[int]:
+    """The rows whose key for a second allocation is certainly worse than `worst_key`, the last one that is needed."""
+    at, fleet = np.array(rows), ranker.working.fleet
+    used, lines = ranker.working.used.take(at, axis=1), lines_of(fleet).take(at, axis=1)
+    two = tuple(2 * amount for amount in ranker.ask)
+    total = pack_rows(used, two, lines, spread=ranker.preferences.loose) - crowding(1, ranker.desired)
+    if ranker.worth is not None:
+        total = total + ranker.worth[at]
+    keys = key_rows(total / (ranker.terms + 1) + _ROUNDING, ranker.ties[at])
+    return frozenset(at[keys > worst_key].tolist())
+
+
 def take_best(ranker: Ranker, rows: list[int], closing: Closing, count: int) -> list[int]:
     """Choose rows for up to `count` placements. `rows`: the candidates, best first."""
     heap: list[int] = ranker.columns[1][rows].tolist()
@@ -89,6 +109,10 @@ def take_best(ranker: Ranker, rows: list[int], closing: Closing, count: int) -> 
     ):
         # none of them is taken a second time before all have been taken once.
         return rows[:count]
+    is_many = not closing.rules and len(heap) >= count > _FEW
+    once = _taken_once(ranker, rows, heap[count - 1]) if is_many else frozenset()
+    if len(once) == len(rows):
+        return rows[:count]
     filling = Filling(ranker)
     picks: list[int] = []
     while heap and len(picks) < count:
@@ -97,7 +121,7 @@ def take_best(ranker: Ranker, rows: list[int], closing: Closing, count: int) -> 
             heapq.heappop(heap)
             continue
         picks.append(row)
-        again = filling.place(row)
+        again = None if row in once else filling.place(row)
         if again is None:
             heapq.heappop(heap)
         else:

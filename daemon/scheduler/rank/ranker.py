@@ -184,10 +184,9 @@ class Ranker:
         touched = self.working.touched
         if self.working.untouched(self.group):
             return np.zeros(0, dtype=np.int64)
-        held = true_rows(self.present > 0)
-        if not touched:
-            return held
-        return np.union1d(np.fromiter(touched, dtype=np.int64, count=len(touched)), held)
+        is_own = self.present > 0
+        is_own[np.fromiter(touched, dtype=np.int64, count=len(touched))] = True
+        return true_rows(is_own)
 
     def _correct(self, rows: Ints) -> None:
         """Compute `left` and `keys` of these rows for this plan."""

@@ -7,6 +7,8 @@ allocation keeps the name that its node had at that time. Codes are never reused
 
 from __future__ import annotations
 
+from contextlib import suppress
+
 #: epoch of a node that does not exist.
 GONE = -1
 
@@ -14,13 +16,14 @@ GONE = -1
 class NodeCodes:
     """Codes of (node id, node name) pairs, and the epoch of each now."""
 
-    __slots__ = ("_codes", "_current", "_epochs", "_of_node", "ids", "names")
+    __slots__ = ("_codes", "_current", "_epochs", "_latest", "_of_node", "ids", "names")
 
     def __init__(self) -> None:
         self._codes: dict[tuple[str, str], int] = {}
         self.ids: list[str] = []
         self.names: list[str] = []
         self._of_node: dict[str, list[int]] = {}
+        self._latest: dict[str, int] = {}
         self._current: dict[str, int] = {}
         #: current epochs by code.
         self._epochs: list[int] = []
@@ -40,15 +43,16 @@ class NodeCodes:
 
     def codes_for(self, ids: tuple[str, ...], names: tuple[str, ...]) -> list[int]:
         """Codes of the pairs. A new pair gets a new code."""
-        known = self._codes
-        try:
-            return [known[pair] for pair in zip(ids, names, strict=True)]
-        except KeyError:
-            return [self._code(pair) for pair in zip(ids, names, strict=True)]
+        # a node seldom changes its name, and comparing the names is cheaper than hashing the pairs
+        with suppress(KeyError):
+            codes = list(map(self._latest.__getitem__, ids))
+            if tuple(map(self.names.__getitem__, codes)) == names:
+                return codes
+        return [self._code(pair) for pair in zip(ids, names, strict=True)]
 
     def epochs_of(self, codes: list[int]) -> tuple[int, ...]:
         """Current epochs of the nodes that these codes mean; GONE where the node no longer exists."""
-        return tuple([self._epochs[code] for code in codes])
+        return tuple(map(self._epochs.__getitem__, codes))
 
     def load(self, ids: list[str], names: list[str]) -> None:
         """Append pairs from a snapshot, in order."""
@@ -59,7 +63,7 @@ class NodeCodes:
         code = self._codes.get(pair)
         if code is not None:
             return code
-        code = self._codes[pair] = len(self.ids)
+        code = self._codes[pair] = self._latest[pair[0]] = len(self.ids)
         self.ids.append(pair[0])
         self.names.append(pair[1])
         self._epochs.append(self._current.get(pair[0], GONE))

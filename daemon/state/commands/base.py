@@ -11,7 +11,7 @@ from __future__ import annotations
 from typing import ClassVar
 
 from daemon.model.base import Strict
-from daemon.model.levels import LEVEL, newest
+from daemon.model.levels import LEVEL, newest_level
 from daemon.model.write import WriteId
 
 #: the newest schema that this version reads.
@@ -27,6 +27,8 @@ class Command(Strict, frozen=True, kw_only=True, tag_field="Kind", tag=True):
 
     #: the first schema that has this command.
     since: ClassVar[int] = 1
+    #: its parts were decoded from a worker's answer, so a second decoding before the log would find nothing.
+    is_decoded: ClassVar[bool] = False
     newer: ClassVar[dict[str, int]] = {"write_id": 2}
 
     time_ns: int
@@ -41,4 +43,4 @@ class Command(Strict, frozen=True, kw_only=True, tag_field="Kind", tag=True):
 
 def level_of(command: Command) -> int:
     """The first schema that can read a command as it is."""
-    return max(command.since, newest(command).level)
+    return max(command.since, newest_level(command))

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import ClassVar
+
 from daemon.model.alloc import Allocation, AllocBlock
 from daemon.model.deployment import Deployment, DeploymentChange
 from daemon.model.evaluation import Evaluation
@@ -34,7 +36,9 @@ class PlanApply(Command, frozen=True, kw_only=True):
 
 
 class PlansApply(Command, frozen=True, kw_only=True):
-    """Store several plans, or their accepted parts. Each is for another job, so they do not affect each other."""
+    """Store the plans of one answer of a worker. Each is for another job, so they do not affect each other."""
+
+    is_decoded: ClassVar[bool] = True
 
     plans: tuple[PlanApply, ...]
 

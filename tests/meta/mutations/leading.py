@@ -41,7 +41,7 @@ _TEXTS: list[tuple[tuple[str, tuple[str, ...]], str, str]] = [
     (_SCALE, "elif deployment is not None:", "elif False:"),
     (_SCALE, "elif limits is not None and not limits.min <= count <= limits.max:", "elif False:"),
     (_SCALE, "[:EVENTS_KEPT]", ""),
-    (_COLLECT, "return len(going) == len(allocs), going", "return True, going"),
+    (_COLLECT, "return len(going) == len(allocs), [", "return True, ["),
     (_SCORES, "min(1.0, score) * share", "min(1.0, score)"),
     (_SCORES, "min(1.0, score) * share", "score * share"),
     (_SCORES, "+ score * late", "+ score"),

@@ -65,6 +65,7 @@ _TEXTS: list[tuple[tuple[str, tuple[str, ...]], str, str]] = [
     (_DISTINCT, "constraint.r_target not in _OFF:", "True:"),
     (_DISTINCT, "self.counts(working) < self.allowed", "self.counts(working) <= self.allowed"),
     (_BULK, "heap[count - 1] < least_again(ranker.terms, ranker.desired)", "True"),
+    (_BULK, "at[keys > worst_key]", "at[keys > 0]"),
     (_PORTS, "if value not in numbers and not working.port_taken", "if not working.port_taken"),
     (_PORTS, "if value not in numbers and not working.port_taken(row, value):", "if value not in numbers:"),
     (_PORTS, "return int(least) >= int(left.max()) * (len(ask.dynamic) + len(ask.static))", "return True"),

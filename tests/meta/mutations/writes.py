@@ -15,7 +15,7 @@ _TEXTS: list[tuple[tuple[str, tuple[str, ...]], str, str]] = [
     (_TABLE, "write.since >= self.forgotten", "True"),
     (_TABLE, "self._by_age.pop(row.writer, None)", "pass"),
     (_TABLE, "key=lambda row: row.index", "key=lambda row: row.writer"),
-    (_LEVELS, "(level and inner != default)", "level"),
+    (_LEVELS, "if one != way.default)", "if way.level)"),
     (_NODES, "int(word) >= level", "int(word) >= 1"),
     (_NODES, "        level_needed(job, group),\n        job.node_pool,", "        job.node_pool,"),
     (_CRON, "first if first <= second else", "second if first <= second else"),

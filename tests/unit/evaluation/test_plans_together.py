@@ -192,7 +192,7 @@ async def test_a_message_of_plans_is_one_entry_unless_they_do_not_fit(world: Wor
     assert all(e.status == EvalStatus.COMPLETE for e in world.state.evals())
     assert world.state.alloc_count == 7
     kinds = [type(command).__name__ for command in entries]
-    assert kinds.count("PlansApply") == (0 if late else 1)
+    assert kinds == (["PlanApply"] * 3 + ["PlansApply"] if late else ["PlansApply"])
     fleet = world.service.tracker.fleet
     assert fleet.wanted[3].sum() == fleet.total[3].sum() == 7 and fleet.own.sum() == 0
     recount = FleetTracker()

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import random
+
+import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
@@ -129,6 +132,20 @@ def test_every_choice_is_the_best_by_brute_force(
     chosen = [block.row(i).node_id for block in attempt.plan.blocks for i in range(block.count)]
     Twin(nodes, job, loose, failures).check(chosen)
     assert attempt.evaluation.queued_allocations["web"] == count - len(chosen)
+
+
+@pytest.mark.parametrize("loose", [False, True])
+@pytest.mark.parametrize("affinities", [(), (Affinity(l_target="${meta.rack}", r_target="r0", weight=30),)])
+@pytest.mark.parametrize("sizes", [(300, 450, 700, 50_000), (9_000, 9_001)])
+def test_a_large_group_takes_a_node_again_only_where_that_is_best(sizes, affinities, loose):
+    source = random.Random(1)
+    nodes = _nodes([(size := source.choice(sizes), size, 9000, i % 4, None) for i in range(48)])
+    job = make_job(make_group(count=44, cpu=100, memory=100), affinities=affinities)
+    config = SchedulerConfig(scheduler_algorithm="spread" if loose else "binpack")
+    plan = schedule(EvalInput(evaluation=make_eval(job), job=job, config=config), make_fleet(nodes)).plan
+    chosen = [block.row(i).node_id for block in plan.blocks for i in range(block.count)]
+    assert len(chosen) == 44
+    Twin(nodes, job, loose, {}).check(chosen)
 
 
 @settings(max_examples=examples(50, 150), deadline=None)
