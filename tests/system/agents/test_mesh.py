@@ -11,9 +11,13 @@ from contextlib import ExitStack
 import pytest
 
 from contrib.cluster.local import LocalCluster, relatives
+from tests.support.engine import docker_engine
 from tests.support.harness import ROOT, port_of, wait_for, with_word
+from tests.support.images import BUSYBOX, REDIS
 from tests.support.machines import network
 from tests.support.own_network import ask, needs_networks, own_network
+
+__all__ = ["docker_engine"]
 
 pytestmark = [pytest.mark.root, needs_networks]
 
@@ -296,3 +300,53 @@ def test_the_guide_works_with_its_gateways_and_an_exposed_path(make_agent):
             assert agent.json("job", "why", "-json", name)["Ok"]
         assert agent.stop() == 0
         assert not proxies(agent.directory)
+
+
+CONTAINERS = f"""
+job "cache" {{
+  update {{ min_healthy_time = "100ms" }}
+  group "redis" {{
+    network {{ mode = "bridge" }}
+    service {{
+      name = "redis"
+      port = "6379"
+      connect {{
+        sidecar_service {{}}
+      }}
+    }}
+    task "redis" {{
+      driver = "docker"
+      config {{
+        image = "{REDIS}"
+      }}
+    }}
+  }}
+  group "client" {{
+    network {{ mode = "bridge" }}
+    service {{
+      name = "client"
+      {FRONT_END.replace("my-db", "redis")}
+    }}
+    task "client" {{
+      driver = "docker"
+      config {{
+        image = "{BUSYBOX}"
+        command = "sh"
+        args = ["-c", "while :; do (echo PING; sleep 1) | nc 127.0.0.1 ${{NOMAD_UPSTREAM_PORT_redis}}; done"]
+      }}
+    }}
+  }}
+}}
+"""
+
+
+@pytest.mark.long
+@pytest.mark.docker
+def test_containers_reach_each_other_through_the_mesh(make_agent, docker_engine):
+    plugin = f'plugin "docker" {{\n  config {{\n    endpoint = "{docker_engine}"\n  }}\n}}\n'
+    with own_network():
+        agent = make_agent(plugin).start()
+        agent.run("job", "run", agent.job(CONTAINERS), limit_s=90)
+        wait_for("an answer", lambda: "+PONG" in agent.run("job", "logs", "cache").stdout, detail=agent.tail)
+        agent.run("job", "stop", "-yes", "cache")
+        assert agent.stop() == 0
