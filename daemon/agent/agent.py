@@ -13,6 +13,7 @@ import fcntl
 import logging
 import os
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -212,7 +213,8 @@ class Agent:
                 fingerprinters=plugins.fingerprinters(),
                 devices=plugins.devices(),
                 refused=plugins.refused,
-                supervisor=SupervisorClient.ensure,
+                # the plugins of third parties call the supervisor themselves, and cannot start it
+                supervisor=partial(SupervisorClient.ensure, may_idle=not plugins.foreign()),
                 on_servers=self._hear_of_servers,
                 serve_api=self._http.channel.add if self.config.http.enabled else None,
             )

@@ -36,6 +36,8 @@ _log = logging.getLogger("encamp.log")
 
 #: seconds between two warnings about messages from the same server.
 COMPLAIN_S = 30.0
+#: how many times longer a tick is for a server that leads alone.
+QUIET_TICKS = 5
 
 
 class Engine:
@@ -139,7 +141,9 @@ class Engine:
     async def _tick(self) -> None:
         """Tick the core at regular intervals."""
         while True:
-            await asyncio.sleep(self._options.tick_s)
+            # a single server has no heartbeats to send, and waking up is most of what it costs at rest
+            is_quiet = self.is_alone and self.core.role is Role.LEADER
+            await asyncio.sleep(self._options.tick_s * (QUIET_TICKS if is_quiet else 1))
             self._snapshot_if_due()
             self.core.tick()
             self.lag.tick(self.applier.state.log_index)

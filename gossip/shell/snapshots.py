@@ -31,6 +31,7 @@ class SnapshotWriter:
         self._rewrite = False
         self._failing = False
         self._wake = asyncio.Event()
+        self._has_work = asyncio.Event()
 
     def append(self, line: str, *, sync: bool) -> None:
         """Add a line; never waits."""
@@ -38,6 +39,7 @@ class SnapshotWriter:
             self._lines.clear()
             self._rewrite = True
         self._lines.append(line)
+        self._has_work.set()
         if sync:
             self._sync = True
             self._wake.set()
@@ -45,6 +47,7 @@ class SnapshotWriter:
     async def run(self) -> None:
         """Write waiting lines at regular intervals, until cancelled."""
         while True:
+            await self._has_work.wait()
             try:
                 async with asyncio.timeout(_FLUSH_EVERY_S):
                     await self._wake.wait()
@@ -52,6 +55,8 @@ class SnapshotWriter:
                 pass
             self._wake.clear()
             await self.flush()
+            if not self._lines and not self._rewrite:
+                self._has_work.clear()
 
     async def flush(self) -> None:
         """Write all waiting lines."""

@@ -12,7 +12,6 @@ import asyncio
 import logging
 import os
 import shutil
-import tarfile
 import time
 from collections import defaultdict
 from collections.abc import Callable
@@ -155,6 +154,8 @@ def _is_inside(found: dict[str, Any], namespace: str) -> bool:
 
 def _import_image(client: Any) -> None:
     """Make the image, which has no files."""
+    import tarfile
+
     archive = BytesIO()
     tarfile.open(fileobj=archive, mode="w").close()
     client.import_image_from_data(archive.getvalue(), repository=_REPOSITORY, tag=_TAG)

@@ -86,6 +86,8 @@ def main(argv: list[str]) -> int:
         listener = socket.socket(fileno=listening)
     else:
         os.makedirs(base, mode=0o700, exist_ok=True)
+        # a collection would write to all objects, and so copy the pages that both processes share
+        gc.freeze()
         fork_below_witness(base)
         taken = _take_lock(base)
         if taken is None:

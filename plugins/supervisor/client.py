@@ -44,26 +44,38 @@ KILL_S = 30.0
 class SupervisorClient:
     """Connection to the supervisor of one data directory; see `ensure`."""
 
-    def __init__(self, directory: Path, logger: logging.Logger, *, may_start: bool = True) -> None:
+    def __init__(
+        self, directory: Path, logger: logging.Logger, *, may_start: bool = True, may_idle: bool = False
+    ) -> None:
         self.directory = directory
         #: the parent cgroup of all tasks of this node, relative to the roots of the hierarchies.
         self.cgroup_parent = find_parent(find_machine(), cgroup_parent_of(directory))
-        self._keeper = Keeper(directory, logger, may_start=may_start)
+        self._keeper = Keeper(directory, logger, may_start=may_start, may_idle=may_idle)
         self._waits: dict[str, asyncio.Task[TaskInfo]] = {}
 
     @classmethod
     async def ensure(
-        cls, directory: Path, *, logger: logging.Logger | None = None, may_start: bool = True
+        cls,
+        directory: Path,
+        *,
+        logger: logging.Logger | None = None,
+        may_start: bool = True,
+        may_idle: bool = False,
     ) -> SupervisorClient:
         """Connect to the supervisor of a directory, and start one if none is running. With `may_start=False` that is
-        left to another process.
+        left to another process. With `may_idle`, no other process uses it, so it runs only while it is needed.
 
         Raises: SupervisorUnavailable when it cannot be started or does not answer in time.
         """
         private_directory(directory)
         if may_start and (machine := find_machine()) is not None:
             claim_scope(machine.v2_root, launch.pid_of(directory))
-        client = cls(directory, logger or logging.getLogger("encamp.supervisor"), may_start=may_start)
+        client = cls(
+            directory,
+            logger or logging.getLogger("encamp.supervisor"),
+            may_start=may_start,
+            may_idle=may_idle,
+        )
         await client._keeper.open()
         return client
 
@@ -141,6 +153,8 @@ class SupervisorClient:
         return await self._keeper.here(self._list())
 
     async def _list(self) -> Sequence[TaskInfo]:
+        if not self._keeper.wanted.is_set():
+            return []
         return await list_tasks(lambda after: self._keeper.call("list", after=after))
 
     async def signal(self, task_id: str, number: int) -> None:
@@ -219,7 +233,8 @@ class SupervisorClient:
         await self._keeper.here(self._destroy(task_id))
 
     async def _destroy(self, task_id: str) -> None:
-        await self._keeper.call("destroy", id=task_id)
+        if self._keeper.wanted.is_set():
+            await self._keeper.call("destroy", id=task_id)
         self._keeper.spares.discard(key_of(task_id))
 
     async def run(self, task_id: str, spec: CommandSpec, fds: tuple[int, int, int]) -> ExitResult:
@@ -273,6 +288,9 @@ class SupervisorClient:
 
     async def _shutdown(self, force: bool) -> None:
         keeper = self._keeper
+        if not keeper.wanted.is_set():
+            await self._close()
+            return
         async with asyncio.timeout(REQUEST_S):
             await keeper.current()
         # the supervisor closes the connection after its answer; this must not look like a crash, or a new one would

@@ -4,6 +4,7 @@ Theory: one asyncio task owns the connection. When it breaks, the task connects 
 necessary. Then both sides are synchronised: this process reports the exit statuses that it has collected meanwhile,
 opens the spare ends of the pipes, and watches tasks that have become its children. A watchdog regularly checks that the
 supervisor answers, and `problem` describes the current problem.
+With `may_idle`, a supervisor that has had no task for a while is ended to free its memory; the next request starts one.
 Everything runs on the event loop on which the keeper was created; `here` transfers calls from other loops to it.
 """
 
@@ -45,7 +46,9 @@ WATCH_S = 5.0
 WATCH_ANSWER_S = 10.0
 #: seconds between two sweeps, which reap ended supervisors and dead processes of adopted tasks.
 _SWEEP_S = 1.0
-
+#: seconds without a task or a request, after which a supervisor is ended; and seconds to wait for that end.
+IDLE_S = 20.0
+_IDLE_END_S = 2.0
 
 #: how often a lost connection is made again at the start: an older supervisor goes in several steps.
 _TRIES = 5
@@ -54,7 +57,7 @@ _TRIES = 5
 class Keeper:
     """The connection to the supervisor of one directory, and the resources that this process keeps for it."""
 
-    def __init__(self, directory: Path, logger: logging.Logger, *, may_start: bool) -> None:
+    def __init__(self, directory: Path, logger: logging.Logger, *, may_start: bool, may_idle: bool) -> None:
         self.directory = directory
         self.logger = logger
         #: the current problem with the supervisor, in words; empty when it answers.
@@ -69,6 +72,11 @@ class Keeper:
         self.spares = Spares(directory)
         self._loop = asyncio.get_running_loop()
         self._may_start = may_start
+        self._may_idle = may_idle
+        #: cleared while no supervisor runs because none is needed.
+        self.wanted = asyncio.Event()
+        self.wanted.set()
+        self._used_s = time.monotonic()
         self._reports = asyncio.Event()
         self._reaper = Reaper(cgroup_parent_of(directory), self._reports.set)
         #: witnesses, and supervisors whose witness has ended; this process reaps them if they are its children.
@@ -185,16 +193,22 @@ class Keeper:
         while True:
             link = self.link
             assert link is not None
+            was_idle = False
             try:
-                await self._serve(link)
+                was_idle = await self._serve(link)
             except Exception:
                 # without this task, all callers would wait for ever; so a defect only ends the connection
                 self.logger.exception("internal error while watching the supervisor of %s", self.directory)
             link.close()
             self.ready.clear()
-            self.logger.warning(
-                "lost the supervisor of %s (pid %d); connecting again", self.directory, self.pid
-            )
+            if was_idle:
+                self.pid = 0
+                await self.end(_IDLE_END_S)
+                await self.wanted.wait()
+            else:
+                self.logger.warning(
+                    "lost the supervisor of %s (pid %d); connecting again", self.directory, self.pid
+                )
             delay_s = 0.0
             while True:
                 try:
@@ -210,8 +224,8 @@ class Keeper:
             self.problem = ""
             self.logger.info("supervisor of %s is there (pid %d)", self.directory, self.pid)
 
-    async def _serve(self, link: Link) -> None:
-        """Serve one connection until it ends: reports of reaped tasks, sweeps, the watchdog."""
+    async def _serve(self, link: Link) -> bool:
+        """Serve one connection until it ends: reports of reaped tasks, sweeps, the watchdog. True if it was idle."""
         asked_s = time.monotonic()
         link.on_close = self._reports.set
         while not link.closed.is_set():
@@ -228,10 +242,31 @@ class Keeper:
                     asked_s = time.monotonic()
                     await self.ask(link, "hello", WATCH_ANSWER_S)
                     self.problem = ""
+                if self._may_idle and await self._end_if_idle(link):
+                    return True
             except SupervisorUnavailable as error:
                 self.problem = str(error)
             except (LinkLost, Failure):
                 continue
+        return False
+
+    async def _end_if_idle(self, link: Link) -> bool:
+        if time.monotonic() - self._used_s < IDLE_S:
+            return False
+        asked_s = self._used_s = time.monotonic()
+        page = await self.ask(link, "list", WATCH_ANSWER_S, after="")
+        if page["tasks"] or self._used_s != asked_s:
+            return False
+        # from here on, requests wait for the next supervisor
+        self.ready.clear()
+        self.wanted.clear()
+        try:
+            await self.ask(link, "shutdown", WATCH_ANSWER_S)
+        except BaseException:
+            self.ready.set()
+            self.wanted.set()
+            raise
+        return True
 
     async def _report(self, link: Link) -> None:
         self._reports.clear()
@@ -288,6 +323,8 @@ class Keeper:
 
     async def current(self) -> Link:
         """Wait for an open connection; the caller sets the deadline."""
+        self._used_s = time.monotonic()
+        self.wanted.set()
         while True:
             await self.ready.wait()
             if self.link is not None and not self.link.closed.is_set():
@@ -309,9 +346,9 @@ class Keeper:
             if _has_ended(pid):
                 self._spawned.discard(pid)
 
-    async def end(self) -> None:
+    async def end(self, seconds: float = CONNECT_S) -> None:
         """Wait for the end of the supervisor, which was told to shut down."""
-        deadline_s = time.monotonic() + CONNECT_S
+        deadline_s = time.monotonic() + seconds
         # the end of a process that may not be our child gives no event, so check regularly
         while time.monotonic() < deadline_s and self._spawned:
             self._reap_supervisors()

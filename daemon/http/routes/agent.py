@@ -7,7 +7,6 @@ from typing import Any
 
 from starlette.responses import JSONResponse, Response
 
-from daemon.agent.metrics.exporter import text_of
 from daemon.agent.metrics.names import METRICS
 from daemon.agent.metrics.nomad_names import under_nomad_names
 from daemon.api import catalog as api
@@ -58,6 +57,8 @@ async def metrics(exchange: Exchange) -> Response | dict[str, Any]:
     answer = await exchange.look_up(api.AGENT_METRICS)
     figures = [*answer.figures, *(under_nomad_names(answer.figures) if form else ())]
     if form != "json":
+        from daemon.agent.metrics.exporter import text_of
+
         return Response(text_of(figures), media_type="text/plain; version=0.0.4")
     gauges, counters = [], []
     for each in figures:

@@ -16,8 +16,6 @@ from starlette.responses import Response, StreamingResponse
 
 from daemon.aio.threads import in_thread
 from daemon.api.snapshots import SNAPSHOT_RESTORE, SNAPSHOT_SAVE, SnapshotRestored
-from daemon.consensus.snapshot_archive import read_backup, write_archive
-from daemon.consensus.snapshot_file import FileWriter
 from daemon.http.bodies import BODY_S
 from daemon.http.errors import HttpError
 from daemon.http.exchange import Exchange
@@ -25,7 +23,6 @@ from daemon.http.route import route
 from daemon.model.base import decode
 from daemon.model.errors import Unavailable
 from daemon.rpc.stream import Stream
-from daemon.state.snapshots.reader import Pieces
 
 SNAPSHOT_BYTES_MAX = 4 * 2**30
 _CHUNK_BYTES = 2**18
@@ -54,6 +51,10 @@ async def save(exchange: Exchange) -> Response:
 
 async def _download(exchange: Exchange, target: IO[bytes]) -> int:
     """Write the archive, and return the index of its state."""
+    from daemon.consensus.snapshot_archive import write_archive
+    from daemon.consensus.snapshot_file import FileWriter
+    from daemon.state.snapshots.reader import Pieces
+
     pieces = Pieces()
     with tempfile.TemporaryDirectory() as folder, FileWriter(Path(folder, "state")) as writer:
         async with exchange.stream(SNAPSHOT_SAVE) as stream:
@@ -119,6 +120,8 @@ async def _receive(exchange: Exchange, file: IO[bytes]) -> None:
 
 def _pieces(file: IO[bytes]) -> Iterator[bytes]:
     file.seek(0)
+    from daemon.consensus.snapshot_archive import read_backup
+
     return read_backup(file, "the body")
 
 

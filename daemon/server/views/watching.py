@@ -14,7 +14,6 @@ from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from typing import Any, NamedTuple, TypeVar
 
-import re2
 from msgspec.structs import replace
 
 from daemon.aio.scope import Scope
@@ -330,6 +329,8 @@ class _Watcher:
 
 def _matcher(search: str) -> Callable[[Row], bool]:
     """Whether the text is found in a row, as a regular expression if it is one."""
+    import re2
+
     options = re2.Options()
     options.case_sensitive = False
     options.log_errors = False

@@ -18,7 +18,7 @@ import pytest
 from plugins import openfiles
 from plugins.driver import DriverError, TaskNotFound
 from plugins.kit import ScriptedIO, eventually
-from plugins.supervisor import launch, protocol
+from plugins.supervisor import keeper, launch, protocol
 from plugins.supervisor.client import SupervisorClient
 from plugins.supervisor.kernel import open_process, read_stat
 from plugins.supervisor.streams import run_command
@@ -493,6 +493,31 @@ async def test_leaves_when_it_is_not_needed(tmp_path):
     await client.destroy("w")
     await client.close()
     assert await asyncio.wait_for(process.wait(), 10) == 0
+
+
+async def test_a_supervisor_runs_only_while_it_has_tasks(tmp_path, monkeypatch, caplog):
+    monkeypatch.setattr(keeper, "IDLE_S", 0.0)
+    monkeypatch.setattr(keeper, "_SWEEP_S", 0.01)
+    client = await SupervisorClient.ensure(tmp_path / "sup", may_idle=True)
+    try:
+        first = client.pid
+        await eventually(lambda: not psutil.pid_exists(first), "the idle supervisor ends")
+        await client.destroy("none")
+        assert (await client.list(), client.pid, client.problem) == ([], 0, "")
+        monkeypatch.setattr(keeper, "IDLE_S", 3600.0)
+        await client.start(spec_of(tmp_path, "w", "exit 3"))
+        second = client.pid
+        assert (await client.wait("w")).exit_code == 3
+        monkeypatch.setattr(keeper, "IDLE_S", 0.0)
+        used_s = client._keeper._used_s
+        await eventually(lambda: client._keeper._used_s > used_s + 0.05, "it is checked several times")
+        assert client.pid == second, "it has the exit code of a task"
+        await client.destroy("w")
+        await eventually(lambda: not psutil.pid_exists(second), "it ends again")
+    finally:
+        await client.shutdown(force=True)
+    assert client.pid == 0, "none is started only to be ended"
+    assert not [each for each in caplog.records if each.levelname in ("WARNING", "ERROR")]
 
 
 async def test_an_older_supervisor_is_upgraded(tmp_path, monkeypatch):
