@@ -1,29 +1,40 @@
-"""beside: the same commands and HTTP requests for encamp and for Nomad, in turn, with the ratio of each figure."""
+"""beside: the same commands and HTTP requests for encamp and for Nomad, in turn, with the ratio of each figure.
+
+Theory: each agent has a network namespace of its own, so several run at once: all rest during the same minute, and the
+commands alternate. A part that fails is reported, and the other parts still run.
+"""
 
 from __future__ import annotations
 
 import asyncio
-import json
+import compileall
 import os
+import signal
 import statistics
+import sys
 import tempfile
 import time
-from collections.abc import Iterable, Iterator
+import traceback
+from collections.abc import Coroutine, Iterator
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 import psutil
 
-from tests.meta.bench.beside_agents import ENCAMP, HTTP_PORT, OTHER, SLEEP, Product, Running, running
-from tests.meta.bench.http_api import CLIENTS, Client, job
+from tests.meta.bench import beside_requests as requests
+from tests.meta.bench.beside_agents import CONFIGURED, ENCAMP, OTHER, Product, Running, make_keys, running
 from tests.meta.bench.report import Figure
-from tests.support.own_network import own_network
 
-TASKS, DISPATCHES, JOBS, REPEATS = 200, 1000, 1000, 20
-#: seconds until an agent counts as at rest, and for which its CPU time is then measured.
-SETTLE_S, REST_S = 32.0, 10.0
+SIZES = {"tasks": 200, "dispatches": 1000, "jobs": 1000}
+#: how often a start, a command and a single dispatch are timed.
+STARTS, COMMANDS, DISPATCHES = 3, 30, 20
+#: seconds until an agent has ended its idle helpers and counts as at rest, and for which its CPU time is then measured.
+SETTLE_S, REST_S = 35.0, 60.0
 #: what Nomad's helper processes take for each task that runs or starts, with a margin.
 TASK_BYTES = 35 * 2**20
-LIMIT_S = 900.0
+#: the longest time for the requests of one row, and for all dispatched jobs.
+LIMIT_S, DISPATCHES_LIMIT_S = 120.0, 240.0
+BOTH = (ENCAMP, OTHER)
 
 #: name -> unit, and what it includes. Lower is better in every row.
 ROWS = {
@@ -48,7 +59,7 @@ ROWS = {
     ),
     "dispatches": (
         "ms",
-        "{dispatches} of them from 16 clients, until all are complete; {tasks} fit at a time",
+        "{dispatches} of them from 16 clients, until all are complete; 20 fit at a time",
     ),
     "register": ("ms", "{jobs} jobs with count 0 from 16 clients, to disk"),
     "list": ("ms", "a page of at most 1,000 jobs"),
@@ -69,32 +80,139 @@ job "small" {
 }
 """
 
-Rows = Iterator[tuple[str, float]]
+
+class Comparison:
+    """The parts of the benchmark, and their results."""
+
+    def __init__(self, top: Path, scale: float) -> None:
+        self.top, self.scale = top, scale
+        self.sizes = {name: max(2, round(size * scale)) for name, size in SIZES.items()}
+        self.found: dict[str, dict[Product, float]] = {name: {} for name in ROWS}
+        self._began_s = time.monotonic()
+
+    def note(self, name: str, product: Product, value: float) -> None:
+        self.found[name][product] = value
+        at_s = time.monotonic() - self._began_s
+        print(f"{at_s:4.0f} s  {name:<18}{value:>12,.2f} {ROWS[name][0]:<12} {product.name}", flush=True)
+
+    def starts(self) -> None:
+        """The first round is not counted: it fills the page cache, and compiles what the libraries need."""
+        times: dict[Product, list[float]] = {product: [] for product in BOTH}
+        for _ in range(1 + STARTS):
+            for product in BOTH:
+                with running(product, "dev", self.top) as agent:
+                    times[product].append(agent.until_ready() * 1000)
+                    ask(agent, requests.connected())
+        for product in BOTH:
+            self.note("start", product, statistics.median(times[product][1:]))
+
+    def at_rest(self) -> None:
+        """What each role uses while nothing happens."""
+        with ExitStack() as stack:
+            agents: list[tuple[str, Running]] = []
+            for product in (*BOTH, CONFIGURED):
+                dev = stack.enter_context(running(product, "dev", self.top))
+                dev.until_ready()
+                server = stack.enter_context(running(product, "server", self.top))
+                node = stack.enter_context(running(product, "node", self.top, server))
+                server.until_ready()
+                agents += [("dev", dev), ("server", server), ("node", node)]
+                for agent in (dev, server) if product is CONFIGURED else ():
+                    assert agent.run("acl bootstrap").returncode == 0
+            time.sleep(SETTLE_S)
+            before = [(time.monotonic(), agent.cpu_s()) for _, agent in agents]
+            time.sleep(max(10.0, REST_S * self.scale))
+            for (role, agent), (began_s, used_s) in zip(agents, before, strict=True):
+                seconds = time.monotonic() - began_s
+                more_s = sum(now_s - used_s.get(pid, 0.0) for pid, now_s in agent.cpu_s().items())
+                self.note(f"{role}.cpu", agent.product, more_s / seconds * 100)
+            for role, agent in agents:
+                self.note(f"{role}.memory", agent.product, agent.memory_mb())
+                if role == "dev" and agent.product in BOTH:
+                    ask(agent, requests.connected())
+                    self.note("dev.memory_http", agent.product, agent.memory_mb())
+
+    def with_tasks(self) -> None:
+        """Start many tasks, and time the commands while they run."""
+        with ExitStack() as stack:
+            agents: dict[Running, str] = {}
+            for product in BOTH:
+                with reported(f"the tasks of {product.name}"):
+                    agent = stack.enter_context(running(product, "both", self.top))
+                    agent.until_ready()
+                    stack.callback(stop_tasks, agent)
+                    taken_ms, agents[agent] = ask(agent, requests.start_tasks(self.sizes["tasks"]))
+                    self.note("tasks", product, taken_ms)
+                    time.sleep(max(1.0, 10 * self.scale))
+                    self.note("tasks.memory", product, agent.memory_mb())
+                    (agent.directory / "small.hcl").write_text(SMALL_JOB)
+            for name, command in {
+                "job_status": "job status many",
+                "node_status": "node status",
+                "alloc_logs": "alloc logs {}",
+                "job_validate": "job validate small.hcl",
+                "job_run": "job run -detach small.hcl",
+            }.items():
+                rounds = [
+                    [command_ms(agent, command.format(alloc_id)) for agent, alloc_id in agents.items()]
+                    for _ in range(1 + COMMANDS)
+                ]
+                for at, agent in enumerate(agents):
+                    self.note(name, agent.product, statistics.median(each[at] for each in rounds[1:]))
+
+    def registration(self) -> None:
+        """Register jobs, and list them."""
+        for product in BOTH:
+            with reported(f"the jobs of {product.name}"), running(product, "both", self.top) as agent:
+                agent.until_ready()
+                self.note("register", product, ask(agent, requests.register(self.sizes["jobs"])))
+                self.note("list", product, ask(agent, requests.list_jobs()))
+
+    def dispatches(self) -> None:
+        """Short batch jobs."""
+        for product in BOTH:
+            with reported(f"the dispatches of {product.name}"), running(product, "both", self.top) as agent:
+                agent.until_ready()
+                repeats = max(5, round(DISPATCHES * self.scale))
+                self.note("dispatch", product, ask(agent, requests.dispatch_one(repeats)))
+                many = requests.dispatch_many(self.sizes["dispatches"], DISPATCHES_LIMIT_S)
+                self.note("dispatches", product, ask(agent, many, DISPATCHES_LIMIT_S + 10))
+
+    def figures(self) -> list[Figure]:
+        """Print the tables of the ratios."""
+        figures = []
+        for product, other, suffix in ((ENCAMP, OTHER, ""), (CONFIGURED, ENCAMP, ".configured")):
+            print(f"\n{'':<18}{product.name:>20}{other.name:>12}{'':<13}ratio (lower is better)")
+            for name, (unit, includes) in ROWS.items():
+                if (ours := self.found[name].get(product)) is None:
+                    continue
+                theirs = self.found[name].get(other, 0.0)
+                phases = {other.name: theirs, "ratio": ours / theirs} if theirs else {}
+                compared = f"{theirs:>12,.2f} {unit:<12}{ours / theirs:.2f}" if theirs else f"{'':>12} {unit}"
+                print(f"{name:<18}{ours:>20,.2f}{compared}", flush=True)
+                what = includes.format(**self.sizes) + ("; ACLs and all features are on" if suffix else "")
+                figures.append(Figure(f"beside.{name}{suffix}", ours, unit, "lower", what, phases=phases))
+        return figures
 
 
 def run(scale: float) -> list[Figure]:
-    """Measure each group of rows for one product and then for the other. Prints a table of the ratios."""
-    sizes = {
-        name: max(2, round(size * scale))
-        for name, size in (("tasks", TASKS), ("dispatches", DISPATCHES), ("jobs", JOBS))
-    }
-    if advice := obstacle(sizes["tasks"]):
+    """Measure. Prints each result as it comes, and then the ratios."""
+    if advice := obstacle(round(SIZES["tasks"] * scale)):
         print(f"beside is skipped: {advice}")
         return []
-    found: dict[Product, dict[str, float]] = {ENCAMP: {}, OTHER: {}}
-    with own_network(), tempfile.TemporaryDirectory(prefix="encamp-bench-") as top:
-        for part in (at_rest, with_tasks, with_dispatches):
-            for product, rows in found.items():
-                rows.update(part(product, Path(top), scale, sizes))
-    print(f"{'':<18}{'encamp':>10}{'Nomad':>10}{'':<13}encamp/Nomad (lower is better)")
-    figures = []
-    for name, (unit, includes) in ROWS.items():
-        ours, theirs = found[ENCAMP][name], found[OTHER][name]
-        ratio = {"encamp/Nomad": ours / theirs} if theirs else {}
-        print(f"{name:<18}{ours:>10,.1f}{theirs:>10,.1f} {unit:<12}", *(f"{x:.2f}" for x in ratio.values()))
-        phases = {"Nomad": theirs, **ratio}
-        figures.append(Figure(f"beside.{name}", ours, unit, "lower", includes.format(**sizes), phases=phases))
-    return figures
+    # as pip does when it installs a package
+    for package in ("daemon", "plugins", "gossip"):
+        compileall.compile_dir(Path(__file__).parents[3] / package, quiet=1)
+    with ExitStack() as stack:
+        for number in (signal.SIGTERM, signal.SIGHUP):
+            stack.callback(signal.signal, number, signal.signal(number, leave))
+        top = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="encamp-bench-")))
+        make_keys(top)
+        it = Comparison(top, scale)
+        for part in (it.starts, it.at_rest, it.registration, it.with_tasks, it.dispatches):
+            with reported(part.__name__):
+                part()
+    return it.figures()
 
 
 def obstacle(tasks: int) -> str:
@@ -108,150 +226,34 @@ def obstacle(tasks: int) -> str:
     return ""
 
 
-def at_rest(product: Product, top: Path, scale: float, sizes: dict[str, int]) -> Rows:
-    """The start, and what each role uses while nothing happens."""
-    with running(product, "dev", top) as agent:
-        yield "start", agent.until_ready() * 1000
-        yield from rest({"dev": agent}, scale)
-        asyncio.run(ask_all("GET", "/v1/jobs", [b""]))
-        yield "dev.memory_http", agent.memory_mb()
-    with running(product, "server", top) as server, running(product, "node", top) as node:
-        server.until_ready()
-        yield from rest({"server": server, "node": node}, scale)
+def leave(number: int, frame: object) -> None:
+    """End the benchmark, and with it all agents. A further signal must not interrupt that."""
+    signal.signal(number, signal.SIG_IGN)
+    sys.exit(128 + number)
 
 
-def rest(agents: dict[str, Running], scale: float) -> Rows:
-    seconds = max(2.0, REST_S * scale)
-    time.sleep(max(1.0, SETTLE_S * scale))
-    before = {role: agent.cpu_s() for role, agent in agents.items()}
-    time.sleep(seconds)
-    for role, agent in agents.items():
-        yield f"{role}.cpu", (agent.cpu_s() - before[role]) / seconds * 100
-        yield f"{role}.memory", agent.memory_mb()
+@contextmanager
+def reported(what: str) -> Iterator[None]:
+    try:
+        yield
+    except Exception:
+        print(f"FAILED, so rows are missing: {what}\n{traceback.format_exc()}", flush=True)
 
 
-def with_tasks(product: Product, top: Path, scale: float, sizes: dict[str, int]) -> Rows:
-    """Start many tasks, and time the commands while they run."""
-    with running(product, "both", top) as agent:
-        agent.until_ready()
-        taken_ms, alloc_id = asyncio.run(start_tasks(sizes["tasks"]))
-        yield "tasks", taken_ms
-        time.sleep(max(1.0, 10 * scale))
-        yield "tasks.memory", agent.memory_mb()
-        (agent.directory / "small.hcl").write_text(SMALL_JOB)
-        for name, command in {
-            "job_status": "job status many",
-            "node_status": "node status",
-            "alloc_logs": f"alloc logs {alloc_id}",
-            "job_validate": "job validate small.hcl",
-            "job_run": "job run -detach small.hcl",
-        }.items():
-            times = [command_ms(agent, command) for _ in range(max(3, round(REPEATS * scale)))]
-            yield name, statistics.median(times)
-        asyncio.run(stop_tasks())
+def ask(agent: Running, work: Coroutine, limit_s: float = LIMIT_S):
+    """Run requests against an agent. Raises: TimeoutError."""
+    with agent.network():
+        return asyncio.run(asyncio.wait_for(work, limit_s))
+
+
+def stop_tasks(agent: Running) -> None:
+    """What is left after this is killed with the agent."""
+    with suppress(Exception):
+        ask(agent, requests.stop_tasks(), 45)
 
 
 def command_ms(agent: Running, command: str) -> float:
     start = time.perf_counter()
-    done = agent.run(*command.split())
+    done = agent.run(command)
     assert done.returncode == 0, f"{agent.product.name} {command}: {done.stdout}{done.stderr}"
-    return ms_since(start)
-
-
-def with_dispatches(product: Product, top: Path, scale: float, sizes: dict[str, int]) -> Rows:
-    """Short batch jobs, and then the registration of jobs."""
-    with running(product, "both", top) as agent:
-        agent.until_ready()
-        yield from asyncio.run(dispatch(sizes, max(3, round(REPEATS * scale)))).items()
-    with running(product, "both", top) as agent:
-        agent.until_ready()
-        yield from asyncio.run(register(sizes["jobs"])).items()
-
-
-def ms_since(start: float) -> float:
-    return (time.perf_counter() - start) * 1000
-
-
-async def connected() -> Client:
-    """A client whose first request, which starts encamp's HTTP process, is over."""
-    client = await Client().connect(HTTP_PORT)
-    await client.ask("GET", "/v1/jobs")
-    return client
-
-
-async def ask_all(method: str, path: str, bodies: Iterable[bytes]) -> list[bytes]:
-    """Send the requests from CLIENTS connections."""
-    queue, answers = iter(bodies), []
-
-    async def ask() -> None:
-        client = await Client().connect(HTTP_PORT)
-        answers.extend([await client.ask(method, path, body) for body in queue])
-
-    await asyncio.gather(*(ask() for _ in range(CLIENTS)))
-    return answers
-
-
-async def until(client: Client, job_id: str, state: str, count: int, pause_s: float) -> None:
-    """Poll a job's summary until `count` of its allocations are in the state."""
-    async with asyncio.timeout(LIMIT_S):
-        while True:
-            counts = json.loads(await client.ask("GET", f"/v1/job/{job_id}/summary"))["Summary"].get("g", {})
-            if counts.get(state) == count:
-                return
-            assert not counts.get("Failed"), f"{job_id}: {counts}"
-            await asyncio.sleep(pause_s)
-
-
-def changed_job(id_: str, count: int, config: dict, memory_mb: int = 32, **fields: object) -> bytes:
-    whole = json.loads(job(id_, count))
-    whole["Job"].update(fields)
-    group = whole["Job"]["TaskGroups"][0]
-    group["EphemeralDisk"] = {"SizeMB": 10}
-    group["Tasks"][0].update(Config=config, LogConfig={"MaxFiles": 1, "MaxFileSizeMB": 1})
-    group["Tasks"][0]["Resources"]["MemoryMB"] = memory_mb
-    return json.dumps(whole).encode()
-
-
-async def start_tasks(count: int) -> tuple[float, str]:
-    """The time until all tasks run, and the id of one allocation."""
-    client, start = await connected(), time.perf_counter()
-    await client.ask("PUT", "/v1/jobs", changed_job("many", count, {"command": SLEEP, "args": ["3600"]}))
-    await until(client, "many", "Running", count, 0.05)
-    return ms_since(start), json.loads(await client.ask("GET", "/v1/job/many/allocations"))[0]["ID"]
-
-
-async def stop_tasks() -> None:
-    client = await connected()
-    await client.ask("DELETE", "/v1/job/many")
-    await until(client, "many", "Running", 0, 0.2)
-
-
-async def dispatch(sizes: dict[str, int], repeats: int) -> dict[str, float]:
-    client, path, alone = await connected(), "/v1/job/short/dispatch", []
-    # the node's 100,000 MB limit how many run at a time, and so the memory of Nomad's helpers
-    memory_mb = 99_000 // sizes["tasks"]
-    short = changed_job(
-        "short", 1, {"command": "/bin/true"}, memory_mb, ParameterizedJob={"Payload": "optional"}
-    )
-    await client.ask("PUT", "/v1/jobs", short)
-    for _ in range(repeats):
-        await asyncio.sleep(0.5)
-        start = time.perf_counter()
-        child = json.loads(await client.ask("PUT", path, b"{}"))["DispatchedJobID"]
-        await until(client, child, "Complete", 1, 0.005)
-        alone.append(ms_since(start))
-    start = time.perf_counter()
-    for answer in await ask_all("PUT", path, [b"{}"] * sizes["dispatches"]):
-        await until(client, json.loads(answer)["DispatchedJobID"], "Complete", 1, 0.05)
-    return {"dispatch": statistics.median(alone), "dispatches": ms_since(start)}
-
-
-async def register(count: int) -> dict[str, float]:
-    client, bodies = await connected(), [job(f"job-{number:05d}") for number in range(count)]
-    start = time.perf_counter()
-    await ask_all("PUT", "/v1/jobs", bodies)
-    taken_ms = ms_since(start)
-    async with asyncio.timeout(LIMIT_S):
-        while json.loads(await client.ask("GET", "/v1/evaluations?status=pending&per_page=1")):
-            await asyncio.sleep(0.2)
-    return {"register": taken_ms, "list": await client.median_ms("/v1/jobs?per_page=1000", 30)}
+    return requests.ms_since(start)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import subprocess
 import sys
 import time
@@ -15,14 +16,16 @@ from pathlib import Path
 import psutil
 
 from contrib.cluster.local import end_relatives, relatives
+from plugins import syscalls
 from tests.meta.bench.http_api import NOMAD, NOMAD_KEEPS_LOCAL
 from tests.support.harness import wait_for
+from tests.support.own_network import own_network
 
 HTTP_PORT = 4646
 #: the program of the tasks that keep running. Its processes do not count as the orchestrator's.
 SLEEP = "/bin/sleep"
 
-_SERVER = "server {\n  enabled = true\n  bootstrap_expect = 1\n}\n"
+_SERVER = "server {\n  enabled = true\n  bootstrap_expect = 1\n  %s\n}\n"
 _CLIENT = """
 client {
   enabled           = true
@@ -48,16 +51,39 @@ class Product:
     program: Path
     config: str
     client_config: str = ""
+    server_config: str = ""
 
 
 ENCAMP = Product("encamp", Path(sys.executable).with_name("encamp"), 'http { access = "open" }\n')
 OTHER = Product("Nomad", NOMAD, *NOMAD_KEEPS_LOCAL)
+#: CSI, Connect, quotas and autoscaling have no settings: every agent has them. Nothing listens at Vault's address.
+CONFIGURED = Product(
+    "encamp, configured",
+    ENCAMP.program,
+    """
+acl { enabled = true }
+audit { enabled = true }
+telemetry { prometheus_metrics = true }
+consul { serve = true }
+tls {
+  http      = true
+  cert_file = "TOP/global-server-nomad.pem"
+  key_file  = "TOP/global-server-nomad-key.pem"
+}
+vault {
+  enabled = true
+  address = "https://127.0.0.1:8200"
+}
+""",
+    'host_volume "v" { path = "TOP/keys" }',
+    'oidc_issuer = "https://127.0.0.1:4646"\nsnapshot { directory = "DIRECTORY/backups" }',
+)
 
 
-def _keys(top: Path) -> Path:
-    if not (top / "keys").exists():
-        subprocess.run([ENCAMP.program, "operator", "keygen", top / "keys"], capture_output=True, check=True)
-    return top / "keys"
+def make_keys(top: Path) -> None:
+    """Create the keys and certificates of all agents under `top`."""
+    for words in ("operator keygen keys", "tls ca create", "tls cert create -server"):
+        subprocess.run([ENCAMP.program, *words.split()], cwd=top, capture_output=True, check=True)
 
 
 class Running:
@@ -67,14 +93,15 @@ class Running:
         self.product, self.directory = product, directory
         directory.mkdir(parents=True)
         config = f'data_dir = "{directory}/data"\n{product.config}'
-        if product is ENCAMP and role in _KEYS:
-            config += f'key_file = "{_keys(directory.parent) / _KEYS[role]}"\n'
+        if product is not OTHER and role in _KEYS:
+            config += f'key_file = "TOP/keys/{_KEYS[role]}"\n'
         if role in ("server", "both"):
-            config += _SERVER
+            config += _SERVER % product.server_config
         if role == "node":
             config += _BESIDE_ITS_SERVER + _CLIENT % f'servers = ["127.0.0.1:4647"]\n{product.client_config}'
         elif role != "server":
             config += _CLIENT % product.client_config
+        config = config.replace("TOP", str(directory.parent)).replace("DIRECTORY", str(directory))
         (directory / "agent.hcl").write_text(config)
         self._env = {
             "PATH": os.environ["PATH"],
@@ -89,18 +116,29 @@ class Running:
         with (directory / "log").open("wb") as log:
             self.process = subprocess.Popen(words, env=self._env, cwd=directory, stdout=log, stderr=log)
 
-    def run(self, *words: str) -> subprocess.CompletedProcess[str]:
-        """Run one of the product's commands against this agent."""
+    @contextmanager
+    def network(self) -> Iterator[None]:
+        """Move this thread into the agent's network namespace."""
         assert self.process.poll() is None, self.log()
-        return subprocess.run(
-            [self.product.program, *words],
-            env=self._env, cwd=self.directory, capture_output=True, text=True, timeout=120, check=False,
-        )  # fmt: skip
+        with open("/proc/thread-self/ns/net") as ours, open(f"/proc/{self.process.pid}/ns/net") as its:
+            syscalls.setns(its.fileno(), syscalls.CLONE_NEWNET)
+            try:
+                yield
+            finally:
+                syscalls.setns(ours.fileno(), syscalls.CLONE_NEWNET)
+
+    def run(self, command: str) -> subprocess.CompletedProcess[str]:
+        """Run one of the product's commands against this agent."""
+        with self.network():
+            return subprocess.run(
+                [self.product.program, *command.split()],
+                env=self._env, cwd=self.directory, capture_output=True, text=True, timeout=60, check=False,
+            )  # fmt: skip
 
     def until_ready(self) -> float:
         """Wait until `node status` shows a ready node. Returns the seconds since the start."""
-        while " ready" not in self.run("node", "status").stdout:
-            assert time.perf_counter() - self.started < 120, self.log()
+        while " ready" not in self.run("node status").stdout:
+            assert time.perf_counter() - self.started < 60, self.log()
             time.sleep(0.05)
         return time.perf_counter() - self.started
 
@@ -111,25 +149,25 @@ class Running:
     def _of_each(self, measure) -> list:
         found = []
         for process in relatives(self.directory):
-            with suppress(psutil.NoSuchProcess):
+            with suppress(psutil.NoSuchProcess, OSError):
                 if process.cmdline()[:1] != [SLEEP]:
                     found.append(measure(process))
         return found
 
     def memory_mb(self) -> float:
-        """The resident memory of the agent and its helper processes, with each mapped file counted once.
+        """The resident memory of the agent and its helper processes, with each page counted once.
 
-        PSS would give a part of those files to the benchmark itself, and to the other agent.
+        PSS would give a part of the mapped files to the benchmark itself, and to the other agents.
         """
-        anonymous, files = 0, Counter()
+        files = Counter()
         for maps in self._of_each(psutil.Process.memory_maps):
-            anonymous += sum(each.anonymous for each in maps)
             files |= Counter({each.path: each.rss - each.anonymous for each in maps})
-        return (anonymous + files.total()) / 2**20
+        return (sum(self._of_each(_anonymous_bytes)) + files.total()) / 2**20
 
-    def cpu_s(self) -> float:
-        """The CPU time that they have used."""
-        return sum(self._of_each(lambda process: sum(process.cpu_times()[:2])))
+    def cpu_s(self) -> dict[int, float]:
+        """The CPU time that each of them has used."""
+        # the clock of clock_getcpuclockid(3): /proc counts in steps of 10 ms, which an idle agent takes seconds to use
+        return dict(self._of_each(lambda process: (process.pid, time.clock_gettime(~process.pid << 3 | 2))))
 
     def end(self) -> None:
         """End the agent, its helpers and its tasks, and remove their mounts."""
@@ -145,10 +183,17 @@ class Running:
         return not relatives(self.directory)
 
 
+def _anonymous_bytes(process: psutil.Process) -> int:
+    """Its share: a forked process has pages in common with its parent."""
+    found = re.search(r"Pss_Anon: +(\d+)", Path(f"/proc/{process.pid}/smaps_rollup").read_text())
+    return int(found[1]) * 1024 if found else 0
+
+
 @contextmanager
-def running(product: Product, role: str, top: Path) -> Iterator[Running]:
-    """An agent in a new directory under `top`."""
-    agent = Running(product, role, top / f"{len(list(top.iterdir())):02d}")
+def running(product: Product, role: str, top: Path, server: Running | None = None) -> Iterator[Running]:
+    """An agent in a new directory under `top`, and in a network namespace of its own or of its `server`."""
+    with server.network() if server else own_network():
+        agent = Running(product, role, top / f"{len(list(top.iterdir())):03d}")
     try:
         yield agent
     finally:
