@@ -24,8 +24,8 @@ from plugins.cgroups.detect import SLICE, Machine, find_machine, find_parent, wh
 from plugins.common import DriverError, ExitResult, TaskNotFound
 from plugins.private import private_directory
 from plugins.supervisor import launch, protocol
-from plugins.supervisor.keeper import REQUEST_S, Keeper, error_of, list_tasks
-from plugins.supervisor.link import Failure, LinkLost
+from plugins.supervisor.keeper import REQUEST_S, Keeper, list_tasks
+from plugins.supervisor.link import Failure, LinkLost, error_of
 from plugins.supervisor.types import (
     CommandSpec,
     ProcessSpec,

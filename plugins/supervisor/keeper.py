@@ -21,14 +21,13 @@ from typing import Any, TypeVar
 import msgspec
 
 from plugins import openfiles
-from plugins.common import DriverError, TaskNotFound
+from plugins.common import DriverError
 from plugins.supervisor import launch, protocol
 from plugins.supervisor.kernel import read_stat
-from plugins.supervisor.link import Failure, Link, LinkLost
+from plugins.supervisor.link import Failure, Link, LinkLost, error_of
 from plugins.supervisor.reaper import Reaper, ensure_subreaper
 from plugins.supervisor.spares import Spares
 from plugins.supervisor.types import (
-    StartFailed,
     SupervisorUnavailable,
     TaskInfo,
     cgroup_parent_of,
@@ -380,17 +379,6 @@ async def list_tasks(ask: Callable[[str], Awaitable[dict[str, Any]]]) -> list[Ta
         found += msgspec.convert(page["tasks"], list[TaskInfo])
         if not page["more"]:
             return found
-
-
-def error_of(failure: Failure) -> DriverError:
-    """Convert an error of the supervisor to the exception for the caller."""
-    if failure.kind == "not-found":
-        return TaskNotFound(failure.message)
-    if failure.kind in ("spawn", "launch"):
-        return StartFailed(failure.kind, failure.message, failure.details)
-    return DriverError(
-        f"supervisor: {failure.message} [{failure.kind}]", recoverable=failure.kind in ("busy", "expired")
-    )
 
 
 def _state_of(pid: int) -> str:

@@ -12,7 +12,9 @@ import socket
 from collections.abc import Callable
 from typing import Any
 
+from plugins.common import DriverError, TaskNotFound
 from plugins.supervisor import protocol
+from plugins.supervisor.types import StartFailed
 
 
 class LinkLost(Exception):
@@ -139,3 +141,14 @@ class Link:
                 future.set_exception(LinkLost("the connection to the supervisor ended"))
                 # marks the error as retrieved, because the caller may not wait any more
                 future.exception()
+
+
+def error_of(failure: Failure) -> DriverError:
+    """Convert an error of the supervisor to the exception for the caller."""
+    if failure.kind == "not-found":
+        return TaskNotFound(failure.message)
+    if failure.kind in ("spawn", "launch"):
+        return StartFailed(failure.kind, failure.message, failure.details)
+    return DriverError(
+        f"supervisor: {failure.message} [{failure.kind}]", recoverable=failure.kind in ("busy", "expired")
+    )
