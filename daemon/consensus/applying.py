@@ -43,7 +43,7 @@ class Applier:
         where: str,
         options: LogOptions,
         *,
-        on_applied: Callable[[Entry], None],
+        on_applied: Callable[[Entry, Changes], None],
         on_batch: Callable[[], None],
     ) -> None:
         """`on_applied` is called after each entry; `on_batch` after each batch of entries."""
@@ -112,7 +112,7 @@ class Applier:
         if proposal is not None:
             del self._in_flight[item.index]
             settle(proposal.future, changes if is_ours else _overtaken())
-        self._on_applied(item)
+        self._on_applied(item, changes)
 
     def _take_over(self, item: Installed) -> None:
         self.state.take_over(item.state)

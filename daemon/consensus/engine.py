@@ -30,6 +30,7 @@ from daemon.consensus.snapshotting import Snapshotter
 from daemon.consensus.transport import Transport
 from daemon.consensus.writing import Disk
 from daemon.model.errors import EncampError, InvariantBroken, NotLeader, PeerFault, Unavailable
+from daemon.state.changes import Changes
 from daemon.state.state import State
 
 _log = logging.getLogger("encamp.log")
@@ -294,11 +295,11 @@ class Engine:
         """Stop taking part in the consensus."""
         self.fail(error)
 
-    def _on_applied(self, entry: Entry) -> None:
+    def _on_applied(self, entry: Entry, changes: Changes) -> None:
         """Handle that the state contains an entry."""
         core = self.core
         core.applied(entry.index)
-        self._snapshotter.count(1, len(entry.data))
+        self._snapshotter.count(len(entry.data), len(changes.allocs))
         self._kept.append((entry.index, len(entry.data)))
         self._kept_bytes += len(entry.data)
         if core.role is Role.LEADER and not self.is_leading and own_term(entry, core.term):

@@ -27,6 +27,11 @@ class LogOptions(Strict, frozen=True, kw_only=True):
     #: minimum time between the starts of two snapshots: to write a large state costs as much as several seconds of
     #: normal work. In the meantime the log grows, and a restart must read more of it.
     snapshot_every_s: float = 30.0
+    #: reports of nodes are small in the log but slow to apply. So a snapshot is also taken, without that minimum time,
+    #: when the changes of allocations have reached both this number and this share of all. It then costs about a sixth
+    #: of what the changes have cost, and a restart needs about as long for the log as for the snapshot.
+    snapshot_changes: int = 32_768
+    snapshot_changed_share: float = 0.07
     #: pause after a failed snapshot before the next attempt.
     snapshot_retry_s: float = 30.0
     #: pause of the snapshot thread after each piece, so that the event loop can run.

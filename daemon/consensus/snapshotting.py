@@ -42,7 +42,10 @@ class Snapshotter:
         self._on_broken = on_broken
         self._entries = 0
         self._bytes = 0
-        self._not_before_s = 0.0
+        self._changes = 0
+        self._not_before_s = self._retry_s = 0.0
+        #: the end of the log at the start; a snapshot before it would only delay the start.
+        self._replayed_at = store.last_index
         self._stop = threading.Event()
         self._aio_task: asyncio.Task[None] | None = None
         self._thread = ThreadPoolExecutor(max_workers=1, thread_name_prefix="log-snapshot")
@@ -50,25 +53,31 @@ class Snapshotter:
         marks = store.snapshots()
         self._newest = marks[0].index if marks else 0
 
-    def count(self, entries: int, size_bytes: int) -> None:
-        """Count entries and bytes that were applied since the last snapshot."""
-        self._entries += entries
+    def count(self, size_bytes: int, changes: int) -> None:
+        """Count an entry that was applied since the last snapshot, with the allocations that it has changed."""
+        self._entries += 1
         self._bytes += size_bytes
+        self._changes += changes
 
     def maybe_start(self, state: State, term: int) -> None:
         """Start a snapshot when one is due and none is in progress."""
-        options = self._options
-        if self._entries < options.snapshot_entries and self._bytes < options.snapshot_bytes:
-            return
         busy = self._aio_task is not None and not self._aio_task.done()
-        if busy or self._stop.is_set() or time.monotonic() < self._not_before_s:
-            return
-        self.start(state, term)
+        if self._is_due(state) and not busy and not self._stop.is_set():
+            self.start(state, term)
+
+    def _is_due(self, state: State) -> bool:
+        options = self._options
+        if state.log_index < self._replayed_at:
+            return False
+        if self._changes >= max(options.snapshot_changes, options.snapshot_changed_share * state.alloc_count):
+            return time.monotonic() >= self._retry_s
+        is_long = self._entries >= options.snapshot_entries or self._bytes >= options.snapshot_bytes
+        return is_long and time.monotonic() >= self._not_before_s
 
     def start(self, state: State, term: int) -> asyncio.Task[None]:
         """Start a snapshot of the current state."""
         mark = SnapshotMark(index=state.log_index, term=term)
-        self._entries = self._bytes = 0
+        self._entries = self._bytes = self._changes = 0
         self._not_before_s = time.monotonic() + self._options.snapshot_every_s
         self._aio_task = asyncio.create_task(self._take(state.snapshot(), mark), name="log-snapshot")
         return self._aio_task
@@ -113,7 +122,7 @@ class Snapshotter:
 
     def _failed(self, mark: SnapshotMark, error: EncampError) -> None:
         retry_s = self._options.snapshot_retry_s
-        self._not_before_s = time.monotonic() + retry_s
+        self._not_before_s = self._retry_s = time.monotonic() + retry_s
         self._entries = self._options.snapshot_entries
         _log.error("the snapshot at entry %d failed: %s; next try in %.0f s", mark.index, error, retry_s)
 

@@ -7,8 +7,7 @@ from collections.abc import Iterable
 from daemon.model.alloc import Allocation
 from daemon.model.job import Job
 from daemon.model.node import Node
-from daemon.state.allocs.rows import NO_SLOT, pack, without_states
-from daemon.state.allocs.task_packing import pack_states
+from daemon.state.allocs.rows import whole
 from daemon.state.state import State
 from daemon.state.tables import Tables
 
@@ -29,6 +28,5 @@ def assembled(
         tables.put_job(versions[0])
         if len(versions) > 1:
             tables.old_versions.put(versions[0].key, versions[1:])
-    rows = [pack(NO_SLOT, None, without_states(each), pack_states(each.task_states)) for each in allocs]
-    tables.allocs.load([], rows)
+    tables.allocs.load([], [whole(each) for each in allocs])
     return State(tables)

@@ -1,20 +1,21 @@
 """All allocations that use room on nodes, for counting usage again: as blocks if possible, else as single rows. Pure.
 
 Theory: a million allocations are a few thousand blocks. Most of their rows have changed only through the node's
-reports. As long as such a row has not ended, it uses what its block says. So one pass over the changed rows finds the
-few that differ, and each block is returned as columns without them.
+reports. As long as such a row has not ended, it uses what its block says. So only the ended patches and the complete
+rows are read, and each block is returned as columns without them.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
+from itertools import chain
 from typing import TYPE_CHECKING
 
 import numpy as np
 from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation, AllocBlock
-from daemon.model.enums import CLIENT_TERMINAL, ClientStatus
+from daemon.model.enums import ClientStatus
 from daemon.state.allocs.block_columns import only_rows
 from daemon.state.allocs.rows import COLLECTED, NO_SLOT, ROW_BITS, ROW_MASK, Patch, Row, StoredBlock
 
@@ -24,42 +25,33 @@ if TYPE_CHECKING:
 
 def holdings(table: AllocTable) -> tuple[Iterator[AllocBlock], Iterator[Allocation]]:
     """(blocks of rows that use what their block says, all other allocations)."""
+    slots = [*table.ended, *(row.slot for row in table.rows.values() if row.slot != NO_SLOT)]
     apart: dict[int, list[int]] = {}
-    alone: list[str] = []
-    for alloc_id, row in _rows(table):
-        if isinstance(row, Patch):
-            if row.client_status in CLIENT_TERMINAL:
-                apart.setdefault(row.slot >> ROW_BITS, []).append(row.slot & ROW_MASK)
-            continue
-        if row.slot != NO_SLOT:
-            apart.setdefault(row.slot >> ROW_BITS, []).append(row.slot & ROW_MASK)
-        alone.append(alloc_id)
+    for slot in slots:
+        apart.setdefault(slot >> ROW_BITS, []).append(slot & ROW_MASK)
     blocks = (_block(table, entry, apart.get(entry.number, [])) for entry in table.blocks.values())
-    singles = (table.get(alloc_id) for alloc_id in alone)
-    return (block for block in blocks if block.count), (alloc for alloc in singles if alloc is not None)
+    return (block for block in blocks if block.count), map(table.read, table.rows.values())
 
 
 def failed_since(table: AllocTable, time_ns: int) -> Iterator[Allocation]:
     """Failed allocations that changed after that time. Reads only the changed rows."""
-    found = []
-    for alloc_id, row in _rows(table):
+    found: list[Row] = []
+    rows: Iterator[Row] = chain(filter(None, map(table.patches.get, table.ended)), table.rows.values())
+    for row in rows:
         facts = row if isinstance(row, Patch) else row.alloc
         if facts.client_status == ClientStatus.FAILED and facts.modify_time_ns > time_ns:
-            found.append(alloc_id)
-    return (alloc for alloc in map(table.get, sorted(found)) if alloc is not None)
-
-
-def _rows(table: AllocTable) -> Iterator[tuple[str, Row]]:
-    for shard in table.rows.shards:
-        yield from shard.items()
+            found.append(row)
+    return iter(sorted(map(table.read, found), key=lambda alloc: alloc.id))
 
 
 def _block(table: AllocTable, entry: StoredBlock, apart: list[int]) -> AllocBlock:
     """The block with its nodes, without the rows that use something else or nothing."""
     codes = np.frombuffer(entry.codes, dtype="<u4").tolist()
-    block = replace(entry.facts, nodes=tuple(table.codes.ids[code] for code in codes))
+    block = replace(entry.facts, nodes=tuple(map(table.codes.ids.__getitem__, codes)))
+    if not apart and not entry.collected:
+        return block
     keep = np.ones(block.count, dtype=np.bool_)
     if entry.collected:
         keep = np.frombuffer(entry.mask, dtype=np.uint8) != COLLECTED
     keep[apart] = False
-    return block if keep.all() else only_rows(block, keep)
+    return only_rows(block, keep)

@@ -12,7 +12,7 @@ from functools import partial
 from typing import NamedTuple
 
 from daemon.model.alloc import Allocation
-from daemon.state.allocs.rows import COLLECTED, Packed, StoredBlock
+from daemon.state.allocs.rows import COLLECTED, StoredBlock
 from daemon.state.allocs.table import AllocTable
 
 #: (namespace, job id) -> whether its allocations are wanted.
@@ -52,7 +52,7 @@ def newest(table: AllocTable, start: int | None, wanted: Wanted, backwards: bool
         found = [row for entry in entries.get(create_index, ()) for row in _of_block(table, entry)]
         for alloc_id in table.row_order.ids(create_index):
             row = table.rows.get(alloc_id)
-            if isinstance(row, Packed) and wanted(row.alloc.namespace, row.alloc.job_id):
+            if row is not None and wanted(row.alloc.namespace, row.alloc.job_id):
                 found.append(Found(create_index, row.alloc.name, alloc_id, partial(table.get, alloc_id)))
         found.sort(key=lambda each: each.key, reverse=backwards)
         yield from found

@@ -13,11 +13,14 @@ from msgspec.structs import replace
 from daemon.model.alloc import Allocation, AllocBlock, AllocHealth, NetworkStatus
 from daemon.model.base import Strict
 from daemon.model.enums import ClientStatus
+from daemon.state.allocs.task_packing import pack_states
 
 #: a slot is `block number << ROW_BITS | row`; -1 for an allocation that never was in a block.
 ROW_BITS = 16
 ROW_MASK = (1 << ROW_BITS) - 1
 NO_SLOT = -1
+#: a prime, so that slots spread evenly over the shards whatever the size of their blocks.
+SLOT_SHARDS = 251
 
 #: values of `StoredBlock.mask`.
 AS_PLACED, CHANGED, COLLECTED = 0, 1, 2
@@ -71,6 +74,16 @@ class Packed(Strict, frozen=True, kw_only=True, array_like=True, tag=2):
 
 
 Row = Patch | Packed
+
+
+def slot_shard(slot: int) -> int:
+    """Shard of a slot."""
+    return slot % SLOT_SHARDS
+
+
+def whole(alloc: Allocation) -> Packed:
+    """The row of an allocation that never was in a block."""
+    return Packed(slot=NO_SLOT, alloc=without_states(alloc), task_states=pack_states(alloc.task_states))
 
 
 def without_states(alloc: Allocation) -> Allocation:

@@ -66,10 +66,16 @@ class Runs:
         if self._pending:
             self._settle()
         found: Column = np.full(len(wanted), -1, dtype=np.int64)
-        for keys, slots in self._runs:
-            at = np.minimum(keys.searchsorted(wanted), len(keys) - 1)
-            hit = keys[at] == wanted
-            found[hit] = slots[at[hit]]
+        # in ascending order, each search begins where the previous one has ended
+        missing = np.argsort(wanted)
+        for keys, slots in reversed(self._runs):
+            sought = wanted[missing]
+            at = np.minimum(keys.searchsorted(sought), len(keys) - 1)
+            hit = keys[at] == sought
+            found[missing[hit]] = slots[at[hit]]
+            missing = missing[~hit]
+            if not len(missing):
+                break
         return found
 
     def between(self, low: int, high: int) -> list[int]:

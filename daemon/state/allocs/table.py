@@ -2,20 +2,22 @@
 
 Theory: a block of n new placements never costs n Python objects. Its ids and nodes become columns of `AllocSlots`, and
 its number goes into the lists of its job and evaluation. A row is created when it is read, and stored separately when
-it first changes. Indexes are rebuilt from blocks and rows, and are never part of a snapshot.
+it first changes: a patch by its slot, so that a restore needs no id for it, and a complete row by its id. Indexes are
+rebuilt from blocks and rows, and are never part of a snapshot.
 
 Not here: rules about who may change what; they are in daemon/state/apply.
 """
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Iterator
-from contextlib import suppress
 
 from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation, AllocBlock
 from daemon.model.enums import CLIENT_TERMINAL, ClientStatus
+from daemon.state.allocs.block_ids import BlockIds
 from daemon.state.allocs.job_allocs import JobAllocs
 from daemon.state.allocs.node_codes import NodeCodes
 from daemon.state.allocs.restarts import RestartIndex
@@ -26,22 +28,21 @@ from daemon.state.allocs.rows import (
     NO_SLOT,
     ROW_BITS,
     ROW_MASK,
+    SLOT_SHARDS,
     Packed,
     Patch,
     Row,
     StoredBlock,
     pack,
     patched,
-    without_states,
+    slot_shard,
+    whole,
 )
 from daemon.state.allocs.slots import AllocSlots
-from daemon.state.allocs.task_packing import pack_states, unpack_states
+from daemon.state.allocs.task_packing import mentions_restart, unpack_states
 from daemon.state.table import ID_SHARDS, Table, id_shard, number_shard, prefix_shard
 
 JobKey = tuple[str, str]
-_KNOWN_MAX = 16_384
-#: from this number on, one lookup for all is faster than one for each.
-_MANY = 8
 
 
 class AllocTable:
@@ -50,10 +51,14 @@ class AllocTable:
     def __init__(self, codes: NodeCodes) -> None:
         self.codes = codes
         self.blocks: Table[int, StoredBlock] = Table(64, number_shard)
-        self.rows: Table[str, Row] = Table(ID_SHARDS, id_shard)
+        self.rows: Table[str, Packed] = Table(ID_SHARDS, id_shard)
+        self.patches: Table[int, Patch] = Table(SLOT_SHARDS, slot_shard)
+        #: slots of the patches whose allocations have ended.
+        self.ended: set[int] = set()
         self.next_block = 0
         self.count = 0
         self._slots = AllocSlots()
+        self._ids = BlockIds(self.blocks, self._slots)
         self._jobs: dict[JobKey, JobAllocs] = {}
         self._eval_blocks: dict[str, list[int]] = {}
         self._eval_rows: dict[str, dict[str, None]] = {}
@@ -61,26 +66,27 @@ class AllocTable:
         self._dead_slots = 0
         self.row_order = RowOrder()
         self.restarts = RestartIndex()
-        #: slots that were found in advance for a command with many allocations, or read last; each use checks them.
-        self._known: dict[str, int] = {}
 
     # reading -------------------------------------------------------------------------------------------
 
     def get(self, alloc_id: str) -> Allocation | None:
         """The allocation, or None."""
         row = self.rows.get(alloc_id)
-        return self.bare(alloc_id) if row is None else self._read(row)
+        return self._from_slot(self._ids.locate(alloc_id)) if row is None else self.read(row)
 
     def bare(self, alloc_id: str) -> Allocation | None:
         """The allocation without its task states, which the apply rules do not need; or None."""
         row = self.rows.get(alloc_id)
         if row is not None:
-            return self._read_bare(row)
-        slot = self._locate(alloc_id)
-        return None if slot == NO_SLOT else self._from_block(slot)
+            return row.alloc
+        slot = self._ids.locate(alloc_id)
+        if slot == NO_SLOT:
+            return None
+        patch = self.patches.get(slot)
+        return self._from_block(slot) if patch is None else self._read_bare(patch)
 
     def __contains__(self, alloc_id: str) -> bool:
-        return alloc_id in self.rows or self._locate(alloc_id) != NO_SLOT
+        return alloc_id in self.rows or self._ids.locate(alloc_id) != NO_SLOT
 
     def all(self) -> Iterator[Allocation]:
         """Every allocation, created as it is read. The table must not change meanwhile."""
@@ -88,7 +94,7 @@ class AllocTable:
             yield from self._of_block(entry)
         for row in self.rows.values():
             if row.slot == NO_SLOT:
-                yield self._read(row)
+                yield self.read(row)
 
     def by_job(self, key: JobKey, brief: bool = False) -> Iterator[Allocation]:
         """A job's allocations: blocks in the order of placement, then the others by id.
@@ -127,13 +133,10 @@ class AllocTable:
             if mark != COLLECTED:
                 alloc_id = entry.facts.alloc_id(slot & ROW_MASK)
                 row = self.rows.get(alloc_id) if mark == CHANGED else None
-                if row is None or isinstance(row, Patch):
-                    found[alloc_id] = entry.facts.create_index
-                else:
-                    found[alloc_id] = row.alloc.alloc_modify_index
+                found[alloc_id] = entry.facts.create_index if row is None else row.alloc.alloc_modify_index
         for alloc_id in sorted(self._node_rows.get(node_id, {})):
             row = self.rows.get(alloc_id)
-            if row is not None and not isinstance(row, Patch):
+            if row is not None:
                 found[alloc_id] = row.alloc.alloc_modify_index
         return found
 
@@ -151,24 +154,11 @@ class AllocTable:
         shard = prefix_shard(prefix)
         for rows in self.rows.shards if shard is None else (self.rows.shards[shard],):
             found.update(alloc_id for alloc_id in rows if alloc_id.startswith(prefix))
-        digits = prefix.replace("-", "")[:16]
-        if all(char in "0123456789abcdef" for char in digits):
-            low = int(digits.ljust(16, "0"), 16)
-            high = int(digits.ljust(16, "f"), 16)
-            for slot in self._slots.between(low, high):
-                entry = self.blocks.get(slot >> ROW_BITS)
-                if entry is not None and entry.state_of(slot & ROW_MASK) != COLLECTED:
-                    alloc_id = entry.facts.alloc_id(slot & ROW_MASK)
-                    if alloc_id.startswith(prefix):
-                        found.add(alloc_id)
-        return sorted(found)
+        return sorted(found.union(self._ids.with_prefix(prefix)))
 
     def expect(self, ids: list[str]) -> None:
         """Look up many allocations at once, before they are read or changed."""
-        if len(ids) < _MANY or all(map(self._known.__contains__, ids)):
-            return
-        with suppress(ValueError):
-            self._known = self._slots.of_ids([text for text in ids if len(text) == 36])
+        self._ids.expect(ids)
 
     # writing -------------------------------------------------------------------------------------------
 
@@ -184,21 +174,31 @@ class AllocTable:
 
     def add_row(self, alloc: Allocation) -> None:
         """Store one placement as a row."""
-        self._index_row(pack(NO_SLOT, None, without_states(alloc), pack_states(alloc.task_states)))
+        self._index_row(whole(alloc))
 
     def change(self, before: Allocation, after: Allocation, states: bytes = b"") -> bytes:
         """Replace an allocation; `before` is what is stored. Its id, job and node stay the same.
 
         Both are without task states. These stay as they are, unless new ones are given. Returns the stored ones.
         """
-        row = self.rows.get(after.id)
-        slot = row.slot if row is not None else self._locate(after.id)
+        row: Row | None = self.rows.get(after.id)
+        slot = row.slot if row is not None else self._ids.locate(after.id)
+        row = row or self.patches.get(slot)
         if row is None:
             self._mark(slot, CHANGED)
         # as long as only the node's reports have changed it, the servers' fields of `before` are those of the block.
         base = None if isinstance(row, Packed) else before
         states = states or (row.task_states if row is not None else b"")
-        self.rows.put(after.id, pack(slot, base, after, states))
+        row = pack(slot, base, after, states)
+        if isinstance(row, Patch):
+            self.patches.put(slot, row)
+        else:
+            self.patches.pop(slot)
+            self.rows.put(after.id, row)
+        if isinstance(row, Patch) and row.client_status in CLIENT_TERMINAL:
+            self.ended.add(slot)
+        else:
+            self.ended.discard(slot)
         self.restarts.note((after.namespace, after.job_id), after.id, after.client_status, states)
         counts = self._job(after.namespace, after.job_id)
         live = int(not after.terminal) - int(not before.terminal)
@@ -212,13 +212,15 @@ class AllocTable:
     def remove(self, alloc: Allocation) -> None:
         """Forget an allocation."""
         row = self.rows.pop(alloc.id)
-        slot = row.slot if row is not None else self._locate(alloc.id)
+        slot = row.slot if row is not None else self._ids.locate(alloc.id)
         key = (alloc.namespace, alloc.job_id)
         self.restarts.forget(key, alloc.id)
         counts = self._jobs[key]
         counts.count(alloc.job_version, -1, -int(not alloc.terminal))
         self.count -= 1
         if slot != NO_SLOT:
+            self.patches.pop(slot)
+            self.ended.discard(slot)
             self._mark(slot, COLLECTED)
             self._dead_slots += 1
         else:
@@ -242,8 +244,10 @@ class AllocTable:
         """Fill an empty table from a snapshot."""
         for entry in sorted(blocks, key=lambda entry: entry.number):
             self._index_block(entry)
+        self._index_patches([row for row in rows if isinstance(row, Patch)])
         for row in rows:
-            self._index_row(row)
+            if isinstance(row, Packed):
+                self._index_row(row)
 
     # inside --------------------------------------------------------------------------------------------
 
@@ -258,10 +262,7 @@ class AllocTable:
         self._eval_blocks.setdefault(facts.eval_id, []).append(number)
         self.count += as_placed
 
-    def _index_row(self, row: Row) -> None:
-        if isinstance(row, Patch):
-            self._index_patch(row)
-            return
+    def _index_row(self, row: Packed) -> None:
         alloc = row.alloc
         self.rows.put(alloc.id, row)
         self.restarts.note((alloc.namespace, alloc.job_id), alloc.id, alloc.client_status, row.task_states)
@@ -273,16 +274,21 @@ class AllocTable:
             self._eval_rows.setdefault(alloc.eval_id, {})[alloc.id] = None
             self._node_rows.setdefault(alloc.node_id, {})[alloc.id] = None
 
-    def _index_patch(self, patch: Patch) -> None:
-        """Index a patch. Its block and its status contain all that is counted, so no allocation is created."""
-        entry = self.blocks.get(patch.slot >> ROW_BITS)
-        assert entry is not None, f"no block {patch.slot >> ROW_BITS}"
-        facts, live = entry.facts, int(patch.client_status not in CLIENT_TERMINAL)
-        alloc_id = facts.alloc_id(patch.slot & ROW_MASK)
-        self.rows.put(alloc_id, patch)
-        self.restarts.note((facts.namespace, facts.job_id), alloc_id, patch.client_status, patch.task_states)
-        self._job(facts.namespace, facts.job_id).count(facts.job_version, 1, live)
-        self.count += 1
+    def _index_patches(self, patches: list[Patch]) -> None:
+        """Index the patches of a snapshot. They are counted by block, so no allocation is created."""
+        self.patches.fill([patch.slot for patch in patches], patches)
+        self.count += len(patches)
+        self.ended = {patch.slot for patch in patches if patch.client_status in CLIENT_TERMINAL}
+        ended = Counter(slot >> ROW_BITS for slot in self.ended)
+        for number, count in Counter([patch.slot >> ROW_BITS for patch in patches]).items():
+            facts = self._block(number).facts
+            self._job(facts.namespace, facts.job_id).count(facts.job_version, count, count - ended[number])
+        for patch in patches:
+            if mentions_restart(patch.task_states):
+                alloc = self._read_bare(patch)
+                self.restarts.note(
+                    (alloc.namespace, alloc.job_id), alloc.id, alloc.client_status, patch.task_states
+                )
 
     def _job(self, namespace: str, job_id: str) -> JobAllocs:
         key = (namespace, job_id)
@@ -290,31 +296,6 @@ class AllocTable:
         if found is None:
             found = self._jobs[key] = JobAllocs()
         return found
-
-    def _locate(self, alloc_id: str) -> int:
-        """Slot of an allocation in a block, or NO_SLOT."""
-        known = self._known.get(alloc_id)
-        if known is not None and self._is_at(known, alloc_id):
-            return known
-        if len(alloc_id) != 36:
-            return NO_SLOT
-        try:
-            prefix = int(alloc_id[:8] + alloc_id[9:13] + alloc_id[14:18], 16)
-        except ValueError:
-            return NO_SLOT
-        for slot in self._slots.of_id(prefix):
-            if self._is_at(slot, alloc_id):
-                if len(self._known) >= _KNOWN_MAX:
-                    self._known = {}
-                self._known[alloc_id] = slot
-                return slot
-        return NO_SLOT
-
-    def _is_at(self, slot: int, alloc_id: str) -> bool:
-        entry, row = self.blocks.get(slot >> ROW_BITS), slot & ROW_MASK
-        return (
-            entry is not None and entry.facts.alloc_id(row) == alloc_id and entry.state_of(row) != COLLECTED
-        )
 
     def _mark(self, slot: int, mark: int) -> None:
         entry = self.blocks.get(slot >> ROW_BITS)
@@ -335,9 +316,12 @@ class AllocTable:
         return sorted(slot for code in self.codes.of_node(node_id) for slot in self._slots.of_node(code))
 
     def _from_block(self, slot: int) -> Allocation:
-        entry = self.blocks.get(slot >> ROW_BITS)
-        assert entry is not None, f"no block {slot >> ROW_BITS}"
-        return self._as_placed(entry, slot & ROW_MASK)
+        return self._as_placed(self._block(slot >> ROW_BITS), slot & ROW_MASK)
+
+    def _block(self, number: int) -> StoredBlock:
+        entry = self.blocks.get(number)
+        assert entry is not None, f"no block {number}"
+        return entry
 
     def _as_placed(self, entry: StoredBlock, row: int) -> Allocation:
         code = entry.code(row)
@@ -353,9 +337,10 @@ class AllocTable:
         if mark == COLLECTED:
             return None
         if mark == CHANGED:
-            row = self.rows.get(entry.facts.alloc_id(number))
+            patch = self.patches.get(entry.number << ROW_BITS | number)
+            row = patch or self.rows.get(entry.facts.alloc_id(number))
             assert row is not None, f"row {number} of block {entry.number} is missing"
-            return self._read(row, brief)
+            return self.read(row, brief)
         return self._as_placed(entry, number)
 
     def _of_block(self, entry: StoredBlock, brief: bool = False) -> Iterator[Allocation]:
@@ -372,9 +357,10 @@ class AllocTable:
         for alloc_id in sorted(rows):
             row = self.rows.get(alloc_id)
             if row is not None:
-                yield self._read(row, brief)
+                yield self.read(row, brief)
 
-    def _read(self, row: Row, brief: bool = False) -> Allocation:
+    def read(self, row: Row, brief: bool = False) -> Allocation:
+        """The allocation that a stored row means."""
         alloc = self._read_bare(row)
         if not row.task_states or (brief and alloc.client_status == ClientStatus.RUNNING):
             return alloc

@@ -18,6 +18,7 @@ _ON_NODE = (ClientStatus.RUNNING, ClientStatus.UNKNOWN)
 def apply_collect(draft: Draft, command: Collect) -> None:
     """Delete what is listed, if that is still allowed."""
     tables = draft.tables
+    tables.allocs.expect(list(command.allocs))
     for alloc_id in command.allocs:
         alloc = tables.allocs.bare(alloc_id)
         if alloc is None:

@@ -189,7 +189,8 @@ class Draft(PlainDraft):
             self.put_services(after.id, ())
         if before.client_status != after.client_status:
             self._summary.moved(key, after.task_group, before.client_status, after.client_status)
-        if after.deployment_id:
+        has_health = before.deployment_status is not None or after.deployment_status is not None
+        if after.deployment_id and (has_health or before.deployment_id != after.deployment_id):
             self._deployment_counts.changed_row(before, after, may_end=self._may_end(after))
         if before.terminal != after.terminal or before.job_version != after.job_version:
             self.touch(key)

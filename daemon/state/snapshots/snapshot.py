@@ -11,6 +11,7 @@ Not here: reading (reader.py); where the pieces are stored (daemon/consensus).
 from __future__ import annotations
 
 from collections.abc import Iterator
+from itertools import islice
 from struct import Struct
 from typing import Any, TypeVar
 from zlib import crc32
@@ -25,8 +26,12 @@ from daemon.state.tables import Frozen
 
 FRAME = Struct("<II")
 #: rows per piece: small enough that encoding a piece takes only a millisecond or two.
-_ROWS = {"blocks": 64, "codes": 4096}
+_ROWS = {"blocks": 64, "codes": 4096, "patches": 2048}
 _ROWS_DEFAULT = 256
+#: a piece must fit into a message to another server.
+_BYTES_MAX = 4 << 20
+#: tables that share a kind of piece with another one, as all versions expect.
+_KINDS = {"patches": "rows"}
 
 T = TypeVar("T")
 
@@ -85,9 +90,10 @@ class StateSnapshot:
         """The encoded snapshot; may run in another thread."""
         number = 0
         for kind, rows in self._parts():
-            yield _framed(number, kind, rows)
-            number += 1
-        yield _framed(number, "end", number)
+            for encoded in _encoded(rows):
+                yield _framed(number, kind, encoded)
+                number += 1
+        yield _framed(number, "end", encode(number))
 
     def _parts(self) -> Iterator[tuple[str, Any]]:
         frozen = self._frozen
@@ -118,14 +124,25 @@ class StateSnapshot:
             restore_id, parts = frozen.incoming
             for part in parts:
                 yield "incoming", (restore_id, part)
-        for kind, (dump, shards) in frozen.shards.items():
-            size = _ROWS.get(kind, _ROWS_DEFAULT)
-            for shard in shards:
-                keys = sorted(shard)
-                for start in range(0, len(keys), size):
-                    yield kind, [dump(key, shard[key]) for key in keys[start : start + size]]
+        for name, (dump, shards) in frozen.shards.items():
+            kind, size = _KINDS.get(name, name), _ROWS.get(name, _ROWS_DEFAULT)
+            rows = (dump(key, shard[key]) for shard in shards for key in sorted(shard))
+            while some := list(islice(rows, size)):
+                yield kind, some
 
 
-def _framed(number: int, kind: str, rows: Any) -> bytes:
-    body = encode(Piece(number=number, kind=kind, rows=msgspec.Raw(encode(rows))))
+def _encoded(rows: Any) -> Iterator[bytes]:
+    """The content of one piece; of several, if it is a list of large rows."""
+    encoded = encode(rows)
+    if len(encoded) <= _BYTES_MAX or not isinstance(rows, list) or len(rows) == 1:
+        yield encoded
+        return
+    size = max(1, len(rows) * _BYTES_MAX // (2 * len(encoded)))
+    del encoded
+    for start in range(0, len(rows), size):
+        yield from _encoded(rows[start : start + size])
+
+
+def _framed(number: int, kind: str, rows: bytes) -> bytes:
+    body = encode(Piece(number=number, kind=kind, rows=msgspec.Raw(rows)))
     return FRAME.pack(crc32(body), len(body)) + body

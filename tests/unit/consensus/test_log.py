@@ -13,6 +13,7 @@ from daemon.consensus.memory_store import MemoryStore
 from daemon.consensus.options import LogOptions
 from daemon.consensus.port import Entry, EntryKind
 from daemon.consensus.sqlite_store import SqliteStore
+from daemon.model.enums import ClientStatus
 from daemon.model.errors import (
     Conflict,
     DeadlineExceeded,
@@ -20,10 +21,10 @@ from daemon.model.errors import (
     InvariantBroken,
     Unavailable,
 )
-from daemon.state.commands import JobRegister, NodeRegister, Noop
+from daemon.state.commands import AllocClientUpdate, ClientUpdate, JobRegister, NodeRegister, Noop
 from daemon.state.state import State
 from tests.support.logkit import opened, register
-from tests.support.state_factory import block, job, node, plan
+from tests.support.state_factory import block, job, node, plan, uid
 
 __all__ = ["opened"]
 
@@ -333,6 +334,42 @@ async def test_snapshots_keep_their_distance(opened):
         await log.propose(register(number))
     assert not [task for task in asyncio.all_tasks() if task.get_name() == "log-snapshot" and not task.done()]
     assert store.snapshots() == first
+
+
+async def report_on_eight(log):
+    """Place eight allocations, and report on four of them at a time. Yields after each report."""
+    there, web = node(1), job(count=8)
+    await log.propose(NodeRegister(time_ns=1, node=there))
+    await log.propose(JobRegister(time_ns=1, job=web))
+    there, web = log.state.node(there.id), log.state.job("default", web.id)
+    await log.propose(plan(web, blocks=(block(list(range(8)), [there], web),)))
+    updates = tuple(ClientUpdate(alloc_id=uid(n, 3), client_status=ClientStatus.RUNNING) for n in range(4))
+    while True:
+        await log.propose(AllocClientUpdate(time_ns=1, node_id=there.id, updates=updates))
+        yield log.state.log_index
+
+
+@pytest.mark.parametrize(("changes", "share"), [(8, 0.1), (1, 1.0)])
+async def test_many_changes_of_allocations_get_their_snapshot_at_once(opened, changes, share):
+    store = MemoryStore()
+    options = LogOptions(snapshot_changes=changes, snapshot_changed_share=share, snapshot_rest_s=0.0)
+    reports = report_on_eight(await opened(None, store=store, options=options))
+    for count in (1, 2):
+        await anext(reports)
+        index = await anext(reports)
+        await until(lambda count=count: len(store.snapshots()) == count)
+        assert store.snapshots()[0].index == index
+
+
+async def test_a_start_takes_no_snapshot_before_the_end_of_its_log(opened, tmp_path):
+    log = await opened(tmp_path)
+    for number in range(30):
+        await log.propose(register(number))
+    last = log.state.log_index
+    await log.close()
+    log = await opened(tmp_path, options=LogOptions(snapshot_entries=5, apply_slice_s=1e-4))
+    await until(log.membership.store.snapshots)
+    assert log.membership.store.snapshots()[-1].index >= last
 
 
 async def test_a_burst_gets_its_snapshot_also_when_nothing_follows(opened):

@@ -70,7 +70,10 @@ def same(state: State, twin: SlowTwin) -> None:
         assert [key.id for key in (state.keys.of_node(node_id),) if key] == good
     paged(state, rows)
     listed(state)
-    holds(state)
+    for each in (state, State.restore(state.snapshot().pieces())):
+        holds(each)
+        failed = [a for a in rows if a.client_status == ClientStatus.FAILED and a.modify_time_ns > 0]
+        assert list(each.failed_since(0)) == sorted(failed, key=lambda a: a.id)
     for eval_id in {a.eval_id for a in rows}:
         mine = {a.id for a in rows if a.eval_id == eval_id}
         assert {a.id for a in state.allocs_by_eval(eval_id)} == mine

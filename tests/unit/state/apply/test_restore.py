@@ -19,7 +19,6 @@ from daemon.state.commands.base import LEAP
 from daemon.state.commands.cluster import ClusterInit, FeatureLevelSet, MembersSet, RestoreEnd, RestorePart
 from daemon.state.commands.keys import KeyEnrol, KeysRevoke
 from daemon.state.state import State
-from daemon.state.table import id_shard
 from daemon.state.tables import TOPICS
 from tests.support.state_factory import World, block, job, plan, uid
 
@@ -148,9 +147,9 @@ def test_task_states_that_cannot_be_read_are_refused_and_not_kept() -> None:
     states = pack_states({"web": TaskState(state=TaskStateName.RUNNING)})
     updates = (ClientUpdate(alloc_id=uid(1, 3), client_status=ClientStatus.RUNNING, task_states=states),)
     world.apply(AllocClientUpdate(time_ns=1, node_id=there.id, updates=updates))
-    rows = world.state._tables.allocs.rows
-    [(alloc_id, row)] = rows.shards[id_shard(uid(1, 3))].items()
-    rows.put(alloc_id, msgspec.structs.replace(row, task_states=b"\x01nonsense"))
+    patches = world.state._tables.allocs.patches
+    [row] = patches.values()
+    patches.put(row.slot, msgspec.structs.replace(row, task_states=b"\x01nonsense"))
     cluster = Cluster("one")
     data = b"".join(world.state.snapshot().pieces())
     result = cluster.apply(RestorePart(time_ns=1, restore_id="x", offset=0, data=data)).result
@@ -175,3 +174,12 @@ def test_who_goes_on_alone_begins_beyond_what_the_others_may_have_said() -> None
     changes = cluster.apply(ClusterInit(time_ns=1, cluster_id="two", replaces="one"))
     assert changes.reset and changes.index == before + 1 + LEAP == cluster.state.restored_index
     assert cluster.state.log_index == cluster.place and cluster.jobs() == {"old"}
+
+
+def test_large_rows_are_spread_over_pieces_that_fit_into_a_message() -> None:
+    world = World()
+    for number in range(24):
+        world.job(f"job-{number}", meta={"text": "x" * 500_000})
+    pieces = list(world.state.snapshot().pieces())
+    assert max(map(len, pieces)) < 5 << 20
+    assert list(State.restore(pieces).jobs()) == list(world.state.jobs())
