@@ -56,6 +56,21 @@ def address_of(fd: int, endpoint: str) -> str:
     return ""
 
 
+def tcp_info(fd: int, size: int) -> bytes:
+    """The first bytes of the kernel's `struct tcp_info`; none when the connection is gone.
+
+    It only reads, so it needs no duplicate: it is harmless if the descriptor was closed and its number reused.
+    """
+    try:
+        connection = socket.SocketType(socket.AF_INET, socket.SOCK_STREAM, 0, fd)
+        try:
+            return connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, size)
+        finally:
+            connection.detach()
+    except OSError:
+        return b""
+
+
 def disconnect(fd: int, endpoint: str) -> bool:
     """Shut the connection down. False when it is gone already."""
     with connection_of(fd, endpoint) as connection:

@@ -14,6 +14,8 @@ import socket
 import struct
 from collections.abc import Callable
 
+from daemon.rpc.transport.disconnect import tcp_info
+
 #: the idle timeout between a node and a server: shorter than the 10 s after which a node counts as down.
 NODE_IDLE_S = 6.0
 #: the idle timeout for callers that may only answer the server's pings, such as commands.
@@ -93,16 +95,8 @@ class IdleTimeouts:
 
 
 def _idle_s(fd: int) -> float:
-    """Seconds since the last data. It only reads, so it is harmless if ZeroMQ has closed the descriptor and its number
-    was reused."""
-    try:
-        connection = socket.SocketType(socket.AF_INET, socket.SOCK_STREAM, 0, fd)
-        try:
-            info = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _LAST_DATA + 4)
-        finally:
-            connection.detach()
-    except OSError:
-        return 0.0
+    """Seconds since the last data; 0 when the connection is gone."""
+    info = tcp_info(fd, _LAST_DATA + 4)
     if len(info) < _LAST_DATA + 4:
         return 0.0
     return float(struct.unpack_from("=I", info, _LAST_DATA)[0]) / 1000

@@ -73,12 +73,18 @@ class Link:
         return zmq.Context(io_threads=1)
 
     async def established(self, timeout_s: float) -> None:
-        """Wait until the connection is established.
+        """Wait until the connection is established, or the server has sent nothing for `timeout_s`.
+
+        A busy server that has begun the handshake may finish it: to leave now would waste its work.
 
         Raises: PermissionDenied when the keys do not match; Unavailable when no server answers in time.
         """
         ends: list[asyncio.Future[Any]] = [self._up, self.lost]
-        await asyncio.wait(ends, timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED)
+        wait_s = timeout_s
+        while wait_s > 0 and not any(end.done() for end in ends):
+            await asyncio.wait(ends, timeout=wait_s, return_when=asyncio.FIRST_COMPLETED)
+            idle_s = self._idle.idle_s() if self._idle is not None else 0.0
+            wait_s = timeout_s - idle_s if idle_s else 0.0
         if self.lost.done():
             raise self.lost.result()
         if not self._up.done():

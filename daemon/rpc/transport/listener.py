@@ -27,7 +27,7 @@ from daemon.rpc.stream import SendFrame
 from daemon.rpc.transport.curve import Authenticator, Credentials, read_proof, receive
 from daemon.rpc.transport.disconnect import address_of, disconnect
 from daemon.rpc.transport.idle_timeout import IdleTimeouts
-from daemon.rpc.transport.preauth_limit import PreauthLimit
+from daemon.rpc.transport.preauth_limit import HANDSHAKE_S, PreauthLimit
 from daemon.rpc.transport.pump import Pump, read_parts
 
 log = logging.getLogger("encamp.rpc")
@@ -335,5 +335,5 @@ def _set_options(socket: zmq.Socket[bytes], *, guarded: bool) -> None:
     socket.setsockopt(zmq.HEARTBEAT_IVL, 10_000)
     # where thousands connect, we measure the idle time ourselves (transport/idle_timeout.py)
     socket.setsockopt(zmq.HEARTBEAT_TIMEOUT, 0 if guarded else 15_000)
-    # a peer that does not finish its handshake must not block others
-    socket.setsockopt(zmq.HANDSHAKE_IVL, 30_000)
+    # the same for the time of a handshake (transport/preauth_limit.py)
+    socket.setsockopt(zmq.HANDSHAKE_IVL, 0 if guarded else round(HANDSHAKE_S * 1000))

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
+from contextlib import suppress
 
 from daemon.api import catalog as api
-from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
+from daemon.model.errors import InvalidInput, NotFound, NotLeader, PermissionDenied
 from daemon.model.key import EnrolledKey, KeyRole
 from daemon.rpc.dispatch import Call, handles, require
 from daemon.server.auth.keyring import Keyring
 from daemon.server.context import ServerContext
+from daemon.server.leader import Leader
 from daemon.server.queries import ID_PREFIX_MIN, blocking
 from daemon.state.commands.keys import KeyEnrol, KeysRevoke
 
@@ -20,7 +23,8 @@ _NAME_MAX = 128
 class KeyEndpoints:
     """Handlers of Key.*."""
 
-    def __init__(self, context: ServerContext, keyring: Keyring) -> None:
+    def __init__(self, context: ServerContext, keyring: Keyring, leader: Callable[[], Leader]) -> None:
+        self._leader = leader
         self._context = context
         self._keyring = keyring
 
@@ -36,6 +40,7 @@ class KeyEndpoints:
             and known.node_id == node_id
             and pool in (None, known.node_pool)
         ):
+            self._note_arrival(node_id)
             return api.Empty(index=state.index)
         if pool is None:
             raise PermissionDenied(
@@ -55,7 +60,13 @@ class KeyEndpoints:
             and (why := state.scopes.key_refusal(key, node.node_pool))
         ):
             raise PermissionDenied(why)
+        self._note_arrival(node_id)
         return await self._enrol(key)
+
+    def _note_arrival(self, node_id: str) -> None:
+        """Enrolment is the first call on each connection of a node."""
+        with suppress(NotLeader):
+            self._leader().nodes.arrivals.note(node_id)
 
     @handles(api.KEY_ADD)
     async def add(self, request: api.KeyAddRequest, call: Call) -> api.KeyAddResponse:

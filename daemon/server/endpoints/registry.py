@@ -96,7 +96,7 @@ def endpoints(parts: Parts) -> list[object]:
         jobs,
         jobs.rollouts,
         JobListEndpoints(context),
-        KeyEndpoints(context, parts.keyring),
+        KeyEndpoints(context, parts.keyring, parts.leader),
         LaunchEndpoints(context, leader),
         LoginEndpoints(context, parts.tokens),
         NamespaceEndpoints(context, leader),

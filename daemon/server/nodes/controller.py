@@ -8,13 +8,16 @@ import math
 from collections.abc import Callable, Iterable, Sequence
 
 from daemon.api.nodes import Departure
+from daemon.consensus.peer_status import PeerStatus
 from daemon.model.enums import NodeStatus
 from daemon.model.errors import EncampError
 from daemon.model.node import Node, NodeEvent
 from daemon.model.write import WriteId
+from daemon.rpc.timeouts import SILENT_S
 from daemon.server.context import ServerContext
 from daemon.server.controller import Controller
 from daemon.server.nodes import evals
+from daemon.server.nodes.arrivals import Arrivals
 from daemon.server.nodes.duplicate_agents import DuplicateAgents
 from daemon.server.nodes.heartbeat import Heartbeats
 from daemon.server.nodes.liveness import status_of_silent
@@ -32,12 +35,18 @@ class HeartbeatController(Controller):
     """What only the leader knows about nodes."""
 
     def __init__(
-        self, context: ServerContext, expiry_s: float, holds: Callable[[Sequence[Node], int], set[str]]
+        self,
+        context: ServerContext,
+        expiry_s: float,
+        holds: Callable[[Sequence[Node], int], set[str]],
+        servers: Callable[[], Sequence[PeerStatus]],
     ) -> None:
         """`holds`: which of the silent nodes keep their work for now, because of a mass loss."""
         super().__init__(context)
         self.heartbeats = Heartbeats(expiry_s)
+        self.arrivals = Arrivals()
         self._holds = holds
+        self._servers = servers
         self._agents = DuplicateAgents()
         #: nodes whose data comes from a restored backup, or from another agent with the same identity.
         self._unverified: set[str] = set()
@@ -81,10 +90,13 @@ class HeartbeatController(Controller):
         return is_due
 
     async def reconcile(self) -> float:
-        """Mark silent nodes. If this event loop was late, all nodes get that much more time."""
+        """Mark silent nodes. While this event loop is late or a crowd connects, all nodes get more time."""
         loop, beats = asyncio.get_running_loop(), self.heartbeats
-        beats.credit(max(0.0, loop.time() - self._idle_since_s - 2 * INTERVAL_S))
         now_s = self._context.clock.mono_s()
+        silent = sum((server.last_contact_s or 0.0) > SILENT_S for server in self._servers())
+        self.arrivals.note_servers(silent, len(beats), now_s)
+        late_s = loop.time() - self._idle_since_s - 2 * INTERVAL_S
+        beats.credit(max(late_s, self.arrivals.excused_s(now_s, beats.interval_s)))
         reason = f"no heartbeat for {beats.silence_s:g} s (one is due every {beats.interval_s:g} s)"
         await self._mark_all(beats.expired(now_s), reason)
         reason = f"it lost its connection to the servers {beats.expiry_s:g} s ago and has not returned"

@@ -92,7 +92,9 @@ def test_all_nodes_of_a_server_that_dies_come_to_the_leader_which_goes_on(tmp_pa
                 site.cluster.servers[dead].kill()
                 took_s = all_there(processes)
             after = site.log_of(leader)
+            down = site.cluster.servers[leader].place.joinpath("agent.log").read_text().count(") is down: ")
             print(
                 f"all came to the leader within {took_s:.1f} s; a question waited {asking.longest_s:.2f} s at most"
             )
         assert (after["role"], after["term"]) == ("leader", before["term"])
+        assert down == 0, "nodes were taken for down"

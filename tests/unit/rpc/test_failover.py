@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import socket
 
 import pytest
@@ -50,6 +51,25 @@ async def test_the_time_for_a_slow_handshake_is_not_spent_on_a_machine_that_is_o
         try:
             with pytest.raises(Unavailable, match="nobody answers"):
                 await link.established(10)
+        finally:
+            link.close()
+            await link.peer.close()
+
+
+async def test_a_server_that_has_begun_the_handshake_gets_the_whole_time_again():
+    loop = asyncio.get_running_loop()
+    with socket.create_server(("127.0.0.1", 0)) as slow, Link.context() as context:
+        link = Link(context, Address("tcp", f"127.0.0.1:{slow.getsockname()[1]}"), Dispatcher(), None, 0)
+        try:
+            with slow.accept()[0] as connection:
+                waiting = asyncio.ensure_future(link.established(0.5))
+                await asyncio.wait([waiting], timeout=0.2)
+                spoke_s = loop.time()
+                connection.sendall(b"\xff")
+                is_in_time = not waiting.done()
+                with pytest.raises(Unavailable, match="no answer"):
+                    await waiting
+                assert loop.time() - spoke_s > 0.45 or not is_in_time
         finally:
             link.close()
             await link.peer.close()

@@ -450,6 +450,22 @@ async def test_who_has_proved_nothing_cannot_make_us_keep_megabytes(cluster: Clu
             await raft.close()
 
 
+async def test_a_handshake_that_is_never_finished_is_ended(cluster: ClusterSecrets, monkeypatch) -> None:
+    monkeypatch.setattr(preauth_limit, "HANDSHAKE_S", 0.5)
+
+    def wait_until_cut(address: str) -> None:
+        with greeted(address) as connection:
+            connection.settimeout(10)
+            while connection.recv(4096):
+                pass
+
+    async with serving(cluster) as server, calling(server, credentials=cluster.credentials) as client:
+        await ask(client)
+        await asyncio.to_thread(wait_until_cut, server.listener.address)
+        await ask(client)
+        assert client.connections == 1, "a finished handshake has no time limit"
+
+
 async def test_a_friend_may_send_much_at_once(
     cluster: ClusterSecrets, monkeypatch: pytest.MonkeyPatch
 ) -> None:
