@@ -46,20 +46,9 @@ class Report(msgspec.Struct, kw_only=True):
 def run_seed(seed, plan=None, *, story=False, bug=""):
     """Run one seed to its end; `bug`: with one of tests.sim.bugs."""
     world = World(seed, story=story)
-    collects = gc.isenabled()
-    gc.disable()  # when garbage is found must not matter, and does not cost anything then
     cluster = Cluster(world, plan or Plan())
-    with fence(world) as escapes, world.checkers.watching(), _logging(world), switched_on(bug):
-        try:
-            cluster.live()
-        except Stuck as stuck:
-            world.violated(f"stuck: {stuck}")
-        finally:
-            for what in escapes:
-                world.violated(f"the real world was touched: {what}")
-            world.end()
-            if collects:
-                gc.enable()
+    with world.checkers.watching(), switched_on(bug), simulating(world):
+        cluster.live()
     return Report(
         seed=seed,
         violations=world.violations,
@@ -70,6 +59,24 @@ def run_seed(seed, plan=None, *, story=False, bug=""):
         faults=cluster.faults.count,
         story=world.story,
     )
+
+
+@contextlib.contextmanager
+def simulating(world):
+    """Keep the real world out while a simulated one runs, and end that afterwards."""
+    collects = gc.isenabled()
+    gc.disable()  # when garbage is found must not matter, and does not cost anything then
+    with fence(world) as escapes, _logging(world):
+        try:
+            yield
+        except Stuck as stuck:
+            world.violated(f"stuck: {stuck}")
+        finally:
+            for what in escapes:
+                world.violated(f"the real world was touched: {what}")
+            world.end()
+            if collects:
+                gc.enable()
 
 
 @contextlib.contextmanager

@@ -41,12 +41,16 @@ def run(scale: float) -> list[Figure]:
     return [*asyncio.run(measure(scale)), asyncio.run(gossip_cost(max(5.0, 60 * scale)))]
 
 
-async def measure(scale: float) -> list[Figure]:
-    """Let all nodes register, watch the servers at rest, give every node work, and kill some."""
+def cancel_on_sigterm() -> None:
+    """As Ctrl-C does: what was started is ended on the way out."""
     task = asyncio.current_task()
     assert task is not None
-    # as Ctrl-C does: what was started is ended on the way out
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, task.cancel)
+
+
+async def measure(scale: float) -> list[Figure]:
+    """Let all nodes register, watch the servers at rest, give every node work, and kill some."""
+    cancel_on_sigterm()
     nodes = max(20, round(NODES * scale))
     dying = max(1, round(nodes * DYING))
     async with site(nodes, dying) as here, asyncio.timeout(LIMIT_S):

@@ -2,7 +2,9 @@
 
 `python -m tests.meta.bench.fleet_nodes CROWD` (a `Crowd` as JSON) makes the nodes and prints `made`. A line on its
 standard input lets all of them connect. `registered SECONDS` follows, by the monotonic clock, when the servers have
-taken a heartbeat of each. The process ends with its standard input, so it cannot outlive whoever has started it.
+taken a heartbeat of each. A further line, with addresses, gives the nodes other servers. `told` confirms that, and
+`reconnected SECONDS` follows when each has made a new connection. The process ends with its standard input, so it
+cannot outlive whoever has started it.
 
 Theory: the connection, the heartbeats, the reports and the query for work are the production code. Only the runners are
 missing: a node says at once that its work runs. All nodes share one ZeroMQ context, because each context has threads of
@@ -39,7 +41,7 @@ from daemon.node.heartbeat import Heartbeat
 from daemon.node.identity import Identity
 from daemon.node.report import Reporter, Services
 from daemon.node.watch import Watch
-from daemon.rpc.address import parse_address
+from daemon.rpc.address import Address, parse_address
 from daemon.rpc.client import Client
 from daemon.rpc.keys import Keys, read_keys
 from daemon.rpc.transport.curve import Credentials, public_key
@@ -101,10 +103,12 @@ class FleetNode:
             ),
             joins=keys.join,
         )
+        self.connected = asyncio.Event()
         self._client = Client(
             [parse_address(address) for address in crowd.addresses],
             credentials=own.credentials,
             greet=enroller(lambda: own, node.id, node.name),
+            on_connect=self.connected.set,
             link=SharedLink,
         )
         #: the latest state of each allocation, with its services, as this node has reported it.
@@ -131,6 +135,11 @@ class FleetNode:
             scope.spawn(self._reporter.run(), "reports")
             await self.ready.wait()
         scope.spawn(self._watch.run(), "watch")
+
+    def use(self, addresses: list[Address]) -> None:
+        """Learn of other servers, and wait for the next connection."""
+        self._client.use(addresses)
+        self.connected.clear()
 
     def _answered(self, answer: NodeHeartbeatResponse) -> None:
         if answer.report_interval_ns > 0:
@@ -180,6 +189,15 @@ def _end(name: str, error: BaseException) -> None:
     os._exit(1)
 
 
+async def _reconnect(nodes: list[FleetNode], addresses: list[Address]) -> None:
+    for node in nodes:
+        node.use(addresses)
+    print("told", flush=True)
+    for node in nodes:
+        await node.connected.wait()
+    print(f"reconnected {time.monotonic()}", flush=True)
+
+
 async def main(crowd: Crowd) -> None:
     """Make the nodes, wait for the word, and let them live."""
     allow_files()
@@ -197,7 +215,8 @@ async def main(crowd: Crowd) -> None:
         for node in nodes:
             await node.ready.wait()
         print(f"registered {time.monotonic()}", flush=True)
-        await asyncio.to_thread(sys.stdin.read)
+        while line := await asyncio.to_thread(sys.stdin.readline):
+            scope.spawn(_reconnect(nodes, [parse_address(address) for address in line.split()]), "reconnect")
         # thousands of connections need no farewell
         os._exit(0)
 

@@ -5,6 +5,9 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
+import re
+import signal
+import subprocess
 import sys
 import tempfile
 import time
@@ -51,14 +54,15 @@ class Site:
         """Nodes that `kill` ends."""
         return [node_id(number) for number in range(self._nodes - self._dying, self._nodes)]
 
-    async def start(self, loaders: int) -> None:
-        """Wait until the servers have a leader, and until all nodes are made."""
+    async def start(self, loaders: int, *, at_one_server: bool) -> None:
+        """Wait until the servers have a leader, and until all nodes are made. They may know only one follower."""
         await self._lead()
+        servers = [self._follower] if at_one_server else self._cluster.servers.values()
         staying = self._nodes - self._dying
         bounds = [staying * number // loaders for number in range(loaders + 1)] + [self._nodes]
         self.loaders = loaders + 1
         for first, end in zip(bounds, bounds[1:], strict=False):
-            self._processes.append(await self._load(first, end - first))
+            self._processes.append(await self._load(first, end - first, _addresses(servers)))
         for process in self._processes:
             await _line(process)
 
@@ -80,6 +84,27 @@ class Site:
         """Path of the leader's socket."""
         return str(self._cluster.servers[self._leader].place / "data" / SOCKET_NAME)
 
+    @property
+    def _follower(self) -> Member:
+        return next(server for name, server in self._cluster.servers.items() if name != self._leader)
+
+    async def tell_of_all_servers(self) -> None:
+        """Let the nodes know all servers, as real ones learn them from their heartbeats."""
+        self._tell(" ".join(_addresses(self._cluster.servers.values())))
+        for process in self._processes:
+            await _line(process)
+
+    async def lose_follower(self) -> float:
+        """End a follower as `kill -9` does. Returns the seconds until every node has a new connection."""
+        began = time.monotonic()
+        self._follower.signal(signal.SIGKILL)
+        return await self._last_time() - began
+
+    def taken_for_down(self) -> int:
+        """How often a server has marked a node as down."""
+        logs = (server.place / "agent.log" for server in self._cluster.servers.values())
+        return sum(log.read_text(errors="replace").count(") is down: ") for log in logs)
+
     async def restart(self) -> None:
         """End the servers as a power failure does, and start them again: all nodes come back at the same time."""
         for server in self._cluster.servers.values():
@@ -95,12 +120,12 @@ class Site:
         """How many elections there were since the start. With any, the figures are of several leaders."""
         return await self._now_term() - self._term
 
-    async def _load(self, first: int, count: int) -> Loader:
+    async def _load(self, first: int, count: int, addresses: tuple[str, ...]) -> Loader:
         crowd = Crowd(
             first=first,
             count=count,
             key_file=str(self._cluster.keys / "node.key"),
-            addresses=tuple(f"{server.address}:{RPC_PORT}" for server in self._cluster.servers.values()),
+            addresses=addresses,
         )
         return await asyncio.create_subprocess_exec(
             sys.executable, "-m", "tests.meta.bench.fleet_nodes", msgspec.json.encode(crowd).decode(),
@@ -111,10 +136,17 @@ class Site:
     async def let_in(self) -> float:
         """All nodes connect at once. Returns the seconds until the last one has registered."""
         began = time.monotonic()
+        self._tell("go")
+        return await self._last_time() - began
+
+    def _tell(self, line: str) -> None:
         for process in self._processes:
             assert process.stdin is not None
-            process.stdin.write(b"go\n")
-        return max([float((await _line(process)).split()[1]) for process in self._processes]) - began
+            process.stdin.write(f"{line}\n".encode())
+
+    async def _last_time(self) -> float:
+        """The latest of the times that the processes print next."""
+        return max([float((await _line(process)).split()[1]) for process in self._processes])
 
     def kill(self) -> float:
         """End the dying nodes as `kill -9` does. Returns when, by the monotonic clock."""
@@ -142,9 +174,12 @@ class Site:
         leader, follower = (psutil.Process(pid).memory_info().rss / 1e6 for pid in self._pids())
         return {"leader": leader, "a follower": follower}
 
+    def leader_traffic(self) -> int:
+        """Bytes that the leader has sent and received so far, over the TCP connections that it has now."""
+        return traffic(self._pids()[0])
+
     def _pids(self) -> tuple[int, int]:
-        follower = next(name for name in self._cluster.servers if name != self._leader)
-        first, second = (self._cluster.servers[name].process for name in (self._leader, follower))
+        first, second = self._cluster.servers[self._leader].process, self._follower.process
         assert first is not None and second is not None
         return first.pid, second.pid
 
@@ -166,10 +201,24 @@ async def _line(process: Loader) -> str:
 
 
 def processor_s(pid: int) -> float:
-    """Processor time of a process and its children."""
-    process = psutil.Process(pid)
-    times = [each.cpu_times() for each in (process, *process.children(recursive=True))]
-    return sum(each.user + each.system for each in times)
+    """Processor time of a process and its children, ended ones too; 0 when it is gone."""
+    try:
+        process = psutil.Process(pid)
+        times = [each.cpu_times() for each in (process, *process.children(recursive=True))]
+    except psutil.NoSuchProcess:
+        return 0.0
+    return sum(each.user + each.system + each.children_user + each.children_system for each in times)
+
+
+def traffic(pid: int) -> int:
+    """Bytes that a process has sent and received over the TCP connections that it has now, without their headers."""
+    listed = subprocess.run(["ss", "-tinpHO"], capture_output=True, text=True, check=True).stdout
+    lines = "\n".join(line for line in listed.splitlines() if f"pid={pid}," in line)
+    return sum(map(int, re.findall(r"bytes_(?:sent|received):(\d+)", lines)))
+
+
+def _addresses(servers: Iterable[Member]) -> tuple[str, ...]:
+    return tuple(f"{server.address}:{RPC_PORT}" for server in servers)
 
 
 def _logs(servers: Iterable[Member]) -> str:
@@ -177,7 +226,7 @@ def _logs(servers: Iterable[Member]) -> str:
 
 
 @asynccontextmanager
-async def site(nodes: int, dying: int) -> AsyncIterator[Site]:
+async def site(nodes: int, dying: int, *, at_one_server: bool = False) -> AsyncIterator[Site]:
     """Start everything. Raises: SystemExit, which says what this machine lacks."""
     # until the servers listen, the client would complain several times a second
     logging.getLogger("encamp.rpc").setLevel(logging.ERROR)
@@ -194,12 +243,12 @@ async def site(nodes: int, dying: int) -> AsyncIterator[Site]:
         here = None
         try:
             cluster.start()
-            addresses = [parse_address(f"{server.address}:{RPC_PORT}") for server in cluster.servers.values()]
+            addresses = [parse_address(address) for address in _addresses(cluster.servers.values())]
             client = Client(addresses, credentials=operator_credentials(str(cluster.keys / "operator.key")))
             await client.start()
             here = Site(cluster, client, nodes, dying)
             try:
-                await here.start(has.loaders(nodes))
+                await here.start(has.loaders(nodes), at_one_server=at_one_server)
                 yield here
             finally:
                 await here.end()

@@ -59,6 +59,12 @@ def make_job(number: int) -> Job:
     )  # fmt: skip
 
 
+def make_nodes(scale: float) -> list[Node]:
+    """Nodes with room for all jobs."""
+    numbers = range(fleet_size(NODES, scale))
+    return [make_node(n, classes=5, cpu=10_000, memory_mb=8_192, disk_mb=50_000) for n in numbers]
+
+
 def run(scale: float) -> list[Figure]:
     """Measure."""
     return asyncio.run(measure(scale))
@@ -68,10 +74,7 @@ async def measure(scale: float) -> list[Figure]:
     """Fill a server, look at it, have the nodes report, look again, restart."""
     jobs = max(1, round(JOBS * scale))
     async with cluster(1) as running:
-        nodes = [
-            make_node(n, classes=5, cpu=10_000, memory_mb=8_192, disk_mb=50_000)
-            for n in range(fleet_size(NODES, scale))
-        ]
+        nodes = make_nodes(scale)
         await register_nodes(running.client, nodes)
         empty_mb = running.memory_mb()
         await register_jobs(running.client, [make_job(n) for n in range(jobs)])
@@ -81,13 +84,13 @@ async def measure(scale: float) -> list[Figure]:
         phases = {"empty, with nodes (MB)": empty_mb}
         phases |= await _pages(running)
         reporting = time.monotonic()
-        await _report_running(running.client, nodes)
+        await report_running(running.client, nodes)
         reports_s = time.monotonic() - reporting
         stalled = await longest_stall(running.client, reporting)
         await running.quiet()
         running_mb = running.memory_mb()
         after = await _pages(running)
-        restart = await _restart(running, got)
+        restart = await restart_s(running, got)
         await running.stop()
         stall_ms, taken_s = await _snapshot(running.directory)
     counts = f"{jobs:,} jobs, {got:,} allocations on {len(nodes):,} nodes"
@@ -165,7 +168,7 @@ async def _server_ms(client: Client, method: object, request: object, calls: int
     return 1000 * (float(after) - float(before)) / calls  # type: ignore[arg-type]
 
 
-async def _report_running(client: Client, nodes: list[Node]) -> None:
+async def report_running(client: Client, nodes: list[Node]) -> None:
     """Every node reports all its allocations running, as its agent would: in one message."""
 
     async def report(node: Node) -> None:
@@ -215,7 +218,8 @@ async def _snapshot(directory: Path) -> tuple[float, float]:
         await log.close()
 
 
-async def _restart(running: Cluster, wanted: int) -> float:
+async def restart_s(running: Cluster, wanted: int) -> float:
+    """Stop the server; the seconds until a new one answers with so many allocations."""
     await running.stop()
     start = time.monotonic()
     await running.start(300)

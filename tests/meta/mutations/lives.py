@@ -13,6 +13,8 @@ _STARTS = ("daemon/node/drivers/starts.py", ("tests/unit/node/drivers/test_start
 _TWINS = ("daemon/server/nodes/duplicate_agents.py", ("tests/unit/server/nodes/test_duplicate_agents.py",))
 _CLIENT_STOP = ("daemon/node/client_stop.py", ("tests/unit/node/test_store.py",))
 _HEARTBEAT = ("daemon/server/nodes/heartbeat.py", ("tests/unit/server/nodes/test_heartbeat.py",))
+_GROWTH = ("daemon/server/nodes/heartbeat.py", ("tests/system/test_simulated_growth.py", "-m", "not long"))
+_ARRIVALS = ("daemon/server/nodes/arrivals.py", ("tests/unit/server/nodes/test_arrivals.py",))
 _HANDOVER = ("daemon/server/nodes/handover.py", ("tests/unit/server/nodes/test_handover.py",))
 _DEVICES = ("daemon/node/devices/manager.py", ("tests/unit/node/devices/test_manager.py",))
 _TASK_CONFIG = ("daemon/node/runner/taskconfig.py", ("tests/unit/node/devices/test_manager.py",))
@@ -37,6 +39,9 @@ _TEXTS: list[tuple[tuple[str, tuple[str, ...]], str, str]] = [
     (_TWINS, "write.writer == known.duplicate and now_s - known.heard_s > takeover_after_s(interval_s)", "False"),
     (_CLIENT_STOP, "(0.0 if self._heard.is_set() else self._before_s)", "0.0"),
     (_HEARTBEAT, "now_s - self._credit_s + beat_interval_s(len(self) + 1) - BEAT_S", "now_s - self._credit_s"),
+    (_GROWTH, "self._seen.pop(node_id, None)", "self._seen = {k: v for k, v in self._seen.items() if k != node_id}"),
+    (_ARRIVALS, "len(self._nodes) - self._counted >= CROWD_MIN", "len(self._nodes) >= CROWD_MIN"),
+    (_ARRIVALS, "self._expected_s = now_s", "pass"),
     (_HANDOVER, "job.type not in _EVERYWHERE", "True"),
     (_HANDOVER, "other != node_id for other", "True for other"),
     (_DEVICES, "if not device.healthy:", "if False:"),
