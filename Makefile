@@ -15,7 +15,7 @@ INSTALL := $(BIN)/python -m pip install --quiet --disable-pip-version-check --no
 PLUGINS := --disable-plugin-autoload -p asyncio -p xdist -p randomly -p timeout -p hypothesispytest
 PYTEST = $(BIN)/python -m pytest $(PLUGINS) -q -n $(JOBS) --dist loadgroup -rsfE
 
-.PHONY: help demo cluster test test-system test-interop test-guest test-pythons long check sim soak bench docs browser pictures format clean
+.PHONY: help demo cluster test test-system test-interop test-guest test-pythons long check sim soak bench docs browser pictures screens format clean
 
 help:  ## what can be made
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /  make \1\t/'
@@ -97,6 +97,9 @@ docs: $(VENV)/.base  ## write the pages of docs/reference from the code's tables
 pictures: $(VENV)/.dev browser  ## draw the pictures of the terminal UI and the web page again
 	@$(BIN)/python contrib/pictures/take.py
 	@$(BIN)/python -m contrib.pictures.web
+
+screens: $(VENV)/.dev browser  ## draw every screen of both UIs from a small and a large cluster: OUT=DIR, ONLY=REGEX; 20 minutes
+	@$(BIN)/python -m contrib.pictures.screens $(or $(OUT),build/screens) $(if $(ONLY),-only '$(ONLY)')
 
 format: $(VENV)/.dev  ## format the sources
 	@$(BIN)/ruff format $(SOURCES) tests contrib

@@ -10,36 +10,33 @@ from collections import deque
 from collections.abc import Callable, Mapping
 from copy import copy
 from datetime import tzinfo
-from functools import partial
 from os.path import expanduser
 from pathlib import Path
 from typing import Any, ClassVar
 
 from textual.binding import Binding, BindingType
 from textual.events import Event, Key, Paste
+from textual.reactive import Reactive
 
 from daemon.api.views import ViewFrame, ViewSpec
 from daemon.cli.settings import Settings
 from tui.actions import ACTIONS
 from tui.commands import Runner
-from tui.dialogs import Confirm, Menu, help_text, keys_of
-from tui.events import EventsPage
+from tui.dialogs import Confirm, Menu, keys_of
 from tui.frame import counts_of
 from tui.grid import Grid
+from tui.help import help_page
 from tui.keyboard import Keyboard
 from tui.keymap import read_keys
 from tui.lines import Lines
-from tui.listings import LISTINGS
 from tui.object_actions import ObjectActions
 from tui.output import Pane
 from tui.overview import OverviewPage
 from tui.page import Page
 from tui.pages import LISTS, list_page, page_of
-from tui.palette import Actions
-from tui.servers import ServersPage
+from tui.palette import PALETTE_CSS, Actions
 from tui.switching import choose_namespace, choose_region, choose_server, use_context
 from tui.theme import DARK, LIGHT, ON_DARK, ON_LIGHT
-from tui.topology import TopologyPage
 from tui.usage import ROUND_S, Meter
 from tui.view_stream import ViewStream
 
@@ -49,14 +46,7 @@ TREND_MAX = 60
 #: table -> the status whose count is followed.
 _TRENDS = {"servers": "alive", "nodes": "ready", "jobs": "healthy", "allocs": "running", "evals": "pending",
            "deployments": "running"}  # fmt: skip
-PAGES: dict[str, Callable[[], Page]] = {
-    "overview": OverviewPage,
-    "topology": TopologyPage,
-    "servers": ServersPage,
-    "events": EventsPage,
-    **{name: partial(list_page, name) for name in LISTS},
-    **LISTINGS,
-}
+PAGES = tuple(action.id.split("'")[1] for action in ACTIONS if action.id.startswith("page("))
 #: short names for the prompt.
 _ALIASES = {"vars": "variables", "ns": "namespaces", "allocations": "allocs", "ctx": "context"}
 #: seconds for which the rows on the screen must stay before they are measured.
@@ -64,9 +54,21 @@ _REST_S = 0.15
 
 
 def _main_page(name: str) -> Page:
-    page = PAGES[name]()
+    page = _new_page(name)
     page.name_in_menu = name
     return page
+
+
+def _new_page(name: str) -> Page:
+    """Other pages than the first are imported when they are opened, so that the first one is drawn sooner."""
+    if name == "overview":
+        return OverviewPage()
+    if name in LISTS:
+        return list_page(name)
+    from tui import events, listings, servers, topology
+
+    others = {"topology": topology.TopologyPage, "servers": servers.ServersPage, "events": events.EventsPage}
+    return (others.get(name) or listings.LISTINGS[name])()
 
 
 class Tui(ObjectActions):
@@ -78,6 +80,10 @@ class Tui(ObjectActions):
     COMMANDS: ClassVar[set[Any]] = {Actions}
     BINDINGS: ClassVar[list[BindingType]] = [Binding("ctrl+c", "quit", "quit", priority=True, show=False)]
     ENABLE_COMMAND_PALETTE = True
+    CSS = PALETTE_CSS
+    theme: Reactive[str] = Reactive("textual-dark", init=False)
+    ansi_theme_dark = Reactive(ON_DARK, init=False)
+    ansi_theme_light = Reactive(ON_LIGHT, init=False)
 
     def __init__(self, settings: Settings, *, read_only: bool = False, first: str = "overview") -> None:
         super().__init__()
@@ -95,6 +101,8 @@ class Tui(ObjectActions):
         #: why there is no connection; "" while there is one.
         self.lost = ""
         self.is_paused = False
+        #: the jobs whose allocations this program is restarting.
+        self.restarting: list[str] = []
         self.trends: dict[str, list[int]] = {}
         self._first = first
         self._received_at = time.monotonic()
@@ -103,7 +111,9 @@ class Tui(ObjectActions):
         self.keyboard = Keyboard(self)
         self.register_theme(DARK)
         self.register_theme(LIGHT)
-        self.theme, self.ansi_theme_dark, self.ansi_theme_light = DARK.name, ON_DARK, ON_LIGHT
+        # an assignment would make Textual parse all styles a second time
+        self.set_reactive(Tui.theme, DARK.name)
+        self.stylesheet.set_variables(self.get_css_variables())
 
     def make_runner(self, settings: Settings) -> Runner:
         """What runs commands."""
@@ -236,9 +246,10 @@ class Tui(ObjectActions):
         """Ask before something dangerous."""
         self.push_screen(Confirm(question), answered)
 
-    def open(self, target: Mapping[str, str]) -> None:
-        """Open the object of a row."""
+    def open(self, target: Mapping[str, str], tab: str = "") -> None:
+        """Open the object of a row, at its first tab or at the one with this title."""
         if (page := page_of(target)) is not None:
+            page.active = next((at for at, pane in enumerate(page.panes) if pane.title == tab), 0)
             self.push_screen(page)
 
     def open_prompt(self, text: str) -> None:
@@ -249,16 +260,16 @@ class Tui(ObjectActions):
     def connect(self, address: str, key_file: str, region: str = "") -> None:
         """Connect to another server or region."""
         settings = copy(self.runner.settings)
-        known = {settings.address, *(each.address for each in (self.frame.servers if self.frame else ()))}
+        known = {settings.address, *(each.address for found in self.stream.known.values() for each in found)}
         if address not in known and settings.context not in ("", "none"):
             # the token of a context is for its own cluster
             settings.context, settings.token = "", ""
         settings.address, settings.key_file, settings.region = address, key_file, region
-        self.switch_to(settings)
+        self.switch_to(settings, same_cluster=address in known)
 
-    def switch_to(self, settings: Settings) -> None:
+    def switch_to(self, settings: Settings, *, same_cluster: bool = False) -> None:
         """Connect with these settings, and discard the data of the previous connection."""
-        self.stream.reconnect(settings)
+        self.stream.reconnect(settings, same_cluster=same_cluster)
         self.meter.forget()
         self.namespace = settings.namespace or "*"
         self.frame, self.lost, self.is_paused, self.trends, self._points = None, "", False, {}, {}
@@ -288,7 +299,7 @@ class Tui(ObjectActions):
         elif first in PAGES:
             self.action_page(first, " ".join(rest))
         elif first in ("q", "quit"):
-            self.exit()
+            self.quit()
         elif first == "connect" and len(rest) in (1, 2):
             self.connect(rest[0], expanduser(rest[1]) if rest[1:] else self.runner.settings.key_file)
         elif first == "connect":
@@ -308,11 +319,24 @@ class Tui(ObjectActions):
         page.spec = ViewSpec(search=search)
         self.switch_screen(page)
 
+    async def action_quit(self) -> None:
+        """The same as `quit`."""
+        self.quit()
+
+    def quit(self) -> None:
+        """End the program. Ask first if that would interrupt a restart; asked twice, it ends."""
+        if not self.restarting or isinstance(self.screen, Confirm):
+            self.exit()
+            return
+        self.confirm(
+            f"Job {', '.join(self.restarting)} is being restarted. If you quit, its remaining allocations are not "
+            "restarted. Quit?",
+            lambda yes: self.exit() if yes else None,
+        )
+
     def action_help(self) -> None:
         """All keys."""
-        self.push_screen(
-            Page("Help", [Pane("Help", text=help_text(self.own_keys, self.frame, read_only=self.read_only))])
-        )
+        self.push_screen(help_page(self.own_keys, self.frame, read_only=self.read_only))
 
     def action_theme(self) -> None:
         """Dark on light, or light on dark."""

@@ -76,6 +76,8 @@ def card(
                 words = (clean(alloc["job"]), (hertz if source == "cpu" else megabytes)(alloc[source]), "")[
                     line
                 ]
+                # a part of a number says nothing
+                words = words if line == 0 or len(words) < size else ""
                 _block(text, words, size, "bold" if alloc is chosen else style)
             text.append("·" * (bar - sum(widths)), "bright_black")
             body.append(text.append(f" {node[source]:>3}%" if line == 0 else ""))

@@ -20,6 +20,35 @@ Target = Mapping[str, str]
 Prepared = tuple[str, Sequence[str]] | None
 
 
+#: the option of `node drain` -> its words.
+_DEADLINES = {
+    "deadline=1h": "with a deadline of 1 hour",
+    "deadline=10m": "with a deadline of 10 minutes",
+    "deadline=4h": "with a deadline of 4 hours",
+    "no-deadline": "without a deadline",
+    "force": "stopping them at once",
+}
+
+
+def drain(app: Host, action: Action, targets: Sequence[Target], done: Callable[[], None]) -> None:
+    """Ask for the deadline, drain the nodes, and show the progress of a single one."""
+    page = app.page
+
+    def drained() -> None:
+        done()
+        if len(targets) == 1 and app.screen_stack[-1] is page:
+            node = {key: targets[0][key] for key in ("node", "node_name")}
+            app.open({"kind": "node", **node}, "Drain")
+
+    def chosen(option: str | None) -> None:
+        if option:
+            given = {"deadline": option, "within": _DEADLINES[option]}
+            run(app, action, [{**each, **given} for each in targets], drained)
+
+    what = f"node {clean(targets[0]['node_name'])}" if len(targets) == 1 else f"{len(targets)} nodes"
+    app.push_screen(Menu(f"Drain {what}", list(_DEADLINES.items())), chosen)
+
+
 def run(app: Host, action: Action, targets: Sequence[Target], done: Callable[[], None]) -> None:
     """Run the command of an action for each target. The work goes on when the page is closed."""
 
@@ -50,10 +79,14 @@ async def _output(app: Host, argv: Sequence[str], namespace: str) -> str:
     if tuple(argv[:2]) != ("job", "restart"):
         return await app.runner.read(argv, namespace)
     # it takes minutes, and a thread could not be ended when the user quits
-    app.toast(f"restarting {argv[-1]}; quitting the UI stops after the current allocation")
+    app.toast(f"restarting {argv[-1]}, one allocation at a time")
+    app.restarting.append(argv[-1])
     last = ""
-    async for lines in app.runner.follow(argv, namespace, check=True):
-        last = lines[-1]
+    try:
+        async for lines in app.runner.follow(argv, namespace, check=True):
+            last = lines[-1]
+    finally:
+        app.restarting.remove(argv[-1])
     return last
 
 

@@ -14,7 +14,8 @@ from daemon.model.errors import EncampError
 from tui import charts
 from tui.formatting import fit, hertz, megabytes, progress
 from tui.host import Host
-from tui.lines import styled_line, wrapped
+from tui.layout import report, wrapped
+from tui.lines import styled_line
 from tui.panel import Panel
 from tui.tables import TABLES, Row
 from tui.targets import command_for, target_of
@@ -22,13 +23,15 @@ from tui.usage import Meter, Sample, is_measurable
 
 #: seconds for which the cursor must rest on a row, and between two readings of its preview.
 REST_S, READ_S = 0.12, 4.0
-#: the screen has room for the panels from this height on.
-HEIGHT_MIN = 32
+#: a screen of this height always has room for the panels; a lower one, if its table leaves so many lines.
+HEIGHT_MIN, LINES_MIN = 32, 11
+#: a narrower screen has only one of the panels.
+_WIDTH_MIN = 100
 _LINES_MAX = 80
 _SHOWN_AS_GAUGES = ("cpu", "memory", "cpu_used", "memory_used", "cpu_trend")
 
 
-def facts(table: str, row: Row, now_ns: int) -> list[Text]:
+def facts(table: str, row: Row, now_ns: int, width: int = 200) -> list[Text]:
     """All cells of a row, also those for which the table has no room. Pure."""
     cells = [
         (each.title, each.styled(row, now_ns))
@@ -36,7 +39,10 @@ def facts(table: str, row: Row, now_ns: int) -> list[Text]:
         if each.source not in _SHOWN_AS_GAUGES
     ]
     return [
-        Text.assemble((f"{title:<13}", "dim"), (cell.text, cell.style)) for title, cell in cells if cell.text
+        Text.assemble((("" if at else title).ljust(13), "dim"), part)
+        for title, cell in cells
+        if cell.text
+        for at, part in enumerate(wrapped(Text().append(cell.text, cell.style), max(10, width - 13)))
     ]
 
 
@@ -50,7 +56,7 @@ def usage(row: Row, meter: Meter, width: int, height: int) -> list[Text]:
     ]
     tasks = [Text(f"{'Task':<{width - 22}} {'CPU':>10} {'Memory':>10}", "bold blue"), *tasks] if tasks else []
     gauges = 2 if is_node else 1
-    room = min(10, (height - len(tasks) - bool(tasks) - 3) // 2 - gauges)
+    room = min(14, (height - len(tasks) - bool(tasks) - 3) // 2 - gauges)
     lines: list[Text] = []
     for at, (name, source, unit, style) in enumerate(
         (("CPU", "cpu", hertz, "cyan"), ("Memory", "memory", megabytes, "magenta"))
@@ -67,7 +73,13 @@ def usage(row: Row, meter: Meter, width: int, height: int) -> list[Text]:
             lines.append(Text.assemble((name, "bold"), (amounts, "dim")))
             lines.append(charts.gauge("in use", 100 * used / max(1, reserved) if history else -1, "", width))
         values = [each[at] for each in history]
-        lines += charts.chart(values, 100 if is_node else max([reserved, *values]), width, room, style)
+        # most tasks use a small part of their reservation, which would make a flat line
+        peak = max(values, default=0)
+        top = 100 if is_node else max(peak, min(reserved, 2 * peak))
+        drawn = charts.chart(values, top, width, room, style)
+        if room > 1 and top and not is_node and not drawn[0].plain[:12].strip():
+            drawn[0] = Text().append(fit(unit(top), 12), "bright_black").append_text(drawn[0][12:])
+        lines += drawn
         lines += [Text()] if at == 0 or tasks else []
     return lines + tasks
 
@@ -76,10 +88,10 @@ class Details(Horizontal):
     """On the left the usage or the cells of the row, on the right what a command says about its object."""
 
     DEFAULT_CSS = """
-    Details { height: 1fr; min-height: 13; }
+    Details { height: 1fr; }
     Details #facts { width: 34%; min-width: 36; max-width: 64; }
     Details.alone #facts { width: 1fr; max-width: 100%; }
-    Details.alone #preview { display: none; }
+    Details.alone #preview, Details.text #facts { display: none; }
     """
     app: Host  # type: ignore[assignment]
 
@@ -113,6 +125,16 @@ class Details(Horizontal):
         else:
             self._panels[0].redraw()
 
+    def on_resize(self) -> None:
+        """There may be room for more or fewer panels."""
+        self._choose_panels()
+
+    def _choose_panels(self) -> None:
+        is_narrow, has_text = self.screen.size.width < _WIDTH_MIN, bool(command_for(self._target))
+        has_usage = self._row is not None and is_measurable(self._row)
+        self.set_class(not has_text or (is_narrow and has_usage), "alone")
+        self.set_class(has_text and is_narrow and not has_usage, "text")
+
     def _read_if_stale(self) -> None:
         app = self.app
         is_seen = self.display and app.page is self.screen and not (app.is_paused or app.lost)
@@ -122,7 +144,7 @@ class Details(Horizontal):
 
     async def _read_after_rest(self) -> None:
         await asyncio.sleep(REST_S)
-        self.set_class(not command_for(self._target), "alone")
+        self._choose_panels()
         for panel in self._panels:
             panel.redraw()
         await self._read()
@@ -148,16 +170,10 @@ class Details(Horizontal):
         title = clean(str(row.get("name") or row.get("job") or row["id"]))
         if is_measurable(row):
             return title, usage(row, self.app.meter, width, height)
-        lines = facts(self._table, row, self.app.now_ns())
-        if row.get("wanted"):
-            done = row.get("healthy", row.get("running", 0))
-            lines += [Text(), Text(*progress(done, row["wanted"], width - 12))]
+        lines = facts(self._table, row, self.app.now_ns(), width)
+        if self._table == "jobs" and row["wanted"]:
+            lines += [Text(), Text(*progress(row["running"], row["wanted"], width - 12))]
         return title, lines
 
     def _right(self, width: int, height: int) -> tuple[str, Sequence[Text]]:
-        lines: list[Text] = []
-        for line in self._preview[:height]:
-            # sentences are wrapped, tables are cut
-            is_prose = "  " not in line.plain.strip() and line.cell_len > width
-            lines += wrapped(line, self.app.console, width) if is_prose else [line]
-        return "Status", lines
+        return "Status", report(self._preview, width)

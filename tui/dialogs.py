@@ -1,4 +1,4 @@
-"""Dialogs: a question before a dangerous action, a menu of what can be done, and the help."""
+"""Dialogs: a question before a dangerous action, a line of input, and a menu."""
 
 from __future__ import annotations
 
@@ -14,8 +14,7 @@ from textual.screen import ModalScreen
 from textual.widgets import Input, OptionList, Static
 from textual.widgets.option_list import Option
 
-from daemon.api.views import ViewFrame
-from tui.actions import ACTIONS, Action, is_permitted, name_of
+from tui.actions import Action
 from tui.host import Host
 
 T = TypeVar("T")
@@ -27,6 +26,10 @@ _BOX = """
     border: round $primary; padding: 0 1; background: $surface;
 }}
 """
+
+
+def _answers(*pairs: tuple[str, str]) -> Text:
+    return Text("    ").join(Text.assemble((key, "bold cyan"), f" {word}") for key, word in pairs)
 
 
 class Dialog(ModalScreen[T]):
@@ -43,7 +46,7 @@ class Dialog(ModalScreen[T]):
 class Confirm(Dialog[bool]):
     """A question. Only `y` means yes."""
 
-    DEFAULT_CSS = _BOX.format(name="Confirm", width=64)
+    DEFAULT_CSS = _BOX.format(name="Confirm", width=68) + "Confirm > Vertical { border: round $accent; }"
 
     def __init__(self, question: str) -> None:
         super().__init__()
@@ -52,8 +55,8 @@ class Confirm(Dialog[bool]):
     def compose(self) -> ComposeResult:
         """The question, and how to answer."""
         with Vertical():
-            yield Static(Text(f"\n{self._question}\n"))
-            yield Static(Text("y  yes      any other key  no", style="dim"))
+            yield Static(Text(f"\n{self._question}\n", "bold"))
+            yield Static(_answers(("y", "yes"), ("any other key", "no")))
 
     def on_key(self, event: Key) -> None:
         """Any key that is not a yes is a no. The page below gets neither it nor the rest of the word."""
@@ -82,7 +85,7 @@ class Ask(Dialog[str | None]):
         with Vertical():
             yield Static(Text.assemble((self._title, "bold"), "\n", self._hint))
             yield self._input
-            yield Static(Text("enter  continue      esc  cancel", style="dim"))
+            yield Static(_answers(("enter", "continue"), ("esc", "cancel")))
 
     def on_input_submitted(self, event: Input.Submitted) -> None:
         """The answer."""
@@ -155,24 +158,3 @@ _KEY_WORDS = {
     "pagedown": "pgdn",
     "pageup": "pgup",
 }
-
-
-def help_text(keymap: Mapping[str, str], frame: ViewFrame | None, *, read_only: bool) -> str:
-    """All keys, in groups, each with the id of its action."""
-    titles = {"grid": "Tables and text", "lines": "In text", "logs": "In logs", "map": "On the map of nodes"}
-    groups: dict[str, list[str]] = {"Pages": [], "The selected object": [], "Everywhere": []}
-    seen = set()
-    for action in ACTIONS:
-        if action.id in seen or (read_only and action.changes) or not is_permitted(action, frame):
-            continue
-        seen.add(action.id)
-        of_all = "Pages" if "page(" in action.id else "The selected object" if action.needs else "Everywhere"
-        line = f"  {keys_of(action, keymap):<19} {action.label:<36} \x1b[2m{name_of(action)}\x1b[0m"
-        groups.setdefault(titles.get(action.where, of_all), []).append(line)
-    lines = [line for title, found in groups.items() for line in (f"\x1b[1m{title}\x1b[0m", *found, "")]
-    lines += [
-        "Dangerous actions ask first. `m` lists all actions on the selected object.",
-        "`:` takes a page and a search, as in `:jobs web`, or any command.",
-        'Rebind keys with lines like logs = "L" in ~/.config/encamp/keys.toml.',
-    ]
-    return "\n".join(lines)

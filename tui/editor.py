@@ -61,7 +61,7 @@ class EditorPage(Page):
     DEFAULT_CSS = """
     EditorPage Vertical { height: 1fr; }
     EditorPage TextArea, EditorPage TextArea:focus {
-        height: 2fr; border: none; padding: 0; background: $background; scrollbar-size: 1 1;
+        height: 2fr; border: none; padding: 0; background: $background; scrollbar-size: 0 1;
     }
     EditorPage Lines.result { height: 2fr; }
     EditorPage Lines { height: 4; border-top: solid $secondary; border-title-color: $text-muted; }

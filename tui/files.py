@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping
 
-from daemon.cli.text import many
 from daemon.model.errors import EncampError
 from tui.grid import Grid
 from tui.output import Pane
@@ -20,7 +19,9 @@ class FilesPage(OwnRowsPage):
     """One directory."""
 
     def __init__(self, target: Mapping[str, str], path: str = "/") -> None:
-        super().__init__(f"files {path}", [Pane("Files", "files")], target)
+        super().__init__(
+            path.rpartition("/")[2] or f"files of {target['name']}", [Pane("Files", "files")], target
+        )
         self._path = path
 
     def begin(self) -> None:
@@ -45,7 +46,7 @@ class FilesPage(OwnRowsPage):
             }
             for each in sorted(found, key=lambda each: (not each["IsDir"], each["Name"]))
         ]
-        self.have(rows, many(len(rows), "file"), "this directory is empty")
+        self.have(rows, f"{len(rows):,}", "this directory is empty")
 
     def open_row(self, grid: Grid) -> None:
         """Open the directory, or read the file."""
@@ -57,4 +58,6 @@ class FilesPage(OwnRowsPage):
             self.app.push_screen(FilesPage(self.subject, path))
         else:
             command = ("alloc", "fs", "-tail", "-n", str(LINES), self.subject["alloc"], path)
-            self.app.push_screen(Page(path, [Pane(path, command=command, again="never")], self.subject))
+            self.app.push_screen(
+                Page(row["name"], [Pane(path, command=command, again="never")], self.subject)
+            )

@@ -13,7 +13,7 @@ from daemon.cli.text import clean, span
 from daemon.model.enums import JobHealth
 from tui.actions import ACTIONS, Action
 from tui.dialogs import keys_of
-from tui.formatting import status, trend
+from tui.formatting import DONE, SIGNS, status, trend
 
 #: keys in the footer, at most.
 FOOT_MAX = 12
@@ -106,8 +106,9 @@ def ways(keymap: Mapping[str, str], width: int, active: str) -> Text:
             name = action.id.partition("'")[2].rstrip("')") or "more"
             part = Text.assemble(" ", (keys[0], "bold cyan"), f" {name} ")
             parts.append(Text(part.plain, "bold reverse blue") if name == active else part)
-    while len(parts) > 1 and sum(part.cell_len for part in parts) > width:
-        del parts[-2]
+    while len(parts) > 2 and sum(part.cell_len for part in parts) > width:
+        # the page that is shown stays
+        del parts[-3 if parts[-2].style else -2]
     return Text(no_wrap=True, overflow="ellipsis").join(parts)
 
 
@@ -139,29 +140,26 @@ def counts_of(frame: ViewFrame, table: str) -> Mapping[str, int]:
 
 def overview(frame: ViewFrame, trends: Mapping[str, list[int]], width: int) -> list[Text]:
     """The counts of all tables, with their course over the last minutes."""
-    lines = []
-    for title, table, order in _ROWS:
-        counts = counts_of(frame, table)
-        text = Text(no_wrap=True, overflow="ellipsis")
-        text.append(f"{title:<12}", "bold")
-        shown = [word for word in _ordered(counts, order) if counts[word]]
-        for word in shown:
-            styled = status(word)
-            text.append(f"{styled.text.split()[0]} ", styled.style)
-            text.append(f"{counts[word]:,} {word}  ")
-        if not shown:
-            text.append("none", "dim")
-        text.rstrip()
-        lines.append(text)
-    room = max(12, min(48, width - 2 - max(line.cell_len for line in lines)))
-    for line, (_, table, _) in zip(lines, _ROWS, strict=True):
-        if line.cell_len + room < width:
-            course = trend(trends.get(table, []), room)
-            line.append(" " * (width - room - line.cell_len)).append(
-                "▁" * (room - len(course)), "bright_black"
-            )
-            line.append(course, "cyan")
+    lines = [_counted(title, counts_of(frame, table), order, width) for title, table, order in _ROWS]
+    room = min(48, width - 2 - max(line.cell_len for line in lines))
+    for line, (_, table, _) in zip(lines, _ROWS if room >= 8 else (), strict=False):
+        course = trend(trends.get(table, []), room)
+        line.append(" " * (width - room - line.cell_len)).append("▁" * (room - len(course)), "bright_black")
+        line.append(course, "cyan")
     return lines
+
+
+def _counted(title: str, counts: Mapping[str, int], order: Sequence[str], width: int) -> Text:
+    """Without room for all, what has ended is left out first."""
+    parts = {word: f"{counts[word]:,} {word}" for word in _ordered(counts, order) if counts[word]}
+    for word in [word for word in reversed(parts) if SIGNS.get(word) == DONE]:
+        if len(parts) > 1 and 11 + sum(len(part) + 4 for part in parts.values()) > width:
+            del parts[word]
+    text = Text(no_wrap=True, overflow="ellipsis").append(f"{title:<13}", "bold")
+    for word, part in parts.items():
+        text.append(status(word).text[0], status(word).style).append(f" {part}  ")
+    text.append("" if parts else "none", "dim").rstrip()
+    return text
 
 
 def lately(frame: ViewFrame, zone: tzinfo | None) -> list[Text]:

@@ -6,6 +6,7 @@ where it is on the screen. Rows that are not loaded yet are shown as dots, and a
 
 from __future__ import annotations
 
+import textwrap
 from collections.abc import Sequence
 from typing import Any, ClassVar
 
@@ -128,7 +129,8 @@ class Grid(ScrollView, can_focus=True):
             titles = "".join(self._title(column, size) for column, size in self._laid)
             return self._words(f"  {titles}" if self.marked else titles, Style(bold=True, color="blue"))
         if index >= self.count:
-            return self._words(clean(self.note) if y == 2 and not self.count else "", Style(dim=True))
+            note = textwrap.wrap(clean(self.note), max(10, self._width)) if not self.count and y > 1 else []
+            return self._words("".join(note[y - 2 : y - 1]), Style(dim=True))
         if not 0 <= at < len(self.rows):
             return self._words("·", Style(dim=True))
         return self._row(self.rows[at], is_cursor=index == self.cursor)

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Callable, Sequence
 from typing import Any, ClassVar
 
-from rich.console import Console
 from rich.style import Style
 from rich.text import Text
 from textual.binding import BindingType
@@ -15,6 +15,7 @@ from textual.strip import Strip
 
 from tui.actions import bindings_of
 from tui.formatting import pattern_of
+from tui.layout import wrapped
 from tui.syntax import highlighted
 
 #: lines that are kept of what a task goes on writing.
@@ -34,6 +35,8 @@ class Lines(ScrollView, can_focus=True):
         self.is_old = False
         #: the text is a job file, and gets syntax colours.
         self.is_code = False
+        #: arranges the lines for a width.
+        self.arrange: Callable[[Sequence[Text], int], list[Text]] | None = None
         self._texts: list[Text] = []
         self._problem: list[Text] = []
         #: what is drawn: the texts, or their parts when they are wrapped.
@@ -64,12 +67,10 @@ class Lines(ScrollView, can_focus=True):
 
     def _draw(self) -> None:
         width = max(10, self.scrollable_content_region.width)
-        texts = [*self._problem, *self._texts]
-        if self.wraps:
-            console = self.app.console
-            self._drawn = [part for text in texts for part in wrapped(text, console, width)]
-        else:
-            self._drawn = texts
+        # one column stays free for the scroll bar, which may appear
+        arranged = self.arrange(self._texts, max(10, self.size.width - 1)) if self.arrange else self._texts
+        texts = [*self._problem, *arranged]
+        self._drawn = [part for text in texts for part in wrapped(text, width)] if self.wraps else texts
         longest = max((text.cell_len for text in self._drawn), default=0)
         self.virtual_size = Size(longest, len(self._drawn))
         if self.follows:
@@ -78,8 +79,8 @@ class Lines(ScrollView, can_focus=True):
         self.refresh()
 
     def on_resize(self) -> None:
-        """Wrap again."""
-        if self.wraps:
+        """Wrap again, and keep the end visible."""
+        if self.wraps or self.arrange or self.follows:
             self._draw()
 
     def render_line(self, y: int) -> Strip:
@@ -177,16 +178,6 @@ class Lines(ScrollView, can_focus=True):
         """Stay at the end, or stop doing so."""
         self.follows = not self.follows
         self._draw()
-
-
-def wrapped(text: Text, console: Console, width: int) -> list[Text]:
-    """The parts of a long line keep its indentation, which shows the chain of causes in `job why`."""
-    if text.cell_len <= width:
-        return [text]
-    indent = min(width // 2, len(text.plain) - len(text.plain.lstrip(" ")))
-    return [
-        Text(" " * indent, end="").append_text(part) for part in text[indent:].wrap(console, width - indent)
-    ]
 
 
 def styled_line(line: str) -> Text:

@@ -15,7 +15,7 @@ from daemon.api.operation import Operation
 from daemon.api.quotas import QUOTA_LIST, QUOTA_USAGE_LIST
 from daemon.api.variables import VARIABLE_GET, VARIABLE_LIST
 from daemon.api.volumes import VOLUME_LIST
-from daemon.cli.text import clean, many
+from daemon.cli.text import clean
 from daemon.model.errors import EncampError, NotFound, PermissionDenied
 from daemon.model.quota import QuotaResources
 from tui.details import facts
@@ -70,7 +70,7 @@ class ListingPage(OwnRowsPage):
         except EncampError as error:
             rows, empty, self._index = list(self._rows) if self.app.lost else [], str(error), -1
         if self.query(".body > *"):
-            self.have(rows, many(len(rows), self._noun), empty)
+            self.have(rows, f"{len(rows):,}" if rows else "", empty)
 
     def open_row(self, grid: Grid) -> None:
         """Open the object. A token shows only its cells, because the command would print its secret."""
@@ -166,7 +166,8 @@ async def _namespaces(app: Host) -> list[Row]:
 
 async def _pools(app: Host) -> list[Row]:
     return [
-        {"id": each.name, "description": each.description, "join_key": "required" if each.require_join_key else "",
+        {"id": each.name, "description": each.description,
+         "join_key": "required" if each.require_join_key else "optional",
          "algorithm": each.scheduler_configuration.scheduler_algorithm if each.scheduler_configuration else ""}
         for page in await app.runner.pages(NODE_POOL_LIST)
         for each in page.node_pools

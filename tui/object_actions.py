@@ -1,4 +1,7 @@
-"""The part of the application that opens pages and menus about the selected object."""
+"""The part of the application that opens pages and menus about the selected object.
+
+These pages are imported when they are opened, so that the first screen does not wait for them.
+"""
 
 from __future__ import annotations
 
@@ -13,12 +16,17 @@ from daemon.model.errors import EncampError
 from tui.actions import by_id, call_of, possible
 from tui.commands import Runner
 from tui.dialogs import Menu, keys_of
-from tui.files import FilesPage
-from tui.listings import tasks_page
-from tui.logs import LogsPage
 from tui.page import Page
 from tui.pages import node_page, text_page
 from tui.tables import Row
+
+#: action -> a cell of the selected row, and the values with which the action makes sense.
+_NEEDED = {
+    "start_job": ("status", ("stopped",)),
+    "undrain": ("status", ("draining",)),
+    "eligible": ("status", ("ineligible", "quarantined", "down", "disconnected")),
+    "dispatch": ("type", ("batch", "sysbatch")),
+}
 
 
 class ObjectActions(App[None]):
@@ -79,6 +87,8 @@ class ObjectActions(App[None]):
 
     def action_logs(self) -> None:
         """The output of the allocation, or of all tasks of the job."""
+        from tui.logs import LogsPage
+
         target = self.page.target if self.page is not None else {}
 
         def of_task(task: str) -> None:
@@ -115,6 +125,8 @@ class ObjectActions(App[None]):
 
     def action_tasks(self) -> None:
         """The tasks of the allocation."""
+        from tui.listings import tasks_page
+
         if self.page is not None:
             self.push_screen(tasks_page(self.page.target))
 
@@ -124,7 +136,6 @@ class ObjectActions(App[None]):
 
     def action_edit(self, *, outside: bool = False) -> None:
         """Edit the job."""
-        # the first frame does not wait for it
         from tui.editor import EditorPage
 
         if self.page is not None:
@@ -132,6 +143,8 @@ class ObjectActions(App[None]):
 
     def action_files(self) -> None:
         """The files of the allocation."""
+        from tui.files import FilesPage
+
         if self.page is not None:
             self.push_screen(FilesPage(self.page.target))
 
@@ -162,6 +175,6 @@ class ObjectActions(App[None]):
 
 
 def _is_pointless(action: str, row: Row | None) -> bool:
-    """Whether the status of the selected row rules an action out."""
-    needed = {"start_job": "stopped", "undrain": "draining"}.get(action)
-    return row is not None and needed is not None and row.get("status") != needed
+    """Whether the selected row rules an action out."""
+    cell, needed = _NEEDED.get(action, ("", ()))
+    return row is not None and cell in row and row[cell] not in needed

@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import aclosing
 from typing import Any, Literal, NamedTuple
 
+from rich.text import Text
 from textual.worker import Worker
 
 from daemon.model.errors import DeadlineExceeded, EncampError, NotFound, NotLeader, Unavailable
 from tui.commands import Failed
 from tui.host import Host
-from tui.lines import Lines
+from tui.layout import report
+from tui.lines import Lines, styled_line
 
 #: seconds between two readings of a text that may have changed.
 READ_S = 1.5
@@ -37,6 +39,10 @@ class Pane(NamedTuple):
     fallback: tuple[str, ...] = ()
     #: a job file, with syntax colours.
     is_code: bool = False
+    #: the paragraph with this heading, and those after it, come first.
+    section: str = ""
+    #: arranges a fixed text for a width.
+    arrange: Callable[[Sequence[Text], int], list[Text]] | None = None
 
 
 class Output(Lines):
@@ -48,6 +54,8 @@ class Output(Lines):
         super().__init__(follows=pane.follows)
         self.pane = pane
         self.wraps, self.is_code = pane.is_prose, pane.is_code
+        is_report = pane.command and pane.again != "never" and not pane.is_code
+        self.arrange = report if is_report else pane.arrange
         self._namespace = namespace
         self._reading: Worker[None] | None = None
         #: index of the cluster's state when the text was read; None: it must be read again.
@@ -96,7 +104,7 @@ class Output(Lines):
             return
         except EncampError as error:
             text = f"\x1b[31m{error}\x1b[0m"
-        self.show(text)
+        self.show(_section(text, self.pane.section))
 
     def take(self, lines: list[str]) -> bool:
         """Show lines of a command that goes on. Returns whether more are wanted."""
@@ -111,3 +119,9 @@ class Output(Lines):
                     break
         if not self.plain:
             self.add(["\x1b[2mnothing was printed\x1b[0m"])
+
+
+def _section(text: str, heading: str) -> str:
+    parts = text.split("\n\n")
+    first = next((at for at, each in enumerate(parts) if styled_line(each[:80]).plain.startswith(heading)), 0)
+    return "\n\n".join(parts[first:] + parts[:first])

@@ -9,7 +9,6 @@ from textual.app import ComposeResult
 from textual.containers import Container, Horizontal
 
 from daemon.api.views import ViewFrame
-from daemon.cli.text import many
 from tui import charts
 from tui import frame as draw
 from tui.formatting import hertz, megabytes
@@ -28,7 +27,8 @@ class OverviewPage(Page):
 
     DEFAULT_CSS = """
     OverviewPage #top { height: 8; }
-    OverviewPage #capacity { width: 40%; }
+    OverviewPage #capacity { width: 34%; min-width: 38; }
+    OverviewPage.wide #capacity { width: 40%; }
     OverviewPage #usage { height: 22%; }
     OverviewPage #lower { height: 1fr; layout: vertical; }
     OverviewPage #lately { height: 30%; min-height: 5; }
@@ -61,7 +61,9 @@ class OverviewPage(Page):
         super().show_rows(grid, frame)
         lacking = sum(1 for row in grid.rows if row["missing"] or row["queued"])
         more = "+" if lacking == len(grid.rows) < frame.matching else ""
-        self._note = many(frame.matching, "job") + (f", {lacking}{more} to check" if lacking else "")
+        self._note = f"{frame.matching:,} job{'s' * (frame.matching != 1)}" + (
+            f", {lacking}{more} to check" if lacking else ""
+        )
 
     @property
     def _listed(self) -> list[Row]:
@@ -92,11 +94,11 @@ class OverviewPage(Page):
             return "Cluster", []
         lines = draw.overview(frame, self.app.trends, width)
         if (found := frame.capacity) is not None:
-            cpu = charts.gauge("CPU", 100 * found.cpu / max(1, found.cpu_total), "", (width - 13) // 2)
+            cpu = charts.gauge("CPU", 100 * found.cpu / max(1, found.cpu_total), "", (width - 14) // 2)
             memory = 100 * found.memory_mb / max(1, found.memory_total_mb)
             lines.append(
                 Text.assemble(
-                    ("Reserved    ", "bold"), cpu, " ", charts.gauge("memory", memory, "", cpu.cell_len)
+                    ("Reserved     ", "bold"), cpu, " ", charts.gauge("memory", memory, "", cpu.cell_len)
                 )
             )
         return "Cluster", lines
@@ -128,7 +130,7 @@ class OverviewPage(Page):
                 ("Memory", found.memory_mb, found.memory_total_mb, megabytes),
             )
         ):
-            lines.append(Text.assemble((name, "bold"), (f"  {unit(part)} of {unit(total)} reserved", "dim")))
+            lines.append(Text.assemble((name, "bold"), (f"  {unit(part)} of {unit(total)}", "dim")))
             lines.append(charts.gauge("reserved", 100 * part / max(1, total), "", width))
             used = self._used(at) if self._lists_all else []
             lines.append(charts.gauge("in use  ", used[-1], "", width) if used else Text())

@@ -40,7 +40,7 @@ class Page(PageView):
         if len(self.app.screen_stack) > 2:
             self.app.go_back()
         else:
-            self.app.exit()
+            self.app.quit()
 
     def action_reload(self) -> None:
         """Read everything again."""
@@ -129,12 +129,12 @@ class Page(PageView):
 
     def action_search(self) -> None:
         """Ask what to search for."""
-        self.prompt.open("search", "/ regular expression", self.spec.search)
+        self.prompt.open("search", "a regular expression", self.spec.search)
 
     def action_prompt(self) -> None:
         """Ask for a page or a command."""
         names = [*self.app.names(), *(entry.path for entry in TABLE if entry.target)]
-        self.prompt.open("command", ": page or command", known=names)
+        self.prompt.open("command", "a page or a command; tab completes it", known=names)
 
     def on_input_changed(self, event: Input.Changed) -> None:
         """A table shows the matches while one types."""

@@ -14,10 +14,9 @@ from textual.widget import Widget
 from textual.widgets import Static
 
 from daemon.api.views import ViewFrame, ViewSpec
-from tui import changes
 from tui import frame as draw
 from tui.actions import ACTIONS, TAKE_TEXT, WITH_INPUT, by_id, is_permitted
-from tui.details import HEIGHT_MIN, Details
+from tui.details import HEIGHT_MIN, LINES_MIN, Details
 from tui.grid import MARGIN, Grid
 from tui.host import Host
 from tui.lines import Lines
@@ -205,7 +204,6 @@ class PageView(Screen[None]):
             "tabs": draw.tabs([pane.title for pane in self.panes], self.active),
             "foot": self.foot(),
         }  # fmt: skip
-        self.query_one("#ways").display = self.size.height >= 30 or self.name_in_menu == "overview"
         for id_, text in texts.items():
             if self._drawn.get(id_) != text and (id_ != "tabs" or len(self.panes) > 1):
                 self._drawn[id_], widget = text, self.query_one(f"#{id_}")
@@ -217,15 +215,17 @@ class PageView(Screen[None]):
     def fit_panels(self) -> None:
         """Show the details if there is room. They get the lines that a short table does not need."""
         (table, row), details, height = self.selected, self.query_one(Details), self.size.height
-        details.display = (
-            self.app.shows_details and height >= HEIGHT_MIN and table not in ("", "files", "items")
-        )
+        # without the lines around the page
+        room = height - 3
+        needed = self.grid.count + 3 + (len(self.panes) > 1) if self.grid is not None else height
         lines = (
-            max(height // 4, self.grid.count + 3 + (len(self.panes) > 1)) if self.grid is not None else height
+            min(max(needed, height // 4), room - max(13, height // 3))
+            if height >= HEIGHT_MIN
+            else max(needed, 7)
         )
-        self.query_one("#main").styles.height = (
-            min(lines, height - 3 - max(13, height // 3)) if details.display else "1fr"
-        )
+        has_room = room - lines >= LINES_MIN and (height >= HEIGHT_MIN or row is not None)
+        details.display = self.app.shows_details and has_room and table not in ("", "files", "items")
+        self.query_one("#main").styles.height = lines if details.display else "1fr"
         if details.display:
             details.show(table, row)
 
@@ -289,6 +289,7 @@ class PageView(Screen[None]):
 
     def action_run(self, id_: str) -> None:
         """Run an action that changes something, after its questions."""
+        from tui import changes
 
         def done() -> None:
             if self.is_attached and self.query(Grid):
@@ -297,4 +298,4 @@ class PageView(Screen[None]):
         if id_ in WITH_INPUT:
             self.app.run_worker(changes.run_with_input(self.app, by_id(id_), self.target), group="actions")
         else:
-            changes.run(self.app, by_id(id_), self.targets, done)
+            (changes.drain if id_ == "drain" else changes.run)(self.app, by_id(id_), self.targets, done)

@@ -54,7 +54,7 @@ def alloc_page(target: Mapping[str, str]) -> Page:
         target.get("name", alloc[:8]),
         [
             Pane("Status", command=("alloc", "status", "-stats", alloc), again="always"),
-            Pane("Placement", command=("alloc", "status", "-verbose", alloc)),
+            Pane("Placement", command=("alloc", "status", "-verbose", alloc), section="Placement"),
         ],
         target,
     )
@@ -75,7 +75,7 @@ def node_page(target: Mapping[str, str]) -> Page:
                 is_prose=True,
                 follows=True,
             ),
-            Pane("Attributes", command=("node", "status", "-verbose", node)),
+            Pane("Attributes", command=("node", "status", "-verbose", node), section="Attributes"),
         ],
         target,
     )
@@ -96,11 +96,13 @@ def page_of(target: Mapping[str, str]) -> Page | None:
         case "node":
             return node_page(target)
         case "eval":
-            return text_page("evaluation", target, "eval", "status", target["eval"], is_prose=True)
+            return text_page(target["eval"][:8], target, "eval", "status", target["eval"], is_prose=True)
         case "deployment":
-            return text_page("deployment", target, "deployment", "status", target["deployment"])
+            return text_page(target["deployment"][:8], target, "deployment", "status", target["deployment"])
         case "service":
-            return text_page(target["service"], target, "service", "info", "-verbose", target["service"])
+            command = ("service", "info", target["service"])
+            panes = [Pane("Instances", command=command), Pane("Details", command=(*command, "-verbose"))]
+            return Page(target["service"], panes, target)
         case "volume" | "scope" | "pool" | "quota":
             return text_page(target["name"], target, *command_for(target))
     return None

@@ -9,7 +9,20 @@ from typing import Any, cast
 from textual.command import DiscoveryHit, Hit, Hits, Provider
 
 from tui.actions import ACTIONS, call_of
+from tui.dialogs import keys_of
 from tui.host import Host
+
+#: makes Textual's palette look like the menus.
+PALETTE_CSS = """
+CommandPalette > Vertical { width: 60; max-width: 95%; margin-top: 2; background: $surface; }
+CommandPalette #--input { border: round $primary; }
+CommandPalette #--input.--list-visible { border-bottom: none; }
+CommandInput, CommandInput:focus { height: 2; border: none; padding: 0 1; }
+CommandList { max-height: 60vh; border: round $primary; border-top: none; scrollbar-size-vertical: 1; }
+CommandList > .option-list--option { padding: 0 1; text-style: none; }
+CommandList > .option-list--option-highlighted { color: $background; background: $primary; text-style: bold; }
+SearchIcon { display: none; }
+"""
 
 
 class Actions(Provider):
@@ -28,12 +41,19 @@ class Actions(Provider):
                 yield Hit(score, matcher.highlight(label), work)
 
     def _all(self) -> list[tuple[str, Callable[[], Any]]]:
-        page = cast(Host, self.app).page
+        app = cast(Host, self.app)
+        page = app.page
         if page is None:
             return []
         found: list[tuple[str, Callable[[], Any]]] = []
-        for action in ACTIONS:
+        # those on the selected object come first
+        for action in sorted(ACTIONS, key=lambda each: not each.needs):
             if action.where or not page.check_action(action.id, ()):
                 continue
-            found.append((action.label, partial(page.run_action, call_of(action))))
+            found.append(
+                (
+                    f"{action.label:<38} {keys_of(action, app.own_keys)}",
+                    partial(page.run_action, call_of(action)),
+                )
+            )
         return found

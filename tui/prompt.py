@@ -13,7 +13,10 @@ class Prompt(Input):
     """Hidden until it is opened."""
 
     DEFAULT_CSS = """
-    Prompt, Prompt:focus { display: none; height: 1; border: none; padding: 0; }
+    Prompt, Prompt:focus {
+        display: none; height: 3; padding: 0 1; background: $background; background-tint: 0%;
+        border: round $primary; border-title-color: $primary; border-title-style: bold;
+    }
     Prompt.open, Prompt.open:focus { display: block; }
     """
 
@@ -24,7 +27,7 @@ class Prompt(Input):
 
     def open(self, kind: str, hint: str, value: str = "", known: Sequence[str] = ()) -> None:
         """Show it, and take the keys. `known`: what it suggests."""
-        self.kind, self.placeholder, self.value = kind, hint, value
+        self.kind, self.border_title, self.placeholder, self.value = kind, kind.title(), hint, value
         self.suggester = SuggestFromList(known, case_sensitive=False) if known else None
         self.cursor_position = len(value)
         self.add_class("open")

@@ -33,7 +33,7 @@ def rows_of(servers: Sequence[ServerHealth], region: str) -> list[Row]:
             "index": each.last_index or -1,
             "lag": last - each.last_index if each.last_index else -1,
             "silent": span(each.last_contact_ns / 1e9) if each.last_contact_ns >= 10**9 else "",
-            "gossip": each.gossip or "unknown",
+            "gossip": each.gossip or (each.status if len(servers) == 1 else "unknown"),
             "version": each.version,
         }
         for each in servers

@@ -4,11 +4,9 @@ from __future__ import annotations
 
 import os
 
-from daemon.api.namespaces import NAMESPACE_LIST
-from daemon.api.regions import REGION_LIST
 from daemon.cli import contexts
 from daemon.cli.settings import Settings, contexts_path
-from daemon.cli.text import clean
+from daemon.cli.text import clean, many
 from daemon.model.errors import EncampError
 from tui.dialogs import Menu
 from tui.formatting import fit
@@ -20,6 +18,8 @@ _FIRST, _TYPED, _CONTEXT = "the first one", "a typed one", "context "
 
 async def choose_namespace(app: Host, page: str) -> None:
     """Ask for a namespace, and show this main page for it."""
+    from daemon.api.namespaces import NAMESPACE_LIST
+
     try:
         names = [each.name for found in await app.runner.pages(NAMESPACE_LIST) for each in found.namespaces]
     except EncampError as error:
@@ -50,27 +50,32 @@ def use_context(app: Host, name: str) -> None:
 
 async def choose_region(app: Host) -> None:
     """Ask for a region, and look at it."""
-    try:
-        found = (await app.runner.ask(REGION_LIST)).regions
-    except EncampError as error:
-        app.toast(str(error), is_error=True)
-        return
+    from daemon.api.regions import REGION_LIST
+
+    # without a connection, the regions that were shown before are the way out
+    counts = dict.fromkeys(sorted(app.stream.known), "shown before")
+    if not app.lost or not counts:
+        try:
+            found = (await app.runner.ask(REGION_LIST)).regions
+        except EncampError as error:
+            app.toast(str(error), is_error=True)
+            return
+        counts = {each.name: f"{each.alive} of {many(each.servers, 'server')} alive" for each in found}
     settings = app.runner.settings
 
     def chosen(name: str | None) -> None:
         if name:
             app.connect(settings.address, settings.key_file, name)
 
-    choices = [
-        (each.name, f"{fit(clean(each.name), 30)} {each.alive} of {each.servers} servers") for each in found
-    ]
+    choices = [(name, f"{fit(clean(name), 30)} {count}") for name, count in counts.items()]
     app.push_screen(Menu("Regions", choices), chosen)
 
 
 def choose_server(app: Host) -> None:
     """Ask for a context or a server, and connect to it. Without a key, only agents on this machine answer."""
     settings, first_address = app.runner.settings, app.first_settings.address
-    known = app.frame.servers if app.frame is not None and settings.key_file else ()
+    known = app.stream.known if settings.key_file else {}
+    shown = app.frame.region if app.frame is not None and not app.lost else None
 
     def chosen(address: str | None) -> None:
         if address == _FIRST:
@@ -92,9 +97,10 @@ def choose_server(app: Host) -> None:
         for name, each in sorted(saved.items())
     }
     choices |= {
-        each.address: f"{fit(clean(each.name), 18)} {fit(each.address, 26)} {'unknown' if app.lost else each.status}"
-        for each in known
-        if each.address
+        each.address: f"{fit(clean(each.name), 18)} {fit(each.address, 26)} "
+        + (each.status if region == shown else clean(region))
+        for region, found in known.items()
+        for each in found
     }
     choices[_FIRST] = f"as at the start: {first_address or 'the agent on this machine'}"
     choices[_TYPED] = "another one: connect ADDRESS [KEY_FILE]"

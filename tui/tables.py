@@ -29,12 +29,21 @@ def _text(source: str, title: str, width: int, rank: int = 0, *, grows: bool = F
     return Column(source, title, width, lambda row, now: Styled(clean(str(row[source]))), rank, grows)
 
 
+def _optional(source: str, title: str, width: int, unset: str, rank: int = 0) -> Column:
+    def styled(row: Row, now: int) -> Styled:
+        return Styled(clean(row[source])) if row[source] else Styled(unset, "dim")
+
+    return Column(source, title, width, styled, rank)
+
+
 def _status(title: str = "Status") -> Column:
     return Column("status", title, 12, lambda row, now: formatting.status(row["status"]))
 
 
 def _age(source: str, title: str, rank: int = 0) -> Column:
-    return Column(source, title, 5, lambda row, now: formatting.age(row[source], now), rank, right=True)
+    return Column(
+        source, title, max(5, len(title)), lambda row, now: formatting.age(row[source], now), rank, right=True
+    )
 
 
 def _count(source: str, title: str, width: int, style: str = "", rank: int = 0) -> Column:
@@ -118,7 +127,7 @@ _USAGE = (
 #: table -> its columns. Rows have the cells that daemon/server/views/tables.py names.
 TABLES: dict[str, tuple[Column, ...]] = {
     "jobs": (
-        _text("id", "Job", 16, grows=True),
+        _text("id", "Job", 14, grows=True),
         _text("namespace", "Namespace", 10, 4),
         _text("type", "Type", 8, 2),
         _status("Health"),
@@ -126,7 +135,7 @@ TABLES: dict[str, tuple[Column, ...]] = {
         _count("queued", "Waiting", 7, "yellow", 1),
         _count("failed", "Failed", 6, "red", 1),
         _count("version", "Version", 7, rank=3),
-        _age("submitted", "Age"),
+        _age("submitted", "Updated"),
     ),
     "allocs": (
         _short(5),
@@ -158,10 +167,10 @@ TABLES: dict[str, tuple[Column, ...]] = {
     ),
     "evals": (
         _short(),
-        _text("job", "Job", 14, grows=True),
+        _text("job", "Job", 10, grows=True),
         _text("trigger", "Because of", 18, 1),
         _status(),
-        _text("not_placed", "Not placed", 12),
+        _text("not_placed", "Not placed", 10),
         _count("priority", "Priority", 8, rank=3),
         _age("created", "Age"),
     ),
@@ -216,14 +225,14 @@ TABLES: dict[str, tuple[Column, ...]] = {
         _text("path", "Path or external ID", 36, 3),
     ),
     "namespaces": (
-        _text("id", "Namespace", 20),
-        _text("quota", "Quota", 14),
-        _text("default_pool", "Node pool", 14, 1),
+        _text("id", "Namespace", 16),
+        _optional("quota", "Quota", 12, "none"),
+        _optional("default_pool", "Node pool", 12, "default", 1),
         _text("description", "Description", 20, grows=True),
     ),
     "pools": (
         _text("id", "Node pool", 20),
-        _text("algorithm", "Algorithm", 10),
+        _optional("algorithm", "Algorithm", 10, "default"),
         _text("join_key", "Join key", 8, 1),
         _text("description", "Description", 20, grows=True),
     ),
@@ -277,10 +286,10 @@ TABLES: dict[str, tuple[Column, ...]] = {
     ),
     "events": (
         _age("time", "Age"),
-        _text("topic", "Topic", 10),
+        _text("topic", "Topic", 10, 1),
         _text("name", "About", 18),
         _status(),
-        _text("details", "Details", 20, grows=True),
+        _text("details", "Details", 30, grows=True),
     ),
 }
 

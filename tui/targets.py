@@ -17,7 +17,7 @@ def question_for(action: Action, targets: Sequence[Mapping[str, str]]) -> str:
         return action.asks.format_map({"name": "it", **targets[0]})
     names = ", ".join(target.get("name", "") for target in targets[:NAMED_MAX])
     rest = len(targets) - NAMED_MAX
-    return f"{len(targets)} times: {action.label}?\n\n{names}{f' and {rest} more' if rest > 0 else ''}"
+    return f"For each of these {len(targets)}: {action.label}?\n\n{names}{f' and {rest} more' if rest > 0 else ''}"
 
 
 def target_of(table: str, row: Mapping[str, Any]) -> dict[str, str]:

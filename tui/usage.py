@@ -11,8 +11,6 @@ from collections import deque
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from daemon.api.allocs import ALLOC_STATS
-from daemon.api.nodes import NODE_STATS
 from daemon.model.errors import EncampError
 from tui.commands import Runner
 from tui.tables import Row
@@ -94,6 +92,10 @@ class Meter:
         return bool(due)
 
     async def _measure(self, id_: str, row: Row) -> None:
+        # the first screen does not wait for the model of jobs
+        from daemon.api.allocs import ALLOC_STATS
+        from daemon.api.nodes import NODE_STATS
+
         try:
             if "pool" in row:
                 host = await self.runner.ask(NODE_STATS, id=id_, timeout_s=TIMEOUT_S)

@@ -1,7 +1,8 @@
 """The view stream, read in a thread of its own that reconnects for as long as the UI runs.
 
 Theory: each frame names the servers of its region. When the connection is lost, they are tried in turn, if the user
-has a key for them. The one that answers becomes the address of all commands.
+has a key for them, and then those of the regions that were shown before. The one that answers becomes the
+address of all commands.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from copy import copy
 
 from msgspec.structs import replace
 
-from daemon.api.views import VIEW_STREAM, ViewFrame, ViewRequest, ViewSpec
+from daemon.api.views import VIEW_STREAM, KnownServer, ViewFrame, ViewRequest, ViewSpec
 from daemon.cli import connect
 from daemon.cli.settings import Settings
 from daemon.model.base import decode, encode
@@ -42,8 +43,8 @@ class ViewStream:
         os.set_blocking(self._wake, False)
         self._is_over = False
         self._must_reconnect = False
-        #: addresses of the servers that the last frame has named.
-        self._known: tuple[str, ...] = ()
+        #: the servers of each region that was shown since the cluster was chosen, the latest region first.
+        self.known: dict[str, tuple[KnownServer, ...]] = {}
         self._thread = threading.Thread(target=self._run, name="view stream", daemon=True)
 
     def start(self) -> None:
@@ -58,12 +59,12 @@ class ViewStream:
         self._poke()
         return serial
 
-    def reconnect(self, settings: Settings) -> None:
+    def reconnect(self, settings: Settings, *, same_cluster: bool = False) -> None:
         """Connect somewhere else, and change the settings of all commands."""
         with self._lock:
             # in one step: threads that copy the settings must not mix one cluster's token with another's address
             vars(self.settings).update(vars(settings))
-            self._known, self._must_reconnect = (), True
+            self.known, self._must_reconnect = self.known if same_cluster else {}, True
         self._poke()
 
     def _poke(self) -> None:
@@ -78,8 +79,9 @@ class ViewStream:
         while not self._is_over:
             with self._lock:
                 self._must_reconnect, first = False, self.settings.address
+                known = [each.address for servers in self.known.values() for each in servers]
             others = (
-                [each for each in self._known if each != first.removeprefix("tcp://")]
+                [each for each in known if each != first.removeprefix("tcp://")]
                 if self.settings.key_file and not is_http(first)
                 else []
             )
@@ -106,7 +108,8 @@ class ViewStream:
             if self._must_reconnect:
                 return
             self.settings.address = address
-            self._known = tuple(each.address for each in frame.servers if each.address)
+            others = {name: each for name, each in self.known.items() if name != frame.region}
+            self.known = {frame.region: tuple(each for each in frame.servers if each.address), **others}
         self._on_frame(frame)
 
     def _stream(self, address: str) -> None:

@@ -160,6 +160,9 @@ def _events() -> bytes:
     return "\n".join(map(json.dumps, batches)).encode()
 
 
+_KNOWN = tuple(
+    KnownServer(name=each.name, address=each.address, status=each.gossip) for each in _servers().servers[:3]
+)
 OVERVIEW = Overview(
     jobs={"healthy": 5, "degraded": 1, "restarting": 1, "complete": 1},
     allocs={"running": 93, "queued": 4, "failed": 10, "complete": 214},
@@ -205,6 +208,7 @@ class StageStream:
         self._serial = 0
         self.spec = ViewSpec()
         self.is_lost = False
+        self.known = {"europe": _KNOWN}
 
     def start(self) -> None:
         """Everything is there."""
@@ -212,7 +216,7 @@ class StageStream:
     def close(self) -> None:
         """Nothing to end."""
 
-    def reconnect(self, settings: Settings) -> None:
+    def reconnect(self, settings: Settings, *, same_cluster: bool = False) -> None:
         """Note where to."""
         vars(self._app.runner.settings).update(vars(settings))
 
@@ -253,10 +257,7 @@ class StageStream:
                 server="server-2",
                 region="europe",
                 leader="server-1",
-                servers=tuple(
-                    KnownServer(name=each.name, address=each.address, status=each.gossip)
-                    for each in _servers().servers[:3]
-                ),
+                servers=_KNOWN,
                 overview=replace(OVERVIEW, nodes=self._app.node_counts),
                 lately=LATELY,
                 columns=table.columns,

@@ -56,11 +56,11 @@ class HttpListener:
         #: a task has asked while no process could be started.
         self._is_wanted = False
 
-    def url(self) -> str:
-        """Where the API is served; "" if it is not."""
+    def page_url(self) -> str:
+        """Where the web page is served; "" if it is not."""
         address, scheme = self._config.http_address, "https" if self._tls.http else "http"
         host = f"[{address}]" if ":" in address else address
-        return f"{scheme}://{host}:{self.port}" if self.port else ""
+        return f"{scheme}://{host}:{self.port}" if self.port and self._config.http.serves_ui else ""
 
     def open(self, dispatcher: Dispatcher, data_dir: Path) -> None:
         """Listen for HTTP requests.
@@ -154,6 +154,7 @@ class HttpListener:
                 address=config.http_address,
                 networks=config.http.networks,
                 serves_metrics=config.telemetry.prometheus_metrics,
+                serves_ui=config.http.serves_ui,
                 hosts=tuple(map(str.lower, config.http.hosts)),
                 origins=tuple(map(str.lower, config.http.origins)),
                 behind_tls_proxy=config.http.behind_tls_proxy,

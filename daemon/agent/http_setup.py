@@ -26,6 +26,7 @@ class HttpSetup(msgspec.Struct, frozen=True, kw_only=True):
     #: networks from which requests may come, besides this machine.
     networks: tuple[str, ...] = ()
     serves_metrics: bool = False
+    serves_ui: bool = True
     #: these three are as in `HttpSettings`; names are in lower case.
     hosts: tuple[str, ...] = ()
     origins: tuple[str, ...] = ()

@@ -77,7 +77,7 @@ class AgentHealthResponse(Answer, frozen=True, kw_only=True):
     newer: ClassVar[dict[str, int]] = {"node_id": 3, "http_url": 3}
 
     node_id: str = ""
-    #: where it serves the HTTP API and the web page; "" if it does not.
+    #: where it serves the web page; "" if it does not.
     http_url: str = ""
     server: bool = False
     client: bool = False

@@ -20,6 +20,8 @@ from daemon.model.errors import EncampError
 
 #: a followed log whose node has not answered for this long does not hold the others back.
 _SILENT_S = 2.0
+#: how far a node's clock may be behind, for a log that is resumed before any of its lines has told the time.
+_SKEW_NS = 600 * 10**9
 
 
 class Output:
@@ -33,9 +35,11 @@ class Output:
         label: str = "",
         pattern: re.Pattern[bytes] | None = None,
         timestamps: bool = False,
+        paused: bool = False,
         **request: Any,
     ) -> None:
-        """`label`: put before each line. `request`: fields of a LogsRequest."""
+        """`label`: put before each line. `paused`: wait for `resume`. `request`: fields of a LogsRequest."""
+        self._session = session
         self.write = write
         self.request = request
         self.log = Log(self)
@@ -49,12 +53,44 @@ class Output:
         self._history = bytearray() if request.get("lines") is not None else None
         if self._history is not None:
             request |= {"origin": "end", "offset": max(64 * 1024, request["lines"] * 1024)}
-        self.stream = NodeStream(session, FS_LOGS, framed=True, timed=True, **request)
+        #: the number of the file and the offset up to which the log was read.
+        self._place: tuple[int, int] | None = None
+        self._began_ns = time.time_ns()
+        #: None while it is paused.
+        self.stream: NodeStream | None = None
+        self.log.is_idle = paused
+        if not paused:
+            self.resume()
+
+    def resume(self) -> None:
+        """Open the stream. It continues where it was paused; on a node of a released version, at the log's end."""
+        request = self.request
+        if self._place is not None:
+            # the times are approximate, so it begins earlier and skips what it knows
+            since_ns = max(1, self._time_ns - 10**9) if self._time_ns else self._began_ns - _SKEW_NS
+            request = request | {"lines": None, "origin": "start", "offset": 0, "since_ns": since_ns}
+        elif self._is_framed is False:
+            request |= {"lines": None, "origin": "end", "offset": 0}
+        self._is_framed, self._heard_s, self.log.is_idle = None, time.monotonic(), False
+        self.stream = NodeStream(self._session, FS_LOGS, framed=True, timed=True, **request)
+
+    def pause(self) -> None:
+        """Close the stream, and let the other logs go on without this one."""
+        if self.stream is not None:
+            if self._is_framed is False:
+                self._release()
+            self.stream.__exit__(None, None, None)
+            self.stream, self.log.is_idle = None, True
+
+    @property
+    def can_resume(self) -> bool:
+        """Whether a pause would lose nothing."""
+        return self._place is not None
 
     def read(self) -> bool:
         """Take what has arrived, up to a limit. Returns whether anything has. Raises: EncampError."""
         for count in range(BURST):
-            if self.log.has_ended or self.log.is_full:
+            if self.stream is None or self.log.is_full:
                 return count > 0
             try:
                 data = self.stream.recv(0)
@@ -89,11 +125,23 @@ class Output:
 
     def _take(self, frame: FileFrame) -> None:
         self.log.is_idle = not frame.data
-        for (begin, self._time_ns), (end, _) in pairwise((*(frame.times or [(0, 0)]), (len(frame.data), 0))):
+        known = self._known_bytes(frame)
+        for (start, time_ns), (end, _) in pairwise((*(frame.times or [(0, 0)]), (len(frame.data), 0))):
+            begin, self._time_ns = max(start, known), time_ns or self._time_ns
             if begin < end and not 0 < self._time_ns < self.request.get("since_ns", 0):
                 if self._timestamps:
                     self._lines.prefix = _stamp(self._time_ns) + self._label
                 self.log.add(self._time_ns, self._lines.feed(frame.data[begin:end]), self._heard_s)
+
+    def _known_bytes(self, frame: FileFrame) -> int:
+        """How much of a frame was read before a pause. Notes the new place."""
+        if not frame.file:
+            return 0
+        before, place = self._place, (int(frame.file.rpartition(".")[2]), frame.offset)
+        self._place = max(place, before or place)
+        if before is None or before[0] < place[0]:
+            return 0
+        return len(frame.data) - (frame.offset - before[1] if place > before else 0)
 
     def end(self) -> None:
         """Close the stream, and show its last line even if that is not complete. Idempotent."""
@@ -102,7 +150,7 @@ class Output:
             last_ns = self.log.waiting[-1][0] if self.log.waiting else self._time_ns
             self.log.add(last_ns, self._lines.end(), time.monotonic())
             self.log.has_ended = True
-            self.stream.__exit__(None, None, None)
+            self.pause()
 
 
 def _stamp(time_ns: int) -> bytes:
@@ -119,7 +167,7 @@ def merge(
 ) -> None:
     """Print until all have ended, or until a monotonic time. Removes the ended ones from the list.
 
-    Raises: the error of a stream, unless `on_error` takes it.
+    Raises: the error of a stream, unless `on_error` takes it, which must end or pause the output.
     """
     while outputs and (until_s is None or time.monotonic() < until_s):
         came = False
@@ -130,7 +178,6 @@ def merge(
                 if on_error is None:
                     raise
                 on_error(output, error)
-                output.end()
         for output, pieces in groupby(
             due([each.log for each in outputs], time.monotonic()), lambda each: each[0]
         ):
@@ -139,10 +186,8 @@ def merge(
         outputs[:] = [each for each in outputs if each.log.waiting or not each.log.has_ended]
         if outputs and not came:
             # all streams share one socket, so this ends when the others are due at the latest
-            waiting = next(
-                (each for each in outputs if not each.log.has_ended and not each.log.waiting), None
-            )
+            waiting = next((each.stream for each in outputs if each.stream and not each.log.waiting), None)
             if waiting is not None:
-                waiting.stream.poll(DELAY_S / 3)
+                waiting.poll(DELAY_S / 3)
             else:
                 time.sleep(DELAY_S / 3)

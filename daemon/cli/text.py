@@ -12,7 +12,8 @@ from typing import NamedTuple
 
 NONE = "<none>"
 _NS = 1_000_000_000
-_CODES = {"bold": "1", "red": "31", "green": "32", "yellow": "33", "blue": "34", "cyan": "36", "dim": "2"}
+_CODES = {"bold": "1", "red": "31", "green": "32", "yellow": "33", "blue": "34", "magenta": "35", "cyan": "36",
+          "dim": "2"}  # fmt: skip
 
 #: colours of status words; all other words have no colour.
 STATUS_STYLE = {

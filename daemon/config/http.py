@@ -1,4 +1,4 @@
-"""The `http` and `tls` blocks of the agent's configuration: their keys, their settings, and the rules for them."""
+"""The `http`, `ui` and `tls` blocks of the agent's configuration: their keys, settings and rules."""
 
 from __future__ import annotations
 
@@ -32,6 +32,9 @@ HTTP = block("http", "The HTTP API.",
         'The web pages that may use the API from a browser, such as `["https://dashboard.example.com"]`.'),
     Key("behind_tls_proxy", "bool", "`false`",
         "Accept ACL tokens from other machines without TLS, because a proxy in front of the agent provides it."),
+)
+UI = block("ui", "The web page, which is served with the HTTP API.",
+    Key("enabled", "bool", "`true`", "Serve the web page at `/ui`. The HTTP API works without it."),
 )
 TLS = block("tls", "TLS for the HTTP API. RPC is encrypted with the keys of `key_file`.",
     Key("http", "bool", "`false`", "Serve HTTPS instead of HTTP."),
@@ -72,7 +75,7 @@ _SUITES = {
 
 
 def http_settings(layers: Layers, *, dev: bool) -> tuple[HttpSettings, TlsSettings]:
-    """The settings of both blocks."""
+    """The settings of these blocks."""
     http, tls = (
         {key.name: value for key in each.keys if (value := layers.get(name, key.name)) is not None}
         for name, each in (("http", HTTP), ("tls", TLS))
@@ -80,7 +83,8 @@ def http_settings(layers: Layers, *, dev: bool) -> tuple[HttpSettings, TlsSettin
     if dev and not layers.get("acl", "enabled"):
         http.setdefault("access", "open")
     headers = {name: value for (name,), value in layers.below(HEADERS)}
-    return HttpSettings(**http, response_headers=headers), TlsSettings(**tls)
+    serves_ui = layers.get("ui", "enabled") is not False
+    return HttpSettings(**http, response_headers=headers, serves_ui=serves_ui), TlsSettings(**tls)
 
 
 def sent_headers(http: HttpSettings) -> dict[str, str]:

@@ -55,7 +55,7 @@ class Layers:
 def add_fields(layers: Layers, fields: Fields, reader: Reader) -> None:
     """Add all settings of one file."""
     _put_values(layers, (), fields, reader)
-    for name in ("ports", "advertise", "server", "client", "http", "tls", "acl", "audit", "telemetry"):
+    for name in ("ports", "advertise", "server", "client", "http", "tls", "acl", "audit", "telemetry", "ui"):
         inner = fields.one(name)
         if inner is None:
             continue

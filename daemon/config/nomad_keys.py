@@ -21,7 +21,10 @@ _IGNORED = {
     "tasks log in to Vault with their own identities": """vault.token vault.allow_unauthenticated vault.task_token_ttl
         vault.connection_retry_interval default_identity.name default_identity.filepath default_identity.change_mode
         default_identity.change_signal""",
-    "the web page is part of the HTTP API, whose access the `http` block sets": "ui",
+    "the web page has no such setting": "ui.consul ui.vault ui.label ui.show_cli_hints",
+    "the web page's content security policy is fixed, and allows nothing from other hosts": (
+        "ui.content_security_policy"
+    ),
     "`encamp operator autopilot set-config` changes these settings": "autopilot",
     "`encamp operator scheduler set-config` changes these settings": "server.default_scheduler_config",
     "the limits for connections are fixed": "limits rpc",

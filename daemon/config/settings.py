@@ -307,6 +307,8 @@ class HttpSettings(Settings, frozen=True, kw_only=True):
     behind_tls_proxy: bool = False
     #: added to every answer.
     response_headers: dict[str, str] = {}
+    #: `ui.enabled`.
+    serves_ui: bool = True
 
 
 class TlsSettings(Settings, frozen=True, kw_only=True):

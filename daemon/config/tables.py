@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from daemon.config.audit import AUDIT
 from daemon.config.consul import CONSUL
-from daemon.config.http import HEADERS, HTTP, TLS
+from daemon.config.http import HEADERS, HTTP, TLS, UI
 from daemon.config.vault import VAULT
 from daemon.jobspec.schema.blocks import Child, Key, block
 
@@ -200,7 +200,7 @@ AGENT = block("configuration", "The keys at the top level of an agent's configur
     Child("ports", PORTS), Child("addresses", ADDRESSES), Child("advertise", ADVERTISE), Child("server", SERVER),
     Child("client", CLIENT), Child("http", HTTP), Child("acl", ACL), Child("telemetry", TELEMETRY),
     Child("audit", AUDIT), Child("plugin", PLUGIN, many=True, labels=1), Child("tls", TLS),
-    Child("consul", CONSUL),
+    Child("consul", CONSUL), Child("ui", UI),
     Child("vault", VAULT, many=True),
     Child(HEADERS, None, doc="Headers that are added to every HTTP answer."),
 )

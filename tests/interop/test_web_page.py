@@ -129,8 +129,10 @@ def test_a_team_member_finds_and_fixes_a_failing_job(agent, page):
         "link"
     ).first.click()
     follow(page, "Logs")
-    press(page, "stderr")
-    shows(page, "no database at db-2", ".log")
+    shows(page, "no database at db-2", ".log .stderr")
+    assert re.fullmatch(r"\d\d:\d\d:\d\d\.\d{3}", page.locator(".log time").first.inner_text())
+    press(page, "stdout")
+    shows(page, "Nothing in stdout yet", ".log")
 
     follow(page, "cart")
     follow(page, "Edit")

@@ -67,8 +67,9 @@ class Hands:
 
     @property
     def lines(self):
-        """The lines without the borders of panels."""
+        """The lines without the borders of panels, and without the keys of the pages."""
         lines = seen(self.app).splitlines()
+        del lines[1:2]
         return [re.sub(r"^(╭─|│) |[ ─]*[╮│]$", "", line) for line in lines if not line.startswith("╰")]
 
 

@@ -20,12 +20,12 @@ from daemon.cli.session import Session
 from daemon.cli.text import paint
 from daemon.cli.with_session import with_session
 from daemon.model.alloc import Allocation
-from daemon.model.errors import EncampError, InvalidInput, NotFound, Unavailable
+from daemon.model.errors import DeadlineExceeded, EncampError, InvalidInput, NotFound, Unavailable
 
-#: streams that may be open at the same time. More outputs cannot be followed, and are printed in batches.
-STREAMS_MAX = 100
+#: streams that are open at the same time; a connection over HTTP allows 256 calls. More outputs take turns.
+STREAMS_MAX = 200
 LOOK_AGAIN_S = 2.0
-_COLORS = ("cyan", "green", "yellow", "blue", "red")
+_COLORS = ("cyan", "green", "yellow", "blue", "magenta")
 
 
 @command("logs", example="encamp job logs -f web\nencamp job logs -n 100 -grep 'ERROR|WARN' web")
@@ -49,7 +49,8 @@ def logs(session: Session, /, job: str, **wishes: Any) -> None:
     """Show the output of all tasks of a job in the order of time; each line begins with its allocation and task.
 
     Without -f, it shows the existing output and ends. Ended allocations are shown only with -all, or when none is
-    running. If the output of a task cannot be read, it shows the rest and exits 1.
+    running. If the output of a task cannot be read, it shows the rest and exits 1. With -f, it keeps trying to reach
+    the node of such a task, and continues where its output was interrupted.
     """
     stub = resolve.job(session, job)
     _Logs(session, stub.id, stub.namespace, **wishes).run()
@@ -92,6 +93,11 @@ class _Logs:
         #: outputs that could not be read.
         self._missing = 0
         self._has_waited = False
+        #: followed outputs without a stream, in the order in which they get one.
+        self._paused: list[Output] = []
+        #: allocations that have not ended, and those whose node was reported as unreachable.
+        self._alive: set[str] = set()
+        self._unreachable: set[str] = set()
 
     def run(self) -> None:
         """Print all output that matches the options."""
@@ -104,19 +110,29 @@ class _Logs:
             raise NotFound(
                 f'job "{self._job_id}" has no output yet; `encamp job why {self._job_id}` says why'
             )
-        if not self._follow:
+        if self._follow:
+            self._follow_all(started)
+        else:
             for at in range(0, len(started), STREAMS_MAX):
                 self._open(started[at : at + STREAMS_MAX])
                 merge(self._sources, on_error=self._failed)
-            if self._missing:
-                raise Unavailable(
-                    f"the logs are incomplete: {self._missing} of {len(started)} could not be read"
-                )
-            return
+        if self._missing:
+            raise Unavailable(
+                f"the logs are incomplete: {self._missing} of {len(self._seen)} could not be read"
+            )
+
+    def _follow_all(self, started: list[tuple[Allocation, str, str]]) -> None:
+        """Print until the job has ended."""
+        if len(started) > STREAMS_MAX:
+            self._session.console.warn(
+                f"{len(started):,} logs are read in turns of {STREAMS_MAX}, so lines may come late and out of order; "
+                "-group, -task and -stdout select fewer"
+            )
         try:
             self._open(started)
             while True:
-                merge(self._sources, time.monotonic() + LOOK_AGAIN_S)
+                self._take_turns()
+                merge(self._sources, time.monotonic() + LOOK_AGAIN_S, self._interrupted)
                 fresh = self._targets(first=False)
                 if not self._sources and not fresh:
                     if self._over():
@@ -126,6 +142,18 @@ class _Logs:
         finally:
             for source in self._sources:
                 source.end()
+
+    def _take_turns(self) -> None:
+        """Open the paused outputs. Above the limit, they take the place of open ones."""
+        reading = [each for each in self._sources if each.stream is not None]
+        excess = len(reading) + len(self._paused) - STREAMS_MAX
+        yielding = [each for each in reading if each.can_resume][: max(0, excess)]
+        for output in yielding:
+            output.pause()
+        queue, room = self._paused + yielding, STREAMS_MAX - len(reading) + len(yielding)
+        self._paused = queue[room:]
+        for output in queue[:room]:
+            output.resume()
 
     def _launched(self) -> str:
         """The `job logs` commands for the newest launches of a periodic or parameterized job."""
@@ -141,6 +169,7 @@ class _Logs:
         if self._group:
             allocs = [each for each in allocs if each.task_group == self._group]
         alive = [each for each in allocs if not each.client_terminal]
+        self._alive = {each.id for each in alive}
         shown = allocs if self._everything or (first and not alive) else alive
         found = []
         for alloc in sorted(shown, key=lambda each: (each.create_index, each.name)):
@@ -151,15 +180,11 @@ class _Logs:
         return [each for each in found if (each[0].id, each[1], each[2]) not in self._seen]
 
     def _open(self, targets: list[tuple[Allocation, str, str]]) -> None:
-        if len(self._sources) + len(targets) > STREAMS_MAX:
-            raise InvalidInput(
-                f'job "{self._job_id}" has more than {STREAMS_MAX} outputs; narrow with -group, -task or -stdout'
-            )
         for alloc, task, kind in targets:
             self._seen.add((alloc.id, task, kind))
             at: dict[str, Any] = {"id": alloc.id, "namespace": alloc.namespace, "task": task, "type": kind}
-            # one wait is enough for all nodes, however many are down
-            at["wait"] = not self._has_waited
+            # one wait is enough for all nodes, however many are down; followed logs are tried again anyway
+            at |= {"wait": not (self._has_waited or self._follow), "paused": self._follow}
             label = f"{alloc.id[:8]}/{task}"
             shown = paint(
                 label, _COLORS[zlib.crc32(label.encode()) % len(_COLORS)], self._session.console.color
@@ -167,8 +192,24 @@ class _Logs:
             self._sources.append(
                 Output(self._session, self._write, label=shown, pattern=self._pattern, **at, **self._wishes)
             )
+            self._paused += self._sources[-1:] if self._follow else []
+
+    def _interrupted(self, output: Output, error: EncampError) -> None:
+        """A followed log waits for its node until its allocation has ended."""
+        if not isinstance(error, Unavailable | DeadlineExceeded | NotFound):
+            raise error
+        id_ = output.request["id"]
+        if id_ not in self._alive or isinstance(error, NotFound):
+            self._failed(output, error)
+            return
+        output.pause()
+        self._paused.append(output)
+        if id_ not in self._unreachable:
+            self._unreachable.add(id_)
+            self._session.console.warn(f"{id_[:8]}: {error}; its logs continue when its node answers")
 
     def _failed(self, output: Output, error: EncampError) -> None:
+        output.end()
         self._missing += 1
         self._has_waited |= isinstance(error, Unavailable)
         at = output.request

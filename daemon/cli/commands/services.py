@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+
 import click
 
+from daemon.api.namespaces import NAMESPACE_GET
 from daemon.api.services import SERVICE_DELETE, SERVICE_GET, SERVICE_LIST
 from daemon.cli import complete
 from daemon.cli.framework import command, json_option, verbose_option
@@ -11,7 +14,7 @@ from daemon.cli.session import Session
 from daemon.cli.views import services as view
 from daemon.cli.with_session import with_session
 from daemon.model.base import to_json
-from daemon.model.errors import NotFound
+from daemon.model.errors import NotFound, PermissionDenied
 
 
 @command("list", example="encamp service list\nencamp service list -namespace '*'")
@@ -20,6 +23,10 @@ from daemon.model.errors import NotFound
 def list_(session: Session, as_json: bool) -> None:
     """List the services, with the tags and the health of their instances."""
     rows = [row for page in session.pages(SERVICE_LIST) for row in page.services]
+    if not rows and session.settings.namespace not in ("", "*", "default"):
+        # over HTTP, the list of a namespace that does not exist is empty, as Traefik expects
+        with suppress(PermissionDenied):
+            session.call(NAMESPACE_GET, name=session.settings.namespace)
     if as_json:
         session.console.json(to_json(rows, indent=2))
         return

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import os
 import sys
 
@@ -30,10 +31,15 @@ def tui(context: click.Context, read_only: bool) -> None:
     # the toolkit takes longer to load than everything else: until then, the title stands where it will stay
     sys.stdout.write(f"{_OTHER_SCREEN} {paint('encamp', 'bold', Console(settings.color).color)}   starting")
     sys.stdout.flush()
+    # imports create many objects and no garbage
+    gc.disable()
     try:
         # the only command that loads it
         from tui.app import Tui
     except BaseException:
         sys.stdout.write(_FIRST_SCREEN)
         raise
+    finally:
+        gc.freeze()
+        gc.enable()
     Tui(settings, read_only=read_only).run()

@@ -50,8 +50,8 @@ def _of_agent(session: Session) -> str:
     url = urlsplit(session.call(AGENT_HEALTH).http_url)
     if not url.hostname:
         raise Unavailable(
-            "the agent serves no web page: it is too old, has `http { enabled = false }`, or could not open "
-            "ports.http; its log says which"
+            "the agent serves no web page: it is too old, has `enabled = false` in its `ui` or `http` block, or "
+            "could not open ports.http; its log says which"
         )
     address = parse_address(session.settings.address or "127.0.0.1")
     host = (urlsplit(f"//{address.target}").hostname if address.transport == "tcp" else "") or "127.0.0.1"

@@ -3,8 +3,9 @@
 import { optional, path, put } from "./api.js";
 import { action } from "./dialog.js";
 import { h } from "./dom.js";
-import { files, logs } from "./files.js";
+import { files } from "./files.js";
 import { bytes, megahertz, MIB, plural, sentence, short } from "./format.js";
+import { logs } from "./logs.js";
 import { to } from "./page.js";
 import { ago, badge, card, empty, facts, heading, link, mono, muted, sampled, table, tabs, trend } from "./widgets.js";
 
@@ -17,7 +18,8 @@ export async function allocation(page, prefix, tab = "") {
   page.title = alloc.Name;
   const [body] = await Promise.all([
     ({ logs, fs: files }[tab] ?? tasks)(page, () => alloc),
-    page.watch([`Allocation:${id}`], namespace, async () => (alloc = await page.get(path`allocation/${id}`))),
+    // the logs have two streams already
+    page.watch(tab === "logs" ? [] : [`Allocation:${id}`], namespace, async () => (alloc = await page.get(path`allocation/${id}`))),
     page.askRights(namespace),
   ]);
 

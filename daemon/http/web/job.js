@@ -62,7 +62,7 @@ export async function job(page, name, tab) {
   return () => [
     heading(id, {
       crumbs: [link(to.page("jobs"), "Jobs"), link(to.page("jobs", { namespace }), namespace)],
-      status: badge(why.Health || job.Status), note: job.UI?.Description, actions: jobActions(page, job),
+      status: badge(why.Health || job.Status), note: job.UI?.Description, actions: jobActions(page, job, why),
     }),
     facts([
       ["Type", job.Type], ["Version", job.Version], ["Submitted", ago(job.SubmitTime)], ["Priority", job.Priority],
@@ -127,6 +127,7 @@ function groupsCard(page, job, why) {
   const states = new Map(why.Groups?.map((each) => [each.Group, each]));
   const total = (group, name) => sum(group.Tasks.map((task) => task.Resources?.[name] ?? 0));
   const running = (group) => {
+    if (launches(job)) return muted(`${number(group.Count)} in each launch`);
     const { Running = 0, Canaries = 0, Desired = group.Count, Missing } = states.get(group.Name) ?? {};
     return meter(Running - Canaries, Desired, `${number(Running - Canaries)} / ${number(Desired)}`, Missing ? "warn" : "good");
   };
@@ -136,7 +137,7 @@ function groupsCard(page, job, why) {
     { title: "Tasks", class: "wide text", cell: (group) => group.Tasks.map((task) => [task.Name, muted(` ${task.Driver} `)]) },
     { title: "CPU", class: "number wide", cell: (group) => (total(group, "Cores") ? plural(total(group, "Cores"), "core") : megahertz(total(group, "CPU"))) },
     { title: "Memory", class: "number wide", cell: (group) => bytes(total(group, "MemoryMB") * MIB) },
-    !job.Type.startsWith("sys") && { title: "", class: "number", cell: (group) => scale(page, job, group) },
+    !job.Type.startsWith("sys") && !launches(job) && { title: "", class: "number", cell: (group) => scale(page, job, group) },
   ];
   const groups = job.TaskGroups;
   return card("Groups", table(columns, groups.slice(0, GROUPS_MAX)), groups.length > GROUPS_MAX && muted(`${GROUPS_MAX} of ${number(groups.length)}`));

@@ -11,7 +11,7 @@ const RESTART_MS = 120_000;
 
 const change = (job, part, body) => put(path`job/${job.ID}` + part, { namespace: job.Namespace }, body);
 
-export function jobActions(page, job) {
+export function jobActions(page, job, why) {
   const stop = (text, purge, consequence) => action(page, text, "Job.Deregister", {
     title: `${text} ${job.ID}?`, body: h("p", consequence), danger: true,
     async work() {
@@ -22,9 +22,10 @@ export function jobActions(page, job) {
   });
   const edit = !job.ParentID && h("a.button", { href: to.job(job.ID, job.Namespace, "edit") }, "Edit");
   if (job.Stop) return [edit, start(page, job), stop("Purge", true, "The job and its versions are deleted. This cannot be undone.")];
+  const launches = job.Periodic || job.ParameterizedJob;
   return [
     edit,
-    job.Status === "running" && !(job.Periodic || job.ParameterizedJob) && action(page, "Restart", "Allocations.Restart", {
+    job.Status === "running" && !launches && !["blocked", "pending"].includes(why.Health) && action(page, "Restart", "Allocations.Restart", {
       title: `Restart ${job.ID}?`, work: (_, dialog) => restart(job, dialog),
       body: h("p", "Its allocations are restarted in place, each after the one before runs again. Closing this dialog stops that."),
     }),
@@ -44,6 +45,7 @@ function start(page, job) {
 
 async function restart(job, { signal, report }) {
   const query = { namespace: job.Namespace };
+  addEventListener("beforeunload", (event) => event.preventDefault(), { signal });
   const all = await get(path`job/${job.ID}/allocations`, query);
   const allocs = all.filter((each) => each.ClientStatus === "running" && each.DesiredStatus === "run");
   for (const [at, { ID, Name }] of allocs.entries()) {

@@ -107,7 +107,7 @@ export async function listing(page, name, scope = {}, title = "") {
       !title && name !== "nodes" && namespaceChoice(page.query("namespace"), (next) => change({ namespace: next })),
     ];
     return card(title, [
-      !title && h("header", h(".actions", tools), muted(`${number(frame.Total)} in all`)),
+      !title && h("header", h(".actions", tools), h("span.muted.wide", `${number(frame.Total)} in all`)),
       frame.Problem ? empty(`Your token may not see this: ${frame.Problem}.`)
         : table(COLUMNS[name].filter((each) => !isKnown(each)), frame.rows, nothing, { sort, reverse, by }),
       footer(),

@@ -78,7 +78,7 @@ export async function signIn(page) {
     methods.map((each) => button(`Sign in with ${each.Name}`, () => beginLogin(each.Name).catch(failed), { kind: "primary" })),
     field("Token", h("input.mono", { type: "password", name: "secret", required: true, autocomplete: "off" })),
     h("button", { class: !methods.length && "primary" }, "Sign in"),
-    h("p.muted", "Paste the secret ID of an ACL token, or run ", mono("encamp ui"), " to sign in with the token of your terminal."))));
+    h("p.muted", "Paste the secret ID of an ACL token, or run ", h("code.whole", "encamp ui"), " to sign in with the token of your terminal."))));
 }
 
 export function account(page) {
@@ -103,6 +103,6 @@ export function closed(page) {
   const choice = (title, text, setting) => card(title, [h("p.note", text), h("pre.code", setting)]);
   return () => h(".narrow",
     heading("The web page is not enabled", { note: "This cluster does not let HTTP read or change its jobs. Add one of these settings to the configuration of all servers, and restart them." }),
-    choice("With tokens", ["Users sign in, and have the rights of their tokens. ", mono("encamp help acls"), " has the steps."], "acl { enabled = true }"),
+    choice("With tokens", ["Users sign in, and have the rights of their tokens. ", h("code.whole", "encamp help acls"), " has the steps."], "acl { enabled = true }"),
     choice("Without tokens", "Every user and every task that reaches this port may then do everything.", 'http { access = "open" }'));
 }

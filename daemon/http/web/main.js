@@ -129,7 +129,7 @@ function failure(opened, error) {
   if (error.status === 403 && session.hasAcls && !session.token) return signIn(opened);
   if (error.status === 0 || error.status >= 500) setTimeout(() => opened === page && navigate(), RETRY_MS);
   opened.title = { 403: "Not allowed", 404: "Not found" }[error.status] ?? "This view cannot be shown";
-  return () => [heading(opened.title), notice("bad", sentence(error.message))];
+  return () => [heading(opened.title), notice("bad", sentence(error.message)), error.status === 404 && h("p", link(to.page(""), "Go to the overview"))];
 }
 
 async function navigate() {

@@ -84,7 +84,7 @@ export async function node(page, name) {
     facts([
       ["ID", h("span.mono", { title: id }, id.slice(0, 8))], ["Datacenter", node.Datacenter], ["Pool", node.NodePool], ["Class", node.NodeClass],
       ["Address", node.Attributes?.["unique.network.ip-address"] && mono(node.Attributes["unique.network.ip-address"])],
-      ["System", [node.Attributes?.["os.name"], node.Attributes?.["os.version"]].join(" ").trim()], ["Version", node.Attributes?.["encamp.version"] ?? node.Attributes?.["nomad.version"]],
+      ["System", [node.Attributes?.["os.name"], node.Attributes?.["os.version"]].join(" ").trim()], ["Version", node.Attributes?.["nomad.version"]],
     ]),
     node.DrainStrategy && notice("warn", "This node is being drained.",
       node.DrainStrategy.Deadline > 0 && [" Remaining allocations are stopped ", ago(node.DrainStrategy.ForceDeadline), "."]),

@@ -18,7 +18,7 @@ function tile(title, list, counts, main) {
     h("h2", link(to.page(list), title)),
     h("p", h("b", number(sum(main.map((each) => counts?.[each] ?? 0)))), muted(` ${main[0]}`),
       ["jobs", "clients"].includes(list) && muted(` of ${number(total)}`)),
-    stacked(counts, href));
+    stacked(counts, href, (status) => tone(list === "deployments" && status === "running" ? "deploying" : status)));
 }
 
 const pick = (name, ...wanted) => COLUMNS[name].filter((each) => wanted.includes(each.sort));
@@ -62,7 +62,7 @@ export async function overview(page) {
             link(to.page("topology"), "Topology"))),
         h(".stack",
           card("Deployments in progress", rows(deployments, pick("deployments", "job", "status", "healthy"), "None.")),
-          card("Recent events", jobs.Lately?.length ? h("ul.timeline", jobs.Lately.map(news)) : empty("None.")))),
+          card("Recent events", jobs.Lately?.length ? h("ul.timeline", jobs.Lately.slice(0, ROWS).map(news)) : empty("None.")))),
     ];
   };
 }

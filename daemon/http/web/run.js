@@ -38,9 +38,12 @@ export async function run(page, name) {
   const attempt = (work) => async () => {
     if (isBusy) return;
     [isBusy, problem] = [true, ""];
+    page.draw();
     await work().catch((error) => (problem = error.message));
     isBusy = false;
     page.draw();
+    // on a narrow screen, the plan is below the text
+    requestAnimationFrame(() => innerWidth <= 1150 && document.querySelector(".even > :last-child")?.scrollIntoView());
   };
   const outdate = () => ((planned = null), page.draw());
 
@@ -91,7 +94,7 @@ export async function run(page, name) {
       ]),
       card("Plan", h(".padded.stack", { "aria-live": "polite" },
         problem && notice("bad mono", problem),
-        planned ? planView(planned.answer) : !problem && muted("A plan shows what would change. Nothing changes until you run it.")),
+        planned ? planView(planned.answer) : !problem && muted(isBusy ? "Asking the servers…" : "A plan shows what would change. Nothing changes until you run it.")),
       planned && button("Run", submit, { kind: "primary" }))),
   ];
 }

@@ -90,8 +90,8 @@ export function meter(part, whole, text, kind) {
   return h("span.meter", h("span.bar", { "aria-hidden": "true" }, fill), h("span", text));
 }
 
-/** Counts by status as one bar, with a legend. `href(status)` makes links of it. */
-export function stacked(counts, href) {
+/** Counts by status as one bar, with a legend. `href(status)` makes links of it, and `tone(status)` colours it. */
+export function stacked(counts, href, tone) {
   const rank = ([status]) => ["good", "busy", "warn", "bad", "quiet"].indexOf(tone(status));
   const shown = Object.entries(counts ?? {}).filter(([, count]) => count > 0).sort((a, b) => rank(a) - rank(b));
   const total = sum(shown.map(([, count]) => count));

@@ -7,7 +7,9 @@ other work in between.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Generator, Iterable
+from collections.abc import Callable, Generator, Iterable, Sequence
+from functools import cache, partial
+from operator import attrgetter
 from typing import TypeVar
 
 from daemon.api.rights import Rights
@@ -16,7 +18,7 @@ from daemon.model.base import NS_PER_S
 from daemon.model.job import Job
 from daemon.model.summary import JobSummary
 from daemon.server.job_health import counts_of, health_of
-from daemon.server.views.tables import node_status
+from daemon.server.views.tables import TABLES, Row, node_status
 from daemon.state.state import State
 
 T = TypeVar("T")
@@ -25,6 +27,9 @@ T = TypeVar("T")
 AT_ONCE = 256
 #: what depends on the time is read again this often, even if the state has not changed.
 FRESH_NS = 10 * NS_PER_S
+_HEALTH = TABLES["jobs"].columns.index("status")
+_STATUSES = ("running", "pending", "failed", "lost", "unknown", "complete", "queued")
+_NUMBERS = attrgetter("running", "starting", *_STATUSES[2:])
 
 
 class Counts:
@@ -35,8 +40,8 @@ class Counts:
         self._rights = rights
         self._known: dict[str, tuple[object, dict[str, int]]] = {}
 
-    def read(self, now_ns: int) -> Generator[None, None, Overview]:
-        """The counts now."""
+    def read(self, now_ns: int, jobs: Sequence[Row] | None = None) -> Generator[None, None, Overview]:
+        """The counts now. `jobs`: the rows of all jobs, if the caller has them; their health is costly to compute."""
         state = self._state
 
         def health(job: Job) -> dict[str, int]:
@@ -49,7 +54,9 @@ class Counts:
                 )
             ),
             # the health of a job follows from several tables, and from the time
-            jobs=(
+            jobs=dict(Counter(row[_HEALTH] for row in jobs))
+            if jobs is not None
+            else (
                 yield from self._counted(
                     "jobs", "list-jobs", state.jobs, health, (state.index, now_ns // FRESH_NS)
                 )
@@ -79,8 +86,9 @@ class Counts:
         known = self._known.get(table)
         if known is None or known[0] != index:
             found: Counter[str] = Counter()
+            may_read = cache(partial(self._rights.has, capability))
             for at, each in enumerate(list(objects())):
-                if self._rights.has(capability, getattr(each, "namespace", "")):
+                if may_read(getattr(each, "namespace", "")):
                     for status, number in count(each).items():
                         found[status] += number
                 if at % AT_ONCE == 0:
@@ -94,13 +102,9 @@ class Counts:
 
 
 def _of_summary(summary: JobSummary) -> dict[str, int]:
-    groups = summary.summary.values()
-    return {
-        "running": sum(group.running for group in groups),
-        "pending": sum(group.starting for group in groups),
-        "failed": sum(group.failed for group in groups),
-        "lost": sum(group.lost for group in groups),
-        "unknown": sum(group.unknown for group in groups),
-        "complete": sum(group.complete for group in groups),
-        "queued": sum(group.queued for group in groups),
-    }
+    found: dict[str, int] = {}
+    for group in summary.summary.values():
+        for status, number in zip(_STATUSES, _NUMBERS(group), strict=True):
+            if number:
+                found[status] = found.get(status, 0) + number
+    return found

@@ -11,7 +11,7 @@ from daemon.model.deployment import TERMINAL
 from daemon.server.views.tables import node_status
 from daemon.state.changes import Changes
 
-SHOWN = 8
+SHOWN = 20
 #: more than are shown, so that a busy team does not push out the notes of all others.
 KEPT = 256
 

@@ -180,7 +180,7 @@ def node_row(node: Node, cpu: int, memory: int, allocs: int, cpu_total: int, mem
         cpu,
         memory,
         allocs,
-        node.attributes.get("encamp.version", ""),
+        node.attributes.get("nomad.version", ""),
         cpu_total,
         memory_total,
     )

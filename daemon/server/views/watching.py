@@ -1,7 +1,7 @@
 """View.Stream: sends people what they watch, while it changes.
 
-Theory: any server answers from its own state. All watchers together may use BUDGET of a core: after a frame has cost
-so much, the next one waits accordingly. So the agent works on however many people watch, and in a small cluster they
+Theory: any server answers from its own state. All watchers together may use only a share of a core
+(`pacing.py`). So the agent works on however many people watch, and in a small cluster they
 still see four frames a second. Watchers of the same thing with the same rights share the work: each takes what another
 has found since its own last frame, and searches only if there is nothing new.
 """
@@ -12,6 +12,7 @@ import asyncio
 import time
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
+from functools import cache
 from typing import Any, NamedTuple, TypeVar
 
 from msgspec.structs import replace
@@ -34,6 +35,7 @@ from daemon.server.context import ServerContext
 from daemon.server.leader import Leader
 from daemon.server.views.capacity import allocs_on, capacity_of
 from daemon.server.views.overview import FRESH_NS, Counts
+from daemon.server.views.pacing import Pacing
 from daemon.server.views.recent import RecentEvents
 from daemon.server.views.tables import TABLES, Row
 from daemon.state.changes import Changes
@@ -44,8 +46,6 @@ R = TypeVar("R")
 PERIOD_S = 0.25
 #: seconds after which a frame is sent although nothing has changed, so that the client knows how old its data is.
 SILENCE_S = 5.0
-#: the share of a core that the frames of all watchers together may use. Waking and sending add about a third.
-BUDGET = 0.03
 #: seconds of work after which other tasks run.
 SLICE_S = 0.005
 #: rows in one frame.
@@ -90,8 +90,9 @@ class Views:
         self._watchers = 0
         self._found: dict[tuple[ViewSpec, Rights], Found] = {}
         self._reading = asyncio.Lock()
-        #: when the next frame may be made.
-        self._free_at = 0.0
+        self._pacing = Pacing()
+        #: processor time of the frame that is being made.
+        self._spent_s = 0.0
 
     def observe(self, changes: Changes) -> None:
         """Consumer of changes."""
@@ -127,13 +128,16 @@ class Views:
         sent, at, seen, asked = None, 0.0, 0, -1
         while True:
             index = self._context.state.index
-            oldest = min(seen + 1, index) if watcher.changed.value == asked else index
+            is_request = watcher.changed.value != asked
+            oldest = index if is_request else min(seen + 1, index)
             asked, spec, began = watcher.changed.value, watcher.spec, loop.time()
             rights = watcher.call.rights
             # one at a time: others who watch the same thing get what the first one has found
             async with self._reading:
                 found = await self._read(replace(spec, serial=0, start=0, count=0, key=""), rights, oldest)
-                counting = self._counts_for(rights).read(self._context.clock.now_ns())
+                has_all_jobs = (spec.table, spec.namespace, spec.search) == ("jobs", "*", "")
+                jobs = found.rows if has_all_jobs else None
+                counting = self._counts_for(rights).read(self._context.clock.now_ns(), jobs)
                 overview = await self._drive(counting) if watcher.has_counts else Overview()
             if rights is not watcher.call.rights:
                 # a policy has changed during the search
@@ -143,22 +147,28 @@ class Views:
                 frame = self._frame(spec, found, overview, watcher.call)
                 is_due = sent is None or _differs(frame, sent) or loop.time() - at > SILENCE_S
                 data = encode(frame) if is_due else b""
+            self._pacing.charge(self._spent_s, loop.time(), is_request=is_request)
+            self._spent_s = 0.0
             if data:
-                sent, at = frame, loop.time()
+                sent, at, watcher.last = frame, loop.time(), data
                 await stream.send(data)
             await self._rest(watcher, asked, began)
             if signal.value <= seen and watcher.changed.value == asked:
                 await _first(signal, seen, watcher.changed, asked, SILENCE_S)
+            if watcher.changed.value != asked and self._pacing.request_at > loop.time():
+                await asyncio.sleep(self._pacing.request_at - loop.time())
 
     async def _rest(self, watcher: _Watcher, asked: int, began: float) -> None:
-        """Wait until the next frame may be made. A new spec is answered at once, unless the budget is used up."""
-        now = asyncio.get_running_loop().time()
-        wait_s = max(began + PERIOD_S, self._free_at) - now
-        if wait_s > 0:
-            await watcher.changed.wait_past(asked, wait_s)
-        late_s = self._free_at - asyncio.get_running_loop().time() - 1.0
-        if late_s > 0:
-            await asyncio.sleep(late_s)
+        """Wait until the next update may be made, or until a new spec comes."""
+        now = asyncio.get_running_loop().time
+        until = max(began + PERIOD_S, self._pacing.update_at)
+        while watcher.changed.value == asked and until - now() > SILENCE_S:
+            await watcher.changed.wait_past(asked, SILENCE_S)
+            if watcher.changed.value == asked:
+                # or the client would take a long pause for a lost connection
+                await watcher.call.stream.send(watcher.last)
+        if until > now():
+            await watcher.changed.wait_past(asked, until - now())
 
     # ---- frames ----
 
@@ -218,7 +228,8 @@ class Views:
     ) -> R:
         """The result of a generator. All SLICE_S, other tasks run."""
         while True:
-            with self._charged() as began:
+            began = time.perf_counter()
+            with self._charged():
                 try:
                     take(next(steps))
                     while time.perf_counter() - began < SLICE_S:
@@ -228,13 +239,11 @@ class Views:
             await asyncio.sleep(0)
 
     @contextmanager
-    def _charged(self) -> Iterator[float]:
-        """What the block costs counts for the budget. Gives the time at which it began."""
-        began = time.perf_counter()
-        yield began
-        self._free_at = (
-            max(self._free_at, asyncio.get_running_loop().time()) + (time.perf_counter() - began) / BUDGET
-        )
+    def _charged(self) -> Iterator[None]:
+        """Count the processor time of the block; on a busy machine, the clock would count that of others too."""
+        began = time.thread_time()
+        yield
+        self._spent_s += time.thread_time() - began
 
     async def _read(self, spec: ViewSpec, rights: Rights, oldest: int) -> Found:
         """The table, at this index of the state or a later one."""
@@ -258,6 +267,7 @@ class Views:
         if not rights.has_somewhere(capability):
             return Found(index, [], 0, 0, f"this list needs {needed(capability, '*')}")
 
+        @cache
         def is_shown(namespace: str) -> bool:
             # a node's page has all of its allocations
             return (bool(spec.node) or spec.namespace in ("*", namespace or "default")) and rights.has(
@@ -319,6 +329,8 @@ class _Watcher:
         self.has_counts = has_counts
         self.call = call
         self.changed = Signal()
+        #: the frame that it got last.
+        self.last = b""
 
     async def read(self, stream: Stream) -> None:
         """Take further specs until the client ends."""
@@ -329,6 +341,10 @@ class _Watcher:
 
 def _matcher(search: str) -> Callable[[Row], bool]:
     """Whether the text is found in a row, as a regular expression if it is one."""
+    if search.isascii() and search.replace("-", "").isalnum():
+        # the usual search, which is much faster without a regular expression
+        word = search.lower()
+        return lambda row: any(isinstance(cell, str) and word in cell.lower() for cell in row)
     import re2
 
     options = re2.Options()

@@ -151,6 +151,9 @@ client {
   alloc_dir                = "/srv/alloc"
   state_dir                = "/srv/state"
 }
+ui {
+  enabled = false
+}
 http {
   enabled  = false
   address  = "10.0.0.6"

@@ -65,10 +65,10 @@ def test_older_forms_set_what_they_set_in_nomad(load, tmp_path):
 
 def test_validate_prints_warnings_and_errors_and_starts_nothing(tmp_path, capsys):
     path = tmp_path / "agent.hcl"
-    path.write_text(f'data_dir = "{tmp_path}/data"\nserver {{ enabled = true }}\nui {{}}')
+    path.write_text(f'data_dir = "{tmp_path}/data"\nserver {{ enabled = true }}\nui {{\nlabel {{}}\n}}')
     assert main(["config", "validate", str(path)]) == 0
     out, err = capsys.readouterr()
-    assert "valid" in out and '"ui" has no effect' in err and not (tmp_path / "data").exists()
+    assert "valid" in out and '"label" has no effect' in err and not (tmp_path / "data").exists()
     path.write_text("server { enabled = true }")
     assert main(["config", "validate", str(path)]) == 1
     assert "data_dir is missing" in capsys.readouterr().err

@@ -8,6 +8,7 @@ import zlib
 
 import pytest
 
+from daemon.agent.http_setup import HttpSetup
 from daemon.api.access import Role
 from tests import ROOT
 from tests.support.aclkit import WITH_ACLS
@@ -28,6 +29,14 @@ async def kit(request):
     await kit.until("the feature level", lambda: kit.server.context.state.feature_level > 2)
     yield kit
     await kit.close()
+
+
+async def test_the_page_can_be_switched_off(kit):
+    http = HttpKit(kit, setup=HttpSetup(agent="", sockets=(), address="127.0.0.1", serves_ui=False))
+    for path in ("/", "/ui/jobs", "/ui/assets/main.js"):
+        status, text = await http.refusal("GET", path)
+        assert status == 404 and "ui { enabled = false }" in text
+    assert await http.get("/v1/jobs") == []
 
 
 async def test_a_closed_cluster_serves_the_page_and_no_data(kit):

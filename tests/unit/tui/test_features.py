@@ -156,3 +156,34 @@ async def test_logs_are_filtered_and_limited_in_age():
         assert len(log.plain.splitlines()) == 43 and log.plain.startswith("GET /cart/0 200")
         await slowly(hands, "a", "j", "enter")
         assert "-since 5m" in " ".join(hands.app.runner.ran[-1])
+
+
+async def test_a_drain_asks_for_its_deadline_and_shows_its_progress():
+    async with stage(first="nodes") as hands:
+        await slowly(hands, "D", "j", "enter")
+        assert "10 minutes?" in seen(hands.app) and not hands.app.runner.ran
+        await slowly(hands, "y")
+        drain, monitor = hands.app.runner.ran
+        assert "-deadline=10m" in drain and monitor == ("node", "drain", "-monitor", drain[-1])
+
+
+async def test_quitting_during_a_restart_asks_first(monkeypatch):
+    is_over, exits = asyncio.Event(), []
+
+    async def follow(words, namespace, check):
+        await is_over.wait()
+        yield ["done"]
+
+    async with stage(first="jobs") as hands:
+        monkeypatch.setattr(hands.app.runner, "follow", follow)
+        monkeypatch.setattr(hands.app, "exit", lambda: exits.append(True))
+        await slowly(hands, "ctrl+r", "y")
+        for quitting in ("q", "ctrl+c"):
+            await slowly(hands, quitting)
+            assert "billing is being restarted" in seen(hands.app)
+            await slowly(hands, "n")
+        assert not exits
+        await slowly(hands, "q", "y")
+        is_over.set()
+        await slowly(hands, "j", "q")
+        assert len(exits) == 2

@@ -46,7 +46,9 @@ def test_the_registry_is_sound():
             name = f"action_{action.id.partition('(')[0]}"
             assert hasattr(Tui, name) or hasattr(Page, name), action.id
         if action.command:
-            words = [word.format_map(Counter()) if "{" in word else word for word in action.command]
+            words = [
+                word.format_map(Counter(deadline="force")) if "{" in word else word for word in action.command
+            ]
             entry, rest = _split(words)
             load(entry).make_context(entry.path, list(rest), resilient_parsing=False)
     for action in ACTIONS:
@@ -102,8 +104,8 @@ async def test_a_dangerous_action_asks_first():
         assert not hands.app.runner.ran
         await hands.press("K", "y")
         assert hands.app.runner.ran == [("job", "stop", "-detach", "-yes", "checkout")]
-        await hands.press("4", "D", "y")
-        assert hands.app.runner.ran[-1][:4] == ("node", "drain", "-enable", "-detach")
+        await hands.press("4", "D", "enter", "y")
+        assert hands.app.runner.ran[-2][:4] == ("node", "drain", "-enable", "-detach")
 
 
 async def test_read_only_hides_what_changes():
@@ -234,7 +236,9 @@ def test_actions_are_found_by_their_id():
 async def test_an_action_on_several_marked_rows():
     async with stage() as hands:
         await hands.press("2", "space", "j", "space", "K")
-        assert "2 times: stop the job?" in seen(hands.app) and "billing, images" in seen(hands.app)
+        assert "For each of these 2: stop the job?" in seen(hands.app) and "billing, images" in seen(
+            hands.app
+        )
         await hands.press("y")
         stopped = [words[-1] for words in hands.app.runner.ran if words[:2] == ("job", "stop")]
         assert stopped == ["billing", "images"] and not hands.app.page.grid.marked
@@ -296,6 +300,8 @@ async def test_footer_menu_and_help_name_the_users_own_keys(tmp_path, monkeypatc
         await hands.press("n", "m")
         assert re.search(r"logs +L", seen(hands.app))
         await hands.press("escape", "question_mark")
+        assert re.search(r"L +logs", seen(hands.app))
+        await hands.press("tab")
         assert re.search(r"W +stop and delete the job +purge_job", seen(hands.app))
 
 

@@ -73,7 +73,7 @@ async def test_a_job_is_watched_explained_and_stopped(kit):
         await kit.run_and_settle(make_job("web", count=2))
         await live.shows("web", "0/2")
         await live.press("2", "enter")
-        await live.shows("ID", "= web", "Summary")
+        await live.shows("Submit Date", "Summary")
         await live.press("tab")
         await live.shows('Job "web"')
         await live.press("tab")
@@ -118,8 +118,8 @@ async def test_topology_and_lists_show_only_what_a_token_may_read(kit):
         await live.shows("Capacity", "reserved")
         for page, words in (
             ("topology", "ours.ours[0]"),
-            ("variables", "1 variable"),
-            ("volumes", "1 volume"),
+            ("variables", "Variables  1"),
+            ("volumes", "Volumes  1"),
         ):
             live.app.action_page(page)
             assert "theirs" not in await live.shows(words)
@@ -225,3 +225,24 @@ async def test_another_server_takes_over_as_soon_as_the_first_one_has_ended(kit,
         await kit.node("n1")
         await live.shows("1 ready")
         assert app.runner.settings.address == kit.address
+
+
+async def test_a_region_whose_servers_have_died_can_be_left(kit, tmp_path):
+    west = Listener(kit.dispatcher)
+    app = Tui(Settings(await west.start(Address("ipc", str(tmp_path / "west.sock"))), "operator.key"))
+    async with app.run_test(size=(110, 30)) as pilot:
+        live = Live(app, pilot)
+        await live.shows("leader first")
+        # the user came here from the region `global`, and the server that the UI was started with is gone too
+        await west.close()
+        app.runner.settings.region = "west"
+        app.stream.known = {
+            "west": (),
+            "global": (KnownServer(name="first", address=kit.address, status="alive"),),
+        }
+        await live.shows(" old: ")
+        await live.press("at")
+        await live.shows("Regions")
+        await live.press("enter")
+        await live.shows("leader first")
+        assert (app.runner.settings.address, app.runner.settings.region) == (kit.address, "global")

@@ -71,10 +71,10 @@ class Witness:
             if verb in DANGEROUS or verb == "migrate":
                 self.dangerous += 1
                 # one question may stand for several marked rows
-                asked = [each for each in self.confirmed if verb in each or " times: " in each]
+                asked = [each for each in self.confirmed if verb in each or "for each of" in each]
                 if not asked:
                     self.unconfirmed.append(words)
-                elif " times: " not in asked[0]:
+                elif "for each of" not in asked[0]:
                     self.confirmed.remove(asked[0])
             return method(runner, words, *more, **options)
 

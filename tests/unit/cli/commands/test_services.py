@@ -94,3 +94,13 @@ def test_the_status_of_an_allocation_has_a_table_of_its_checks(agent: ScriptedAg
         out = encamp("alloc", command, "8a1f").out
         assert "web      (group)  alive  healthiness  failure  refused" in out
     assert json.loads(encamp("alloc", "checks", "-json", "8a1f").out)["x"]["Status"] == "failure"
+
+
+def test_an_empty_list_is_checked_for_an_unknown_namespace(agent: ScriptedAgent, encamp: Encamp) -> None:
+    def missing(request: Any) -> None:
+        raise NotFound(f"there is no namespace {request.name!r}")
+
+    agent.on(api.SERVICE_LIST, api.ServiceListResponse())
+    agent.on(api.NAMESPACE_GET, missing)
+    result = encamp("service", "list", "-namespace", "prdo")
+    assert result.code == 1 and "no namespace 'prdo'" in result.err

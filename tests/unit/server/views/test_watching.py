@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from contextlib import asynccontextmanager
 
 import pytest
@@ -11,6 +12,7 @@ from daemon.api.views import ViewFrame, ViewRequest, ViewSpec
 from daemon.model.base import decode, encode
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.policies import ReschedulePolicy
+from daemon.server.views.pacing import BURST_S, REQUESTS_SHARE, Pacing
 from tests.support.clusterkit import Host, MemoryConnection, Network
 from tests.support.serverkit import make_job, make_node
 
@@ -143,3 +145,26 @@ async def test_a_system_job_is_wanted_on_each_node(kit):
         frame = await watched.frame()
         assert column(frame, "wanted") == [3]
         assert [each.status for each in frame.servers] == ["alive"]
+
+
+async def test_costly_updates_neither_delay_a_request_nor_look_like_a_lost_connection(kit, monkeypatch):
+    monkeypatch.setattr("daemon.server.views.pacing.UPDATES_SHARE", 1e-9)
+    clock = asyncio.get_running_loop().time
+    async with screen(kit, namespace="*") as watched:
+        await watched.frame()
+        await kit.run_and_settle(make_job("web"))
+        await watched.until(lambda frame: frame.rows)
+        began = clock()
+        frame = await watched.look(namespace="*", search="WEB")
+        assert column(frame, "id") == ["web"] and clock() - began < 1
+        assert (await watched.look(namespace="*")).overview.jobs == frame.overview.jobs == {"blocked": 1}
+        await watched.frame()
+        assert clock() - began < 7
+
+
+def test_requests_wait_only_after_a_burst():
+    pacing = Pacing()
+    pacing.charge(BURST_S, 100, is_request=True)
+    assert pacing.request_at == 100 and not pacing.update_at
+    pacing.charge(0.5, 100, is_request=True)
+    assert pacing.request_at == 100 + 0.5 / REQUESTS_SHARE

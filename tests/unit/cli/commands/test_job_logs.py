@@ -1,0 +1,71 @@
+"""`job logs -f` with more logs than streams, and with a node that cannot be reached."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+
+import pytest
+from msgspec.structs import replace
+
+from daemon.api import catalog as api
+from daemon.api.alloc_files import FileFrame
+from daemon.cli.commands import job_logs
+from daemon.model.base import encode
+from daemon.model.enums import ClientStatus, JobStatus
+from daemon.model.errors import Unavailable
+from tests.support.cli.records import ALLOC, ALLOC_3, NOW_NS, make_job, running
+from tests.unit.cli.test_true_answers import serve_job
+
+LOG = b"one\ntwo\nthree\n"
+
+
+@pytest.fixture(autouse=True)
+def quick_turns(monkeypatch):
+    monkeypatch.setattr(job_logs, "LOOK_AGAIN_S", 0.02)
+
+
+def serve(agent, interrupt, allocs=(ALLOC, ALLOC_3)):
+    """Each stream sends the log from its start, as far as it is written; all but the third end in `interrupt`."""
+    opened = Counter()
+
+    async def logs(request, stream):
+        opened[request.id] += 1
+        data = LOG[: (6, 9, None)[min(opened[request.id], 3) - 1]]
+        await stream.send(b"")
+        await stream.send(
+            encode(FileFrame(data=data, file="t.stdout.0", offset=len(data), times=((0, NOW_NS),)))
+        )
+        if data != LOG:
+            await interrupt()
+
+    serve_job(agent, replace(make_job(), status=JobStatus.DEAD), tuple(running(id=each) for each in allocs))
+    agent.on_stream(api.FS_LOGS, logs)
+
+
+async def unreachable():
+    raise Unavailable("the node is not connected", retry_after_s=3)
+
+
+def test_a_log_continues_where_it_was_interrupted(agent, encamp):
+    serve(agent, unreachable, (ALLOC,))
+    result = encamp("job", "logs", "-f", "-stdout", "web")
+    assert (result.code, result.out.split()[1::2]) == (0, ["one", "two", "three"])
+    assert result.err.count("its logs continue") == 1
+
+
+def test_the_log_of_a_lost_allocation_is_given_up(agent, encamp):
+    serve_job(agent, replace(make_job(), status=JobStatus.DEAD), (running(client_status=ClientStatus.LOST),))
+    agent.on_stream(api.FS_LOGS, lambda request, stream: unreachable())
+    result = encamp("job", "logs", "-f", "-stdout", "web")
+    assert result.code == 1 and "1 of 1 could not be read" in result.err
+
+
+def test_more_logs_than_streams_take_turns(agent, encamp, monkeypatch):
+    monkeypatch.setattr(job_logs, "STREAMS_MAX", 1)
+    serve(agent, lambda: asyncio.sleep(3600))
+    result = encamp("job", "logs", "-f", "-stdout", "web")
+    assert "in turns of 1" in result.err
+    for alloc in (ALLOC, ALLOC_3):
+        own = [line.split()[1] for line in result.out.splitlines() if line.startswith(alloc[:8])]
+        assert own == ["one", "two", "three"]
