@@ -43,7 +43,7 @@ def help_page(keymap: Mapping[str, str], frame: ViewFrame | None, *, read_only: 
     return Page(
         "Help",
         [
-            Pane("Keys", text="\n".join(keys), arrange=paragraphs_in_columns),
+            Pane("Keys", text="\n".join(keys), lay_out=paragraphs_in_columns),
             Pane("All bindings", text="\n".join(bindings)),
         ],
     )

@@ -36,7 +36,7 @@ class Lines(ScrollView, can_focus=True):
         #: the text is a job file, and gets syntax colours.
         self.is_code = False
         #: arranges the lines for a width.
-        self.arrange: Callable[[Sequence[Text], int], list[Text]] | None = None
+        self.lay_out: Callable[[Sequence[Text], int], list[Text]] | None = None
         self._texts: list[Text] = []
         self._problem: list[Text] = []
         #: what is drawn: the texts, or their parts when they are wrapped.
@@ -68,7 +68,7 @@ class Lines(ScrollView, can_focus=True):
     def _draw(self) -> None:
         width = max(10, self.scrollable_content_region.width)
         # one column stays free for the scroll bar, which may appear
-        arranged = self.arrange(self._texts, max(10, self.size.width - 1)) if self.arrange else self._texts
+        arranged = self.lay_out(self._texts, max(10, self.size.width - 1)) if self.lay_out else self._texts
         texts = [*self._problem, *arranged]
         self._drawn = [part for text in texts for part in wrapped(text, width)] if self.wraps else texts
         longest = max((text.cell_len for text in self._drawn), default=0)
@@ -80,7 +80,7 @@ class Lines(ScrollView, can_focus=True):
 
     def on_resize(self) -> None:
         """Wrap again, and keep the end visible."""
-        if self.wraps or self.arrange or self.follows:
+        if self.wraps or self.lay_out or self.follows:
             self._draw()
 
     def render_line(self, y: int) -> Strip:

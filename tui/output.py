@@ -42,7 +42,7 @@ class Pane(NamedTuple):
     #: the paragraph with this heading, and those after it, come first.
     section: str = ""
     #: arranges a fixed text for a width.
-    arrange: Callable[[Sequence[Text], int], list[Text]] | None = None
+    lay_out: Callable[[Sequence[Text], int], list[Text]] | None = None
 
 
 class Output(Lines):
@@ -55,7 +55,7 @@ class Output(Lines):
         self.pane = pane
         self.wraps, self.is_code = pane.is_prose, pane.is_code
         is_report = pane.command and pane.again != "never" and not pane.is_code
-        self.arrange = report if is_report else pane.arrange
+        self.lay_out = report if is_report else pane.lay_out
         self._namespace = namespace
         self._reading: Worker[None] | None = None
         #: index of the cluster's state when the text was read; None: it must be read again.

@@ -122,9 +122,11 @@ def test_a_failing_job_is_found_understood_and_mended(cluster: LocalCluster, tmp
         # the node with work is drained, and the other one takes it
         terminal.press("4")
         terminal.shows("node1", "node2")
-        terminal.press("D")
+        terminal.press("D", "Enter")
         terminal.shows("Migrate all allocations off node node1,")
         terminal.press("y")
+        terminal.shows("Nodes › node1", "Drain")
+        terminal.press("q")
         terminal.shows("ineligible")
         terminal.press("j", "Enter")
         terminal.shows("Nodes › node2")
