@@ -198,7 +198,8 @@ class TopologyPage(Page):
 
     def __init__(self) -> None:
         self._map, self._cards = HeatMap(), Cards()
-        self._cards.display = False
+        #: not read from `display`, which is always false while the page is closed.
+        self._has_cards = self._cards.display = False
         super().__init__("Topology", [Pane("Topology", "nodes", {"count": 20_000, "with_allocs": True})])
 
     def body(self) -> Widget:
@@ -227,19 +228,16 @@ class TopologyPage(Page):
     def _choose_form(self) -> None:
         if self.query(Topology):
             has_room = blocks.layout_of(len(self._cards.nodes), *self.content.size) is not None
-            is_other = has_room != self._cards.display
-            self._cards.display, self._map.display, self._map.is_old = (
-                has_room,
-                not has_room,
-                bool(self.app.lost),
-            )
+            is_other, self._has_cards = has_room != self._has_cards, has_room
+            self._cards.display, self._map.display = has_room, not has_room
+            self._map.is_old = bool(self.app.lost)
             if is_other:
                 self.draw()
 
     @property
     def selected(self) -> tuple[str, Row | None]:
         """The node or the allocation under the cursor."""
-        if self._cards.display and self._cards.nodes:
+        if self._has_cards and self._cards.nodes:
             return self._cards.selected
         cell = self._map.cell
         return "nodes", heat.worst(cell, self._map.source) if cell is not None else None
@@ -250,7 +248,7 @@ class TopologyPage(Page):
         row = self.selected[1]
         return [
             *([row] if row else []),
-            *([*self._cards.nodes, *self._cards.allocs] if self._cards.display else []),
+            *([*self._cards.nodes, *self._cards.allocs] if self._has_cards else []),
         ]
 
     def show_usage(self) -> None:
@@ -260,10 +258,10 @@ class TopologyPage(Page):
 
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
         """The cards show CPU and memory at once."""
-        return not self._cards.display if action == "measure" else super().check_action(action, parameters)
+        return not self._has_cards if action == "measure" else super().check_action(action, parameters)
 
     def _move(self, down: int, right: int) -> None:
-        (self._cards if self._cards.display and self._cards.nodes else self._map).move(down, right)
+        (self._cards if self._has_cards and self._cards.nodes else self._map).move(down, right)
         self.draw()
 
     def action_measure(self) -> None:

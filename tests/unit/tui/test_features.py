@@ -187,3 +187,12 @@ async def test_quitting_during_a_restart_asks_first(monkeypatch):
         is_over.set()
         await slowly(hands, "j", "q")
         assert len(exits) == 2
+
+
+async def test_the_topology_can_be_drawn_while_its_widgets_are_removed():
+    async with stage(first="topology", nodes=2) as hands:
+        page = hands.app.page
+        removal = page.query("Cards").remove()
+        page.draw()
+        assert page.selected[1]["name"] == "compute-0000"
+        await removal
