@@ -127,9 +127,12 @@ class Client:
     async def call_raw(self, name: str, body: bytes, *, timeout_s: float = 10.0) -> bytes:
         """The same as `call`, for a body that the caller has encoded. The answer stays encoded, too."""
         loop, method = asyncio.get_running_loop(), OPERATIONS.get(name)
+        is_urgent = method is not None and method.is_urgent
         if self._link is not None and self.connected:
             peer = self._link.peer
         else:
+            # the server gets only what is left of the time, so a timeout is no reason to leave it
+            is_urgent = False
             until = loop.time() + timeout_s
             peer = await self._ready(timeout_s)
             timeout_s = until - loop.time()
@@ -140,7 +143,7 @@ class Client:
                 self._on_failure(peer, self._failover.should_switch, error)
             raise
         except DeadlineExceeded as error:
-            if method is not None and method.is_urgent:
+            if is_urgent:
                 self._on_failure(peer, self._failover.should_switch_after_timeout, error)
             raise
         if method is not None and method.is_write:

@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import shutil
 import time
+from collections.abc import Iterator
 
 from tests.meta.bench.fleet import LIMIT_S, REST_S, SETTLE_S, cancel_on_sigterm
 from tests.meta.bench.fleet_site import processor_s, site, traffic
@@ -19,14 +20,14 @@ NODES = (10, 1_000, 5_000, 10_000)
 ALLOCATIONS = (100_000, 300_000, 1_000_000)
 
 
-def run(scale: float) -> list[Figure]:
+def run(scale: float) -> Iterator[Figure]:
     """Measure."""
     if shutil.which("ss") is None:
         raise SystemExit("growth: counting the traffic needs `ss`; install iproute2")
-    sizes = sorted({max(NODES[0], round(nodes * scale)) for nodes in NODES})
-    figures = [asyncio.run(with_nodes(nodes, scale)) for nodes in sizes]
-    jobs = sorted({max(1, round(allocs * scale / COUNT)) for allocs in ALLOCATIONS})
-    return figures + [asyncio.run(with_allocations(count, scale)) for count in jobs]
+    for nodes in sorted({max(NODES[0], round(nodes * scale)) for nodes in NODES}):
+        yield asyncio.run(with_nodes(nodes, scale))
+    for jobs in sorted({max(1, round(allocs * scale / COUNT)) for allocs in ALLOCATIONS}):
+        yield asyncio.run(with_allocations(jobs, scale))
 
 
 async def with_nodes(nodes: int, scale: float) -> Figure:

@@ -19,12 +19,14 @@ import zmq
 from daemon.api import catalog as api
 from daemon.api.access import Caller, Principal, Role
 from daemon.consensus.sockets import RaftSockets
-from daemon.model.errors import InvalidInput, PermissionDenied, Unavailable
+from daemon.model.errors import DeadlineExceeded, InvalidInput, PermissionDenied, Unavailable
 from daemon.rpc.address import parse_address
 from daemon.rpc.client import Client
 from daemon.rpc.cluster_key import ClusterSecrets, derive, new_cluster_key, operator_keys
 from daemon.rpc.dispatch import Call, Dispatcher
+from daemon.rpc.failover import Failover
 from daemon.rpc.keys import Kind, key_text, write_private
+from daemon.rpc.peer import Peer
 from daemon.rpc.sync_client import Connection
 from daemon.rpc.transport import idle_timeout, preauth_limit
 from daemon.rpc.transport.curve import (
@@ -197,6 +199,24 @@ async def test_the_next_server_is_taken_when_one_dies(cluster: ClusterSecrets) -
                 await asyncio.wait_for(call, 5)
             assert await ask(client) == other.listener.address
             assert str(client.address) == other.listener.address
+
+
+@pytest.mark.parametrize("waits", [True, False])
+async def test_a_heartbeat_that_has_waited_for_its_connection_is_no_reason_to_leave_the_server(
+    cluster: ClusterSecrets, monkeypatch, waits: bool
+) -> None:
+    async def late(*arguments, **options):
+        raise DeadlineExceeded("no answer")
+
+    counted = []
+    monkeypatch.setattr(Failover, "should_switch_after_timeout", lambda self, now_s: counted.append(now_s))
+    async with serving(cluster) as server, calling(server, credentials=cluster.credentials) as client:
+        if not waits:
+            await ask(client)
+        monkeypatch.setattr(Peer, "call_raw", late)
+        with pytest.raises(DeadlineExceeded):
+            await client.call(api.NODE_HEARTBEAT, api.NodeHeartbeatRequest(node_id="a", secret_id="b"))
+    assert len(counted) == (0 if waits else 1)
 
 
 async def test_a_handler_that_is_slow_to_end_keeps_nobody_from_the_next_server(
