@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import errno
 import os
+import re
 from collections.abc import Iterable
 from pathlib import Path
 
@@ -105,8 +106,12 @@ def mounts_below(root: Path) -> list[Path]:
     """Mount points at or below `root`, the deepest first."""
     real = os.path.realpath(root)
     found: list[str] = []
+    # a part of the path that the kernel does not escape: most lines need no decoding
+    plain = max(re.findall(rb"[\w-]*", os.fsencode(real)), key=len)
     with open("/proc/self/mountinfo", "rb") as lines:
         for line in lines:
+            if plain not in line:
+                continue
             target = os.fsdecode(line.split()[4].decode("unicode_escape").encode("latin-1"))
             if target == real or target.startswith(real + "/"):
                 found.append(target)

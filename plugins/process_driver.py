@@ -110,7 +110,7 @@ class ProcessDriver(SupervisedDriver):
         env = dict(task.env if command.env is None else command.env)
         path = env.get("PATH") or DEFAULT_PATH
         program = find_program(command.argv[0], task.task_dir, path)
-        machine, _ = self.supervisor.cgroups()
+        machine = self.supervisor.machine
         cgroup: dict[str, Any] | None = None
         if not join and machine is not None:
             limits = Limits(cpu_shares=task.limits.cpu_mhz, cores=",".join(map(str, task.limits.cores)))

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import gc
 import logging
 import socket
 import sys
@@ -109,6 +110,9 @@ async def serve(setup: HttpSetup) -> None:
         server_header=False,
         timeout_graceful_shutdown=1,
     )
+    # as in the agent: a long list would otherwise start dozens of collections, and some of all that is loaded
+    gc.freeze()
+    gc.set_threshold(10_000, 10, 10)
     server = uvicorn.Server(config)
     listeners = Listeners(server, [socket.socket(fileno=number) for number in setup.sockets])
     serving = asyncio.ensure_future(server.serve([]))

@@ -72,6 +72,12 @@ def _conversion(form: Shape, name: str) -> Callable[[Any], Any] | None:
 def _writer(kind: type[msgspec.Struct]) -> Callable[[Any], dict[str, Any]]:
     form, keys = shape_of(kind), keys_of(kind)
     order = [keys.get(name, "") for name in kind.__struct_fields__]
+    # most fields need no conversion, and a look at each of them would double the time
+    nested = [
+        keys[each.name]
+        for each in msgspec.structs.fields(kind)
+        if each.name in keys and each.type not in (str, int, bool, float)
+    ]
     special = [(key, name, convert) for name, key in keys.items() if (convert := _conversion(form, name))]
     constants, finish, omit_empty, values = (
         form.constants,
@@ -81,11 +87,12 @@ def _writer(kind: type[msgspec.Struct]) -> Callable[[Any], dict[str, Any]]:
     )
 
     def write(value: Any) -> dict[str, Any]:
-        found = {
-            key: each if type(each) in _SCALARS else to_nomad(each) if each != () and each != {} else None
-            for key, each in zip(order, values(value), strict=True)
-            if key
-        }
+        found = dict(zip(order, values(value)))  # noqa: B905 - strict would take a tenth of the time
+        found.pop("", None)
+        for key in nested:
+            each = found[key]
+            if type(each) not in _SCALARS:
+                found[key] = to_nomad(each) if each != () and each != {} else None
         for key, name, convert in special:
             found[key] = convert(getattr(value, name))
         if constants:

@@ -138,7 +138,7 @@ class ExecDriver(SupervisedDriver):
             config = configblock.decode(ExecConfig, task.config)
         except ConfigError as error:
             raise DriverError(f"task config: {error}") from error
-        machine, _ = self.supervisor.cgroups()
+        machine = self.supervisor.machine
         assert machine is not None
         key = key_of(task.id)
         bundle = self._bundles / key

@@ -79,7 +79,7 @@ class RawExecDriver(ProcessDriver):
             raise DriverError(f"task config: {error}") from error
         account = find_account(task.user or str(os.geteuid()))
         check_allowed(self.name, account, self._config.denied_host_uids, self._config.denied_host_gids)
-        machine, _ = self.supervisor.cgroups()
+        machine = self.supervisor.machine
         return await self.launch(
             task,
             self.command(task, config),

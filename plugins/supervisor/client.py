@@ -51,6 +51,7 @@ class SupervisorClient:
         #: the parent cgroup of all tasks of this node, relative to the roots of the hierarchies.
         self.cgroup_parent = find_parent(find_machine(), cgroup_parent_of(directory))
         self._keeper = Keeper(directory, logger, may_start=may_start, may_idle=may_idle)
+        self._machine: Machine | None = None
         self._waits: dict[str, asyncio.Task[TaskInfo]] = {}
 
     @classmethod
@@ -102,7 +103,7 @@ class SupervisorClient:
     async def protect_reservations(self, *, grown: bool) -> None:
         """Update the memory protection of `cgroup_parent`: after a task with a reservation has started (`grown`), or
         after any task was removed. A failure is logged; the tasks run all the same."""
-        machine, _ = self.cgroups()
+        machine = self.machine
         if machine is None or machine.version != 2:
             return
         parent = Path(machine.roots[""], self.cgroup_parent)
@@ -110,6 +111,12 @@ class SupervisorClient:
             await asyncio.to_thread(shared_cgroup.protect_reservations, parent, grown=grown)
         except OSError as error:
             self._keeper.logger.warning("cannot set the memory protection of %s: %s", parent, error)
+
+    @property
+    def machine(self) -> Machine | None:
+        """The usable cgroup hierarchies. Once found, they are kept: the list of mounts grows with each task."""
+        self._machine = self._machine or self.cgroups()[0]
+        return self._machine
 
     @staticmethod
     def cgroups() -> tuple[Machine | None, str]:

@@ -31,7 +31,7 @@ def _replace(path: str, content: Any, durable: bool) -> None:
     """Replace a file; a reader sees either the old or the new content."""
     fd = os.open(path + ".new", os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
     with open(fd, "w", encoding="utf-8") as file:
-        json.dump(content, file, separators=(",", ":"))
+        file.write(json.dumps(content, separators=(",", ":")))
         file.flush()
         if durable:
             os.fsync(fd)

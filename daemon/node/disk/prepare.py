@@ -132,10 +132,10 @@ def remove_tree(root: Path) -> None:
     """The same for any directory in which tasks could write."""
     if not root.exists():
         return
-    mounts.unmount_below(root)
-    left = mounts.mounts_below(root)
-    if left:
-        raise OSError(errno.EBUSY, "something is still mounted there; nothing was removed", str(left[0]))
+    if mounts.mounts_below(root):
+        mounts.unmount_below(root)
+        if left := mounts.mounts_below(root):
+            raise OSError(errno.EBUSY, "something is still mounted there; nothing was removed", str(left[0]))
     with Folder.at(root.parent) as parent:
         parent.remove(root.name)
 

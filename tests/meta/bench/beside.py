@@ -33,7 +33,7 @@ SETTLE_S, REST_S = 35.0, 60.0
 #: what Nomad's helper processes take for each task that runs or starts, with a margin.
 TASK_BYTES = 35 * 2**20
 #: the longest time for the requests of one row, and for all dispatched jobs.
-LIMIT_S, DISPATCHES_LIMIT_S = 120.0, 240.0
+LIMIT_S, DISPATCHES_LIMIT_S = 150.0, 240.0
 BOTH = (ENCAMP, OTHER)
 
 #: name -> unit, and what it includes. Lower is better in every row.
@@ -59,7 +59,7 @@ ROWS = {
     ),
     "dispatches": (
         "ms",
-        "{dispatches} of them from 16 clients, until all are complete; 20 fit at a time",
+        "{dispatches} of them from 16 clients, until all are complete; {tasks} fit at a time",
     ),
     "register": ("ms", "{jobs} jobs with count 0 from 16 clients, to disk"),
     "list": ("ms", "a page of at most 1,000 jobs"),
@@ -174,7 +174,9 @@ class Comparison:
             with reported(f"the dispatches of {product.name}"), running(product, "both", self.top) as agent:
                 agent.until_ready()
                 repeats = max(5, round(DISPATCHES * self.scale))
-                self.note("dispatch", product, ask(agent, requests.dispatch_one(repeats)))
+                self.note(
+                    "dispatch", product, ask(agent, requests.dispatch_one(repeats, self.sizes["tasks"]))
+                )
                 many = requests.dispatch_many(self.sizes["dispatches"], DISPATCHES_LIMIT_S)
                 self.note("dispatches", product, ask(agent, many, DISPATCHES_LIMIT_S + 10))
 

@@ -11,8 +11,6 @@ from collections.abc import Iterable
 from tests.meta.bench.beside_agents import HTTP_PORT, SLEEP
 from tests.meta.bench.http_api import CLIENTS, Client, job
 
-#: how many dispatched jobs fit on the node. Nomad starts two processes of its own for each task.
-AT_A_TIME = 20
 _DISPATCH = "/v1/job/short/dispatch"
 
 
@@ -39,12 +37,14 @@ async def ask_all(method: str, path: str, bodies: Iterable[bytes]) -> list[bytes
     return answers
 
 
+async def counts(client: Client, job_id: str) -> dict[str, int]:
+    """How many allocations of a job are in each state."""
+    return json.loads(await client.ask("GET", f"/v1/job/{job_id}/summary"))["Summary"].get("g", {})
+
+
 async def until(client: Client, job_id: str, state: str, count: int, pause_s: float) -> None:
-    """Poll a job's summary until `count` of its allocations are in the state."""
-    while True:
-        counts = json.loads(await client.ask("GET", f"/v1/job/{job_id}/summary"))["Summary"].get("g", {})
-        if counts.get(state) == count:
-            return
+    """Poll until `count` of a job's allocations are in the state."""
+    while (await counts(client, job_id)).get(state) != count:
         await asyncio.sleep(pause_s)
 
 
@@ -72,11 +72,12 @@ async def stop_tasks() -> None:
     await until(client, "many", "Running", 0, 0.2)
 
 
-async def dispatch_one(repeats: int) -> float:
+async def dispatch_one(repeats: int, at_a_time: int) -> float:
     """The median time of a job that is dispatched to an idle agent."""
     client, times = await connected(), []
+    # the node's 100,000 MB limit how many run at a time, and so the memory of Nomad's helpers
     short = changed_job(
-        "short", 1, {"command": "/bin/true"}, 99_000 // AT_A_TIME, ParameterizedJob={"Payload": "optional"}
+        "short", 1, {"command": "/bin/true"}, 99_000 // at_a_time, ParameterizedJob={"Payload": "optional"}
     )
     await client.ask("PUT", "/v1/jobs", short)
     for _ in range(repeats):
@@ -90,15 +91,20 @@ async def dispatch_one(repeats: int) -> float:
 
 async def dispatch_many(count: int, limit_s: float) -> float:
     """The time until all are complete. If they take longer than `limit_s`, that is returned as a lower bound."""
-    start = time.perf_counter()
+    start, failed = time.perf_counter(), 0
     try:
         async with asyncio.timeout(limit_s):
             answers = await ask_all("PUT", _DISPATCH, [b"{}"] * count)
             client = await connected()
             for answer in answers:
-                await until(client, json.loads(answer)["DispatchedJobID"], "Complete", 1, 0.05)
+                child = json.loads(answer)["DispatchedJobID"]
+                while not (found := await counts(client, child)).get("Complete") and not found.get("Failed"):
+                    await asyncio.sleep(0.05)
+                failed += not found["Complete"]
     except TimeoutError:
         print(f"the dispatched jobs were not complete after {limit_s:g} s: the next figure is a lower bound")
+    if failed:
+        print(f"{failed} dispatched jobs have failed: the next figure leaves out their further attempts")
     return ms_since(start)
 
 
