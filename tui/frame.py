@@ -17,6 +17,8 @@ from tui.formatting import DONE, SIGNS, status, trend
 
 #: keys in the footer, at most.
 FOOT_MAX = 12
+#: columns of the narrowest trend.
+_TREND_MIN = 6
 
 
 def head(
@@ -140,9 +142,15 @@ def counts_of(frame: ViewFrame, table: str) -> Mapping[str, int]:
 
 def overview(frame: ViewFrame, trends: Mapping[str, list[int]], width: int) -> list[Text]:
     """The counts of all tables, with their course over the last minutes."""
-    lines = [_counted(title, counts_of(frame, table), order, width) for title, table, order in _ROWS]
+
+    def within(room: int) -> list[Text]:
+        return [_counted(title, counts_of(frame, table), order, room) for title, table, order in _ROWS]
+
+    lines = within(width - 2 - _TREND_MIN)
     room = min(48, width - 2 - max(line.cell_len for line in lines))
-    for line, (_, table, _) in zip(lines, _ROWS if room >= 8 else (), strict=False):
+    if room < _TREND_MIN:
+        return within(width)
+    for line, (_, table, _) in zip(lines, _ROWS, strict=True):
         course = trend(trends.get(table, []), room)
         line.append(" " * (width - room - line.cell_len)).append("▁" * (room - len(course)), "bright_black")
         line.append(course, "cyan")

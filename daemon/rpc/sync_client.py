@@ -38,7 +38,7 @@ IDLE_TIMEOUT_S = 20.0
 
 
 class Calls(ABC):
-    """The calls and streams on a connection to one agent. Each thread may have one call or stream at a time."""
+    """The calls and streams on a connection to one agent. Only one thread may use it at a time."""
 
     def __init__(self, address: Address) -> None:
         self.address = address
@@ -67,6 +67,7 @@ class Calls(ABC):
                 )
             header, body = frame
             if header.call_id != call_id or header.from_initiator:
+                self._deliver(header, body)
                 continue
             if header.kind == Kind.ANSWER:
                 return decode(body, method.response)
@@ -90,10 +91,13 @@ class Calls(ABC):
         frame = self._receive(timeout_s)
         if frame is None:
             return False
-        stream = self._streams.get(frame[0].call_id)
-        if stream is not None and not frame[0].from_initiator:
-            stream._on_frame(*frame)
+        self._deliver(*frame)
         return True
+
+    def _deliver(self, header: Header, body: bytes) -> None:
+        stream = self._streams.get(header.call_id)
+        if stream is not None and not header.from_initiator:
+            stream._on_frame(header, body)
 
     @abstractmethod
     def _send(self, header: Header, body: bytes = b"") -> None:

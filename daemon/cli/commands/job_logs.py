@@ -95,8 +95,8 @@ class _Logs:
         self._has_waited = False
         #: followed outputs without a stream, in the order in which they get one.
         self._paused: list[Output] = []
-        #: allocations that have not ended, and those whose node was reported as unreachable.
-        self._alive: set[str] = set()
+        #: the nodes of the allocations that have not ended, and those that were reported as unreachable.
+        self._alive: dict[str, str] = {}
         self._unreachable: set[str] = set()
 
     def run(self) -> None:
@@ -169,7 +169,7 @@ class _Logs:
         if self._group:
             allocs = [each for each in allocs if each.task_group == self._group]
         alive = [each for each in allocs if not each.client_terminal]
-        self._alive = {each.id for each in alive}
+        self._alive = {each.id: each.node_name or each.node_id[:8] for each in alive}
         shown = allocs if self._everything or (first and not alive) else alive
         found = []
         for alloc in sorted(shown, key=lambda each: (each.create_index, each.name)):
@@ -204,9 +204,11 @@ class _Logs:
             return
         output.pause()
         self._paused.append(output)
-        if id_ not in self._unreachable:
-            self._unreachable.add(id_)
-            self._session.console.warn(f"{id_[:8]}: {error}; its logs continue when its node answers")
+        if (node := self._alive[id_]) not in self._unreachable:
+            self._unreachable.add(node)
+            self._session.console.warn(
+                f"node {node} cannot be reached, and its logs continue when it answers: {error}"
+            )
 
     def _failed(self, output: Output, error: EncampError) -> None:
         output.end()

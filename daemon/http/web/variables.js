@@ -112,7 +112,7 @@ function form(page, { Path, Namespace, ModifyIndex, Items }) {
   return () => card("Items", h("form.padded.stack", { onsubmit },
     !ModifyIndex && [
       field("Path", h("input.mono", { required: true, placeholder: "nomad/jobs/web", oninput: (event) => void (Path = event.target.value) })),
-      namespaceChoice(Namespace, (next) => (Namespace = next), []),
+      session.namespaces.length > 1 && field("Namespace", namespaceChoice(Namespace, (next) => (Namespace = next), [])),
     ],
     problem && notice("bad", problem),
     items.map(row),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import threading
 from collections import Counter
 
 import pytest
@@ -14,6 +15,7 @@ from daemon.cli.commands import job_logs
 from daemon.model.base import encode
 from daemon.model.enums import ClientStatus, JobStatus
 from daemon.model.errors import Unavailable
+from daemon.rpc.sync_client import Connection
 from tests.support.cli.records import ALLOC, ALLOC_3, NOW_NS, make_job, running
 from tests.unit.cli.test_true_answers import serve_job
 
@@ -69,3 +71,19 @@ def test_more_logs_than_streams_take_turns(agent, encamp, monkeypatch):
     for alloc in (ALLOC, ALLOC_3):
         own = [line.split()[1] for line in result.out.splitlines() if line.startswith(alloc[:8])]
         assert own == ["one", "two", "three"]
+
+
+def test_lines_that_arrive_during_the_search_for_new_allocations_are_kept(agent):
+    is_sent = threading.Event()
+
+    async def logs(request, stream):
+        await stream.send(LOG)
+        is_sent.set()
+
+    serve_job(agent, make_job())
+    agent.on_stream(api.FS_LOGS, logs)
+    with Connection.open(agent.address) as connection:
+        stream = connection.stream(api.FS_LOGS, api.LogsRequest(id=ALLOC, task="server"))
+        assert is_sent.wait(10)
+        connection.call(api.ALLOC_LIST, api.AllocListRequest())
+        assert stream.recv(10) == LOG
