@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 import time
-from datetime import datetime
 from typing import Any
 
 import click
@@ -46,6 +45,8 @@ class _Since(click.ParamType[int]):
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> int:
         if isinstance(value, int):
             return value
+        from datetime import datetime
+
         try:
             ago_s = seconds(value)
             at_s = datetime.fromisoformat(value).timestamp() if ago_s is None else time.time() - ago_s

@@ -22,6 +22,10 @@ DEFERRED: dict[str, dict[str, Any]] = {
     "msgspec.yaml": {},
     # click asks for translations of its messages, but comes with none
     "gettext": {"gettext": str, "ngettext": lambda one, many, count: one if count == 1 else many},
+    # before Python 3.12, the module defines all its classes in Python, and then replaces them with these
+    "datetime": {
+        name: each for name, each in vars(import_module("_datetime")).items() if not name.startswith("_")
+    },
     # all that `uuid` asks while it is imported
     "platform": {"system": lambda: os.uname().sysname},
 }

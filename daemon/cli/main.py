@@ -6,12 +6,14 @@ closed the pipe; the last prints no message. `job plan` and `job run` have addit
 
 from __future__ import annotations
 
+import atexit
 import codecs
 import gc
 import io
 import os
 import sys
 from collections.abc import Sequence
+from contextlib import suppress
 
 from daemon.cli import libraries
 
@@ -24,20 +26,33 @@ def main(args: Sequence[str] | None = None) -> int:
     """Run one command, and return its exit code.
 
     Without `args`, it reads the arguments of the process and may change process-wide settings, as in the console
-    script.
+    script. The process then ends with the returned code.
     """
     if args is not None:
         return _guarded(args)
     # a command creates little garbage: collections during imports and at the end would take a fifth of the time of a
     # short command
     gc.set_threshold(50_000, 10, 10)
+    codes: list[int] = []
+    # registered first, so it runs last
+    atexit.register(_skip_cleanup, codes)
     try:
         libraries.load()
-        return _guarded(sys.argv[1:])
+        codes.append(_guarded(sys.argv[1:]))
     except KeyboardInterrupt:
         return _interrupted()
     finally:
         gc.freeze()
+    return codes[0]
+
+
+def _skip_cleanup(codes: list[int]) -> None:
+    """End the process after its threads and exit handlers: freeing each object would take a twentieth of a command."""
+    if codes:
+        with suppress(OSError, ValueError):
+            sys.stdout.flush()
+            sys.stderr.flush()
+            os._exit(codes[0])
 
 
 def _guarded(args: Sequence[str]) -> int:

@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from daemon.api.job_list import JOB_LIST, JobStub
 from daemon.cli.session import Session
 from daemon.cli.text import table
 from daemon.model.errors import InvalidInput, NotFound
 
 if TYPE_CHECKING:
+    from daemon.api.job_list import JobStub
     from daemon.api.node_list import NodeStub
     from daemon.model.alloc import Allocation
     from daemon.model.deployment import Deployment
@@ -47,6 +47,8 @@ def check_prefix(typed: str, noun: str) -> None:
 
 def job(session: Session, typed: str) -> JobStub:
     """The job with that id, or the only one whose id begins with it. Launched jobs count only if no other matches."""
+    from daemon.api.job_list import JOB_LIST
+
     found = [stub for page in session.pages(JOB_LIST, prefix=typed) for stub in page.jobs]
     if not found:
         found = [stub for page in session.pages(JOB_LIST, prefix=typed, children=True) for stub in page.jobs]
@@ -69,6 +71,8 @@ def job(session: Session, typed: str) -> JobStub:
 def _alike(session: Session, typed: str) -> str:
     """Jobs with a similar id, from the first page of jobs."""
     import difflib
+
+    from daemon.api.job_list import JOB_LIST
 
     known = [stub.id for stub in session.call(JOB_LIST, per_page=_LOOKED_AT).jobs]
     return " or ".join(f'"{each}"' for each in difflib.get_close_matches(typed, known, n=2))

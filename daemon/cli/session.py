@@ -16,7 +16,6 @@ from daemon.cli.console import Console
 from daemon.cli.settings import Settings
 from daemon.model.base import NS_PER_S, to_json
 from daemon.model.errors import NotFound, PermissionDenied, Unavailable
-from daemon.model.levels import newest
 from daemon.rpc.address import Address
 
 Q = TypeVar("Q")
@@ -121,6 +120,8 @@ class Session:
 
         Raises: Unavailable, naming the field.
         """
+        from daemon.model.levels import newest
+
         needed = newest(request)
         if needed.level == 1:
             return

@@ -7,8 +7,10 @@ So a coloured table is aligned like a plain one.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from datetime import UTC, datetime, tzinfo
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
+
+if TYPE_CHECKING:
+    from datetime import tzinfo
 
 NONE = "<none>"
 _NS = 1_000_000_000
@@ -113,6 +115,8 @@ def iso(at_ns: int, zone: tzinfo | None = None) -> str:
     """A wall-clock time as ISO 8601 with its offset, by default in the local time zone; "" for 0."""
     if at_ns <= 0:
         return ""
+    from datetime import UTC, datetime
+
     when = datetime.fromtimestamp(at_ns // _NS, UTC).astimezone(zone)
     text = when.isoformat(timespec="seconds")
     return text.removesuffix("+00:00") + "Z" if text.endswith("+00:00") else text

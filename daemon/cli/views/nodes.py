@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from datetime import tzinfo
 from typing import TYPE_CHECKING
 
 from daemon.api.node_list import NodeStub
@@ -11,6 +10,8 @@ from daemon.cli.text import Cell, clean, iso, pairs, short, size, span, status, 
 from daemon.model.node import PLUGIN_PROBLEM, DrainMetadata, Node, NodeQuarantine
 
 if TYPE_CHECKING:
+    from datetime import tzinfo
+
     from daemon.api.nodes import HostStatsResponse, NodeResponse
 
 

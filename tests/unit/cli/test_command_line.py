@@ -255,6 +255,20 @@ def test_frequent_commands_load_nothing_slow(
     assert len({name for name in modules if name.startswith(("daemon", "plugins"))}) <= own_max
 
 
+def test_the_process_ends_after_its_threads_and_exit_handlers() -> None:
+    code = (
+        "import atexit, sys, threading, daemon.cli.main as m\n"
+        "def run(args):\n"
+        "    atexit.register(print, 'handler')\n"
+        "    threading.Thread(target=lambda: (threading.main_thread().join(), print('thread'))).start()\n"
+        "    return 3\n"
+        "m._run = run\n"
+        "sys.exit(m.main())"
+    )
+    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, timeout=60)
+    assert (done.returncode, done.stdout, done.stderr) == (3, "thread\nhandler\n", "")
+
+
 def test_the_libraries_get_the_deferred_modules_when_they_use_them() -> None:
     assert {"inspect", "textwrap"} <= imported("job", "status", "-help")
 
