@@ -19,6 +19,7 @@ from tests.meta.mutations import (
     login,
     mesh,
     namespaces,
+    on_demand,
     quotas,
     reconciling,
     scheduling,
@@ -51,6 +52,7 @@ ALL = [
     *mesh.MUTATIONS,
     *applications.MUTATIONS,
     *csi.MUTATIONS,
+    *on_demand.MUTATIONS,
 ]
 QUICK = ALL[3::50]
 
