@@ -69,7 +69,7 @@ def usage(row: Row, meter: Meter, width: int, height: int) -> list[Text]:
                 charts.gauge("in use  ", used, "", width),
             ]
         else:
-            amounts = f"  {unit(used) if history else '-'} of {unit(reserved)} reserved"
+            amounts = f"  {f'{unit(used)} of ' if history else ''}{unit(reserved)} reserved"
             lines.append(Text.assemble((name, "bold"), (amounts, "dim")))
             lines.append(charts.gauge("in use", 100 * used / max(1, reserved) if history else -1, "", width))
         values = [each[at] for each in history]

@@ -36,6 +36,8 @@ from tui.page_view import NO_ROWS
 from tui.syntax import highlighted
 
 _DIFFERS = "The job differs from its source: it was scaled, or got values from files or from the environment."
+#: a plan ends with this advice and a command, which a key replaces here.
+_ADVICE, _RUN_HINT = "To submit the job only if", "\x1b[1;36mF4\x1b[0m runs the job."
 
 
 class JobText(TextArea):
@@ -220,7 +222,13 @@ class EditorPage(Page):
         said.follows = command == "run"
         said.show(f"\x1b[2mencamp job {command} ...\x1b[0m")
         async for lines in self._command(text, command, *options):
-            said.add(lines)
+            said.add(
+                [
+                    _RUN_HINT if "job run -check-index" in each else each
+                    for each in lines
+                    if _ADVICE not in each
+                ]
+            )
 
     async def _command(self, text: str, *args: str) -> AsyncIterator[list[str]]:
         """What `encamp job ...` prints about this text."""

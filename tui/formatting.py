@@ -30,6 +30,7 @@ OK, WAIT, WARN, BAD, DONE = (
     ("○", "dim"),
 )
 UNKNOWN = ("?", "dim")
+_INDEX = re.compile(r"\[[0-9]{1,6}\]$")
 
 _SIGNS = {
     OK: "running ready alive healthy successful passing",
@@ -117,7 +118,9 @@ def trend(values: Sequence[float], width: int, top: float = 0) -> str:
 def fit(text: str, width: int, *, right: bool = False) -> str:
     """The text in exactly this many cells; an ellipsis says that something is missing."""
     if cell_len(text) > width:
-        text = f"{set_cell_size(text, width - 1)}…" if width > 0 else ""
+        # only their index tells the allocations of a group apart
+        index = found[0] if width > 12 and (found := _INDEX.search(text)) else ""
+        text = f"{set_cell_size(text, width - 1 - len(index))}…{index}" if width > 0 else ""
     gap = " " * (width - cell_len(text))
     return gap + text if right else text + gap
 

@@ -69,6 +69,8 @@ def crumbs(titles: Sequence[str], counted: str, search: str, *, inverted: bool) 
 
 def counted(frame: ViewFrame) -> str:
     """How many rows there are, and whether all of them were looked at."""
+    if frame.matching == frame.searched < frame.total:
+        return f"the newest {frame.searched:,} of {frame.total:,}"
     if frame.searched < frame.total:
         return f"{frame.matching:,} of the newest {frame.searched:,}; {frame.total:,} in all"
     return (

@@ -9,7 +9,7 @@ from itertools import groupby, zip_longest
 from rich.console import Console
 from rich.text import Text
 
-_PAIR = re.compile(r"(\w[\w .-]{0,60}?) += ")
+_PAIR = re.compile(r"(\w[\w .-]{0,60}?) +=(?: |$)")
 _GAP = 3
 #: pairs in a column, at least; fewer are easier to read one below the other.
 _COLUMN_MIN = 4

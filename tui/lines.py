@@ -37,6 +37,8 @@ class Lines(ScrollView, can_focus=True):
         self.is_code = False
         #: arranges the lines for a width.
         self.lay_out: Callable[[Sequence[Text], int], list[Text]] | None = None
+        #: what is shown while there are no lines.
+        self.placeholder = ""
         self._texts: list[Text] = []
         self._problem: list[Text] = []
         #: what is drawn: the texts, or their parts when they are wrapped.
@@ -69,7 +71,7 @@ class Lines(ScrollView, can_focus=True):
         width = max(10, self.scrollable_content_region.width)
         # one column stays free for the scroll bar, which may appear
         arranged = self.lay_out(self._texts, max(10, self.size.width - 1)) if self.lay_out else self._texts
-        texts = [*self._problem, *arranged]
+        texts = [*self._problem, *arranged] or [Text(end="").append(self.placeholder, "dim")]
         self._drawn = [part for text in texts for part in wrapped(text, width)] if self.wraps else texts
         longest = max((text.cell_len for text in self._drawn), default=0)
         self.virtual_size = Size(longest, len(self._drawn))

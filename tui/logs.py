@@ -71,7 +71,7 @@ class Log(Output):
 
     def filter(self, spec: ViewSpec) -> None:
         """Show the kept lines again, with this search."""
-        self._filter = spec
+        self._filter, self.placeholder = spec, "no line matches" if spec.search else "no output yet"
         self.show("")
         self.add(self._shown([*self._kept]))
         self.mark("" if spec.invert else spec.search)

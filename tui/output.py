@@ -56,6 +56,7 @@ class Output(Lines):
         self.wraps, self.is_code = pane.is_prose, pane.is_code
         is_report = pane.command and pane.again != "never" and not pane.is_code
         self.lay_out = report if is_report else pane.lay_out
+        self.placeholder = "no output yet" if pane.again == "never" else ""
         self._namespace = namespace
         self._reading: Worker[None] | None = None
         #: index of the cluster's state when the text was read; None: it must be read again.

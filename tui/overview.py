@@ -140,6 +140,8 @@ class OverviewPage(Page):
         values = self._used(at)
         where = "" if self._lists_all else f" on the {len(self._listed)} busiest nodes"
         title = f"{('CPU', 'Memory')[at]} in use{where}" + (f"  {values[-1]:.0f}%" if values else "")
+        if not values:
+            return title, [Text("no node has reported its usage yet", "dim")]
         return title, charts.chart(values, 100, width, height, ("cyan", "magenta")[at])
 
     def _busiest(self, width: int, height: int) -> Drawn:

@@ -52,7 +52,7 @@ class OwnRowsPage(Page):
         if grid is not None:
             rows = chosen([*map(self.app.meter.added_to, self._rows)], spec)
             grid.show_rows(rows, 0, len(rows), note="nothing matches" if self._rows else self._empty)
-            self._note = f"{len(rows):,} of {self._counted}" if spec.search else self._counted
+            self._note = f"{len(rows):,} of {self._counted}" if spec.search and self._rows else self._counted
         self.draw()
 
     def show_usage(self) -> None:

@@ -176,13 +176,13 @@ TABLES: dict[str, tuple[Column, ...]] = {
     ),
     "deployments": (
         _short(),
-        _text("job", "Job", 14, grows=True),
+        _text("job", "Job", 15),
         _count("version", "Version", 7, rank=2),
         _status(),
         Column("healthy", "Healthy", 18, lambda row, now: formatting.progress(row["healthy"], row["wanted"])),
         _count("unhealthy", "Unhealthy", 9, "red", 1),
-        _text("description", "Description", 28, 3),
         _age("created", "Age"),
+        _text("description", "Description", 24, 3, grows=True),
     ),
     "services": (
         _text("name", "Service", 16, grows=True),
@@ -207,7 +207,7 @@ TABLES: dict[str, tuple[Column, ...]] = {
     "variables": (
         _text("id", "Path", 30, grows=True),
         _text("namespace", "Namespace", 12),
-        _text("jobs", "Shared with jobs", 24, 2),
+        _text("jobs", "Shared with", 24, 2),
         _text("lock", "Lock", 4, 1),
         _age("modified", "Age"),
     ),
@@ -222,7 +222,7 @@ TABLES: dict[str, tuple[Column, ...]] = {
         Column(
             "size", "Size", 9, lambda row, now: Styled(size(row["size"]) if row["size"] else ""), right=True
         ),
-        _text("path", "Path or external ID", 36, 3),
+        _text("path", "Location", 36, 3),
     ),
     "namespaces": (
         _text("id", "Namespace", 16),
@@ -308,5 +308,6 @@ def lay_out(columns: Sequence[Column], width: int) -> list[tuple[Column, int]]:
     rest = width - sum(column.width + 2 for column in chosen) + 2
     # on a wide screen the other columns get a share, so that a name stays near its values
     extra = max(0, rest - 24) // len(chosen) if chosen[-1].source not in _LONG else 0
+    extra = extra if any(column.grows for column in chosen) else max(0, rest) // len(chosen)
     rest -= extra * len(chosen)
     return [(column, max(1, column.width + extra + (rest if column.grows else 0))) for column in chosen]

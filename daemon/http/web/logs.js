@@ -78,7 +78,7 @@ export function logs(page, current) {
     const [wanted, hasTimes] = [page.query("search").toLowerCase(), page.query("times") !== "false"];
     const lines = Object.values(outputs).flatMap((each) => each.lines).sort((a, b) => a.time - b.time);
     const shown = lines.filter((line) => line.text.toLowerCase().includes(wanted)).slice(-KEPT_LINES);
-    const nothing = muted(lines.length ? "No line matches." : `Nothing in ${types().join(" or ")} yet.`);
+    const nothing = !problem && muted(lines.length ? "No line matches." : `Nothing in ${types().join(" or ")} yet.`);
     return card("", [
       h("header",
         h(".actions", select("Task", task(), names, choose("task")),

@@ -7,10 +7,10 @@ other work in between.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Generator, Iterable, Sequence
+from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
 from functools import cache, partial
 from operator import attrgetter
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from daemon.api.rights import Rights
 from daemon.api.views import Overview
@@ -44,34 +44,22 @@ class Counts:
         """The counts now. `jobs`: the rows of all jobs, if the caller has them; their health is costly to compute."""
         state = self._state
 
-        def health(job: Job) -> dict[str, int]:
-            return {health_of(state, job, counts_of(state, job, state.summary(*job.key), now_ns)).value: 1}
+        def health(job: Job) -> str:
+            return health_of(state, job, counts_of(state, job, state.summary(*job.key), now_ns)).value
 
-        return Overview(
-            nodes=(
-                yield from self._counted(
-                    "nodes", "node:read", state.nodes, lambda node: {node_status(node): 1}
-                )
-            ),
+        if jobs is not None:
+            healths = dict(Counter(row[_HEALTH] for row in jobs))
+        else:
             # the health of a job follows from several tables, and from the time
-            jobs=dict(Counter(row[_HEALTH] for row in jobs))
-            if jobs is not None
-            else (
-                yield from self._counted(
-                    "jobs", "list-jobs", state.jobs, health, (state.index, now_ns // FRESH_NS)
-                )
-            ),
-            allocs=(yield from self._counted("allocs", "read-job", self._summaries, _of_summary)),
-            evals=(
-                yield from self._counted(
-                    "evals", "read-job", state.evals, lambda each: {each.status.value: 1}
-                )
-            ),
-            deployments=(
-                yield from self._counted(
-                    "deployments", "read-job", state.deployments, lambda each: {each.status.value: 1}
-                )
-            ),
+            version = state.index, now_ns // FRESH_NS
+            healths = yield from self._counted("jobs", "list-jobs", state.jobs, _by(health), version)
+        by_status = _by(attrgetter("status"))
+        return Overview(
+            jobs=healths,
+            nodes=(yield from self._counted("nodes", "node:read", state.nodes, _by(node_status))),
+            allocs=(yield from self._counted("allocs", "read-job", self._summaries, _of_summaries)),
+            evals=(yield from self._counted("evals", "read-job", state.evals, by_status)),
+            deployments=(yield from self._counted("deployments", "read-job", state.deployments, by_status)),
         )
 
     def _counted(
@@ -79,21 +67,22 @@ class Counts:
         table: str,
         capability: str,
         objects: Callable[[], Iterable[T]],
-        count: Callable[[T], dict[str, int]],
+        count: Callable[[list[T]], Mapping[str, int]],
         version: object = None,
     ) -> Generator[None, None, dict[str, int]]:
         index = version or self._state.table_index(table)
         known = self._known.get(table)
         if known is None or known[0] != index:
             found: Counter[str] = Counter()
-            may_read = cache(partial(self._rights.has, capability))
-            for at, each in enumerate(list(objects())):
-                if may_read(getattr(each, "namespace", "")):
-                    for status, number in count(each).items():
-                        found[status] += number
-                if at % AT_ONCE == 0:
-                    yield
-            known = self._known[table] = index, {status: number for status, number in found.items() if number}
+            everything, may_read = list(objects()), cache(partial(self._rights.has, capability))
+            for at in range(0, len(everything), AT_ONCE):
+                part = everything[at : at + AT_ONCE]
+                found.update(count([each for each in part if may_read(getattr(each, "namespace", ""))]))
+                yield
+            known = self._known[table] = (
+                index,
+                {str(word): number for word, number in found.items() if number},
+            )
         return known[1]
 
     def _summaries(self) -> Iterable[JobSummary]:
@@ -101,10 +90,10 @@ class Counts:
         return (summary for _, _, summary in self._state.jobs_from(("", ""), children=True))
 
 
-def _of_summary(summary: JobSummary) -> dict[str, int]:
-    found: dict[str, int] = {}
-    for group in summary.summary.values():
-        for status, number in zip(_STATUSES, _NUMBERS(group), strict=True):
-            if number:
-                found[status] = found.get(status, 0) + number
-    return found
+def _by(status: Callable[[Any], str]) -> Callable[[list[Any]], Mapping[str, int]]:
+    return lambda objects: Counter(map(status, objects))
+
+
+def _of_summaries(summaries: list[JobSummary]) -> Mapping[str, int]:
+    numbers = [_NUMBERS(group) for summary in summaries for group in summary.summary.values()]
+    return dict(zip(_STATUSES, map(sum, zip(*numbers, strict=True)), strict=False))

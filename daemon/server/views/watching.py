@@ -299,8 +299,11 @@ class Views:
         said = {each.record.id: each.status.value for each in self._pool()} | {self._log.server_id: "alive"}
         # a server that is alone has no record
         records = {self._log.server_id: ServerRecord(id="", name=self._name), **self._servers()}
+        names = {self._log.server_id: self._name}
         return tuple(
-            KnownServer(name=record.name, address=record.rpc_address, status=said.get(id_, "unknown"))
+            KnownServer(
+                name=names.get(id_, record.name), address=record.rpc_address, status=said.get(id_, "unknown")
+            )
             for id_, record in sorted(records.items(), key=lambda each: each[1].name)
         )
 
