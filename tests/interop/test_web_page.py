@@ -278,7 +278,7 @@ def test_variables_are_created_changed_and_deleted(agent, page):
     shows(page, "changed meanwhile")
     page.reload()
     confirm(page, "Delete")
-    shows(page, "no such variables")
+    shows(page, "There are no variables")
 
 
 @with_acls
