@@ -6,11 +6,13 @@ import os
 import re
 import subprocess
 import sys
+import threading
 import time
 from collections import Counter
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
+from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
 import psutil
@@ -56,7 +58,7 @@ class Product:
 
 ENCAMP = Product("encamp", Path(sys.executable).with_name("encamp"), 'http { access = "open" }\n')
 OTHER = Product("Nomad", NOMAD, *NOMAD_KEEPS_LOCAL)
-#: CSI, Connect, quotas and autoscaling have no settings: every agent has them. Nothing listens at Vault's address.
+#: CSI, Connect, quotas and autoscaling have no settings: every agent has them.
 CONFIGURED = Product(
     "encamp, configured",
     ENCAMP.program,
@@ -72,7 +74,7 @@ tls {
 }
 vault {
   enabled = true
-  address = "https://127.0.0.1:8200"
+  address = "http://127.0.0.1:8200"
 }
 """,
     'host_volume "v" { path = "TOP/keys" }',
@@ -189,12 +191,22 @@ def _anonymous_bytes(process: psutil.Process) -> int:
     return int(found[1]) * 1024 if found else 0
 
 
+class _VaultVersion(BaseHTTPRequestHandler):
+    """All that a node asks of a Vault that no task uses. Without an answer, it would ask again every 3 s."""
+
+    def do_GET(self) -> None:
+        self.wfile.write(b'HTTP/1.0 200 OK\r\nContent-Length: 19\r\n\r\n{"version":"2.0.1"}')
+
+
 @contextmanager
 def running(product: Product, role: str, top: Path, server: Running | None = None) -> Iterator[Running]:
     """An agent in a new directory under `top`, and in a network namespace of its own or of its `server`."""
-    with server.network() if server else own_network():
-        agent = Running(product, role, top / f"{len(list(top.iterdir())):03d}")
-    try:
+    with ExitStack() as stack:
+        with server.network() if server else own_network():
+            if product is CONFIGURED and server is None:
+                vault = stack.enter_context(HTTPServer(("127.0.0.1", 8200), _VaultVersion))
+                threading.Thread(target=vault.serve_forever, daemon=True).start()
+                stack.callback(vault.shutdown)
+            agent = Running(product, role, top / f"{len(list(top.iterdir())):03d}")
+        stack.callback(agent.end)
         yield agent
-    finally:
-        agent.end()
