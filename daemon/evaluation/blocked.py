@@ -22,7 +22,7 @@ RETRY_NS = 60 * NS_PER_S
 PRUNE_NS = 300 * NS_PER_S
 FORGET_NS = 900 * NS_PER_S
 
-JobKey = tuple[str, str, str]
+JobKey = tuple[str, str]
 
 
 @dataclass(frozen=True)
@@ -40,7 +40,8 @@ class BlockedEvals:
 
     def __init__(self) -> None:
         self._blocked: dict[str, Evaluation] = {}
-        self._by_job: dict[JobKey, str] = {}
+        #: job -> the node for which an evaluation waits ("": any) -> its id.
+        self._by_job: dict[JobKey, dict[str, str]] = {}
         #: node -> ids of evaluations that wait for it. `_deaf`: class -> number of other evaluations that it does not
         #: wake.
         self._by_node: dict[str, dict[str, None]] = {}
@@ -63,7 +64,7 @@ class BlockedEvals:
         if evaluation.id in self._blocked:
             return []
         key = _key(evaluation)
-        other = self._blocked.get(self._by_job.get(key, ""))
+        other = self._blocked.get(self._by_job.get(key, {}).get(evaluation.node_id, ""))
         if other is not None:
             if _age(evaluation) < _age(other):
                 self._cancelable.append(evaluation)
@@ -73,7 +74,7 @@ class BlockedEvals:
         if evaluation.triggered_by != Trigger.MAX_PLAN_ATTEMPTS and self._missed(evaluation):
             return [evaluation]
         self._blocked[evaluation.id] = evaluation
-        self._by_job[key] = evaluation.id
+        self._by_job.setdefault(key, {})[evaluation.node_id] = evaluation.id
         self._index(evaluation, 1)
         return []
 
@@ -105,14 +106,8 @@ class BlockedEvals:
         Returns them, to be canceled. With `node_id`, only those that wait for that node: the later evaluation checked
         no other.
         """
-        gone = [
-            e
-            for e in self._blocked.values()
-            if e.namespace == namespace and e.job_id == job_id and node_id in ("", e.node_id)
-        ]
-        for evaluation in gone:
-            self._forget(evaluation)
-        return gone
+        of_job = self._by_job.get((namespace, job_id), {})
+        return self._wake([self._blocked[id_] for node, id_ in of_job.items() if node_id in ("", node)])
 
     def tick(self, now_ns: int) -> list[Evaluation]:
         """Wake, once a minute, the evaluations that are blocked because their plans kept failing."""
@@ -161,7 +156,9 @@ class BlockedEvals:
 
     def _forget(self, evaluation: Evaluation) -> None:
         del self._blocked[evaluation.id]
-        if self._by_job.get(_key(evaluation)) == evaluation.id:
+        of_job = self._by_job[_key(evaluation)]
+        del of_job[evaluation.node_id]
+        if not of_job:
             del self._by_job[_key(evaluation)]
         self._index(evaluation, -1)
 
@@ -210,7 +207,7 @@ def _note(index: dict[str, dict[str, None]], key: str, eval_id: str, sign: int) 
 
 
 def _key(evaluation: Evaluation) -> JobKey:
-    return (evaluation.namespace, evaluation.job_id, evaluation.node_id)
+    return (evaluation.namespace, evaluation.job_id)
 
 
 def _age(evaluation: Evaluation) -> int:
