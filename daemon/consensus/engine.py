@@ -122,6 +122,10 @@ class Engine:
             self.kick()
             await self.applier.progressed.wait_past(self.applier.progressed.value, self._options.tick_s)
 
+    async def save(self) -> None:
+        """Take a last snapshot, if that makes the next start much faster."""
+        await self._snapshotter.finish(self._snapshot_if_due)
+
     async def close(self) -> None:
         """Stop at once. A write that is in progress may or may not succeed."""
         await self._scope.close()

@@ -14,6 +14,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -300,4 +301,8 @@ class Log:
                     await engine.finish()
             except TimeoutError:
                 _log.warning("%d proposals were not written in time", self.queued)
+            else:
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(self._options.save_timeout_s):
+                        await engine.save()
         await self.membership.release()

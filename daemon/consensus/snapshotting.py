@@ -42,10 +42,12 @@ class Snapshotter:
         self._on_broken = on_broken
         self._entries = 0
         self._bytes = 0
-        self._changes = 0
+        #: changes of allocations since the last snapshot began, and those that it contains.
+        self._changes = self._saving = 0
         self._not_before_s = self._retry_s = 0.0
         #: the end of the log at the start; a snapshot before it would only delay the start.
         self._replayed_at = store.last_index
+        self._is_ending = False
         self._stop = threading.Event()
         self._aio_task: asyncio.Task[None] | None = None
         self._thread = ThreadPoolExecutor(max_workers=1, thread_name_prefix="log-snapshot")
@@ -69,7 +71,8 @@ class Snapshotter:
         options = self._options
         if state.log_index < self._replayed_at:
             return False
-        if self._changes >= max(options.snapshot_changes, options.snapshot_changed_share * state.alloc_count):
+        share = 0.0 if self._is_ending else options.snapshot_changed_share
+        if self._changes >= max(options.snapshot_changes, share * state.alloc_count):
             return time.monotonic() >= self._retry_s
         is_long = self._entries >= options.snapshot_entries or self._bytes >= options.snapshot_bytes
         return is_long and time.monotonic() >= self._not_before_s
@@ -77,10 +80,23 @@ class Snapshotter:
     def start(self, state: State, term: int) -> asyncio.Task[None]:
         """Start a snapshot of the current state."""
         mark = SnapshotMark(index=state.log_index, term=term)
+        self._saving = self._changes
         self._entries = self._bytes = self._changes = 0
         self._not_before_s = time.monotonic() + self._options.snapshot_every_s
         self._aio_task = asyncio.create_task(self._take(state.snapshot(), mark), name="log-snapshot")
         return self._aio_task
+
+    async def finish(self, check: Callable[[], None]) -> None:
+        """Before an orderly end: save many changes of allocations, which takes less time than to replay them.
+
+        `check` calls `maybe_start` if the state may be saved now.
+        """
+        self._is_ending = True
+        # the snapshot in progress, and one for what has changed since
+        for _ in range(2):
+            check()
+            if self._aio_task is not None and self._saving >= self._options.snapshot_changes:
+                await asyncio.wait([self._aio_task])
 
     async def in_thread(self, function: Callable[..., Any], *arguments: Any) -> Any:
         """Run a slow function in the snapshot thread, not the log writer's. It waits for a snapshot in progress."""

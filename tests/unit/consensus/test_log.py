@@ -361,6 +361,17 @@ async def test_many_changes_of_allocations_get_their_snapshot_at_once(opened, ch
         assert store.snapshots()[0].index == index
 
 
+@pytest.mark.parametrize(("changes", "is_saved"), [(4, True), (5, False)])
+async def test_an_orderly_end_saves_many_changes_of_allocations(opened, changes, is_saved):
+    store = MemoryStore()
+    log = await opened(
+        None, store=store, options=LogOptions(snapshot_changes=changes, snapshot_changed_share=1.0)
+    )
+    index = await anext(report_on_eight(log))
+    await log.close()
+    assert [mark.index for mark in store.snapshots()] == ([index] if is_saved else [])
+
+
 async def test_a_start_takes_no_snapshot_before_the_end_of_its_log(opened, tmp_path):
     log = await opened(tmp_path)
     for number in range(30):
