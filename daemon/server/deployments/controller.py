@@ -47,8 +47,8 @@ log = logging.getLogger("encamp.deployments")
 #: time between two checks of the deadlines, and longest time between two checks of all deployments.
 TICK_S = 1.0
 RESYNC_S = 15.0
-#: number of deployments to check before other tasks of the event loop run.
-AT_ONCE = 200
+#: deployments to check before other tasks of the event loop run; a new leader reads all their allocations.
+AT_ONCE = 16
 #: how long newly healthy allocations are collected before their evaluation.
 EVAL_DELAY_S = 0.2
 #: shortest time between two such evaluations of a deployment.
