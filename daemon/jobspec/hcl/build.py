@@ -326,8 +326,10 @@ class _Builder:
         """One part of a quoted string."""
         place = self.place(item)
         if _is_token(item):
-            # the token has masks in place of the escapes
-            text = self.source.text[place.start : place.end].replace("$${", "${").replace("%%{", "%{")
+            text = str(item)
+            if item.type in ("ESCAPED_INTERPOLATION", "ESCAPED_DIRECTIVE"):
+                text = text[1:]
+                return Piece("text", place, unescape(text, self.source, place.start + 1))
             return Piece("text", place, unescape(text, self.source, place.start))
         left, right = (_is_strip(item.children[at]) for at in (1, -2))
         inner = self.operands(item)

@@ -80,13 +80,12 @@ def parse_tree(source: Source, text: str, shift: int = 0) -> Any:
     from lark import LarkError, UnexpectedInput
 
     heredocs: list[tuple[int, int]] = []
-    escapes: list[int] = []
-    found = scan(text, heredocs=heredocs, escapes=escapes)
+    found = scan(text, heredocs=heredocs)
     if found.problem == "deep":
         place = source.range(found.offset + shift, found.offset + shift + 1)
         raise SyntaxFault(error(f"nested more than {DEPTH_MAX} deep", place))
     try:
-        return _tree(_tidy_markers(_masked(text, escapes), heredocs))
+        return _tree(_tidy_markers(text, heredocs))
     except UnexpectedInput as failure:
         at = getattr(failure, "pos_in_stream", None)
         token = getattr(failure, "token", None)
@@ -95,12 +94,6 @@ def parse_tree(source: Source, text: str, shift: int = 0) -> Any:
         raise SyntaxFault(_explain(source, text, at, shift)) from None
     except (LarkError, RecursionError) as failure:
         raise SyntaxFault(error("cannot be read", source.range(shift, shift + 1))) from failure
-
-
-def _masked(text: str, escapes: list[int]) -> str:
-    """Turn each `$${` and `%%{` into plain characters. python-hcl2 takes all text up to the next `}` as escaped."""
-    starts, ends = [0, *(at + 3 for at in escapes)], [*escapes, len(text)]
-    return "___".join(text[start:end] for start, end in zip(starts, ends, strict=True))
 
 
 def _tidy_markers(text: str, heredocs: list[tuple[int, int]]) -> str:

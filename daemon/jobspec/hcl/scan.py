@@ -16,7 +16,6 @@ from msgspec import Struct
 DEPTH_MAX = 80
 
 _PAIRS = {"{": "}", "[": "]", "(": ")"}
-ESCAPES = ("$${", "%%{")
 HEREDOC = re.compile(r"<<-?([A-Za-z_][\w.-]*)[ \t]*\r?\n")
 _INTEREST = re.compile(r'["{}\[\]()#]|//|/\*|<<|\Z')
 _STRING = re.compile(r'\\.|\$\$\{|%%\{|\$\{|%\{|"|\n|\Z', re.DOTALL)
@@ -34,17 +33,12 @@ class ScanResult(Struct, frozen=True):
 
 
 def scan(
-    text: str,
-    at: int = 0,
-    *,
-    until_close: bool = False,
-    heredocs: list[tuple[int, int]] | None = None,
-    escapes: list[int] | None = None,
+    text: str, at: int = 0, *, until_close: bool = False, heredocs: list[tuple[int, int]] | None = None
 ) -> ScanResult:
     """Scan from `at` to the end, or to the `}` that closes a bracket opened before `at`.
 
     A closing bracket without an opening one is not reported: the grammar has a better error for it. `heredocs` collects
-    the (start, end) of the lines with closing markers, and `escapes` the offsets of `$${` and `%%{` in quoted strings.
+    the (start, end) of the lines with closing markers.
     """
     stack: list[tuple[str, int]] = [("}", at)] if until_close else []
     while True:
@@ -52,8 +46,6 @@ def scan(
             at, problem = _in_string(text, at, stack)
             if problem:
                 return problem
-            if escapes is not None and text.endswith(ESCAPES, 0, at) and stack[-1][0] == '"':
-                escapes.append(at - 3)
         else:
             found = _INTEREST.search(text, at)
             assert found is not None
