@@ -1,6 +1,6 @@
 """`make screens`: every screen of the terminal UI and the web page as a PNG, to look at after a change.
 
-The small cluster is real. The large one is a real server with 10,000 invented nodes, which have no usage and no logs.
+The small cluster is real. The large one is the same after 10,000 invented nodes have joined it.
 """
 
 from __future__ import annotations
@@ -15,9 +15,9 @@ from PIL import Image, ImageDraw
 
 from contrib.cluster.local import LocalCluster
 from contrib.pictures import terminal, web
+from contrib.pictures.large_cluster import grown
 from contrib.pictures.small_cluster import Site, small_cluster
 from tests.meta.bench.placing import free_ports
-from tests.meta.bench.web import large_cluster
 from tests.support.harness import wait_for
 
 #: pixels of a contact sheet, and between its pictures.
@@ -49,9 +49,10 @@ async def _both(site: Site, directory: Path, wanted: str) -> None:
     contact_sheets(directory)
 
 
-async def _large(directory: Path, wanted: str) -> None:
-    async with large_cluster(1, is_running=True) as (url, _):
-        await _both(Site(url, {"ENCAMP_ADDR": url.removesuffix("/ui/")}, "job-09999"), directory, wanted)
+async def _small_and_large(site: Site, directory: Path, wanted: str) -> None:
+    await _both(site, directory / "small", wanted)
+    async with grown(site):
+        await _both(site, directory / "large", wanted)
 
 
 def _not_enabled(directory: Path) -> None:
@@ -79,8 +80,7 @@ def main() -> None:
     small.mkdir(parents=True, exist_ok=True)
     with small_cluster() as site:
         _not_enabled(small)
-        asyncio.run(_both(site, small, options.only))
-    asyncio.run(_large(options.directory / "large", options.only))
+        asyncio.run(_small_and_large(site, options.directory, options.only))
     print(f"the contact sheets are in {options.directory}/*/sheets")
 
 

@@ -29,6 +29,8 @@ limit {
   }
 }
 """
+# nothing contacts the provider before somebody signs in
+_OIDC = '{"OIDCDiscoveryURL": "https://sso.example", "OIDCClientID": "encamp", "AllowedRedirectURIs": ["https://encamp.example/"]}'
 
 
 class Site(NamedTuple):
@@ -95,6 +97,10 @@ def _fill(cluster: LocalCluster, environment: dict[str, str]) -> None:
     run("volume create", 'name = "orders"\n')
     run("acl policy apply deploy", 'namespace "shop" {\n  policy = "write"\n}\n')
     run("acl token create -name shop-ci -policy deploy -ttl 8h")
+    method = ("-name", "company", "-type", "OIDC", "-max-token-ttl", "8h", "-token-locality", "local")
+    cluster.run(
+        "acl", "auth-method", "create", *method, "-config", _OIDC, environment=environment
+    ).check_returncode()
     run("var put nomad/jobs/web user=shop password=example")
     job("web", _group("app", 4, 512), "", canary=1)
     job("web", _group("app", 4, 768), canary=1)

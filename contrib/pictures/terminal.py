@@ -78,6 +78,7 @@ SCREENS = {
     "dispatch": "2 / =export enter I",
     "drain-deadline": "4 D",
     "drain": "4 D enter",
+    "quit": "2 / =search enter ctrl+r y ctrl+q",
     "light": "T 3 ~1",
 }
 

@@ -54,13 +54,13 @@ VIEWS = {
 
 def take(site: Site, directory: Path, wanted: str = "") -> None:
     """Write STYLE-NAME.png for each view whose name matches `wanted`."""
-    token = site.environment.get("ENCAMP_TOKEN", "")
+    token = site.environment["ENCAMP_TOKEN"]
     with chromium() as browser:
         page = browser.new_page(viewport={"width": 1280, "height": 800})
         page.on("pageerror", lambda error: print(page.url, error))
         route = site.url.replace("/ui/", f"/v1/job/{site.job}/allocations")
         alloc = page.request.get(route, headers={"X-Nomad-Token": token}).json()[0]
-        names = alloc | {"job": site.job, "blocked": "images" if token else "job-00007"}
+        names = alloc | {"job": site.job, "blocked": "images"}
         page.goto(site.url)
         for name in filter(re.compile(wanted).search, VIEWS):
             path, *buttons = VIEWS[name]
@@ -72,9 +72,7 @@ def take(site: Site, directory: Path, wanted: str = "") -> None:
                 text = page.get_by_label("Job file")
                 text.fill(re.sub(r'(?i)(count"?\s*[=:] )\d+', r"\g<1>5", text.input_value()))
             for button in buttons:
-                # the large cluster has no variables and no canaries
-                for found in page.get_by_role("button", name=button, exact=True).all()[:1]:
-                    found.click()
+                page.get_by_role("button", name=button, exact=True).first.click()
             # measurements and logs arrive after the view
             page.wait_for_timeout(4500 if name in ("allocation", "node", "plan") else 700)
             _in_all_styles(page, directory, name)

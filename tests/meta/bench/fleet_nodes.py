@@ -31,7 +31,7 @@ from daemon.agent.keys import AgentKeys, enroller
 from daemon.agent.run import allow_files
 from daemon.aio.scope import Scope
 from daemon.api.nodes import NodeHeartbeatResponse
-from daemon.model.alloc import Allocation
+from daemon.model.alloc import Allocation, AllocHealth
 from daemon.model.enums import ClientStatus
 from daemon.model.job import Job
 from daemon.model.levels import ATTRIBUTE, LEVEL
@@ -43,6 +43,7 @@ from daemon.node.report import Reporter, Services
 from daemon.node.watch import Watch
 from daemon.rpc.address import Address, parse_address
 from daemon.rpc.client import Client
+from daemon.rpc.dispatch import Dispatcher
 from daemon.rpc.keys import Keys, read_keys
 from daemon.rpc.transport.curve import Credentials, public_key
 from daemon.rpc.transport.link import Link
@@ -61,6 +62,7 @@ class Crowd(msgspec.Struct, frozen=True):
     count: int
     key_file: str
     addresses: tuple[str, ...]
+    datacenters: int = 1
 
 
 class SharedContext(zmq.Context[zmq.Socket[bytes]]):
@@ -91,10 +93,14 @@ class SharedLink(Link):
 class FleetNode:
     """One node. `run` is its life."""
 
-    def __init__(self, number: int, crowd: Crowd, keys: Keys) -> None:
+    def __init__(self, number: int, crowd: Crowd, keys: Keys, dispatcher: Dispatcher | None) -> None:
         node = make_node(number, classes=5, cpu=10_000, memory_mb=8_192, disk_mb=50_000)
         # without its level, the servers take it for an old agent, and never let it send heartbeats less often
-        self._node = msgspec.structs.replace(node, attributes={**node.attributes, ATTRIBUTE: str(LEVEL)})
+        self._node = msgspec.structs.replace(
+            node,
+            attributes={**node.attributes, ATTRIBUTE: str(LEVEL)},
+            datacenter=f"dc{number % crowd.datacenters + 1}",
+        )
         identity = Identity(node_id=node.id, secret_id=node.secret_id)
         secret = secrets.token_bytes(32)
         own = AgentKeys(
@@ -106,6 +112,7 @@ class FleetNode:
         self.connected = asyncio.Event()
         self._client = Client(
             [parse_address(address) for address in crowd.addresses],
+            dispatcher,
             credentials=own.credentials,
             greet=enroller(lambda: own, node.id, node.name),
             on_connect=self.connected.set,
@@ -156,6 +163,9 @@ class FleetNode:
             alloc,
             client_status=status,
             task_states={"task": task_state(time.time_ns())},
+            deployment_status=AllocHealth(healthy=True, timestamp_ns=time.time_ns())
+            if alloc.deployment_id
+            else None,
             metrics=None,
             reschedule_tracker=None,
             allocated_resources=AllocatedResources(),
@@ -198,13 +208,15 @@ async def _reconnect(nodes: list[FleetNode], addresses: list[Address]) -> None:
     print(f"reconnected {time.monotonic()}", flush=True)
 
 
-async def main(crowd: Crowd) -> None:
-    """Make the nodes, wait for the word, and let them live."""
+async def main(crowd: Crowd, dispatcher: Dispatcher | None = None) -> None:
+    """Make the nodes, wait for the word, and let them live. `dispatcher` serves the servers' calls to them."""
     allow_files()
     # a real node does not stop for a search through the objects of a thousand others
     gc.set_threshold(50_000, 20, 1000)
     keys = read_keys(Path(crowd.key_file))
-    nodes = [FleetNode(number, crowd, keys) for number in range(crowd.first, crowd.first + crowd.count)]
+    nodes = [
+        FleetNode(number, crowd, keys, dispatcher) for number in range(crowd.first, crowd.first + crowd.count)
+    ]
     print("made", flush=True)
     if not await asyncio.to_thread(sys.stdin.readline):
         os._exit(0)

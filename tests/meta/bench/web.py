@@ -12,16 +12,11 @@ from contextlib import asynccontextmanager
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
-from daemon.model.alloc import AllocHealth
-from daemon.model.enums import ClientStatus, TaskStateName
 from daemon.model.job import Job
-from daemon.model.node import Node
 from daemon.model.resources import Resources
-from daemon.model.tasks import TaskState
-from daemon.rpc.client import Client
 from tests.meta.bench.cluster import make_node
 from tests.meta.bench.list import make_job
-from tests.meta.bench.placing import cluster, free_ports, placed, register_jobs, register_nodes, windowed
+from tests.meta.bench.placing import cluster, free_ports, placed, register_jobs, register_nodes
 from tests.meta.bench.report import Figure
 from tests.support.browser import chromium
 
@@ -50,7 +45,7 @@ def run(scale: float) -> list[Figure]:
     return asyncio.run(_measure(scale))
 
 
-def _job(number: int) -> Job:
+def varied_job(number: int) -> Job:
     """Jobs of several sizes; one in 500 fits nowhere."""
     job, chance = make_job(number), random.Random(number)
     group = job.task_groups[0]
@@ -61,31 +56,9 @@ def _job(number: int) -> Job:
     return replace(job, task_groups=(replace(group, count=chance.choice((1, 2, 3, 6)), tasks=(task,)),))
 
 
-async def _report_healthy(client: Client, nodes: list[Node]) -> None:
-    now_ns = time.time_ns()
-    healthy = {
-        "client_status": ClientStatus.RUNNING,
-        "task_states": {"task": TaskState(state=TaskStateName.RUNNING, started_at_ns=now_ns)},
-        "deployment_status": AllocHealth(healthy=True, timestamp_ns=now_ns),
-    }
-
-    async def send(node: Node) -> None:
-        found = (
-            await client.call(api.ALLOC_LIST, api.AllocListRequest(node=node.id), timeout_s=120)
-        ).allocations
-        if updates := tuple(replace(each, **healthy) for each in found):
-            request = api.NodeUpdateAllocRequest(node_id=node.id, secret_id=node.secret_id, updates=updates)
-            await client.call(api.NODE_UPDATE_ALLOC, request, timeout_s=120)
-
-    await windowed(nodes, send)
-
-
 @asynccontextmanager
-async def large_cluster(scale: float, *, is_running: bool = False) -> AsyncIterator[tuple[str, str]]:
-    """A real server with invented nodes. Gives the URL of its web page, and the id of an allocation.
-
-    `is_running`: the nodes report their allocations as healthy, instead of leaving them pending.
-    """
+async def large_cluster(scale: float) -> AsyncIterator[tuple[str, str]]:
+    """A real server with invented nodes. Gives the URL of its web page, and the id of an allocation."""
     (port,) = free_ports(1)
     async with cluster(1, http_port=port) as running:
         nodes = [
@@ -95,14 +68,11 @@ async def large_cluster(scale: float, *, is_running: bool = False) -> AsyncItera
             )
             for n in range(max(10, round(NODES * scale)))
         ]
-        jobs = [_job(n) for n in range(max(20, round(JOBS * scale)))]
+        jobs = [varied_job(n) for n in range(max(20, round(JOBS * scale)))]
         await register_nodes(running.client, nodes)
         await register_jobs(running.client, jobs)
         await placed(running.client, len(jobs), 600)
         await running.quiet()
-        if is_running:
-            await _report_healthy(running.client, nodes)
-            await running.quiet()
         listed = await running.client.call(api.ALLOC_LIST, api.AllocListRequest(job="job-00000"))
         yield f"http://127.0.0.1:{port}/ui/", listed.allocations[0].id
 
