@@ -81,6 +81,17 @@ def health_of(state: State, job: Job, counts: Counts) -> JobHealth:
     return JobHealth.DEPLOYING if missing > 0 else JobHealth.HEALTHY
 
 
+def other_inputs(state: State, job: Job, now_ns: int) -> object:
+    """What the health depends on besides the job and its summary: while all three are equal, so is the health.
+
+    This is much cheaper than the health itself. None for the few jobs whose health depends on more.
+    """
+    if job.reverts_to >= 0 or (job.status == JobStatus.DEAD and job.has_dependencies) or is_parent(job):
+        return None
+    key = job.key
+    return state.latest_deployment(*key), state.services.failing(key), bool(state.restarting(key, now_ns))
+
+
 def _when_nothing_runs(job: Job, counts: Counts, *, has_failed: bool) -> JobHealth:
     if has_failed:
         return JobHealth.FAILED

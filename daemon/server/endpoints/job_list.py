@@ -22,7 +22,7 @@ from daemon.model.launch import Launches, Run
 from daemon.model.summary import JobSummary
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.context import ServerContext, is_parent
-from daemon.server.job_health import counts_of, health_of, revert_notice
+from daemon.server.job_health import counts_of, health_of, other_inputs, revert_notice
 from daemon.server.launches.periodic import next_ns
 from daemon.server.queries import PAGE_MAX, blocking, check_namespace, find_job, find_pool, namespace_of
 from daemon.state.job_index import JobKey
@@ -39,7 +39,7 @@ class JobListEndpoints:
     def __init__(self, context: ServerContext) -> None:
         self._context = context
         #: (namespace, id) -> the rows from which a stub was made, and the encoded stub.
-        self._shown: dict[JobKey, tuple[Job, JobSummary, JobHealth, msgspec.Raw]] = {}
+        self._shown: dict[JobKey, tuple[Job, JobSummary, object, msgspec.Raw]] = {}
         #: the calendar with which the times in these stubs were converted.
         self._calendar = context.state.calendar
 
@@ -96,20 +96,18 @@ class JobListEndpoints:
                     yield found
 
     def _stub(self, key: JobKey, job: Job, summary: JobSummary, now_ns: int) -> msgspec.Raw:
-        """The kept stub, if neither the job, its counts nor its health have changed since."""
+        """The kept stub, if nothing that it was made from has changed since."""
         if self._calendar is not self._context.state.calendar:
             self._calendar = self._context.state.calendar
             self._shown.clear()
-        known = self._shown.get(key)
-        health = self._health(job, summary, now_ns)
-        if known is not None and known[0] is job and known[1] is summary and known[2] is health:
+        known, inputs = self._shown.get(key), other_inputs(self._context.state, job, now_ns)
+        if known is not None and known[0] is job and known[1] is summary and known[2] == inputs:
             return known[3]
-        stub = msgspec.Raw(encode(self._new_stub(job, summary, health)))
-        if not is_parent(job):
-            # the counts of a parent's children change while the parent stays the same
+        stub = msgspec.Raw(encode(self._new_stub(job, summary, self._health(job, summary, now_ns))))
+        if inputs is not None:
             if len(self._shown) >= SHOWN_MAX:
                 self._shown.clear()
-            self._shown[key] = job, summary, health, stub
+            self._shown[key] = job, summary, inputs, stub
         return stub
 
     def _whole(self, job: Job, summary: JobSummary, now_ns: int, call: Call) -> msgspec.Raw:
