@@ -46,6 +46,7 @@ VIEWS = {
     "not-found": ("nothing",),
     "dialog-keys": ("", "Keys"),
     **{f"dialog-{verb.lower()}": (_JOB, verb) for verb in ("Stop", "Restart", "Scale", "Promote")},
+    "dialog-dispatch": ("jobs/export@default", "Dispatch"),
     "dialog-revert": (f"{_JOB}/versions", "Revert"),
     "dialog-drain": ("clients/{NodeID}", "Drain"),
     "dialog-delete": (_VARIABLE, "Delete"),

@@ -1,12 +1,13 @@
 """The web page in headless Chromium, against a real agent."""
 
 import asyncio
+import base64
 import json
 import re
 import threading
 import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from urllib.parse import parse_qsl, urlencode, urlsplit
+from urllib.parse import parse_qsl, quote, urlencode, urlsplit
 
 import pytest
 
@@ -191,6 +192,37 @@ def test_a_job_is_scaled_restarted_reverted_stopped_and_started(agent, page):
     shows(page, "index", "[role=alert]")
 
 
+def test_a_long_log_opens_at_its_end_and_stays_where_the_reader_has_scrolled(agent, page, tmp_path):
+    script = f"seq 300; while :; do [ -e {tmp_path}/go ] && echo more; sleep 0.2; done"
+    agent.run("job", "run", agent.job(job("web", script)))
+    (alloc,) = agent.running("web")
+    page.goto(f"http://{agent.http}/ui/allocations/{alloc['ID']}/logs")
+    shows(page, "300", ".log")
+    page.expect(page.locator(".log > div").last).to_be_in_viewport()
+    (tmp_path / "go").touch()
+    shows(page, "more", ".log")
+    page.expect(page.locator(".log > div").last).to_be_in_viewport()
+    page.locator(".log").press("Home")
+    page.expect(page.locator(".log > div").first).to_be_in_viewport()
+    count = page.locator(".log > div").count()
+    page.expect(page.locator(".log > div").nth(count + 3)).to_be_attached()
+    page.expect(page.locator(".log > div").first).to_be_in_viewport()
+
+
+def test_a_job_is_dispatched_with_metadata_and_a_payload(agent, page):
+    top = 'type = "batch"\n  parameterized {\n    meta_required = ["day"]\n    meta_optional = ["who"]\n  }'
+    agent.run("job", "run", agent.job(re.sub(r"update \{.*?\}", "", job("report", top=top), flags=re.DOTALL)))
+    page.goto(f"http://{agent.http}/ui/jobs/report@default")
+    press(page, "Dispatch")
+    page.get_by_label("day").fill("monday")
+    page.get_by_label("Payload").fill("größe")
+    page.get_by_role("dialog").get_by_role("button", name="Dispatch").click()
+    page.get_by_role("link", name=re.compile("dispatch-")).click()
+    name = quote(page.locator("h1").filter(has_text="dispatch-").inner_text(), safe="")
+    child = page.request.get(f"http://{agent.http}/v1/job/{name}").json()
+    assert (child["Meta"]["day"], base64.b64decode(child["Payload"]).decode()) == ("monday", "größe")
+
+
 def test_markup_stays_text(agent, page):
     top = f'''meta {{ note = "{MARKUP}" }}
   ui {{
@@ -270,6 +302,8 @@ def test_variables_are_created_changed_and_deleted(agent, page):
     for label, text in (("Path", "db/main"), ("Key", "password"), ("Value", "one\ntwo")):
         page.get_by_label(label, exact=True).fill(text)
     press(page, "Save")
+    press(page, "Edit")
+    press(page, "Cancel")
     press(page, "Edit")
     page.get_by_label("Value").fill("mine")
     assert "two" in admin(agent, "var", "get", "-namespace", "shop", "db/main")

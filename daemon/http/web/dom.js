@@ -4,7 +4,7 @@
 const SVG = new Set(["svg", "path", "polyline", "polygon"]);
 const described = new WeakMap();
 
-/** `h("a.button", {href}, "text")`. Attributes that are null or false are left out. `onpaint` draws a canvas. */
+/** `h("a.button", {href}, "text")`. Attributes that are null or false are left out. `onpaint` runs after each update. */
 export function h(name, ...children) {
   const [tag, ...classes] = name.split(".");
   const props = children[0]?.constructor === Object ? { ...children.shift() } : {};

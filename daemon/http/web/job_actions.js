@@ -25,6 +25,7 @@ export function jobActions(page, job, why) {
   const launches = job.Periodic || job.ParameterizedJob;
   return [
     edit,
+    job.ParameterizedJob && !job.Dispatched && dispatch(page, job),
     job.Status === "running" && !launches && !["blocked", "pending"].includes(why.Health) && action(page, "Restart", "Allocations.Restart", {
       title: `Restart ${job.ID}?`, work: (_, dialog) => restart(job, dialog),
       body: h("p", "Its allocations are restarted in place, each after the one before runs again. Closing this dialog stops that."),
@@ -39,6 +40,24 @@ function start(page, job) {
     async work() {
       await change(job, "", { Job: { ...job, Stop: false }, EnforceIndex: true, JobModifyIndex: job.JobModifyIndex });
       return `${job.ID} was started.`;
+    },
+  }, "primary");
+}
+
+function dispatch(page, job) {
+  const { MetaRequired, MetaOptional, Payload } = job.ParameterizedJob;
+  const keys = [...MetaRequired ?? [], ...MetaOptional ?? []];
+  return action(page, "Dispatch", "Job.Dispatch", {
+    title: `Dispatch ${job.ID}`,
+    body: [
+      keys.map((key, at) => field(key, h("input", { name: `meta${at}`, required: MetaRequired?.includes(key) }))),
+      Payload !== "forbidden" && field("Payload", h("textarea.mono", { name: "payload", rows: 4, required: Payload === "required" })),
+    ],
+    async work(values) {
+      const Meta = Object.fromEntries(keys.map((key, at) => [key, values[`meta${at}`]]).filter(([, value]) => value));
+      const bytes = Array.from(new TextEncoder().encode(values.payload ?? ""), (each) => String.fromCharCode(each));
+      const { DispatchedJobID } = await change(job, "/dispatch", { JobID: job.ID, Meta, Payload: btoa(bytes.join("")) });
+      return `${DispatchedJobID} was dispatched.`;
     },
   }, "primary");
 }

@@ -33,7 +33,7 @@ export const COLUMNS = {
   ],
   allocs: [
     column("ID", "id", (row) => link(to.alloc(row.id), mono(short(row.id)))), column("Name", "name"), status,
-    wide("Health", "health", (row) => (row.desired === "run" ? row.health : muted(`told to ${row.desired}`))),
+    wide("Health", "health", (row) => (row.desired === "run" || ["failed", "lost", "complete"].includes(row.status) ? row.health : muted(`told to ${row.desired}`))),
     wide("Node", "node", (row) => link(to.node(row.node_id), row.node)), namespace,
     count("Restarts", "restarts"), count("Version", "version"), created,
   ],

@@ -64,7 +64,6 @@ export function logs(page, current) {
           if (!frame.Data) return;
           (outputs[type] = output).take(frame);
           page.draw();
-          requestAnimationFrame(() => isAtEnd && document.querySelector(".log")?.scrollTo({ top: 1e9 }));
         },
       });
     }
@@ -73,6 +72,8 @@ export function logs(page, current) {
   const choose = (name) => (value) => (page.setQuery({ [name]: value }), open());
   const toggle = (text, isOn, onclick) => h("button", { type: "button", "aria-pressed": String(isOn), onclick }, text);
   const onscroll = ({ target }) => (isAtEnd = target.scrollHeight - target.scrollTop - target.clientHeight < 40);
+  // a new element has no height until it is in the document
+  const onpaint = (log) => queueMicrotask(() => isAtEnd && log.scrollTo({ top: log.scrollHeight }));
   open();
   return () => {
     const [wanted, hasTimes] = [page.query("search").toLowerCase(), page.query("times") !== "false"];
@@ -86,7 +87,7 @@ export function logs(page, current) {
           toggle("Times", hasTimes, () => page.setQuery({ times: hasTimes ? "false" : "" }))),
         searchBox("Filter lines", page.query("search"), (search) => page.setQuery({ search }))),
       problem && h(".padded", notice("warn", problem)),
-      h(".code.log", { class: !hasTimes && "untimed", role: "log", "aria-live": "off", tabindex: 0, "aria-label": "Log", onscroll },
+      h(".code.log", { class: !hasTimes && "untimed", role: "log", "aria-live": "off", tabindex: 0, "aria-label": "Log", onscroll, onpaint },
         shown.length ? shown.map(described) : nothing),
     ]);
   };

@@ -10,7 +10,7 @@ const SHOWN_MAX = 200;
 export function instances(found) {
   return table([
     { title: "Address", cell: (each) => mono(each.Address.includes(":") ? `[${each.Address}]:${each.Port}` : `${each.Address}:${each.Port}`) },
-    { title: "Status", cell: (each) => badge(each.Status || "passing") },
+    { title: "Status", cell: (each) => badge(each.Status || "unchecked") },
     { title: "Service", class: "wide", cell: (each) => link(to.service(each.ServiceName, each.Namespace), each.ServiceName) },
     { title: "Allocation", cell: (each) => link(to.alloc(each.AllocID), mono(short(each.AllocID))) },
     { title: "Job", class: "wide", cell: (each) => link(to.job(each.JobID, each.Namespace), each.JobID) },

@@ -52,7 +52,7 @@ export async function variable(page, scoped) {
     { title: "Value", class: "text", cell: ([key, value]) => (shown.has(key) ? mono(value) : muted("••••••••")) },
     { title: "", class: "number", cell: ([key]) => button(shown.has(key) ? "Hide" : "Show", toggle(key)) },
   ];
-  const edit = () => ((editor = form(page, found)), page.draw());
+  const edit = () => ((editor = form(page, found, () => ((editor = null), page.draw()))), page.draw());
   const actions = () => [
     button("Edit", edit, { refusal: page.refusal("Variables.Apply") }),
     action(page, "Delete", "Variables.Delete", {
@@ -74,7 +74,7 @@ export async function variable(page, scoped) {
 export function newVariable(page) {
   page.title = "New variable";
   const namespace = session.namespaces.includes("default") ? "default" : session.namespaces[0];
-  const editor = form(page, { Path: "", Namespace: namespace, ModifyIndex: 0, Items: { "": "" } });
+  const editor = form(page, { Path: "", Namespace: namespace, ModifyIndex: 0, Items: { "": "" } }, () => go(to.page("variables")));
   return () => [heading(page.title, { crumbs: crumbs() }), editor()];
 }
 
@@ -85,7 +85,7 @@ function unchanged(writing) {
   });
 }
 
-function form(page, { Path, Namespace, ModifyIndex, Items }) {
+function form(page, { Path, Namespace, ModifyIndex, Items }, cancel) {
   const items = Object.entries(Items ?? {});
   let problem;
 
@@ -116,5 +116,5 @@ function form(page, { Path, Namespace, ModifyIndex, Items }) {
     ],
     problem && notice("bad", problem),
     items.map(row),
-    h(".actions", button("Add an item", () => (items.push(["", ""]), page.draw())), h("button.primary", "Save"))));
+    h(".actions", button("Add an item", () => (items.push(["", ""]), page.draw())), button("Cancel", cancel), h("button.primary", "Save"))));
 }

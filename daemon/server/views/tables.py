@@ -259,6 +259,9 @@ def _deployment(found: Deployment, state: State) -> Row:
 # ---- services ----
 
 
+_WORST_FIRST = (Health.FAILING, Health.PENDING, Health.WARNING, Health.PASSING)
+
+
 def _services(state: State, spec: ViewSpec, is_shown: Shown, fleet: Callable[[], Fleet], now_ns: int) -> Rows:
     found = [key for key in state.services.names() if is_shown(key[0])]
     for namespace, name in found:
@@ -273,10 +276,7 @@ def _services(state: State, spec: ViewSpec, is_shown: Shown, fleet: Callable[[],
             name,
             namespace,
             ", ".join(sorted({each.job_id for each in instances})),
-            next(
-                (str(each) for each in (Health.FAILING, Health.PENDING, Health.WARNING) if counts[each]),
-                "passing",
-            ),
+            next((str(each) for each in _WORST_FIRST if counts[each]), "unchecked"),
             len(instances) - counts[Health.FAILING] - counts[Health.PENDING],
             len(instances),
             ", ".join(sorted({tag for each in instances for tag in each.tags})),
