@@ -13,6 +13,8 @@ from tui.tables import Row
 
 #: the smallest card: its border, and a line each for CPU and memory.
 WIDTH_MIN, HEIGHT_MIN = 38, 4
+#: a list of allocations with their usage, and the gap between two lists.
+_COLUMN_MIN, _GAP = 78, 6
 _COLOURS = ("cyan", "magenta", "green", "blue", "yellow", "bright_cyan", "bright_magenta", "bright_green")
 
 
@@ -86,12 +88,7 @@ def card(
             if room >= (9 if source == "cpu" else 12) or (source == "memory" and 6 <= room < 9)
             else []
         )
-    left = room - len(body)
-    first = max(0, (cursor or 0) - left)
-    for alloc, style in list(zip(allocs, styles, strict=True))[first : first + left]:
-        body.append(_listed(alloc, style, inner, is_chosen=alloc is chosen))
-    if 1 < left < len(allocs) - first and cursor != first + left:
-        body[-1] = Text().append(f"  and {len(allocs) - first - left + 1} more", "dim")
+    body += _list(allocs, styles, cursor or 0, inner, room - len(body))
     border = "bright_black" if cursor is None else "cyan"
     title = Text.assemble(
         (clean(node["name"]), "bold reverse cyan" if cursor == 0 else "bold"), " ", status(node["status"])
@@ -111,6 +108,20 @@ def _block(text: Text, words: str, size: int, style: str) -> None:
     """The last cell is narrower, which separates neighbours of one colour."""
     if size:
         text.append(fit(words if size > 4 else "", size - 1), f"reverse {style}").append("▊", style)
+
+
+def _list(allocs: Sequence[Row], styles: Sequence[str], cursor: int, width: int, height: int) -> list[Text]:
+    """As many allocations as fit, with the one under the cursor; in two columns if that shows more."""
+    columns = 2 if width >= 2 * _COLUMN_MIN and len(allocs) > height else 1
+    room, size = columns * height, (width + _GAP) // columns - _GAP
+    first = max(0, cursor - room)
+    found = [
+        _listed(allocs[at], styles[at], size, is_chosen=at + 1 == cursor)
+        for at in range(first, min(first + room, len(allocs)))
+    ]
+    if 1 < room < len(allocs) - first and cursor != first + room:
+        found[-1] = Text().append(f"  and {len(allocs) - first - room + 1} more", "dim")
+    return [Text(" " * _GAP).join(found[at::height]) for at in range(height)]
 
 
 def _listed(alloc: Row, style: str, width: int, *, is_chosen: bool) -> Text:

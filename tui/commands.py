@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import inspect
 import os
+import signal
 import sys
 import threading
 from collections.abc import AsyncGenerator, Callable, Iterable, Iterator, Sequence
@@ -227,8 +228,10 @@ class Runner:
             if check and await process.wait():
                 raise Failed(click.unstyle(last.decode(errors="replace")))
         finally:
-            with suppress(ProcessLookupError):
-                process.terminate()
+            if process.returncode is None:
+                # `terminate` would reap a process that has just ended, and asyncio would log that it is missing
+                with suppress(ProcessLookupError):
+                    os.kill(process.pid, signal.SIGTERM)
             await process.wait()
 
 

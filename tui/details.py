@@ -16,6 +16,7 @@ from tui.formatting import fit, hertz, megabytes, progress
 from tui.host import Host
 from tui.layout import report, wrapped
 from tui.lines import styled_line
+from tui.output import starting_at
 from tui.panel import Panel
 from tui.tables import TABLES, Row
 from tui.targets import command_for, target_of
@@ -28,6 +29,8 @@ HEIGHT_MIN, LINES_MIN = 32, 11
 #: a narrower screen has only one of the panels.
 _WIDTH_MIN = 100
 _LINES_MAX = 80
+#: tables whose command says all that their cells do.
+_TEXT_ONLY = ("evals", "deployments", "services", "volumes", "namespaces", "pools", "quotas")
 _SHOWN_AS_GAUGES = ("cpu", "memory", "cpu_used", "memory_used", "cpu_trend")
 
 
@@ -78,14 +81,14 @@ def usage(row: Row, meter: Meter, width: int, height: int) -> list[Text]:
         top = 100 if is_node else max(peak, min(reserved, 2 * peak))
         drawn = charts.chart(values, top, width, room, style)
         if room > 1 and top and not is_node and not drawn[0].plain[:12].strip():
-            drawn[0] = Text().append(fit(unit(top), 12), "bright_black").append_text(drawn[0][12:])
+            drawn[0] = Text().append(fit(unit(top), 12), "dim").append_text(drawn[0][12:])
         lines += drawn
         lines += [Text()] if at == 0 or tasks else []
     return lines + tasks
 
 
 class Details(Horizontal):
-    """On the left the usage or the cells of the row, on the right what a command says about its object."""
+    """On the left the usage, the health or the cells of the row, on the right what a command says about its object."""
 
     DEFAULT_CSS = """
     Details { height: 1fr; }
@@ -100,7 +103,9 @@ class Details(Horizontal):
         self._table = ""
         self._row: Row | None = None
         self._target: Mapping[str, str] = {}
+        #: the lines of the status command, and of `job why`.
         self._preview: Sequence[Text] = ()
+        self._why: Sequence[Text] = ()
         self._index = -1
         self._is_reading = False
         self._panels = Panel(self._left, "facts"), Panel(self._right, "preview")
@@ -120,7 +125,7 @@ class Details(Horizontal):
         is_other |= target.get("namespace") != self._target.get("namespace")
         self._table, self._row, self._target = table, row, target
         if is_other:
-            self._preview, self._is_reading = (), True
+            self._preview, self._why, self._is_reading = (), (), True
             self.run_worker(self._read_after_rest, exclusive=True)  # type: ignore[arg-type]
         else:
             self._panels[0].redraw()
@@ -133,7 +138,7 @@ class Details(Horizontal):
         is_narrow, has_text = self.screen.size.width < _WIDTH_MIN, bool(command_for(self._target))
         has_usage = self._row is not None and is_measurable(self._row)
         self.set_class(not has_text or (is_narrow and has_usage), "alone")
-        self.set_class(has_text and is_narrow and not has_usage, "text")
+        self.set_class(has_text and (is_narrow or self._table in _TEXT_ONLY) and not has_usage, "text")
 
     def _read_if_stale(self) -> None:
         app = self.app
@@ -150,30 +155,42 @@ class Details(Horizontal):
         await self._read()
 
     async def _read(self) -> None:
-        target, self._index, texts = self._target, self.app.index, []
-        commands = [command_for(target)] if command_for(target) else []
-        if target.get("kind") == "job":
-            commands.insert(0, ("job", "why", "--", target["job"]))
-        try:
-            for command in commands:
-                texts.append(await self.app.runner.read(command, target.get("namespace", "")))
-        except EncampError as error:
-            texts.append(f"\x1b[33m{error}\x1b[0m")
-        self._preview = [styled_line(line) for line in "\n\n".join(texts).splitlines()[:_LINES_MAX]]
+        target, row, self._index = self._target, self._row or {}, self.app.index
+        why = await self._text(("job", "why", "--", target["job"])) if target.get("kind") == "job" else ""
+        text = await self._text(command_for(target)) if command_for(target) else ""
+        if target.get("kind") == "alloc" and row.get("status") in ("failed", "restarting", "pending"):
+            # the cause would be below the edge of the panel
+            text = starting_at(text, "Recent Events")
+        self._why, self._preview = (
+            [*map(styled_line, each.splitlines()[:_LINES_MAX])] for each in (why, text)
+        )
         self._is_reading = False
-        self._panels[1].redraw()
+        for panel in self._panels:
+            panel.redraw()
+
+    async def _text(self, command: Sequence[str]) -> str:
+        try:
+            return await self.app.runner.read(command, self._target.get("namespace", ""))
+        except EncampError as error:
+            return f"\x1b[33m{error}\x1b[0m"
+
+    @property
+    def _title(self) -> str:
+        row = self._row or {}
+        return clean(str(row.get("name") or row.get("job") or row.get("id", "Details")))
 
     def _left(self, width: int, height: int) -> tuple[str, Sequence[Text]]:
         row = self._row
         if row is None:
-            return "Details", [Text("nothing is selected", "dim")]
-        title = clean(str(row.get("name") or row.get("job") or row["id"]))
+            return self._title, [Text("nothing is selected", "dim")]
         if is_measurable(row):
-            return title, usage(row, self.app.meter, width, height)
-        lines = facts(self._table, row, self.app.now_ns(), width)
-        if self._table == "jobs" and row["wanted"]:
-            lines += [Text(), Text(*progress(row["running"], row["wanted"], width - 12))]
-        return title, lines
+            return self._title, usage(row, self.app.meter, width, height)
+        if self._table != "jobs":
+            return self._title, facts(self._table, row, self.app.now_ns(), width)
+        bar = [Text(*progress(row["running"], row["wanted"], width - 12)), Text()] if row["wanted"] else []
+        return self._title, bar + [part for line in self._why for part in wrapped(line, width)]
 
     def _right(self, width: int, height: int) -> tuple[str, Sequence[Text]]:
-        return "Status", report(self._preview, width)
+        if not self.has_class("text"):
+            return "Status", report(self._preview, width)
+        return self._title, report([*self._why, *[Text()] * bool(self._why), *self._preview], width)

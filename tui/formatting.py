@@ -38,7 +38,7 @@ _SIGNS = {
     WARN: "blocked degraded reverted disconnected draining ineligible quarantined unknown suspect paused promotable"
     " warning",
     BAD: "failed lost down unhealthy failing",
-    DONE: "complete dead stopped left canceled cancelled removed idle",
+    DONE: "complete dead stopped left canceled cancelled removed idle unchecked",
 }
 SIGNS = {word: sign for sign, words in _SIGNS.items() for word in words.split()}
 

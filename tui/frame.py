@@ -106,10 +106,13 @@ def ways(keymap: Mapping[str, str], width: int, active: str) -> Text:
     """The keys of the pages, as many as fit, and that of the menu of all pages."""
     parts = []
     for action in ACTIONS:
-        if action.id.startswith("page") and (keys := keys_of(action, keymap).split()):
-            name = action.id.partition("'")[2].rstrip("')") or "more"
-            part = Text.assemble(" ", (keys[0], "bold cyan"), f" {name} ")
-            parts.append(Text(part.plain, "bold reverse blue") if name == active else part)
+        if not action.id.startswith("page"):
+            continue
+        name, keys = action.id.partition("'")[2].rstrip("')") or "more", keys_of(action, keymap).split()[:1]
+        if name == active:
+            parts.append(Text(f" {' '.join([*keys, name])} ", "bold reverse blue"))
+        elif keys:
+            parts.append(Text.assemble(" ", (keys[0], "bold cyan"), f" {name} "))
     while len(parts) > 2 and sum(part.cell_len for part in parts) > width:
         # the page that is shown stays
         del parts[-3 if parts[-2].style else -2]

@@ -27,7 +27,12 @@ from tui.output import Output, Pane
 from tui.page import Page
 from tui.page_view import NO_ROWS
 
-_STAMP = re.compile(r"(\d{4}-\d\d-\d\dT(\d\d:\d\d:\d\d\.\d{3})(?:Z|[+-]\d\d:\d\d)) ")
+#: the commands colour the time of a line of stderr.
+_STAMP = re.compile(
+    r"(?P<stderr>\x1b\[33m)?"
+    r"(?P<whole>\d{4}-\d\d-\d\dT(?P<clock>\d\d:\d\d:\d\d\.\d{3})(?:Z|[+-]\d\d:\d\d))"
+    r"(?:\x1b\[0m)? "
+)
 _SINCE = ("1m", "5m", "15m", "1h", "6h", "24h")
 
 
@@ -83,14 +88,16 @@ class Log(Output):
             text = line[stamp.end() :] if stamp else line
             plain = styled_line(text).plain if self._filter.search and "\x1b" in text else text
             if not self._filter.search or bool(pattern.search(plain)) != self._filter.invert:
-                found.append(f"\x1b[2m{stamp[2]}\x1b[0m {text}" if stamp and self.has_times else text)
+                if stamp and stamp["stderr"]:
+                    text = "\x1b[33m" + text.replace("\x1b[0m", "\x1b[0;33m")
+                found.append(f"\x1b[2m{stamp['clock']}\x1b[0m {text}" if stamp and self.has_times else text)
         return found
 
 
 def _time_ns(line: str) -> int:
     stamp = _STAMP.match(line)
     try:
-        return round(datetime.fromisoformat(stamp[1]).timestamp() * 1000) * 10**6 if stamp else 0
+        return round(datetime.fromisoformat(stamp["whole"]).timestamp() * 1000) * 10**6 if stamp else 0
     except ValueError:
         return 0
 

@@ -105,7 +105,7 @@ class Output(Lines):
             return
         except EncampError as error:
             text = f"\x1b[31m{error}\x1b[0m"
-        self.show(_section(text, self.pane.section))
+        self.show(starting_at(text, self.pane.section))
 
     def take(self, lines: list[str]) -> bool:
         """Show lines of a command that goes on. Returns whether more are wanted."""
@@ -122,7 +122,8 @@ class Output(Lines):
             self.add(["\x1b[2mnothing was printed\x1b[0m"])
 
 
-def _section(text: str, heading: str) -> str:
+def starting_at(text: str, heading: str) -> str:
+    """The paragraph with this heading, and those after it, come first. Pure."""
     parts = text.split("\n\n")
     first = next((at for at, each in enumerate(parts) if styled_line(each[:80]).plain.startswith(heading)), 0)
     return "\n\n".join(parts[first:] + parts[:first])

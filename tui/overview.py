@@ -15,6 +15,7 @@ from tui.formatting import hertz, megabytes
 from tui.grid import Grid
 from tui.output import Pane
 from tui.page import Page
+from tui.page_view import PageView
 from tui.panel import Panel
 from tui.tables import TABLES, Row
 
@@ -56,14 +57,16 @@ class OverviewPage(Page):
                 yield self.body()
             yield Panel(self._lately, "lately")
 
+    def titles(self, pages: Sequence[PageView]) -> list[str]:
+        """The table is one panel among others."""
+        return ["Jobs"]
+
     def show_rows(self, grid: Grid, frame: ViewFrame) -> None:
         """The jobs that need attention come first."""
         super().show_rows(grid, frame)
         lacking = sum(1 for row in grid.rows if row["missing"] or row["queued"])
         more = "+" if lacking == len(grid.rows) < frame.matching else ""
-        self._note = f"{frame.matching:,} job{'s' * (frame.matching != 1)}" + (
-            f", {lacking}{more} to check" if lacking else ""
-        )
+        self._note = f"{frame.matching:,}" + (f", {lacking}{more} to check" if lacking else "")
 
     @property
     def _listed(self) -> list[Row]:

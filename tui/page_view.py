@@ -100,7 +100,7 @@ class PageView(Screen[None]):
         """Look at what the active pane shows. The search and the order stay when the user comes back."""
         pane, found = self.panes[self.active], self.content
         if not pane.table:
-            self.subscribe(NO_ROWS)
+            self._serial = self.app.stream.subscribe(self.text_spec)
         elif self.spec.table == pane.table and self._serial >= 0:
             self.subscribe(self.spec)
         else:
@@ -111,6 +111,11 @@ class PageView(Screen[None]):
         if isinstance(found, Output):
             found.refresh_if_stale()
         self.draw()
+
+    @property
+    def text_spec(self) -> ViewSpec:
+        """The rows that a pane with a text needs."""
+        return NO_ROWS
 
     @property
     def content(self) -> Widget:
@@ -199,8 +204,7 @@ class PageView(Screen[None]):
             "head": draw.head(app.frame, app.lost, app.age_s, is_paused=app.is_paused, read_only=app.read_only,
                               context=context, namespace=app.namespace),
             "ways": draw.ways(app.own_keys, self.size.width, pages[0].name_in_menu if pages else ""),
-            "main": draw.crumbs([each.heading for each in pages], self._note, self.spec.search,
-                                inverted=self.spec.invert),
+            "main": draw.crumbs(self.titles(pages), self._note, self.spec.search, inverted=self.spec.invert),
             "tabs": draw.tabs([pane.title for pane in self.panes], self.active),
             "foot": self.foot(),
         }  # fmt: skip
@@ -211,6 +215,10 @@ class PageView(Screen[None]):
                     widget.update(text, layout=False)
                 else:
                     widget.border_title = text
+
+    def titles(self, pages: Sequence[PageView]) -> list[str]:
+        """The title of the main panel: the way to this page."""
+        return [each.heading for each in pages]
 
     def fit_panels(self) -> None:
         """Show the details if there is room. They get the lines that a short table does not need."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from tui.object_page import ObjectPage
 from tui.output import Pane
 from tui.page import Page
 from tui.targets import command_for
@@ -27,7 +28,7 @@ def list_page(table: str) -> Page:
 def job_page(target: Mapping[str, str]) -> Page:
     """One job."""
     job, of_job = target["job"], {"job": target["job"]}
-    return Page(
+    return ObjectPage(
         job,
         [
             Pane("Status", command=("job", "status", job)),
@@ -50,7 +51,7 @@ def job_page(target: Mapping[str, str]) -> Page:
 def alloc_page(target: Mapping[str, str]) -> Page:
     """One allocation."""
     alloc = target["alloc"]
-    return Page(
+    return ObjectPage(
         target.get("name", alloc[:8]),
         [
             Pane("Status", command=("alloc", "status", "-stats", alloc), again="always"),
@@ -63,7 +64,7 @@ def alloc_page(target: Mapping[str, str]) -> Page:
 def node_page(target: Mapping[str, str]) -> Page:
     """One node."""
     node = target["node"]
-    return Page(
+    return ObjectPage(
         target.get("node_name", node[:8]),
         [
             Pane("Status", command=("node", "status", "-stats", node), again="always"),

@@ -19,6 +19,7 @@ from daemon.api.operation import Operation
 from daemon.api.regions import REGION_LIST, Region
 from daemon.api.views import Capacity, KnownServer, Overview, RecentEvent, ViewFrame, ViewSpec
 from daemon.cli.settings import Settings
+from daemon.cli.text import paint
 from daemon.model.alloc import Allocation
 from daemon.model.enums import TaskStateName
 from daemon.model.job import Job, JobSource, TaskGroup
@@ -339,7 +340,8 @@ class StageRunner:
             yield json.dumps({"Diff": {"Type": self.diff}}, indent=2).splitlines()
             return
         yield [
-            f"2027-01-15T08:{number:02}:00.000Z GET /cart/{number * 17} {200 + 300 * (number % 7 == 3)}"
+            paint(f"2027-01-15T08:{number:02}:00.000Z", "yellow", number % 7 == 3)
+            + f" GET /cart/{number * 17} {200 + 300 * (number % 7 == 3)}"
             for number in range(50)
         ]
 

@@ -14,6 +14,7 @@ from daemon.cli.logpump import BURST, QUIET_S
 from daemon.cli.node_stream import NodeStream
 from daemon.cli.session import Session
 from daemon.cli.tail import Lines, last_lines
+from daemon.cli.text import paint
 from daemon.cli.timeline import DELAY_S, Log, due
 from daemon.model.base import decode
 from daemon.model.errors import EncampError
@@ -46,6 +47,8 @@ class Output:
         self._label = f"{label} ".encode() if label else b""
         self._lines = Lines(prefix=self._label, pattern=pattern)
         self._timestamps = timestamps
+        #: on a terminal, the colour of the time tells the two outputs apart.
+        self._is_marked = request["type"] == "stderr" and session.console.color
         self._time_ns = 0
         self._heard_s = time.monotonic()
         #: None until the first frame. A node of a released version sends plain bytes, and does not count lines.
@@ -130,7 +133,8 @@ class Output:
             begin, self._time_ns = max(start, known), time_ns or self._time_ns
             if begin < end and not 0 < self._time_ns < self.request.get("since_ns", 0):
                 if self._timestamps:
-                    self._lines.prefix = _stamp(self._time_ns) + self._label
+                    stamp = paint(_stamp(self._time_ns), "yellow", self._is_marked)
+                    self._lines.prefix = f"{stamp} ".encode() + self._label
                 self.log.add(self._time_ns, self._lines.feed(frame.data[begin:end]), self._heard_s)
 
     def _known_bytes(self, frame: FileFrame) -> int:
@@ -153,11 +157,11 @@ class Output:
             self.pause()
 
 
-def _stamp(time_ns: int) -> bytes:
+def _stamp(time_ns: int) -> str:
     if not time_ns:
-        return b"- "
+        return "-"
     when = datetime.fromtimestamp(time_ns // 1_000_000 / 1000).astimezone()
-    return when.isoformat(timespec="milliseconds").replace("+00:00", "Z").encode() + b" "
+    return when.isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 
 def merge(

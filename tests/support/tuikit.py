@@ -55,6 +55,10 @@ class Hands:
             await self._pilot.press(names.get(character, character))
         await self.settle()
 
+    async def resize(self, columns, lines):
+        await self._pilot.resize_terminal(columns, lines)
+        await self.settle()
+
     async def settle(self):
         """Until all messages and workers are done."""
         await self._pilot.pause()

@@ -42,7 +42,7 @@ def status(
         from daemon.cli import resolve
         from daemon.cli.commands import one_node
 
-        one_node.show(session, resolve.node(session, node).id, stats, verbose, as_json)
+        one_node.print_node(session, resolve.node(session, node).id, stats, verbose, as_json)
         return
     stubs = filtered(stub for page in session.pages(NODE_LIST) for stub in page.nodes)
     if as_json:

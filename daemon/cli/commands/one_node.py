@@ -16,7 +16,7 @@ from daemon.model.base import to_json
 from daemon.model.errors import EncampError
 
 
-def show(session: Session, node_id: str, stats: bool, verbose: bool, as_json: bool) -> None:
+def print_node(session: Session, node_id: str, stats: bool, verbose: bool, as_json: bool) -> None:
     """Print the node with its allocations. Raises: EncampError."""
     answer = session.call(NODE_GET, id=node_id)
     allocs = [

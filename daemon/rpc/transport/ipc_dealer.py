@@ -63,7 +63,7 @@ class Decoder:
             del self._buffer[: len(_GREETING)]
             self._is_greeted = True
         messages = []
-        while frame := self._take():
+        while frame := self._next_frame():
             flags, body = frame
             if flags & _COMMAND:
                 self.is_ready |= body.startswith(b"\x05READY")
@@ -74,7 +74,7 @@ class Decoder:
                 self._parts = []
         return messages
 
-    def _take(self) -> tuple[int, bytes] | None:
+    def _next_frame(self) -> tuple[int, bytes] | None:
         buffer = self._buffer
         start = 9 if buffer and buffer[0] & _LONG else 2
         if len(buffer) < start:

@@ -31,3 +31,5 @@ def test_lines_come_in_the_order_in_which_they_were_written(dev_agent, tmp_path)
     assert numbers("job", "logs", "-since", since, "turns") == "345"
     assert numbers("job", "logs", "-since", "1h", "turns") == "012345"
     assert numbers("alloc", "logs", "-timestamps", "-since", since, stamped[0].split()[1][:8]) == "4"
+    coloured = dev_agent.run("job", "logs", "-force-color", "-timestamps", "turns").stdout.splitlines()
+    assert [line[-1] for line in coloured if line.startswith("\x1b[33m")] == ["2", "3"]

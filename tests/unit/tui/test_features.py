@@ -158,6 +158,37 @@ async def test_logs_are_filtered_and_limited_in_age():
         assert "-since 5m" in " ".join(hands.app.runner.ran[-1])
 
 
+async def test_lines_of_stderr_have_another_colour():
+    async with stage(first="jobs") as hands:
+        await slowly(hands, "l", "t")
+        colours = {each.plain[-3:]: len(each.spans) for each in hands.app.page.content._texts}
+        assert colours == {"200": 0, "500": 1}
+
+
+@pytest.mark.parametrize("first", ["jobs", "allocs", "nodes"])
+async def test_the_page_of_an_object_measures_only_while_it_shows_the_usage(first):
+    async with stage(first=first, nodes=3) as hands:
+        measured = hands.app.meter.runner.answers.measured
+        await hands.press("enter")
+        for size, is_shown in (((120, 40), True), ((80, 24), False)):
+            await hands.resize(*size)
+            before = measured.total()
+            await asyncio.sleep(2 * usage.ROUND_S)
+            assert ("Usage" in seen(hands.app), measured.total() > before) == (is_shown, is_shown)
+
+
+def test_a_wide_card_lists_its_allocations_in_two_columns():
+    node = {"name": "n", "status": "ready", "datacenter": "", "class": "", "allocs": 9, "cpu": 9, "memory": 9}
+    node |= {"cpu_total": 100, "memory_total": 100}
+    alloc = {"namespace": "", "job": "j", "status": "running", "cpu": 1, "memory": 1}
+    allocs = [alloc | {"name": f"j.g[{number}]"} for number in range(9)]
+    for cursor in range(10):
+        lines = blocks.card(node, allocs, {("", "j"): "red"}, blocks.Layout(1, 196, 7), cursor)
+        text = "\n".join(line.plain for line in lines)
+        assert {line.cell_len for line in lines} == {196}
+        assert text.count("j.g[") >= 5 and f"j.g[{max(0, cursor - 1)}]" in text
+
+
 async def test_a_drain_asks_for_its_deadline_and_shows_its_progress():
     async with stage(first="nodes") as hands:
         await slowly(hands, "D", "j", "enter")
