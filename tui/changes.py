@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shlex
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from os.path import expanduser
@@ -91,7 +92,10 @@ async def _output(app: Host, argv: Sequence[str], namespace: str) -> str:
 
 
 def _last_line(output: str, label: str) -> str:
-    return styled_line(output.strip().splitlines()[-1]).plain if output.strip() else f"done: {label}"
+    if not output.strip():
+        return f"done: {label}"
+    # commands that report their progress put an arrow and the time first
+    return re.sub(r"^==> \S+: ", "", styled_line(output.strip().splitlines()[-1]).plain)
 
 
 async def run_with_input(app: Host, action: Action, target: Target) -> None:

@@ -191,6 +191,7 @@ class Details(Horizontal):
         return self._title, bar + [part for line in self._why for part in wrapped(line, width)]
 
     def _right(self, width: int, height: int) -> tuple[str, Sequence[Text]]:
+        lines = self._preview or [Text("loading ...", "dim")]
         if not self.has_class("text"):
-            return "Status", report(self._preview, width)
-        return self._title, report([*self._why, *[Text()] * bool(self._why), *self._preview], width)
+            return "Status", report(lines, width)
+        return self._title, report([*self._why, *[Text()] * bool(self._why), *lines], width)

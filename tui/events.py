@@ -20,6 +20,8 @@ from tui.tables import Row
 
 #: events that are kept.
 KEPT = 2000
+#: log entries that the page goes back at first. A busy server would take a long time to send all that it keeps.
+RECENT = 500
 PERIOD_S = 0.25
 #: seconds without a sign of life after which the page connects again; the server sends one every 10 s.
 IDLE_TIMEOUT_S = 25.0
@@ -77,12 +79,14 @@ class EventsPage(OwnRowsPage):
         self._has_new = True
         #: of the newest event. After a new connection the server sends earlier ones again.
         self._index = 0
+        #: where the next stream begins; 0: at the oldest event that the server keeps.
+        self._start = 0
         self._namespace = "*"
         self._problem = "no event yet"
 
     def on_mount(self) -> None:
         """Begin to listen."""
-        self._namespace = self.app.namespace
+        self._namespace, self._start = self.app.namespace, max(0, self.app.index - RECENT)
         self.app.listen(self.listen)
         self.call_after_refresh(self._show)
         self.set_interval(PERIOD_S, self._show)
@@ -105,12 +109,13 @@ class EventsPage(OwnRowsPage):
     def listen(self, shared: Settings) -> None:
         """In a thread: take events until the page is closed."""
         while not self._is_over.is_set():
-            settings = copy(shared)
+            # a server that no longer has the events after an index refuses it
+            settings, start, self._start = copy(shared), self._start, 0
             try:
                 connection = connect.open_to(settings.address, settings)
                 try:
                     request = EventStreamRequest(
-                        region=settings.region, namespace=self._namespace, token=settings.token
+                        region=settings.region, namespace=self._namespace, token=settings.token, index=start
                     )
                     with connection.stream(EVENT_STREAM, request) as stream:
                         heard_at = time.monotonic()
@@ -136,6 +141,6 @@ class EventsPage(OwnRowsPage):
         for line in data.splitlines():
             batch = json.loads(line)
             if batch.get("Index", 0) > self._index:
-                self._index = batch["Index"]
+                self._index = self._start = batch["Index"]
                 self._events.extendleft([row_of(each, batch.get("Time", 0)) for each in batch["Events"]])
                 self._has_new = True

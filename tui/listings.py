@@ -190,12 +190,12 @@ async def _quotas(app: Host) -> list[Row]:
 
 
 async def _tokens(app: Host) -> list[Row]:
+    tokens = [each for page in await app.runner.pages(TOKEN_LIST) for each in page.tokens]
     return [
         {"id": each.accessor_id, "name": each.name, "type": each.type, "scope": "global" if each.global_ else "local",
          "policies": ", ".join(each.policies), "roles": ", ".join(role.name for role in each.roles),
          "created": each.create_time_ns, "expires": each.expiration_time_ns}
-        for page in await app.runner.pages(TOKEN_LIST)
-        for each in page.tokens
+        for each in sorted(tokens, key=lambda each: each.name)
     ]  # fmt: skip
 
 

@@ -17,7 +17,6 @@ from daemon.api import catalog as api
 from daemon.api.operation import Operation
 from daemon.model.acl import Token
 from daemon.model.job import Job
-from daemon.model.policies import UpdateStrategy
 from daemon.model.scopes import Namespace, NodePool
 from daemon.model.service import Service
 from daemon.rpc.address import parse_address
@@ -34,11 +33,11 @@ _LIMIT_S = 900
 
 
 def _job(number: int) -> Job:
-    """One job in ten has a service and a deployment."""
+    """One job in ten has a service."""
     job = varied_job(number)
     if number % 10:
         return job
-    group = replace(job.task_groups[0], services=(Service(name=job.id),), update=UpdateStrategy())
+    group = replace(job.task_groups[0], services=(Service(name=job.id),))
     return replace(job, task_groups=(group,))
 
 

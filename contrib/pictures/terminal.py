@@ -16,12 +16,12 @@ from tui.app import Tui
 
 SIZES = ((80, 24), (120, 40), (200, 60))
 _WIDTH, _HEIGHT = 8, 16
-_JOB, _ALLOC = "2 / =JOB enter", "3 / =JOB enter"
+_JOB, _ALLOC, _NODE = "2 / =JOB enter", "3 / =JOB enter", "4 / =node1 enter"
 #: name -> the keys from the overview. `=TEXT` types a text, and `~SECONDS` waits for measurements or a process.
 SCREENS = {
     "overview": "~5",
     "jobs": "2",
-    "job": f"{_JOB} enter",
+    "job": f"{_JOB} enter ~2",
     "job-why": "1 enter tab",
     "job-allocations": f"{_JOB} enter tab tab",
     "job-evaluations": f"{_JOB} enter tab tab tab",
@@ -31,17 +31,17 @@ SCREENS = {
     "job-logs": f"{_JOB} l ~2",
     "editor": f"{_JOB} e ~1 f3 ~3",
     "allocations": "3 u ~3",
-    "allocation": f"{_ALLOC} enter ~1",
+    "allocation": f"{_ALLOC} enter ~5",
     "allocation-placement": f"{_ALLOC} enter tab",
     "tasks": f"{_ALLOC} t ~1",
     "logs": f"{_ALLOC} l ~2",
     "files": f"{_ALLOC} F",
     "file": f"{_ALLOC} F enter / =logs enter enter / =stdout.0 enter G enter ~2",
     "nodes": "4 ~3",
-    "node": "4 enter ~1",
-    "node-allocations": "4 enter tab",
-    "node-drain": "4 enter tab tab ~2",
-    "node-attributes": "4 enter [",
+    "node": f"{_NODE} enter ~5",
+    "node-allocations": f"{_NODE} enter tab",
+    "node-drain": f"{_NODE} enter tab tab ~2",
+    "node-attributes": f"{_NODE} enter [",
     "topology": "5 ~1 right right ~1",
     "evaluations": "6",
     "evaluation": "6 enter",
@@ -49,7 +49,7 @@ SCREENS = {
     "deployment": "7 enter",
     "servers": "8",
     "members": "8 tab",
-    "events": "9 ~1",
+    "events": "9 ~2",
     "services": "0",
     "service": "0 enter",
     "variables": "v",

@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 import sys
 import time
-import zlib
 from typing import Any
 
 import click
@@ -25,7 +24,8 @@ from daemon.model.errors import DeadlineExceeded, EncampError, InvalidInput, Not
 #: streams that are open at the same time; a connection over HTTP allows 256 calls. More outputs take turns.
 STREAMS_MAX = 200
 LOOK_AGAIN_S = 2.0
-_COLORS = ("cyan", "green", "yellow", "blue", "magenta")
+#: of the tasks, in turn. Yellow is for stderr.
+_COLORS = ("cyan", "green", "magenta", "blue")
 
 
 @command("logs", example="encamp job logs -f web\nencamp job logs -n 100 -grep 'ERROR|WARN' web")
@@ -89,6 +89,7 @@ class _Logs:
         self._group, self._task, self._everything = group, task, everything
         self._pattern = _compile(grep)
         self._seen: set[tuple[str, str, str]] = set()
+        self._colors: dict[str, str] = {}
         self._sources: list[Output] = []
         #: outputs that could not be read.
         self._missing = 0
@@ -186,9 +187,8 @@ class _Logs:
             # one wait is enough for all nodes, however many are down; followed logs are tried again anyway
             at |= {"wait": not (self._has_waited or self._follow), "paused": self._follow}
             label = f"{alloc.id[:8]}/{task}"
-            shown = paint(
-                label, _COLORS[zlib.crc32(label.encode()) % len(_COLORS)], self._session.console.color
-            )
+            color = self._colors.setdefault(label, _COLORS[len(self._colors) % len(_COLORS)])
+            shown = paint(label, color, self._session.console.color)
             self._sources.append(
                 Output(self._session, self._write, label=shown, pattern=self._pattern, **at, **self._wishes)
             )

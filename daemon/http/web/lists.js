@@ -91,7 +91,7 @@ export async function listing(page, name, scope = {}, title = "") {
     const end = frame.Start + frame.rows.length;
     return (frame.Start > 0 || frame.Matching > end || frame.Searched < frame.Total) && h("footer",
       muted([frame.rows.length > 0 && `${number(frame.Start + 1)}–${number(end)} of ${number(frame.Matching)}`,
-        frame.Searched < frame.Total && ` among the newest ${number(frame.Searched)} of ${number(frame.Total)}`]),
+        frame.Searched < frame.Total && ` among ${page.query("search") ? "" : "the newest "}${number(frame.Searched)} of ${number(frame.Total)}`]),
       h(".actions", button("Previous", turn(-1), { refusal: !frame.Start && "This is the first page" }),
         button("Next", turn(1), { refusal: end >= frame.Matching && "This is the last page" })));
   }

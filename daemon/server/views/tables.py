@@ -3,7 +3,7 @@
 Theory: a table is read by a generator, which yields its rows one by one. So the caller can do other work in between,
 while the state goes on changing. The generator takes the list of its objects at its start; these never change. Of
 allocations and evaluations, only the newest LOOKED_AT are searched and sorted, because there may be a million. A job or
-a node in the spec narrows them down first.
+a node in the spec narrows them down first, and a search also covers the older ones of the jobs that it names.
 """
 
 from __future__ import annotations
@@ -28,6 +28,8 @@ from daemon.model.resources import Usage, usage_of
 from daemon.model.service import Health
 from daemon.model.summary import JobSummary
 from daemon.server.job_health import counts_of, health_of
+from daemon.server.views.search import matcher
+from daemon.state.job_index import JobKey
 from daemon.state.state import State
 
 #: the most allocations or evaluations that one view searches.
@@ -101,6 +103,9 @@ def _allocs(state: State, spec: ViewSpec, is_shown: Shown, fleet: Callable[[], F
         return (not spec.job or job == spec.job) and is_shown(namespace)
 
     found = list(islice(state.allocs_newest(state.index, wanted), LOOKED_AT))
+    if len(found) == LOOKED_AT and (named := (yield from _named_jobs(state, spec, is_shown))):
+        of_named = state.allocs_newest(state.index, lambda *key: key in named)
+        found = [*{each.id: each for each in (*found, *islice(of_named, LOOKED_AT))}.values()]
     for each in found:
         made = each.make()
         yield alloc_row(made, state, now_ns) if made is not None else None
@@ -111,6 +116,18 @@ def _allocs(state: State, spec: ViewSpec, is_shown: Shown, fleet: Callable[[], F
     return max(
         LOOKED_AT, sum(_count(summary) for key, _, summary in state.jobs_from(children=True) if wanted(*key))
     )
+
+
+def _named_jobs(state: State, spec: ViewSpec, is_shown: Shown) -> Generator[None, None, set[JobKey]]:
+    """The jobs whose id the search finds, or with whose id it begins, as the name of an allocation does."""
+    if not spec.search or spec.invert or spec.job:
+        return set()
+    matches, named = matcher(spec.search), set()
+    for key in [key for key, _, _ in state.jobs_from(children=True)]:
+        if is_shown(key[0]) and (matches(key[1:]) or spec.search.startswith(f"{key[1]}.")):
+            named.add(key)
+        yield None
+    return named
 
 
 def _count(summary: JobSummary) -> int:
@@ -209,7 +226,12 @@ def _evals(state: State, spec: ViewSpec, is_shown: Shown, fleet: Callable[[], Fl
         ]
     else:
         found = [each for each in state.evals() if is_shown(each.namespace)]
-    for each in heapq.nlargest(LOOKED_AT, found, key=lambda each: each.modify_index):
+    named = (yield from _named_jobs(state, spec, is_shown)) if len(found) > LOOKED_AT else set()
+    of_named = [each for each in found if (each.namespace, each.job_id) in named] if named else []
+    newest = (
+        heapq.nlargest(LOOKED_AT, part, key=lambda each: each.modify_index) for part in (found, of_named)
+    )
+    for each in {each.id: each for part in newest for each in part}.values():
         yield _eval(each, state)
     return len(found)
 

@@ -37,6 +37,7 @@ from daemon.server.views.capacity import allocs_on, capacity_of
 from daemon.server.views.overview import FRESH_NS, Counts
 from daemon.server.views.pacing import Pacing
 from daemon.server.views.recent import RecentEvents
+from daemon.server.views.search import matcher
 from daemon.server.views.tables import TABLES, Row
 from daemon.state.changes import Changes
 
@@ -276,7 +277,7 @@ class Views:
 
         rows: list[Row] = []
         searched = 0
-        matches = _matcher(spec.search) if spec.search else None
+        matches = matcher(spec.search) if spec.search else None
 
         def take(row: Row | None) -> None:
             nonlocal searched
@@ -340,28 +341,6 @@ class _Watcher:
         while (data := await stream.recv()) is not None:
             self.spec = decode(data, ViewSpec)
             self.changed.notify()
-
-
-def _matcher(search: str) -> Callable[[Row], bool]:
-    """Whether the text is found in a row, as a regular expression if it is one."""
-    if search.isascii() and search.replace("-", "").isalnum():
-        # the usual search, which is much faster without a regular expression
-        word = search.lower()
-        return lambda row: any(isinstance(cell, str) and word in cell.lower() for cell in row)
-    import re2
-
-    options = re2.Options()
-    options.case_sensitive = False
-    options.log_errors = False
-    try:
-        pattern = re2.compile(search, options)
-    except re2.error:
-        pattern = re2.compile(re2.escape(search), options)
-
-    def matches(row: Row) -> bool:
-        return any(isinstance(cell, str) and pattern.search(cell) is not None for cell in row)
-
-    return matches
 
 
 def _differs(frame: ViewFrame, sent: ViewFrame) -> bool:

@@ -33,3 +33,4 @@ def test_lines_come_in_the_order_in_which_they_were_written(dev_agent, tmp_path)
     assert numbers("alloc", "logs", "-timestamps", "-since", since, stamped[0].split()[1][:8]) == "4"
     coloured = dev_agent.run("job", "logs", "-force-color", "-timestamps", "turns").stdout.splitlines()
     assert [line[-1] for line in coloured if line.startswith("\x1b[33m")] == ["2", "3"]
+    assert len({re.search(r" \x1b\[(\d+)m", line)[1] for line in coloured}) == 2

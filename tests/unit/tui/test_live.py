@@ -15,10 +15,12 @@ from daemon.cli.settings import Settings
 from daemon.rpc.address import Address
 from daemon.rpc.transport.listener import Listener
 from daemon.server.config import ServerConfig
+from daemon.server.events.buffer import ChangeBuffer
 from daemon.server.views.watching import Views
 from tests.support.aclkit import WITH_ACLS, add_node, populate, put_policy, token_for
 from tests.support.serverkit import Kit, make_job
 from tests.support.tuikit import seen
+from tui import events
 from tui.app import Tui
 
 pytestmark = pytest.mark.real_time
@@ -186,6 +188,20 @@ async def test_servers_and_events(kit):
         await live.shows("Node", "n7", "ready")
         await kit.node("n8")
         assert "n8" in (await live.shows("n8")).splitlines()[4] and live.app.page.grid.cursor == 0
+
+
+@pytest.mark.parametrize("is_kept", [True, False])
+async def test_events_begin_with_the_recent_ones_or_else_with_all_that_are_kept(kit, monkeypatch, is_kept):
+    for name in ("early", "late"):
+        await kit.node(name)
+    monkeypatch.setattr(events, "RECENT", 1)
+    refusals = [] if is_kept else [True]
+    monkeypatch.setattr(ChangeBuffer, "lost", lambda self, index: bool(index and refusals and refusals.pop()))
+    async with watching(kit) as live:
+        await live.shows("2 ready")
+        await live.press("9")
+        await kit.node("next")
+        assert ("early" in await live.shows("Events", "next")) != is_kept
 
 
 async def test_an_error_of_the_server_is_shown(kit):

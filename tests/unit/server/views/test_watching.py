@@ -12,6 +12,7 @@ from daemon.api.views import ViewFrame, ViewRequest, ViewSpec
 from daemon.model.base import decode, encode
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.policies import ReschedulePolicy
+from daemon.server.views import tables
 from daemon.server.views.pacing import BURST_S, REQUESTS_SHARE, Pacing
 from tests.support.clusterkit import Host, MemoryConnection, Network
 from tests.support.serverkit import make_job, make_node
@@ -168,3 +169,17 @@ def test_requests_wait_only_after_a_burst():
     assert pacing.request_at == 100 and not pacing.update_at
     pacing.charge(0.5, 100, is_request=True)
     assert pacing.request_at == 100 + 0.5 / REQUESTS_SHARE
+
+
+@pytest.mark.parametrize(("table", "search"), [("allocs", "ol"), ("allocs", "old.g"), ("evals", "^old$")])
+async def test_a_search_finds_the_older_rows_of_a_job(kit, monkeypatch, table, search):
+    monkeypatch.setattr(tables, "LOOKED_AT", 2)
+    await kit.node("n1")
+    for name in ("old", "a", "b", "c"):
+        await kit.run(make_job(name, count=1))
+        await kit.until("its allocation", lambda name=name: kit.live(name))
+    async with screen(kit) as seen:
+        assert "old" not in column(await seen.look(table=table), "job")
+        assert set(column(await seen.look(table=table, search=search), "job")) == {"old"}
+        newest = await seen.look(table=table, search="^c$")
+        assert len({row[0] for row in newest.rows}) == len(newest.rows) > 0
