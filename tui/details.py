@@ -59,7 +59,7 @@ def usage(row: Row, meter: Meter, width: int, height: int) -> list[Text]:
     ]
     tasks = [Text(f"{'Task':<{width - 22}} {'CPU':>10} {'Memory':>10}", "bold blue"), *tasks] if tasks else []
     gauges = 2 if is_node else 1
-    room = min(14, (height - len(tasks) - bool(tasks) - 3) // 2 - gauges)
+    room = min(24, (height - len(tasks) - bool(tasks) - 3) // 2 - gauges)
     lines: list[Text] = []
     for at, (name, source, unit, style) in enumerate(
         (("CPU", "cpu", hertz, "cyan"), ("Memory", "memory", megabytes, "magenta"))

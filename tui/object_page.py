@@ -12,7 +12,7 @@ from daemon.api.views import ViewFrame, ViewSpec
 from daemon.cli.text import clean
 from tui import charts
 from tui.details import usage
-from tui.formatting import fit, status
+from tui.formatting import fit, hertz, megabytes, status
 from tui.output import Pane
 from tui.page import Page
 from tui.panel import Panel
@@ -45,18 +45,17 @@ def gauges(alloc: Row, meter: Meter, width: int) -> list[Text]:
     used, state = meter.added_to(alloc), status(alloc["status"])
     title = Text.assemble((state.text[:2], state.style), (clean(alloc["name"]), "bold"))
     lines = [title.append(fit(clean(alloc["node"]), max(0, width - title.cell_len), right=True), "dim")]
-    for name, source in (("CPU", "cpu"), ("Mem", "memory")):
+    for name, source, unit in (("CPU", "cpu", hertz), ("Mem", "memory", megabytes)):
         amount = used[f"{source}_used"]
-        lines.append(
-            charts.gauge(name, 100 * amount / max(1, alloc[source]) if amount >= 0 else -1, "", width)
-        )
+        percent, words = (100 * amount / max(1, alloc[source]), unit(amount)) if amount >= 0 else (-1, "")
+        lines.append(charts.gauge(name, percent, f"{words:>8}", width))
     return [*lines, Text()]
 
 
 class ObjectPage(Page):
     """The first pane is a text, so the view stream is free to send the rows that are measured."""
 
-    DEFAULT_CSS = "ObjectPage #usage { width: 30%; max-width: 72; }"
+    DEFAULT_CSS = "ObjectPage #usage { width: 33%; max-width: 72; }"
 
     def __init__(self, title: str, panes: Sequence[Pane], subject: Mapping[str, str]) -> None:
         super().__init__(title, panes, subject)

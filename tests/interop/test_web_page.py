@@ -295,6 +295,18 @@ def test_a_one_time_token_signs_in_once_and_rights_disable_buttons(agent, page):
 
 
 @with_acls
+def test_a_tab_that_is_loading_keeps_the_token_of_a_login_in_another_tab(agent, page):
+    token, held = team_token(agent), []
+    page.route("**/v1/regions", lambda route: held.append(route), times=1)
+    with page.expect_response("**/v1/acl/token/self"):
+        page.goto(f"http://{agent.http}/ui/")
+    wait_for("the request", lambda: page.evaluate("true") and held)
+    page.evaluate("secret => localStorage.setItem('encamp.token', secret)", token)
+    held[0].continue_()
+    shows(page, "Recent events")
+
+
+@with_acls
 def test_variables_are_created_changed_and_deleted(agent, page):
     page.goto(agent.run("ui", "-show-url", "-token", team_token(agent)).stdout.strip())
     follow(page, "Variables")

@@ -15,7 +15,10 @@ let problem = "";
 /** Finishes a login that the URL carries, and finds out what the user may do. Throws if HTTP may do nothing. */
 export async function identify() {
   await finishLogin().catch((error) => (problem = `The login has failed: ${error.message}`));
+  const asked = token.get();
   const [self, namespaces, regions] = await Promise.allSettled([get("acl/token/self"), get("namespaces"), get("regions")]);
+  // the user may have signed in or out in another tab meanwhile
+  if (token.get() !== asked) return identify();
   if (regions.reason && !token.get()) throw regions.reason;
   const status = self.reason?.status;
   if (self.reason && ![400, 403, 404].includes(status)) throw self.reason;
