@@ -108,6 +108,8 @@ class Details(Horizontal):
         self._why: Sequence[Text] = ()
         self._index = -1
         self._is_reading = False
+        #: the panels still show the row before, until the cursor rests.
+        self._is_moving = False
         self._panels = Panel(self._left, "facts"), Panel(self._right, "preview")
 
     def compose(self) -> ComposeResult:
@@ -125,9 +127,9 @@ class Details(Horizontal):
         is_other |= target.get("namespace") != self._target.get("namespace")
         self._table, self._row, self._target = table, row, target
         if is_other:
-            self._preview, self._why, self._is_reading = (), (), True
+            self._preview, self._why, self._is_reading, self._is_moving = (), (), True, True
             self.run_worker(self._read_after_rest, exclusive=True)  # type: ignore[arg-type]
-        else:
+        elif not self._is_moving:
             self._panels[0].redraw()
 
     def on_resize(self) -> None:
@@ -149,6 +151,7 @@ class Details(Horizontal):
 
     async def _read_after_rest(self) -> None:
         await asyncio.sleep(REST_S)
+        self._is_moving = False
         self._choose_panels()
         for panel in self._panels:
             panel.redraw()

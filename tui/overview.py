@@ -66,7 +66,7 @@ class OverviewPage(Page):
         super().show_rows(grid, frame)
         lacking = sum(1 for row in grid.rows if row["missing"] or row["queued"])
         more = "+" if lacking == len(grid.rows) < frame.matching else ""
-        self._note = f"{frame.matching:,}" + (f", {lacking}{more} to check" if lacking else "")
+        self._note = f"{lacking}{more} of {frame.matching:,} to check" if lacking else f"{frame.matching:,}"
 
     @property
     def _listed(self) -> list[Row]:

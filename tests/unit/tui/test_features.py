@@ -177,6 +177,19 @@ async def test_the_page_of_an_object_measures_only_while_it_shows_the_usage(firs
             assert ("Usage" in seen(hands.app), measured.total() > before) == (is_shown, is_shown)
 
 
+async def test_both_panels_of_the_details_are_about_the_same_row():
+    async with stage(first="nodes", nodes=3) as hands:
+        await hands.resize(120, 40)
+        page, panel = hands.app.page, hands.app.page.query_one("#facts")
+        before = panel.border_title
+        page.grid.move_to(1)
+        for _ in range(2):
+            page.fit_panels()
+        assert panel.border_title == before
+        await hands.settle()
+        assert page.grid.selected["name"] in panel.border_title
+
+
 def test_a_wide_card_lists_its_allocations_in_two_columns():
     node = {"name": "n", "status": "ready", "datacenter": "", "class": "", "allocs": 9, "cpu": 9, "memory": 9}
     node |= {"cpu_total": 100, "memory_total": 100}
