@@ -46,10 +46,15 @@ class TaskState(Wire, frozen=True, kw_only=True):
 
     @property
     def restarting_until_ns(self) -> int:
-        """Until when the task counts as restarting: while it waits for its next start, and for a while after it."""
+        """Until when the task counts as restarting: while it waits for its next start, and for a while after it.
+
+        A requested restart is no sign of a crash loop, so it ends with the start.
+        """
         if self.waits_for_restart:
             return _NEVER_NS
-        return max(self.last_restart_ns, self.started_at_ns) + SETTLED_NS if self.restarts else 0
+        if not self.restarts or ((cause := self.cause) is not None and REQUESTED in cause.details):
+            return 0
+        return max(self.last_restart_ns, self.started_at_ns) + SETTLED_NS
 
     @property
     def last_end(self) -> TaskEvent | None:
@@ -89,6 +94,8 @@ _NEVER_NS = 2**63 - 1
 ENDED_AGENT = "ended_agent"
 #: detail of the event of a failed task: the last lines that it wrote to standard error.
 STDERR = "stderr"
+#: detail of a signalled restart: a user or a changed template has asked for it, not a failing check.
+REQUESTED = "requested"
 
 
 class EventType:

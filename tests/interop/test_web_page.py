@@ -174,6 +174,7 @@ def test_a_job_is_scaled_restarted_reverted_stopped_and_started(agent, page):
     shows(page, "healthy", ".heading")
     confirm(page, "Restart")
     assert [each["TaskStates"]["server"]["Restarts"] for each in agent.running("web")] == [1, 1]
+    assert agent.json("job", "why", "-json", "web")["Health"] == "healthy"
     follow(page, "Versions")
     shows(page, "Count: 1 → 2", ".diff")
     confirm(page, "Revert")

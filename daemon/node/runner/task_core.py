@@ -356,7 +356,7 @@ class TaskCore:
         phase = self.record.phase
         if self.record.killed or phase == Phase.WAITING:
             return []
-        self._event(task_events.restart_signaled(now_ns, input.reason))
+        self._event(task_events.restart_requested(now_ns, input.reason))
         self._set(after=After.AGAIN)
         match phase:
             case Phase.DEAD:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from daemon.model.base import NS_PER_S
-from daemon.model.tasks import ENDED_AGENT, STDERR, EventType, TaskEvent, TaskState
+from daemon.model.tasks import ENDED_AGENT, REQUESTED, STDERR, EventType, TaskEvent, TaskState
 from plugins.driver import ExitResult
 
 #: events kept for each task.
@@ -140,8 +140,13 @@ def not_restarting(now_ns: int, reason: str, *, fails: bool) -> TaskEvent:
 
 
 def restart_signaled(now_ns: int, reason: str) -> TaskEvent:
-    """A user asked for a restart."""
+    """A failing check restarts the task."""
     return note(EventType.RESTART_SIGNALED, now_ns, reason)
+
+
+def restart_requested(now_ns: int, reason: str) -> TaskEvent:
+    """A user, or a change of the task's templates or identities, restarts it."""
+    return replace(restart_signaled(now_ns, reason), details={REQUESTED: "true"})
 
 
 def signaling(now_ns: int, signal: str, reason: str) -> TaskEvent:

@@ -130,6 +130,27 @@ async def test_a_crash_loop_is_seen_also_after_a_snapshot_and_ends_by_itself(kit
     assert await health(kit) == "restarting" and not state.restarting(("default", "web"), later_ns)
 
 
+@pytest.mark.parametrize(
+    ("story", "expected"),
+    [("re", "healthy"), ("ce", "restarting"), ("ree", "restarting"), ("ere", "healthy")],
+)
+async def test_a_requested_restart_is_no_crash_loop(kit, story, expected):
+    """r: a user asks for a restart; c: a check does; e: the task ends, and starts again."""
+    node, now_ns = await kit.node(), time.time_ns()
+    await deployed(kit, node, make_job())
+    events = [task_events.started(now_ns)]
+    for now_ns, step in enumerate(story, events[0].time_ns + 1):
+        ended = TaskEvent(type=EventType.TERMINATED, time_ns=now_ns)
+        events += {
+            "r": [task_events.restart_requested(now_ns, "x")],
+            "c": [task_events.restart_signaled(now_ns, "x")],
+            "e": [ended, task_events.restarting(now_ns, 0, "x"), task_events.started(now_ns)],
+        }[step]
+    state = replace(restarting(now_ns), state=TaskStateName.RUNNING, events=tuple(events))
+    await kit.report(node, kit.live("web")[0], ClientStatus.RUNNING, state=state)
+    assert await health(kit) == expected
+
+
 async def test_failing_checks_count(kit):
     node = await kit.node()
     await deployed(kit, node, make_job(count=2))
