@@ -276,6 +276,13 @@ def test_work_on_a_node_that_is_cut_off_goes_on_or_is_replaced_as_its_job_says(s
     site.run_job(service("stays", count=3, group=STAYS))
     site.run_job(service("moves", count=2, group="constraint {\n  distinct_hosts = true\n}"))
     wait_for("all to run", lambda: (len(site.running("stays")), len(site.running("moves"))) == (3, 2), 40)
+
+    def known() -> list[str]:
+        found = site.call(site.followers()[0], api.ALLOC_LIST, api.AllocListRequest(job="stays"))
+        return [each.client_status for each in found.allocations]
+
+    # an allocation whose start the servers have not heard of is lost with its node
+    wait_for("the servers to know that", lambda: known() == ["running"] * 3, 40, site.told)
     before = site.running("stays")
     away = next(place.node for place in site.running("moves"))
     site.net.cut(site.address(away))
