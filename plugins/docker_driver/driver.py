@@ -20,13 +20,14 @@ from typing import Any, ClassVar, Final
 import msgspec
 
 from plugins.configblock import decode
+from plugins.cpu_rate import CpuRate
 from plugins.docker_driver.cgroups import SharedParent
 from plugins.docker_driver.config import DockerConfig
 from plugins.docker_driver.create import LABEL_TASK, container_name, joins_allocation
 from plugins.docker_driver.dangling import Dangling, own_tasks
 from plugins.docker_driver.engine import Engine, pauses
 from plugins.docker_driver.execution import run_exec
-from plugins.docker_driver.facts import attributes, unhealthy
+from plugins.docker_driver.facts import attributes, stats_of, unhealthy
 from plugins.docker_driver.images import Images
 from plugins.docker_driver.launch import Launcher
 from plugins.docker_driver.logpump import LogPump
@@ -196,6 +197,7 @@ class DockerDriver(Driver):
             joined=joins_allocation(task, config),
         )
         self._track(task.id, state)
+        self._tasks[task.id].cpu = CpuRate(started_ns=time.monotonic_ns())
         return self._handle(task.id, state)
 
     async def _address(self, container_id: str) -> str:
@@ -372,7 +374,7 @@ class DockerDriver(Driver):
         tracked = self._tracked(task_id)
         container = tracked.state.container_id
         sample = await self.engine.call(lambda client: client.stats(container, stream=False, one_shot=True))
-        found = tracked.meter.read(sample, time.monotonic_ns())
+        found = stats_of(sample, tracked.cpu, time.monotonic_ns())
         return msgspec.structs.replace(found, timestamp_ns=time.time_ns())
 
     async def image_health(self, task_id: str) -> str:

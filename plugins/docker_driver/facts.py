@@ -7,6 +7,7 @@ import re
 import signal
 from typing import Any, Final
 
+from plugins.cpu_rate import CpuRate
 from plugins.docker_driver.logframes import stamp_to_unix
 from plugins.docker_driver.stream import EngineDown, EngineError
 from plugins.driver import DriverError, ExitResult, TaskStats
@@ -78,34 +79,24 @@ def start_error(error: DriverError, image: str) -> DriverError:
     return DriverError(f"the Docker engine refused the container: {text}", recoverable=passing)
 
 
-class CpuMeter:
-    """CPU percentage, from the difference of two samples of one container."""
-
-    def __init__(self) -> None:
-        self._last: tuple[int, int] | None = None
-
-    def read(self, sample: dict[str, Any], now_ns: int) -> TaskStats:
-        """Use of resources from one answer of the stats endpoint."""
-        cpu = sample.get("cpu_stats") or {}
-        total_ns = int((cpu.get("cpu_usage") or {}).get("total_usage") or 0)
-        percent = 0.0
-        if self._last is not None and now_ns > self._last[1] and total_ns >= self._last[0]:
-            percent = 100.0 * (total_ns - self._last[0]) / (now_ns - self._last[1])
-        self._last = (total_ns, now_ns)
-        memory = sample.get("memory_stats") or {}
-        details = memory.get("stats") or {}
-        rss = int(details.get("rss") or details.get("anon") or 0)
-        cache = int(details.get("cache") or details.get("file") or 0)
-        usage = int(memory.get("usage") or 0)
-        return TaskStats(
-            timestamp_ns=now_ns,
-            cpu_total_ns=total_ns,
-            cpu_percent=percent,
-            memory_rss_bytes=rss or max(0, usage - cache),
-            memory_cache_bytes=cache,
-            memory_max_usage_bytes=int(memory.get("max_usage") or usage),
-            pids=int((sample.get("pids_stats") or {}).get("current") or 0),
-        )
+def stats_of(sample: dict[str, Any], rate: CpuRate, now_ns: int) -> TaskStats:
+    """Use of resources from one answer of the stats endpoint."""
+    cpu = sample.get("cpu_stats") or {}
+    total_ns = int((cpu.get("cpu_usage") or {}).get("total_usage") or 0)
+    memory = sample.get("memory_stats") or {}
+    details = memory.get("stats") or {}
+    rss = int(details.get("rss") or details.get("anon") or 0)
+    cache = int(details.get("cache") or details.get("file") or 0)
+    usage = int(memory.get("usage") or 0)
+    return TaskStats(
+        timestamp_ns=now_ns,
+        cpu_total_ns=total_ns,
+        cpu_percent=rate.percent(now_ns, total_ns),
+        memory_rss_bytes=rss or max(0, usage - cache),
+        memory_cache_bytes=cache,
+        memory_max_usage_bytes=int(memory.get("max_usage") or usage),
+        pids=int((sample.get("pids_stats") or {}).get("current") or 0),
+    )
 
 
 def attributes(version: dict[str, Any], info: dict[str, Any], bridge: dict[str, Any]) -> dict[str, str]:

@@ -14,8 +14,9 @@ from typing import Any, Final
 
 import msgspec
 
+from plugins.cpu_rate import CpuRate
 from plugins.docker_driver.engine import Engine, pauses
-from plugins.docker_driver.facts import CpuMeter, ended_mono_ns, exit_result
+from plugins.docker_driver.facts import ended_mono_ns, exit_result
 from plugins.docker_driver.logpump import LogPump
 from plugins.docker_driver.stream import EngineDown, EngineError
 from plugins.driver import ExitResult, LogConfig
@@ -51,7 +52,7 @@ class Tracked:
         self.engine = engine
         self.task_id = task_id
         self.state = state
-        self.meter = CpuMeter()
+        self.cpu = CpuRate()
         self.logger = logger
         self._pump = pump
         self._pumping = (

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, cast
 
 from plugins.cgroups.usage import Usage, read_usage
+from plugins.cpu_rate import CpuRate
 from plugins.driver import TaskStats
 from plugins.supervisor.kill import find_members
 
@@ -19,25 +20,22 @@ _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
 
 
 class Meter:
-    """Converts the counters of one task to statistics; the CPU percentage covers the time since the last reading."""
+    """Converts the counters of one task to statistics."""
 
     def __init__(self) -> None:
-        self._last: tuple[int, int] | None = None
+        self._rate: CpuRate | None = None
 
     def look(self, cgroup: dict[str, Any] | None, pid: int, marker: str, start: int) -> TaskStats | None:
         """Read the counters now. None: the task has no process left. Cost: a few files, or all of /proc."""
         usage = read_usage(cast("Layout", cgroup)) if cgroup else _from_proc(pid, marker, start)
         if usage is None:
             return None
-        now_ns = time.monotonic_ns()
-        percent = 0.0
-        if self._last is not None and now_ns > self._last[0]:
-            percent = 100.0 * max(0, usage.cpu_ns - self._last[1]) / (now_ns - self._last[0])
-        self._last = (now_ns, usage.cpu_ns)
+        # the start of a process is in ticks since the boot
+        self._rate = self._rate or CpuRate(start * 1_000_000_000 // _TICKS)
         return TaskStats(
             timestamp_ns=time.time_ns(),
             cpu_total_ns=usage.cpu_ns,
-            cpu_percent=percent,
+            cpu_percent=self._rate.percent(time.clock_gettime_ns(time.CLOCK_BOOTTIME), usage.cpu_ns),
             memory_rss_bytes=usage.memory_rss_bytes,
             memory_cache_bytes=usage.memory_cache_bytes,
             memory_max_usage_bytes=usage.memory_max_bytes,

@@ -13,11 +13,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from plugins.cpu_rate import CpuRate
 from plugins.docker_driver import auth
 from plugins.docker_driver.config import AuthBlock
 from plugins.docker_driver.create import LABEL_NODE, LABEL_TASK
 from plugins.docker_driver.dangling import dangling_ids, own_tasks
-from plugins.docker_driver.facts import CpuMeter, attributes, ended_mono_ns, exit_result, start_error
+from plugins.docker_driver.facts import attributes, ended_mono_ns, exit_result, start_error, stats_of
 from plugins.docker_driver.logframes import (
     MESSAGE_BYTES,
     FrameError,
@@ -374,16 +375,16 @@ def test_the_signal_in_an_exit_code(code: int, number: int) -> None:
 
 
 def test_cpu_percent_from_two_samples() -> None:
-    meter = CpuMeter()
+    rate = CpuRate()
     sample: dict[str, Any] = {
         "cpu_stats": {"cpu_usage": {"total_usage": 10**9}},
         "memory_stats": {"usage": 500},
     }
-    assert meter.read(sample, 10**9).cpu_percent == 0
+    assert stats_of(sample, rate, 10**9).cpu_percent == 0
     sample["cpu_stats"]["cpu_usage"]["total_usage"] = 15 * 10**8
-    found = meter.read(sample, 2 * 10**9)
+    found = stats_of(sample, rate, 2 * 10**9)
     assert (found.cpu_percent, found.memory_rss_bytes, found.cpu_total_ns) == (50.0, 500, 15 * 10**8)
-    assert meter.read({}, 3 * 10**9).cpu_total_ns == 0
+    assert stats_of({}, rate, 3 * 10**9).cpu_total_ns == 0
 
 
 def test_own_containers_are_known_by_label_or_by_their_allocations_directory() -> None:
