@@ -67,12 +67,16 @@ class Intents:
 
     def note_join(self, name: str, time: int) -> bool:
         """The same as `hear_join`, but without forwarding, for push/pulls. Returns whether the intent was new."""
-        if not self._is_news(name, time, leave=False):
-            return False
+        is_news = self._is_news(name, time, leave=False)
         record = self.context.table.get(name)
-        if record is not None and record.leaving and record.living and record is not self.membership.me:
+        if record is None or not record.leaving or not record.living or record is self.membership.me:
+            return is_news
+        # A restarted member may have joined with the very time of its earlier leave, so that its join is never new. A
+        # leave takes seconds: a member that others still report long afterwards has stayed.
+        is_overdue = self.context.now - record.leaving_s > 2 * self.context.timing.exchange.interval_s
+        if is_news or (is_overdue and time == record.status_time):
             self.membership.set_leaving(record, False)
-        return True
+        return is_news
 
     def note_left(self, name: str, time: int) -> None:
         """Handle a push/pull's report that a member has left: applied to a failed member, if the report is newer."""

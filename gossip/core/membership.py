@@ -284,7 +284,7 @@ class Membership:
             self._enter(record, State.LEFT)
             self.context.emit(EventKind.LEFT, record)
         elif record.living:
-            record.leaving = leaving
+            record.leaving, record.leaving_s = leaving, self.context.now
             if record.status() is not before:
                 self.context.emit(EventKind.UPDATE, record)
 

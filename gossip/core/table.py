@@ -37,6 +37,7 @@ class Record:
         "in_ring",
         "incarnation",
         "leaving",
+        "leaving_s",
         "member_id",
         "meta",
         "name",
@@ -67,6 +68,8 @@ class Record:
         self.facts_incarnation = 0
         self.state = State.ALIVE
         self.leaving = False
+        #: since when it is believed to be leaving, if it is.
+        self.leaving_s = now
         self.status_time = 0
         self.changed_s = now
         self.in_ring = False

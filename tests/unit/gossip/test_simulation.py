@@ -66,6 +66,10 @@ def test_many_members_hear_of_news_and_of_a_death(size: int) -> None:
     watcher.economical()
 
 
+def test_a_member_that_joins_with_the_time_of_its_earlier_leave_is_alive_for_all() -> None:
+    story(10_086, 10, keys=(b"k" * 32,))
+
+
 @pytest.mark.long
 @pytest.mark.timeout(3600)
 @pytest.mark.parametrize(
