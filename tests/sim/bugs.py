@@ -154,7 +154,7 @@ def _hold_nobody(real):
 
 def _unheld(real):
     """The scheduler does not know which nodes are held."""
-    return lambda node, **_: real(node, asked=True)
+    return lambda node, now_ns=0, **_: real(node, now_ns, asked=True)
 
 
 BUGS = {
