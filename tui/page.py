@@ -94,8 +94,8 @@ class Page(PageView):
 
     def action_reverse(self) -> None:
         """The other way round."""
-        key = self.grid.key if self.grid is not None else ""
-        self.subscribe(replace(self.spec, reverse=not self.spec.reverse, start=0, key=key))
+        if self.grid is not None:
+            self.subscribe(replace(self.spec, reverse=not self.spec.reverse, start=0, key=self.grid.key))
 
     def action_invert(self) -> None:
         """Show what does not match the search."""

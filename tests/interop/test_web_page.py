@@ -224,6 +224,15 @@ def test_a_job_is_dispatched_with_metadata_and_a_payload(agent, page):
     assert (child["Meta"]["day"], base64.b64decode(child["Payload"]).decode()) == ("monday", "größe")
 
 
+def test_a_failing_check_shows_in_the_list_of_services_and_at_the_instance(agent, page):
+    service = 'network {\n port "http" {}\n}\nservice {\n name = "api"\n port = "http"\n provider = "nomad"\n'
+    check = 'check {\n type = "tcp"\n interval = "1s"\n timeout = "1s"\n}\n}'
+    agent.run("job", "run", "-detach", agent.job(job("web", group=service + check)))
+    for path in ("services", "services/api@default", "jobs/web@default/services"):
+        page.goto(f"http://{agent.http}/ui/{path}")
+        shows(page, "failing", "tbody")
+
+
 def test_markup_stays_text(agent, page):
     top = f'''meta {{ note = "{MARKUP}" }}
   ui {{

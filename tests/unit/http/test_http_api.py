@@ -117,7 +117,7 @@ async def test_programs_find_services_as_with_nomad(site):
     )
     assert found["NodeID"] == node.id and found["JobID"] == "web"
     assert len(await site.read("/v1/service/web")) == 1, "those that work"
-    assert len(await site.read("/v1/service/web?all")) == 2
+    assert sorted(each["Status"] for each in await site.read("/v1/service/web?all")) == ["failing", "passing"]
     assert len(await site.read("/v1/service/web?all&choose=1%7Cme")) == 1
     assert await site.read("/v1/service/nosuch") == []
     # a query that waits is answered by the change
