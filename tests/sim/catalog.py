@@ -43,6 +43,9 @@ class Catalog:
             self._listed[alloc.id] = alloc.task_states, alloc.job_version
             if tasks is not None and version != alloc.job_version:
                 self.world.saw("a listed instance was updated in place")
+        elif alloc.node_name in self.world.full_disks:
+            # an agent that could not store the result of a check must run it again after a restart
+            return
         elif tasks == alloc.task_states and any(each.status == Health.PENDING for each in instances):
             self.world.violated(f"entry {index}: {alloc.name} was unlisted, and no check of it has failed")
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import deque
 from functools import partial
 
-import msgspec
+from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.consensus.port import EntryKind
@@ -115,7 +115,11 @@ def clock_jumps(cluster):
     """Wall clocks jump by hours and days, also the leader's, and all servers are started again while they are wrong."""
     world = cluster.world
     cron = make_job(world.stream("cron"), "batch-cron", "cron")
-    cron = msgspec.structs.replace(cron, periodic=PeriodicConfig(specs=("*/10 * * * * * *",)))
+    # launches that fail, and are rescheduled without a limit, would never let the cluster come to rest
+    [group] = cron.task_groups
+    tasks = tuple(replace(each, config=each.config | {"exit_code": 0}) for each in group.tasks)
+    every_10_s = PeriodicConfig(specs=("*/10 * * * * * *",))
+    cron = replace(cron, periodic=every_10_s, task_groups=(replace(group, tasks=tasks),))
     world.at(5.0, cluster.users.submit, api.JobRegisterRequest(job=cron))
     for turn, jump_s in enumerate(
         (3 * HOUR_S, -3 * HOUR_S, -2 * HOUR_S, 10 * DAY_S, 2 * HOUR_S - 10 * DAY_S)
@@ -204,9 +208,9 @@ def leader_dies_in_a_large_plan(cluster):
     job = make_job(world.stream("large"), "large-0", "large")
     [group] = job.task_groups
     [task] = group.tasks
-    task = msgspec.structs.replace(task, resources=Resources(cpu=5, memory_mb=10))
-    group = msgspec.structs.replace(group, count=1000, tasks=(task,), update=None)
-    request = api.JobRegisterRequest(job=msgspec.structs.replace(job, task_groups=(group,)))
+    task = replace(task, resources=Resources(cpu=5, memory_mb=10))
+    group = replace(group, count=1000, tasks=(task,), update=None)
+    request = api.JobRegisterRequest(job=replace(job, task_groups=(group,)))
     world.at(20.0, cluster.users.submit, request)
 
     def on_append(machine, entries):
@@ -288,10 +292,8 @@ def data_on_the_move(cluster):
     """Volumes come and go, and drains chase a job whose data migrates, while agents are killed in the midst of it."""
     world, users, random = cluster.world, cluster.users, cluster.world.stream("scenario")
     job = make_job(random, "wide-moving", "moving")
-    group = msgspec.structs.replace(job.task_groups[0], ephemeral_disk=EphemeralDisk(migrate=True))
-    world.at(
-        5.0, users.submit, api.JobRegisterRequest(job=msgspec.structs.replace(job, task_groups=(group,)))
-    )
+    group = replace(job.task_groups[0], ephemeral_disk=EphemeralDisk(migrate=True))
+    world.at(5.0, users.submit, api.JobRegisterRequest(job=replace(job, task_groups=(group,))))
     for turn in range(12):
         at, node, drained = 15.0 + 8.0 * turn, *random.sample(cluster.nodes, 2)
         id_ = f"{turn:08}-0000-4000-8000-000000000000"
