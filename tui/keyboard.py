@@ -64,11 +64,21 @@ class Keyboard:
             return True
         return event.key == "enter"
 
+    def _pages_unsized_list(self, event: Key | Paste) -> bool:
+        """Textual raises a KeyError when a list of choices is paged before its layout, or in a tiny terminal."""
+        if (
+            not isinstance(event, Key)
+            or event.key not in ("pageup", "pagedown")
+            or not self._app.screen_stack
+        ):
+            return False
+        return any(not each.scrollable_content_region for each in self._app.screen.query("OptionList"))
+
     async def _deliver(self) -> None:
         try:
             while self._waiting:
                 event = self._waiting.popleft()
-                if not self._continues_answer(event):
+                if not self._continues_answer(event) and not self._pages_unsized_list(event):
                     self._released = event
                     self._app.post_message(event)
                     with suppress(TimeoutError):

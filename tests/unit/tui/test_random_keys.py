@@ -150,3 +150,12 @@ async def test_a_paste_confirms_nothing_and_a_typed_y_does(monkeypatch):
         assert witness.dangerous == 1 and not witness.unconfirmed
         await hands.app.runner.read(("job", "stop", "web"))
         assert witness.unconfirmed == [("job", "stop", "web")]
+
+
+@pytest.mark.parametrize("opener", ["ctrl+p", "m"])
+@pytest.mark.parametrize("size", [(80, 24), (4, 2)])
+async def test_a_list_of_choices_that_has_no_size_is_paged(opener, size):
+    async with stage(size, first="jobs") as hands:
+        for keys in ((opener, "pageup", "pagedown"), ("down", "pagedown", "pageup")):
+            await burst(hands.app, [*map(key, keys)])
+        assert hands.app.screen.query("OptionList") and hands.app._exception is None
