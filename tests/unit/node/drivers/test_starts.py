@@ -9,6 +9,7 @@ import textwrap
 
 import pytest
 
+from contrib.cluster.local import end_relatives
 from daemon.model.alloc import Allocation
 from daemon.model.policies import ReschedulePolicy
 from daemon.model.tasks import EventType, TaskState
@@ -49,7 +50,9 @@ CHILD = """
 """
 
 
-def test_a_start_that_ends_the_agent_is_given_up_and_the_rest_runs(tmp_path):
+def test_a_start_that_ends_the_agent_is_given_up_and_the_rest_runs(tmp_path, request):
+    # as root, the agents leave the secrets of their tasks mounted
+    request.addfinalizer(lambda: end_relatives(tmp_path))
     ends = []
     for _ in range(4):
         done = subprocess.run(
