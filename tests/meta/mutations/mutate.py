@@ -16,7 +16,17 @@ from pathlib import Path
 
 from tests import ROOT
 
-_COPIED = ("daemon", "plugins", "gossip", "tests", "contrib", "encamp.py", "setup.cfg", "pyproject.toml")
+_COPIED = (
+    "daemon",
+    "plugins",
+    "gossip",
+    "tui",
+    "tests",
+    "contrib",
+    "encamp.py",
+    "setup.cfg",
+    "pyproject.toml",
+)
 #: pytest with only what these tests need: it is started once for each mutation.
 _PYTEST = (
     *(sys.executable, "-m", "pytest", "-x", "-q", "--tb=line", "--assert=plain", "--disable-plugin-autoload"),

@@ -30,6 +30,7 @@ _LIVENESS = ("daemon/server/nodes/liveness.py", ("tests/unit/state/apply/test_di
 _WHOLE = ("tests/sim/lifecycle",)
 _ENDS = ("daemon/scheduler/reconcile/classify.py", _WHOLE)
 _BEGINNINGS = ("daemon/scheduler/reconcile/deployments.py", _WHOLE)
+_STABLE = (_BEGINNINGS[0], ("tests/unit/scheduler/reconcile/test_deployments.py",))
 _ATTEMPTS = ("daemon/scheduler/reconcile/failures.py", _WHOLE)
 _LINKS = ("daemon/fleet/view.py", _WHOLE)
 _UPDATES = ("daemon/scheduler/reconcile/group_pass.py", _WHOLE)
@@ -76,7 +77,7 @@ _TEXTS: list[tuple[tuple[str, tuple[str, ...]], str, str]] = [
     (_ENDS, "if is_over or now_ns", "if now_ns"),
     (_ENDS, " and not (cut_off and said.isdisjoint(_WITH_THE_REST))", ""),
     (_ENDS, "alloc.client_status == ClientStatus.COMPLETE and bool", "bool"),
-    (_BEGINNINGS, "ran or self.job.stable or", "ran or"),
+    (_STABLE, "ran or self.job.stable or", "ran or"),
     (_BEGINNINGS, "self.current, self.retried_id = latest, latest.retries", "self.current = latest"),
     (_BEGINNINGS, "if known and not changing and not self.retried_id:", "if known and not changing:"),
     (_ATTEMPTS, "        return reschedule.due_at_ns(alloc, policy)\n",

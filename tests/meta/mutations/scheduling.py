@@ -19,6 +19,7 @@ _VOLUMES = ("daemon/scheduler/fit/volumes.py", _FEASIBLE)
 _DISTINCT = ("daemon/scheduler/fit/distinct.py", _FEASIBLE)
 _PORTS = ("daemon/scheduler/fit/ports.py", _FEASIBLE)
 _BULK = ("daemon/scheduler/rank/bulk.py", ("tests/unit/scheduler/rank/test_ranking.py",))
+_BULK_AGAIN = (_BULK[0], ("tests/unit/scheduler/rank/test_best_choice.py",))
 _WORKING = ("daemon/scheduler/working.py", ("tests/unit/scheduler/rank/test_ranking.py",))
 _USAGE = ("daemon/scheduler/usage.py", _FEASIBLE)
 _UPDATE = ("daemon/scheduler/reconcile/updates.py", _UPDATES)
@@ -65,7 +66,7 @@ _TEXTS: list[tuple[tuple[str, tuple[str, ...]], str, str]] = [
     (_DISTINCT, "constraint.r_target not in _OFF:", "True:"),
     (_DISTINCT, "self.counts(working) < self.allowed", "self.counts(working) <= self.allowed"),
     (_BULK, "heap[count - 1] < least_again(ranker.terms, ranker.desired)", "True"),
-    (_BULK, "at[keys > worst_key]", "at[keys > 0]"),
+    (_BULK_AGAIN, "at[keys > worst_key]", "at[keys > 0]"),
     (_PORTS, "if value not in numbers and not working.port_taken", "if not working.port_taken"),
     (_PORTS, "if value not in numbers and not working.port_taken(row, value):", "if value not in numbers:"),
     (_PORTS, "return int(least) >= int(left.max()) * (len(ask.dynamic) + len(ask.static))", "return True"),

@@ -6,7 +6,7 @@ import pytest
 
 from daemon.model.enums import EvalStatus
 from daemon.model.job import Job, Task, TaskGroup
-from daemon.model.levels import ATTRIBUTE, newest
+from daemon.model.levels import ATTRIBUTE, newest, newest_level
 from daemon.scheduler.explain.explain import explain
 from tests.support.fleetkit import NOW, MiniWorld, make_group, make_job, make_node, make_task
 from tests.support.newer import newer
@@ -35,6 +35,12 @@ def test_only_nodes_that_know_a_block_get_its_work(asking):
     world.allocs.clear()
     world.run(asking)
     assert {alloc.node_id for alloc in world.allocs.values()} == {"node-new"}
+
+
+def test_a_newer_field_that_is_not_used_does_not_raise_the_level():
+    job = make_job(make_group("web", tasks=(make_task(kill_signal="SIGINT"),)))
+    with newer(Task, "kill_signal", 2), newer(Task, "user", 3):
+        assert newest_level(job) == 2
 
 
 def test_a_job_without_it_goes_anywhere(asking):

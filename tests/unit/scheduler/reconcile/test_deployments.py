@@ -467,3 +467,10 @@ def test_what_is_not_known_to_be_healthy_counts_against_max_parallel() -> None:
     healthy = msgspec.structs.replace(unknown, deployment_status=AllocHealth(healthy=True))
     limits = DeploymentLimits(strategy=UpdateStrategy(max_parallel=3), deployment_id="d")
     assert limits.budget([healthy, unknown, unknown], 0, 9) == 1
+
+
+@pytest.mark.parametrize("is_stable", [True, False])
+def test_a_stable_version_is_not_deployed_again_after_all_its_traces_were_collected(is_stable: bool) -> None:
+    w = MiniWorld([make_node("1")])
+    w.run(job_of(count=2, stable=is_stable))
+    assert len(w.allocs) == 2 and (w.deployment is None) == is_stable
