@@ -12,6 +12,7 @@ import msgspec
 import pytest
 
 from daemon.api import catalog as api
+from daemon.evaluation.blocked import BlockedEvals
 from daemon.evaluation.messages import Work
 from daemon.evaluation.pool import WorkerHandle
 from daemon.evaluation.workers import WorkerProcesses
@@ -409,7 +410,8 @@ async def test_ids_by_prefix(kit: Kit) -> None:
         await kit.call(api.ALLOC_GET, api.IdQuery(id="ffffffffff"))
 
 
-async def test_a_new_leader_knows_all_work_that_waits(kit: Kit) -> None:
+@pytest.mark.parametrize("newest_first", [False, True])
+async def test_a_new_leader_knows_all_work_that_waits(kit: Kit, monkeypatch, newest_first) -> None:
     """Also where an earlier evaluation of the same job has placed something: they are read again in no order."""
     await kit.node()
     names = [f"web-{number}" for number in range(12)]
@@ -419,11 +421,20 @@ async def test_a_new_leader_knows_all_work_that_waits(kit: Kit) -> None:
             await kit.run_and_settle(make_job(name, count=count, task={"resources": room}))
     waiting = kit.server.leader.evaluation.blocked.stats()
     assert waiting.captured == 11
+    evals = State.evals
+    monkeypatch.setattr(
+        State, "evals", lambda self: sorted(evals(self), key=lambda e: e.create_index, reverse=newest_first)
+    )
 
     async def nothing() -> None:
         return None
 
+    retried, unblock_all = [], BlockedEvals.unblock_all
+    monkeypatch.setattr(
+        BlockedEvals, "unblock_all", lambda self: retried.append(self.stats()) or unblock_all(self)
+    )
     await kit.server.without_services(nothing)
+    assert retried[0] == waiting
     await kit.until("their retry", lambda: kit.server.leader.evaluation.blocked.stats() == waiting)
 
 
