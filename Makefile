@@ -70,7 +70,7 @@ test-pythons: $(VENV)/.dev  ## the wheel on conda-forge's oldest and newest Pyth
 	@contrib/dev/prepare-machine
 	@ENCAMP_TEST_CACHE="$(CACHE)" $(BIN)/python -m pytest -v --timeout 1800 tests/system/pythons/conda_forge.py
 
-long: $(VENV)/.dev  ## the full forms, an hour or more
+long: $(VENV)/.dev  ## the full forms, some hours on 2 cores
 	@contrib/dev/prepare-machine
 	@$(PYTEST) --timeout 3600 --hypothesis-profile new --ignore tests/interop tests
 
