@@ -95,7 +95,7 @@ def test_a_failing_job_is_found_understood_and_mended(cluster: LocalCluster, tmp
     encamp = str(Path(sys.executable).with_name("encamp"))
     terminal = Terminal(tmp_path, [encamp, "tui"], {**cluster.environment(), "LANG": "C.UTF-8"})
     try:
-        terminal.shows("Overview", "shop", "0/2")
+        terminal.shows("Recent events", "shop", "0/2")
         terminal.press("x")
         terminal.shows("why", "no DATABASE is set")
         terminal.press("Escape")
@@ -118,7 +118,7 @@ def test_a_failing_job_is_found_understood_and_mended(cluster: LocalCluster, tmp
         # a terminal takes a key right after Escape for a part of it
         terminal.shows("Running  Waiting")
         terminal.press("2")
-        terminal.shows("Jobs", "2/2")
+        terminal.shows("─ shop ─", "2/2")
         # the node with work is drained, and the other one takes it
         terminal.press("4")
         terminal.shows("node1", "node2")

@@ -149,6 +149,7 @@ def test_the_page_is_true(reader: Reader) -> None:
     assert (
         reader.type([*"operator autopilot set-config -server-stabilization-time 1s".split()]).returncode == 0
     )
+    wait_for("the node", cluster.ready_nodes, 60, reader.logs)
     (reader.directory / "keeper.hcl").write_text(JOB)
     done = reader.type(["job", "run", "keeper.hcl"])
     assert done.returncode == 0, done.stdout + done.stderr + reader.logs()

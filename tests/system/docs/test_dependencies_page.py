@@ -2,7 +2,7 @@
 
 import re
 
-from tests.support.harness import ROOT, Agent
+from tests.support.harness import ROOT, Agent, wait_for
 
 PAGE = (ROOT / "docs/manual/dependencies.md").read_text()
 SHOP, REPORT = re.findall(r"^```hcl\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
@@ -18,7 +18,9 @@ def test_the_examples_run_in_order(tmp_path):
     agent = Agent(tmp_path / "agent")
     try:
         agent.start().run("job", "run", "-detach", agent.job(REPORT))
-        assert 'job "shop" does not exist' in agent.run("job", "why", "report").stdout
+        wait_for(
+            "the reason", lambda: 'job "shop" does not exist' in agent.run("job", "why", "report").stdout
+        )
         for version in (0, 1):
             done = agent.run("job", "run", agent.job(SHOP.replace("schema 1", f"schema {version}")))
             assert "is up: 3 running" in done.stdout + done.stderr
