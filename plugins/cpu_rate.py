@@ -14,7 +14,7 @@ class CpuRate:
         self._readings = [] if started_ns is None else [(started_ns, 0)]
 
     def percent(self, now_ns: int, total_ns: int) -> float:
-        """Of one core."""
+        """The CPU usage, in percent of one core."""
         if not self._readings or now_ns - self._readings[-1][0] >= SPAN_MIN_NS:
             self._readings = [*self._readings[-1:], (now_ns, total_ns)]
         then_ns, before_ns = self._readings[0]

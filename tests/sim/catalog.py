@@ -26,7 +26,7 @@ class Catalog:
 
     def __init__(self, world):
         self.world = world
-        #: allocation whose instance is listed -> (its task states, its job version) when that was last seen.
+        #: allocation whose instance is listed -> (its last task states, its last job version, since when it is listed).
         self._listed = {}
 
     def check(self, state, changes):
@@ -38,12 +38,12 @@ class Catalog:
 
     def _check_listed(self, state, alloc, index):
         instances = state.services.of_alloc(alloc.id)
-        tasks, version = self._listed.pop(alloc.id, (None, 0))
+        tasks, version, since = self._listed.pop(alloc.id, (None, 0, self.world.loop.time()))
         if instances and all(each.is_usable for each in instances):
-            self._listed[alloc.id] = alloc.task_states, alloc.job_version
+            self._listed[alloc.id] = alloc.task_states, alloc.job_version, since
             if tasks is not None and version != alloc.job_version:
                 self.world.saw("a listed instance was updated in place")
-        elif alloc.node_name in self.world.full_disks:
+        elif since < self.world.died_with_full_disk.get(alloc.node_name, since):
             # an agent that could not store the result of a check must run it again after a restart
             return
         elif tasks == alloc.task_states and any(each.status == Health.PENDING for each in instances):

@@ -172,7 +172,6 @@ class Faults:
     def full_disk(self):
         machine = self._any([*self.servers, *self.nodes]).machine
         self._note("full disk", machine.name)
-        self.world.full_disks.add(machine.name)
         self._set(machine, "disk_is_full", True, False, 10.0)
 
     def supervisor_away(self):

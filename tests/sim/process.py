@@ -68,6 +68,8 @@ class Machine:
         process, self.process = self.process, None
         if process is not None:
             self.world.note(self.name, "dies")
+            if self.disk_is_full:
+                self.world.died_with_full_disk[self.name] = self.world.loop.time()
             process.die(silently=power_cut)
 
     def terminate(self):

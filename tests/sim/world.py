@@ -33,8 +33,8 @@ class World:
         self.loop = VirtualLoop(self._on_error)
         self.story = [] if story else None
         self.violations = []
-        #: names of the machines whose disk has been full.
-        self.full_disks = set()
+        #: machine -> when its process last died while its disk was full.
+        self.died_with_full_disk = {}
         self._trace = hashlib.blake2b(digest_size=16)
         self._nobody = contextvars.Context()
         self.network = Network(self)
