@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import ssl
-from collections.abc import Mapping
+from collections.abc import AsyncGenerator, Mapping
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
@@ -19,6 +19,31 @@ class Response(NamedTuple):
     status: int
     body: bytes
     location: str = ""
+
+
+async def read_response(
+    connection: h11.Connection, reader: asyncio.StreamReader, *, bytes_max: int
+) -> AsyncGenerator[h11.Response | h11.InformationalResponse | bytes, None]:
+    """The head of the final response, then the pieces of its body. A switch to another protocol (101) is final.
+
+    Raises: OSError; OverflowError, after `bytes_max`; h11.ProtocolError.
+    """
+    received = 0
+    while True:
+        event = connection.next_event()
+        if event is h11.NEED_DATA:
+            data = await reader.read(_PIECE)
+            received += len(data)
+            if received > bytes_max:
+                raise OverflowError(f"the response is larger than {bytes_max} bytes")
+            connection.receive_data(data)
+        elif isinstance(event, h11.Response | h11.InformationalResponse):
+            if event.status_code == 101 or event.status_code >= 200:
+                yield event
+        elif isinstance(event, h11.Data):
+            yield bytes(event.data)
+        else:
+            return  # the end of the message or of the connection, or PAUSED, which h11 would repeat for ever
 
 
 async def exchange(
@@ -57,18 +82,12 @@ async def exchange(
         connection = h11.Connection(h11.CLIENT)
         for sent in (request, h11.Data(data=body), h11.EndOfMessage()):
             writer.write(connection.send(sent) or b"")
-        status, location, content, received = 0, b"", bytearray(), 0
-        while not isinstance(event := connection.next_event(), h11.EndOfMessage | h11.ConnectionClosed):
-            if event is h11.NEED_DATA:
-                data = await reader.read(_PIECE)
-                received += len(data)
-                if received > bytes_max:
-                    raise OverflowError
-                connection.receive_data(data)
-            elif isinstance(event, h11.Response):
-                status, location = event.status_code, dict(event.headers).get(b"location", b"")
-            elif isinstance(event, h11.Data):
-                content += event.data
+        status, location, content = 0, b"", bytearray()
+        async for part in read_response(connection, reader, bytes_max=bytes_max):
+            if isinstance(part, bytes):
+                content += part
+            else:
+                status, location = part.status_code, dict(part.headers).get(b"location", b"")
         return Response(status, bytes(content), location.decode("latin-1"))
     finally:
         writer.transport.abort()

@@ -11,6 +11,7 @@ import asyncio
 import ssl
 import string
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import aclosing
 from functools import cache
 from urllib.parse import quote, urljoin, urlsplit
 
@@ -18,6 +19,7 @@ import h11
 from msgspec.structs import replace
 
 import encamp
+from daemon.aio.http_client import read_response
 from daemon.node.services.probes import Probe, Result
 from plugins.syscalls import CLONE_NEWNET, setns
 from plugins.tls import client_context
@@ -25,6 +27,7 @@ from plugins.tls import client_context
 #: bytes of an answer that are kept.
 OUTPUT_MAX = 3072
 REDIRECTS_MAX = 10
+_RECEIVED_MAX = 1 << 20
 _PORTS = {"http": 80, "https": 443}
 #: status of a redirect -> whether the next request keeps the method and the body.
 _REDIRECTS = {301: False, 302: False, 303: False, 307: True, 308: True}
@@ -39,7 +42,7 @@ async def run(probe: Probe) -> Result:
             return await {"http": _http, "grpc": _grpc}.get(probe.type, _tcp)(probe)
     except TimeoutError:
         return Result(good=False, output=f"no answer within {probe.timeout_s:g} s")
-    except (OSError, ValueError, h11.ProtocolError) as error:
+    except (OSError, OverflowError, ValueError, h11.ProtocolError) as error:
         # ValueError: a path or a header that cannot be sent, after interpolation
         return Result(good=False, output=str(error) or type(error).__name__)
 
@@ -158,19 +161,15 @@ def _headers(probe: Probe, length: int) -> list[tuple[bytes, bytes]]:
 async def _answer(connection: h11.Connection, reader: asyncio.StreamReader) -> tuple[Result, bytes]:
     """The status and the beginning of the body, and the location of a redirect."""
     code, body, location = 0, b"", b""
-    while len(body) < OUTPUT_MAX:
-        event = connection.next_event()
-        if event is h11.NEED_DATA:
-            connection.receive_data(await reader.read(OUTPUT_MAX))
-        elif isinstance(event, h11.Response):
-            code = event.status_code
-            if code in _REDIRECTS and (location := dict(event.headers).get(b"location", b"")):
-                body = b"redirected to " + location
-            if code == 200 or location:
+    async with aclosing(read_response(connection, reader, bytes_max=_RECEIVED_MAX)) as parts:
+        async for part in parts:
+            if isinstance(part, bytes):
+                body += part
+            else:
+                code = part.status_code
+                if code in _REDIRECTS and (location := dict(part.headers).get(b"location", b"")):
+                    body = b"redirected to " + location
+            if code in (101, 200) or location or len(body) >= OUTPUT_MAX:
                 break
-        elif isinstance(event, h11.Data):
-            body += event.data
-        elif isinstance(event, h11.EndOfMessage | h11.ConnectionClosed):
-            break
-    text = "the answer was 200" if code == 200 else body[:OUTPUT_MAX].decode(errors="replace")
+    text = f"the answer was {code}" if code in (101, 200) else body[:OUTPUT_MAX].decode(errors="replace")
     return Result(good=0 < code < 400, code=code, output=text), location

@@ -91,6 +91,10 @@ class Prober:
                     result = await asyncio.wrap_future(started)
                 else:
                     result = await run(probe)
+            except Exception as error:
+                # a check that stopped running would keep its last result for ever
+                result = Result(good=False, output=f"the check could not be run: {error!r}")
+            try:
                 self._agent_loop.call_soon_threadsafe(on_result, check_id, result)
             except RuntimeError:
                 return  # the agent's loop is closed

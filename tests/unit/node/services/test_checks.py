@@ -125,6 +125,34 @@ async def test_an_endpoint_that_speaks_no_http_fails_its_check(reply):
     assert not result.good and result.output
 
 
+@pytest.mark.parametrize(
+    ("request_", "reply", "code"),
+    [
+        ({"header": (("Upgrade", "websocket"),)}, b"HTTP/1.1 101 X\r\nUpgrade: websocket\r\n\r\nframe", 101),
+        ({"method": "CONNECT"}, b"HTTP/1.1 202 X\r\n\r\ntunnel", 202),
+        ({}, b"HTTP/1.1 103 X\r\n\r\nHTTP/1.1 204 X\r\n\r\n", 204),
+    ],
+)
+async def test_a_switch_of_protocols_ends_the_check(request_, reply, code):
+    result = await answer(reply, **request_)
+    assert (result.good, result.code) == (True, code)
+
+
+async def test_a_check_that_raises_fails_and_runs_again():
+    async def script(_):
+        raise RuntimeError("unforeseen")
+
+    results, running = asyncio.Queue(), prober.Prober()
+    each = Probe(type="script", host="", port=0, interval_s=0.01, timeout_s=1)
+    running.set_checks("alloc", {"a": each}, lambda _, result: results.put_nowait(result), script)
+    try:
+        for _ in range(2):
+            result = await asyncio.wait_for(results.get(), 30)
+            assert not result.good and "unforeseen" in result.output
+    finally:
+        running.close()
+
+
 def test_a_check_that_does_not_verify_leaves_the_others_alone():
     loose, strict = probe._tls(False), probe._tls(True)
     assert not loose.check_hostname and strict.check_hostname and strict.verify_mode.name == "CERT_REQUIRED"
