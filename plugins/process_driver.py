@@ -35,7 +35,7 @@ from plugins.supervisor.types import CommandSpec, LogTarget, ProcessSpec, StartF
 from plugins.supervisor.users import Account, find_account
 
 #: temporary errors of a start.
-_PASSING = (errno.EAGAIN, errno.ENOMEM, errno.EMFILE, errno.ENFILE, errno.ENOSPC)
+_PASSING = (errno.EAGAIN, errno.ENOMEM, errno.EMFILE, errno.ENFILE, errno.ENOSPC, errno.EDQUOT)
 
 
 class Command(msgspec.Struct, frozen=True, kw_only=True):

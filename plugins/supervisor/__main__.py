@@ -36,8 +36,10 @@ def _take_lock(base: str) -> int | None:
     except BlockingIOError:
         os.close(fd)
         return None
-    os.ftruncate(fd, 0)
-    os.pwrite(fd, f"{os.getpid()}\n".encode(), 0)
+    try:
+        os.ftruncate(fd, os.pwrite(fd, f"{os.getpid()}\n".encode(), 0))
+    except OSError:
+        pass  # the disk is full, and the pid is only for messages
     return fd
 
 

@@ -29,6 +29,7 @@ from plugins.supervisor.link import Failure, LinkLost, error_of
 from plugins.supervisor.types import (
     CommandSpec,
     ProcessSpec,
+    StartFailed,
     SupervisorUnavailable,
     TaskInfo,
     cgroup_parent_of,
@@ -140,7 +141,12 @@ class SupervisorClient:
                 "drain the node, then restart the agent"
             )
         key = key_of(spec.id)
-        self._keeper.spares.open(key, make=True)
+        try:
+            self._keeper.spares.open(key, make=True)
+        except OSError as error:
+            self._keeper.spares.discard(key)
+            details = {"errno": error.errno, "stage": "prepare"}
+            raise StartFailed("spawn", f"cannot prepare the process: {error}", details) from error
         try:
             answer = await self._keeper.call("start", key=key, spec=msgspec.to_builtins(spec))
         except DriverError:

@@ -66,6 +66,7 @@ class Keeper:
         self.version = protocol.VERSION
         #: pid of an older supervisor that was upgraded in place; 0: none.
         self._outdated = 0
+        self._has_killed = False
         self.link: Link | None = None
         self.ready = asyncio.Event()
         self.spares = Spares(directory)
@@ -167,9 +168,9 @@ class Keeper:
                 self._reaper.take(task.id, task.pid, task.start)
 
     async def _renew(self, link: Link) -> None:
-        """Replace an older supervisor: first by its program as it is on disk now, then by a new one, if no task runs.
+        """Replace an older supervisor: first by its program as it is on disk now, then by a new process.
 
-        Otherwise it stays: its files may be where the older agent was installed. Raises: LinkLost when it goes.
+        Its files may be where the older agent was installed. Raises: LinkLost when it goes.
         """
         if self._outdated != self.pid:
             self._outdated = self.pid
@@ -180,9 +181,13 @@ class Keeper:
         else:
             try:
                 await self.ask(link, "shutdown", CONNECT_S)
-            except Failure as busy:
-                self.logger.warning("the supervisor (pid %d) cannot be upgraded yet: %s", self.pid, busy)
-                return
+            except Failure:
+                # once only: if its successor is as old, so are the files of this installation
+                if self._has_killed or not launch.kill_if_witnessed(self.pid):
+                    self.logger.warning(launch.TOO_OLD, self.pid)
+                    return
+                self._has_killed = True
+                self.logger.info("replacing the supervisor (pid %d); its tasks keep running", self.pid)
         async with asyncio.timeout(CONNECT_S):
             await link.closed.wait()
         raise LinkLost("the supervisor is being upgraded")

@@ -7,15 +7,21 @@ contains only what Python needs to find this package, because the agent's enviro
 from __future__ import annotations
 
 import os
+import signal
 import socket
 import subprocess
 import sys
 from pathlib import Path
 
 import plugins
+from plugins.supervisor.kernel import read_stat
 from plugins.supervisor.protocol import LOCK_NAME, LOG_NAME, SOCKET_NAME
 
 _LOG_MAX_BYTES = 1024 * 1024
+TOO_OLD = (
+    "the supervisor (pid %d) is of an older version, and cannot be replaced while tasks run under it; run "
+    "`encamp node drain -self -enable`, then restart the agent"
+)
 
 
 def spawn(directory: Path) -> int:
@@ -71,6 +77,20 @@ def connect(directory: Path) -> socket.socket:
         sock.close()
         raise
     return sock
+
+
+def kill_if_witnessed(pid: int) -> bool:
+    """Kill a supervisor, so that a new one adopts its tasks. False: it stays, because it has no witness."""
+    stat = read_stat(pid)
+    try:
+        if stat is None or b"plugins.supervisor" not in Path(f"/proc/{stat.ppid}/cmdline").read_bytes().split(
+            b"\0"
+        ):
+            return False
+        os.kill(pid, signal.SIGKILL)
+    except OSError:
+        return False
+    return True
 
 
 def pid_of(directory: Path) -> int:

@@ -2,7 +2,8 @@
 
 Theory: one thread, level-triggered. Callbacks never block, except when they write to the disk with the log. An
 exception in a callback is a defect of the supervisor. It is written to the supervisor's log, and the loop continues,
-because all tasks of the node depend on this process.
+because all tasks of the node depend on this process. A timer's callback is then tried again, as is that of a descriptor
+which stays readable.
 """
 
 from __future__ import annotations
@@ -17,6 +18,11 @@ import time
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
+
+_DEFECT_PAUSE_S = 0.05
+_DEFECT_RETRY_S = 1.0
+#: seconds for which the same defect is not logged again.
+_DEFECT_QUIET_S = 60.0
 
 
 def log(text: str) -> None:
@@ -50,6 +56,8 @@ class Loop:
         self._selector = selectors.EpollSelector()
         self._timers: list[tuple[float, int, Timer]] = []
         self._count = 0
+        #: the defect that was logged last, and when.
+        self._logged = "", 0.0
         self._running = True
         self._signals: dict[int, Callable[[], None]] = {}
         self._wake_read, self._wake_write = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
@@ -97,6 +105,11 @@ class Loop:
         heapq.heappush(self._timers, (timer.due_s, self._count, timer))
         return timer
 
+    def insist(self, callback: Callable[[], None]) -> None:
+        """Call the callback now, and again later for as long as it raises."""
+        if not self._guard(callback):
+            self.later(_DEFECT_RETRY_S, callback)
+
     def stop(self) -> None:
         """End `run` after the current turn."""
         self._running = False
@@ -106,14 +119,14 @@ class Loop:
         while self._running:
             for key, _ in self._selector.select(self._timeout_s()):
                 # an earlier callback of this turn may have closed this descriptor
-                if self._selector.get_map().get(key.fd) == key:
-                    self._guard(key.data)
+                if self._selector.get_map().get(key.fd) == key and not self._guard(key.data):
+                    time.sleep(_DEFECT_PAUSE_S)  # the descriptor may stay readable, and the loop would spin
             now_s = time.monotonic()
             while self._timers and self._timers[0][0] <= now_s:
                 timer = heapq.heappop(self._timers)[2]
                 if timer.callback is not None:
                     callback, timer.callback = timer.callback, None
-                    self._guard(callback)
+                    self.insist(callback)
 
     def _timeout_s(self) -> float | None:
         while self._timers and self._timers[0][2].callback is None:
@@ -122,10 +135,16 @@ class Loop:
             return None
         return max(0.0, self._timers[0][0] - time.monotonic())
 
-    def _guard(self, callback: Callable[[], None]) -> None:
+    def _guard(self, callback: Callable[[], None]) -> bool:
+        """Returns False if the callback has raised."""
         try:
             callback()
         except Exception as error:
             import traceback  # imported only after an error, because it costs a megabyte
 
-            log(f"defect in {callback!r}: {error!r}\n{traceback.format_exc()}")
+            text, now_s = f"defect in {callback!r}: {error!r}", time.monotonic()
+            if text != self._logged[0] or now_s - self._logged[1] > _DEFECT_QUIET_S:
+                self._logged = text, now_s
+                log(f"{text}\n{traceback.format_exc()}")
+            return False
+        return True

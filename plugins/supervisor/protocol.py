@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from typing import Any
 
 #: increased with every addition; a newer client asks an older supervisor to replace itself.
-VERSION = 3
+VERSION = 4
 #: the first version that knows `network` in a specification. Older ones ignore it, and would start the task in the
 #: network of the host.
 NETWORKS = 2

@@ -2,8 +2,9 @@
 
 Theory: a byte is always either in the pipe or in the file, never in this process (see logs.rotate). A rate limit, a
 full disk, or a stopped or dead supervisor can interrupt the flow. The bytes then stay in the pipe, and the writer
-blocks when PIPE_BYTES are unread. The documentation states this limit. The task has its FIFO open for reading and
-writing. So it never gets SIGPIPE, and the pipe exists as long as the task.
+blocks when PIPE_BYTES are unread. A log that stays unwritable must not stop the task for good, so after PATIENCE_S the
+oldest bytes are dropped whenever the pipe fills, and the log later says how many. The task has its FIFO open for
+reading and writing. So it never gets SIGPIPE, and the pipe exists as long as the task.
 """
 
 from __future__ import annotations
@@ -11,6 +12,8 @@ from __future__ import annotations
 import errno
 import fcntl
 import os
+import sys
+import termios
 import time
 
 from plugins.logs.limit import Bucket
@@ -27,6 +30,9 @@ if TYPE_CHECKING:
 _TURN_BYTES = 1024 * 1024
 #: seconds to wait after a failed write.
 _RETRY_S = 1.0
+#: seconds for which a log that cannot be written may block its task, and seconds between two drops after that.
+PATIENCE_S = 5.0
+_DROP_S = 0.05
 
 
 def enlarge(fd: int) -> None:
@@ -71,7 +77,9 @@ class Pump:
         self._label = label
         self._on_end = on_end
         self._retry: Timer | None = None
-        self._failing = False
+        #: since when writes fail; None: the last one succeeded.
+        self._failing_s: float | None = None
+        self._dropped = 0
         loop.watch(fd, self.turn)
 
     @property
@@ -92,6 +100,7 @@ class Pump:
                 self._pause(self._bucket.delay_s())
                 return
             try:
+                self._note_dropped()
                 count = self._sink.splice_from(self.fd, allowed)
             except BlockingIOError:
                 return
@@ -102,22 +111,38 @@ class Pump:
                 self.close()
                 self._on_end()
                 return
-            self._failing = False
+            self._failing_s = None
             self._bucket.took(count)
             left -= count
 
     def _failed(self, error: OSError) -> None:
-        if not self._failing:
-            log(
-                f"{self._label}: cannot write the log ({error}); the task waits, retrying every {_RETRY_S:g} s"
-            )
-            self._failing = True
+        if self._failing_s is None:
+            log(f"{self._label}: cannot write the log ({error}); retrying every {_RETRY_S:g} s")
+            self._failing_s = time.monotonic()
         if error.errno in (errno.ENOENT, errno.EBADF):
             # the log's directory was removed: the log cannot be read any more, and the task must not block because of
             # it
             self._sink.close()
             self._sink = NullFile()
-        self._pause(_RETRY_S)
+        is_late = time.monotonic() - self._failing_s >= PATIENCE_S
+        self._pause(_DROP_S if is_late and self._drop_oldest() else _RETRY_S)
+
+    def _drop_oldest(self) -> bool:
+        """Make room in a pipe that is at least half full. True if it was."""
+        size = fcntl.fcntl(self.fd, fcntl.F_GETPIPE_SZ)
+        unread = int.from_bytes(fcntl.ioctl(self.fd, termios.FIONREAD, bytes(4)), sys.byteorder)
+        if unread < size // 2:
+            return False
+        self._dropped += len(os.read(self.fd, unread - size // 4))
+        return True
+
+    def _note_dropped(self) -> None:
+        """Raises: OSError."""
+        if self._dropped and isinstance(self._sink, RotatingFile):
+            self._sink.write(
+                b"\n[encamp: %d bytes were dropped while this log could not be written]\n" % self._dropped
+            )
+            self._dropped = 0
 
     def _pause(self, delay_s: float) -> None:
         self._loop.unwatch(self.fd)

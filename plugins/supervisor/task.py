@@ -6,7 +6,7 @@ dead, and its remaining processes are being killed. `exited`: the status is on d
 `lost`: a new supervisor has found the task dead; the agent that reaped it may still report its status.
 When the main process ends, its status is read without reaping it (WNOWAIT). It is reaped only after its remaining
 processes are dead: see `kill`. The record is always written before the action, so `adopt` can continue after a crash at
-any point.
+any point. If the disk is full, only a start depends on the record: other changes take effect, and the write is retried.
 """
 
 from __future__ import annotations
@@ -35,6 +35,7 @@ if TYPE_CHECKING:
 
 #: seconds for an agent to report the status of a task that it has reaped.
 REPORT_S = 10.0
+_SAVE_S = 1.0
 
 
 class StartError(Exception):
@@ -82,6 +83,7 @@ class Task:
         self._child: spawn.Child | None = None
         self._killer: Killer | None = None
         self._launch_timer: Timer | None = None
+        self._save_timer: Timer | None = None
 
     @property
     def state(self) -> str:
@@ -128,9 +130,21 @@ class Task:
         }
 
     def save(self, state: str, *, durable: bool = False, **changes: Any) -> None:
-        """Change the record, and write it."""
+        """Change the record, and write it as soon as that is possible."""
         self.record.update(changes, state=state)
-        self.records.save(self.key, self.record, durable=durable)
+        is_late = self._save_timer is not None
+        self._cancel_save()
+        try:
+            self.records.save(self.key, self.record, durable=durable or is_late)
+        except OSError as error:
+            if not is_late:
+                log(f"{self.id}: cannot write its record ({error}); retrying every {_SAVE_S:g} s")
+            self._save_timer = self.loop.later(_SAVE_S, lambda: self.save(self.state))
+
+    def _cancel_save(self) -> None:
+        if self._save_timer is not None:
+            self._save_timer.cancel()
+            self._save_timer = None
 
     # -- start
 
@@ -140,7 +154,7 @@ class Task:
         try:
             self.records.make_fifos(self.key)
             self.records.save_environment(self.key, self.spec["env"])
-            self.save("starting")
+            self.records.save(self.key, self.record)
             self.open_pumps()
             fds.append(os.open(os.devnull, os.O_RDONLY | os.O_CLOEXEC))
             fds += [self._open_for_task(stream) for stream in STREAMS]
@@ -168,7 +182,8 @@ class Task:
         start = stat.start if stat else 0
         self.pidfd = syscalls.pidfd_open(child.pid)
         state = "launching" if self.spec.get("launcher") else "starting"
-        self.save(state, pid=child.pid, start=start, boot=boot_id())
+        self.record.update(state=state, pid=child.pid, start=start, boot=boot_id())
+        self.records.save(self.key, self.record)
         self.loop.watch(child.error_fd, self._on_exec)
         child.release()
 
@@ -296,7 +311,7 @@ class Task:
 
     def clear(self, on_done: Callable[[], None]) -> None:
         """Kill all processes of the task, then call `on_done`."""
-        Killer(self.loop, self.id, self.layout, self.held, self.marker, on_done).turn()
+        self.loop.insist(Killer(self.loop, self.id, self.layout, self.held, self.marker, on_done).turn)
 
     def _on_clear(self) -> None:
         if self.pidfd >= 0:
@@ -313,7 +328,7 @@ class Task:
         """Kill all processes; the exit is then handled as usual."""
         if self._killer is None and self.state in ("launching", "running"):
             self._killer = Killer(self.loop, self.id, self.layout, self.held, self.marker, self._on_killed)
-            self._killer.turn()
+            self.loop.insist(self._killer.turn)
 
     def _on_killed(self) -> None:
         self._killer = None
@@ -324,6 +339,7 @@ class Task:
         self.error = error
         if self._child is not None and self._child.go_fd >= 0:
             os.close(self._child.go_fd)
+            os.close(self._child.error_fd)
         self.clear(self._on_failed)
 
     def _on_failed(self) -> None:
@@ -350,6 +366,9 @@ class Task:
         for pump in self.pumps:
             pump.drain()
             pump.close()
+        # the pumps refer to this task, and a cycle would keep it in memory until a full collection
+        self.pumps = []
+        self._cancel_save()
         self._close_pidfd()
         if self.layout is not None:
             group.remove(self.layout)

@@ -11,6 +11,7 @@ import pytest
 
 from plugins.kit import eventually
 from plugins.supervisor.types import key_of
+from tests.support.disks import disk
 from tests.support.supervisorkit import (
     log_of,
     spec_of,
@@ -60,6 +61,24 @@ async def test_full_disk_blocks_the_writer_and_loses_nothing(tmp_path):
             assert log_of(tmp_path, "w") == b"".join(b"%d\n" % n for n in range(1, 100001)) + b"end\n"
     finally:
         subprocess.run(["umount", str(tmp_path / "logs")], check=True)
+
+
+@pytest.mark.root
+async def test_a_disk_that_stays_full_blocks_no_writer_and_hides_no_exit(tmp_path):
+    with disk(tmp_path / "small", 16) as small:
+        place, go = small.place, tmp_path / "go"
+        async with supervised(place) as client:
+            script = f"until [ -e {go} ]; do sleep 0.05; done; seq 1000000; exit 7"
+            info = await client.start(spec_of(place, "w", script))
+            small.fill()
+            go.touch()
+            assert (await asyncio.wait_for(client.wait("w"), 60)).exit_code == 7
+            assert not os.path.exists(f"/proc/{info.pid}")
+            small.free()
+            await eventually(lambda: log_of(place, "w").endswith(b"\n1000000\n"), "the newest output")
+            assert b" bytes were dropped" in log_of(place, "w")
+            record = place / "sup/tasks" / key_of("w") / "task.json"
+            await eventually(lambda: '"exit_code":7' in record.read_text(), "the record")
 
 
 @pytest.mark.root

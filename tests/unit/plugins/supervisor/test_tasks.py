@@ -10,6 +10,7 @@ import subprocess
 import sys
 import threading
 import time
+import weakref
 from pathlib import Path
 
 import psutil
@@ -21,7 +22,10 @@ from plugins.kit import ScriptedIO, eventually
 from plugins.supervisor import keeper, launch, protocol
 from plugins.supervisor.client import SupervisorClient
 from plugins.supervisor.kernel import open_process, read_stat
+from plugins.supervisor.loop import Loop
+from plugins.supervisor.records import Records
 from plugins.supervisor.streams import run_command
+from plugins.supervisor.task import Task
 from plugins.supervisor.types import CommandSpec, LogTarget, StartFailed
 from tests.support.supervisorkit import (
     cgroups_of,
@@ -527,9 +531,11 @@ async def test_an_older_supervisor_is_upgraded(tmp_path, monkeypatch):
     await older.close()
     monkeypatch.setattr(protocol, "VERSION", protocol.VERSION + 1)
     async with supervised(tmp_path) as client:
-        # the code on disk is still the old one, so it stays too old; but it has replaced itself, keeping its pid
-        assert (client.pid, (await client.recover("w")).pid) == (older.pid, info.pid)
+        # the code on disk is still the old one, as after an upgrade into another directory, so a new process takes over
+        assert client.pid != older.pid and (await client.recover("w")).pid == info.pid
         assert "replacing the program" in (tmp_path / "sup/supervisor.log").read_text()
+        await client.stop("w", signal.SIGUSR1, 30)
+        assert (await client.wait("w")).signal == signal.SIGUSR1
         # what it cannot do is refused, and not left out
         monkeypatch.setattr(protocol, "NETWORKS", protocol.VERSION)
         with pytest.raises(DriverError, match="older version"):
@@ -550,6 +556,33 @@ async def test_an_older_supervisor_without_tasks_is_replaced(tmp_path, monkeypat
     monkeypatch.setattr(protocol, "VERSION", current + 1)
     async with supervised(tmp_path) as client:
         assert client.pid != older.pid
+
+
+def test_an_ended_task_is_freed_without_a_collection(tmp_path):
+    loop, records = Loop(), Records(str(tmp_path))
+    task = Task(loop, records, {"id": "w", "key": "k", "spec": {}, "state": "exited"}, lambda *_: None)
+    records.make_fifos("k")
+    task.open_pumps()
+    task.dispose()
+    alive = weakref.ref(task)
+    del task
+    assert alive() is None
+
+
+def test_a_callback_that_raises_is_tried_again_and_logged_once(monkeypatch, capsys):
+    monkeypatch.setattr("plugins.supervisor.loop._DEFECT_RETRY_S", 0.001)
+    loop, calls = Loop(), []
+
+    def step():
+        calls.append(None)
+        if len(calls) < 4:
+            raise KeyError("unforeseen")
+        loop.stop()
+
+    loop.later(0, step)
+    loop.later(30, loop.stop)
+    loop.run()
+    assert len(calls) == 4 and capsys.readouterr().err.count("defect in") == 1
 
 
 def _runs(pid: int, word: bytes) -> bool:
