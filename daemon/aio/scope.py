@@ -5,15 +5,17 @@ simulation unrepeatable. A Scope keeps its tasks in the order in which they were
 as a stack unwinds. The failure of a task is reported once, through `on_failure`. It does not cancel the other tasks,
 unless the owner does so.
 
-Not here: restarts of failed tasks (see retry.py), threads, processes.
+Not here: retries after expected errors (see retry.py), threads, processes.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, TypeVar
+
+from plugins.loops import keep_running
 
 T = TypeVar("T")
 
@@ -53,6 +55,10 @@ class Scope:
         self._tasks[task] = None
         task.add_done_callback(self._finished)
         return task
+
+    def keep(self, kind: str, loop: Callable[[], Awaitable[T]], of: str = "") -> asyncio.Task[T]:
+        """Start a long-lived loop, which is restarted and reported if it raises. Raises: as `spawn`."""
+        return self.spawn(keep_running(kind, loop, of=of), of or kind)
 
     def _finished(self, task: asyncio.Task[Any]) -> None:
         self._tasks.pop(task, None)

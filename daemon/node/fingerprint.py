@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Collection, Iterable, Mapping
+from functools import partial
 from types import MappingProxyType
 
 from daemon.aio.scope import Scope
@@ -65,7 +66,7 @@ class Fingerprints:
         async with Scope("probes") as scope:
             for name, probe in self._probes.items():
                 if probe.period_s > 0 or name in self.problems:
-                    scope.spawn(self._again(name, probe.period_s), name)
+                    scope.keep("probes", partial(self._again, name, probe.period_s), name)
             await scope.drain()
 
     async def _again(self, name: str, period_s: float) -> None:

@@ -21,6 +21,7 @@ from plugins.docker_driver.engine import Engine
 from plugins.docker_driver.settings import DanglingSettings
 from plugins.docker_driver.units import duration_s
 from plugins.driver import DriverError
+from plugins.loops import keep_running
 
 
 def dangling_ids(
@@ -76,7 +77,9 @@ class Dangling:
     def begin(self) -> None:
         """Start the search, once."""
         if self.settings.enabled and self._aio_task is None:
-            self._aio_task = asyncio.create_task(self._run(), name="docker dangling containers")
+            self._aio_task = asyncio.create_task(
+                keep_running("container search", self._run), name="docker dangling containers"
+            )
 
     async def _run(self) -> None:
         period_s = duration_s(self.settings.period)

@@ -20,6 +20,7 @@ from plugins.docker_driver.facts import ended_mono_ns, exit_result
 from plugins.docker_driver.logpump import LogPump
 from plugins.docker_driver.stream import EngineDown, EngineError
 from plugins.driver import ExitResult, LogConfig
+from plugins.loops import keep_running
 
 #: how long the exit of a task is delayed for the rest of its output.
 DRAIN_TIMEOUT_S: Final = 5.0
@@ -56,9 +57,15 @@ class Tracked:
         self.logger = logger
         self._pump = pump
         self._pumping = (
-            asyncio.create_task(pump.run(), name=f"docker logs {state.name}") if pump is not None else None
+            asyncio.create_task(
+                keep_running("container logs", pump.run, of=task_id), name=f"docker logs {state.name}"
+            )
+            if pump is not None
+            else None
         )
-        self._watching = asyncio.create_task(self._watch(), name=f"docker wait {state.name}")
+        self._watching = asyncio.create_task(
+            keep_running("container wait", self._watch, of=task_id), name=f"docker wait {state.name}"
+        )
 
     @property
     def ended(self) -> ExitResult | None:
@@ -78,10 +85,6 @@ class Tracked:
             done, _ = await asyncio.wait([self._pumping], timeout=DRAIN_TIMEOUT_S)
             if not done:
                 self.logger.warning("task %s has ended, its last output is still being written", self.task_id)
-            elif not self._pumping.cancelled() and self._pumping.exception() is not None:
-                self.logger.error(
-                    "collecting the logs of task %s failed", self.task_id, exc_info=self._pumping.exception()
-                )
         return result
 
     async def _container_end(self) -> ExitResult:

@@ -127,10 +127,14 @@ async def of_node(node: NodeAgent, *, with_tasks: bool) -> list[Figure]:
     # a server without the node role does not load these
     from daemon.node.runner.status import client_status
     from daemon.node.serve.stats import host_usage
+    from plugins.loops import FAILURES
 
     runners = list(node.runners.values())
     counts = Counter(str(client_status(runner.core)) for runner in runners)
     found = [figure("encamp_node_allocations", count, status) for status, count in sorted(counts.items())]
+    found += [
+        figure("encamp_node_loop_failures_total", count, kind) for kind, count in sorted(FAILURES.items())
+    ]
     host = await host_usage(node.config.alloc_path)
     found += [
         figure("encamp_node_cpu_percent", host.cpu_percent),

@@ -76,6 +76,9 @@ METRICS: dict[str, Metric] = {
     ),
     # nodes
     "encamp_node_allocations": Metric("gauge", "Allocations on this node", ("status",)),
+    "encamp_node_loop_failures_total": Metric(
+        "counter", "Internal errors after which a loop was restarted", ("loop",)
+    ),
     "encamp_node_cpu_percent": Metric("gauge", "CPU use of the machine"),
     "encamp_node_memory_bytes": Metric("gauge", "Memory of the machine", ("state",)),
     "encamp_node_disk_bytes": Metric("gauge", "Disk of the allocations", ("state",)),

@@ -10,7 +10,7 @@ import asyncio
 import logging
 from collections.abc import Callable, Collection
 from contextlib import suppress
-from functools import cached_property
+from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any
 from weakref import WeakValueDictionary
 
@@ -26,6 +26,7 @@ from daemon.node.identity import Identity
 from daemon.node.machine import Machine
 from daemon.node.ports import ServerPort
 from daemon.rpc.timeouts import NODE_REPORT_CALL_S
+from plugins.loops import keep_running
 
 if TYPE_CHECKING:
     from daemon.node.csi.host import CSIHost
@@ -113,7 +114,7 @@ class CSIManager:
 
     async def _follow(self, key: VolumeKey) -> None:
         try:
-            await self._mounters[key].run()
+            await keep_running("CSI volume", self._mounters[key].run, of=key[1])
         finally:
             del self._mounters[key]
 
@@ -126,7 +127,7 @@ class CSIManager:
                 mounter.attachment = listed.get(key)
                 mounter.wake()
         for call in (each for each in calls if each not in self._calls):
-            self._scope.spawn(self._serve(call), f"{call.action} {call.volume_id}")
+            self._scope.keep("CSI call", partial(self._serve, call), f"{call.action} {call.volume_id}")
         self._calls = calls
         self._calls_changed.notify()
 

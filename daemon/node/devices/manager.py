@@ -14,6 +14,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Iterable, Mapping
+from functools import partial
 
 from daemon.aio.scope import Scope
 from daemon.api.devices import DeviceFigure, DeviceUsage
@@ -66,7 +67,7 @@ class DeviceManager:
         """Ask all plugins for ever, each at its own interval."""
         async with Scope("devices") as scope:
             for plugin in self._plugins.values():
-                scope.spawn(self._watch(plugin), plugin.name)
+                scope.keep("devices", partial(self._watch, plugin), plugin.name)
             await scope.drain()
 
     async def _watch(self, plugin: RemotePlugin) -> None:

@@ -17,6 +17,7 @@ from collections import Counter
 from collections.abc import Container, Coroutine, Mapping
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from daemon.aio.scope import Scope
@@ -102,8 +103,8 @@ class Responder:
             self._upstream.own.add(address)
         if self.local is None and address.startswith("127."):
             self.local = address, port
-        self._scope.spawn(self._receive(udp, how), address)
-        self._scope.spawn(self._accept(tcp, how), address)
+        self._scope.keep("DNS", partial(self._receive, udp, how), address)
+        self._scope.keep("DNS", partial(self._accept, tcp, how), address)
         log.info("DNS is answered at %s:%d", address, port)
         return port
 

@@ -12,6 +12,7 @@ import logging
 import time
 from collections.abc import Callable, Coroutine, Iterable
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -188,9 +189,9 @@ class DriverManager:
     async def run(self) -> None:
         """Check the health of all drivers for ever, each at its own interval."""
         async with Scope("driver health") as scope:
-            scope.spawn(self._keep_asking(), "supervisor")
+            scope.keep("driver health", self._keep_asking, "supervisor")
             for name in self._drivers:
-                scope.spawn(self._watch(name), name)
+                scope.keep("driver health", partial(self._watch, name), name)
             await scope.drain()
 
     async def _watch(self, name: str) -> None:

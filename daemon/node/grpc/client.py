@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import ssl
+from contextlib import suppress
 from typing import Any, NamedTuple
 
 from grpclib.client import Channel, UnaryUnaryMethod
@@ -93,5 +94,9 @@ async def call(address: Address, method: str, request: Message, answer: type[M],
     except (ValueError, AssertionError, NotImplementedError) as error:
         # grpclib asserts that a message is complete, and does not implement compression
         raise GrpcError("INTERNAL", f"the answer cannot be read: {error}") from None
+    except Exception as error:
+        # grpclib fails with errors such as AttributeError when the server closes the connection early
+        raise GrpcError("UNAVAILABLE", f"the connection was lost ({error!r})") from None
     finally:
-        channel.close()
+        with suppress(AttributeError):
+            channel.close()

@@ -129,7 +129,7 @@ class Session:
         self._wake.notify()
         has_work = self.remote is not None or self.core.record.entries
         if has_work and (self._loop is None or self._loop.done()):
-            self._loop = self._context.deps.vaults.scope.spawn(self._take_steps(), self._context.name)
+            self._loop = self._context.deps.vaults.scope.keep("Vault", self._take_steps, self._context.name)
 
     async def _take_steps(self) -> None:
         while (now_s := self._now()) < self._until_s:

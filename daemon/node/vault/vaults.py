@@ -11,6 +11,7 @@ import logging
 import re
 import sqlite3
 from collections.abc import Callable, Mapping
+from functools import partial
 from typing import TYPE_CHECKING
 
 from daemon.aio.scope import Scope
@@ -67,7 +68,7 @@ class Vaults:
     def start(self) -> None:
         """Ask each Vault for its version, from now on."""
         for cluster in self.settings:
-            self.scope.spawn(self._watch(cluster), cluster)
+            self.scope.keep("Vault", partial(self._watch, cluster), cluster)
 
     async def _watch(self, cluster: str) -> None:
         from daemon.node.vault.answers import parse

@@ -13,6 +13,7 @@ import logging
 import sqlite3
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
+from functools import partial
 
 from msgspec.structs import replace
 
@@ -90,7 +91,7 @@ class VolumeManager:
                 volume.changed.notify()
         for record in listed.values():
             self._volumes[record.id] = _Volume(record, record.host_path)
-            self._scope.spawn(self._follow(self._volumes[record.id]), record.id)
+            self._scope.keep("volume", partial(self._follow, self._volumes[record.id]), record.id)
 
     async def of(self, alloc: Allocation, group: TaskGroup) -> dict[str, HostVolume]:
         """The dynamic volumes that an allocation asks for, by name, as soon as they are made. Raises: DriverError."""
@@ -153,7 +154,7 @@ class VolumeManager:
             await self._store.put_volume(volume_id, record)
         except (sqlite3.Error, Unavailable) as error:
             log.warning(
-                "volume %s was not stored; after a restart, the agent must fetch it from a server: %s",
+                "volume %s is not stored yet: %s",
                 volume_id,
                 error,
             )

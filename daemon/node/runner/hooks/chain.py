@@ -7,11 +7,13 @@ import logging
 from importlib import import_module
 
 from daemon.aio.scope import Scope
+from daemon.model.tasks import EventType
 from daemon.node.runner import delivered
 from daemon.node.runner.hooks import TASK_HOOKS, HookEntry
 from daemon.node.runner.hooks.base import Running, TaskContext, TaskHook
 from daemon.node.runner.taskconfig import Start
 from plugins.driver import Capabilities
+from plugins.loops import keep_running
 
 log = logging.getLogger("encamp.node")
 
@@ -50,7 +52,23 @@ class HookChain:
         """Start the background work of all hooks."""
 
         async def run(entry: HookEntry) -> None:
-            await self._hook(entry).poststart(running)
+            attempt = running
+
+            def failed(error: Exception) -> None:
+                nonlocal attempt
+                # what is done once for each start must not be repeated
+                attempt = running._replace(recovered=True)
+                name = entry.path.partition(":")[2]
+                self._context.note(
+                    f"Internal error in {name}, which is restarted: {error!r}", EventType.TASK_SETUP
+                )
+
+            await keep_running(
+                "task hook",
+                lambda: self._hook(entry).poststart(attempt),
+                of=running.task_id,
+                on_failure=failed,
+            )
 
         self._poststarts += [
             self._scope.spawn(run(entry), f"{self._context.name}/{entry.path}") for entry in self._entries

@@ -11,6 +11,7 @@ import pytest
 from daemon.model.tasks import EventType
 from daemon.node.runner.hooks import TASK_HOOKS, HookEntry
 from daemon.node.runner.hooks.base import HookError, TaskHook
+from plugins.loops import FAILURES
 from tests import ROOT
 from tests.support.nodekit import Server, make_job, make_task, running, until
 from tests.unit.node.runner.hooks.test_templates import Sources, events, template
@@ -140,3 +141,19 @@ def test_the_node_imports_no_task_hook_and_no_template_engine_in_advance():
     hooks = {f"daemon.node.runner.hooks{entry.path.partition(':')[0]}" for entry in TASK_HOOKS}
     assert "daemon.node.runner.hooks.templates" in hooks and "daemon.node.runner.hooks.chain" in loaded
     assert not {*hooks, "daemon.template.render"}.intersection(loaded)
+
+
+async def test_a_poststart_that_raises_is_restarted_and_reported(tmp_path, monkeypatch):
+    poststart, before = Second.poststart, FAILURES["task hook"]
+
+    async def fail_once(hook, running):
+        monkeypatch.setattr(Second, "poststart", poststart)
+        raise AttributeError("unforeseen")
+
+    monkeypatch.setattr(Second, "poststart", fail_once)
+    server = Server()
+    async with running(tmp_path, server):
+        alloc = server.place(make_job(make_task()))
+        await until(lambda: any(each.startswith("Second.recovered") for each in CALLS))
+        await until(lambda: "unforeseen" in str(events(server, alloc, EventType.TASK_SETUP)))
+        assert FAILURES["task hook"] == before + 1
