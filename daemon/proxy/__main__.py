@@ -9,10 +9,10 @@ import logging
 import os
 import socket
 import sys
+from contextlib import ExitStack, suppress
 from pathlib import Path
 
 from daemon.model.base import decode, encode
-from daemon.model.errors import InvalidInput
 from daemon.proxy.members import Members
 from daemon.proxy.table import LOCK, RELOAD, SOCKET, TABLE, Table
 from plugins.openfiles import raise_own
@@ -21,39 +21,60 @@ from plugins.syscalls import forbid_new_privileges
 log = logging.getLogger("encamp.proxy")
 
 _REQUEST_S = 10.0
+_RETRY_S = 0.5
 _FILES = 1 << 20
 
 
-async def _load(members: Members) -> bool:
+async def _load(members: Members, path: str) -> bool:
     """Returns False when nothing is left to do."""
     try:
-        table = decode(Path(TABLE).read_bytes(), Table)
+        table = decode(Path(path).read_bytes(), Table)
     except FileNotFoundError:
         table = Table()
-    except (OSError, InvalidInput) as error:
-        log.error("keeping the last routes, because the table cannot be read: %s", error)
-        return True
     await members.load(table)
     return bool(table.members)
 
 
+async def _receive(agent: socket.socket) -> tuple[bytes, list[int]]:
+    """A request, and the descriptors that come with it."""
+    loop, is_readable = asyncio.get_running_loop(), asyncio.Event()
+    loop.add_reader(agent, is_readable.set)
+    try:
+        await asyncio.wait_for(is_readable.wait(), _REQUEST_S)
+    finally:
+        loop.remove_reader(agent)
+    return socket.recv_fds(agent, 1, 1)[:2]
+
+
 async def _serve(control: socket.socket) -> None:
-    """Answer the agent, one request at a time."""
+    """Answer the agent, one request at a time.
+
+    The proxy listens for nobody until the agent has given it a table, since the stored one may allow too much. For the
+    same reason, a table that cannot be loaded ends it.
+    """
     loop, members = asyncio.get_running_loop(), Members()
-    await _load(members)
     gc.freeze()
     is_needed = True
     while is_needed:
-        agent, _ = await loop.sock_accept(control)
         try:
-            with agent:
-                request = await asyncio.wait_for(loop.sock_recv(agent, 1), _REQUEST_S)
-                if request == RELOAD:
-                    is_needed = await _load(members)
-                answer = encode(members.report(with_traffic=request != RELOAD))
+            agent, _ = await loop.sock_accept(control)
+        except OSError as error:  # no file descriptor is left
+            log.warning("cannot accept a request of the agent: %r", error)
+            await asyncio.sleep(_RETRY_S)
+            continue
+        with agent, ExitStack() as opened:
+            try:
+                request, fds = await _receive(agent)
+            except OSError as error:
+                log.warning("a request of the agent was cut off: %r", error)
+                continue
+            for fd in fds:
+                opened.callback(os.close, fd)
+            if request == RELOAD:
+                is_needed = await _load(members, f"/proc/self/fd/{fds[0]}" if fds else TABLE)
+            answer = encode(members.report(with_traffic=request != RELOAD))
+            with suppress(OSError):  # the agent asks again
                 await asyncio.wait_for(loop.sock_sendall(agent, answer), _REQUEST_S)
-        except OSError as error:
-            log.warning("a request of the agent was cut off: %r", error)
 
 
 def main(directory: str) -> int:

@@ -5,6 +5,9 @@ from __future__ import annotations
 import asyncio
 import logging
 import socket
+from functools import partial
+
+from msgspec.structs import replace
 
 from daemon.aio.scope import Scope
 from daemon.proxy import sockets
@@ -38,7 +41,7 @@ class _Running:
                     f"cannot listen on {listener.host}:{listener.port}: {error.strerror}"
                 ) from error
         for listener, sock in zip(member.listeners, self._sockets, strict=True):
-            self._scope.spawn(self._accept(listener, sock), f"listener {listener.port}")
+            self._scope.keep("listener", partial(self._accept, listener, sock), str(listener.port))
 
     async def _accept(self, listener: Listener, sock: socket.socket) -> None:
         loop, room = asyncio.get_running_loop(), asyncio.Semaphore(CONNECTIONS_MAX)
@@ -72,12 +75,20 @@ class Members:
     """All allocations that the proxy serves. Calls must not overlap."""
 
     def __init__(self) -> None:
+        self._table = Table()
         self._routes = Routes()
         self._running: dict[str, _Running] = {}
         self._problems: dict[str, str] = {}
 
     async def load(self, table: Table) -> None:
         """Follow a new table. Connections of allocations that stay are not touched."""
+        if 0 < table.index < self._table.index:
+            # a new agent begins with the stored table, which is stale if the disk was full
+            last = self._table
+            table = replace(
+                table, index=last.index, intentions=last.intentions, roots=last.roots, root_id=last.root_id
+            )
+        self._table = table
         self._routes.update(table)
         for alloc_id, each in list(self._running.items()):
             if table.members.get(alloc_id) != each.member or not each.network.is_at(each.member.network):
@@ -94,4 +105,4 @@ class Members:
         """The answer for the agent."""
         running = self._running.values() if with_traffic else ()
         traffic = tuple(row for each in running for row in each.connections.traffic())
-        return Report(problems=self._problems, traffic=traffic)
+        return Report(problems=self._problems, traffic=traffic, takes_table=True)

@@ -13,6 +13,7 @@ from daemon.model.intention import Intention
 #: files in the proxy's directory.
 TABLE, SOCKET, LOCK, LOG = "table", "proxy.sock", "proxy.lock", "proxy.log"
 #: requests on the socket, which are one byte each. The answer is a `Report`, and ends with the connection.
+#: RELOAD comes with the descriptor of a file in memory that holds the table; older proxies read TABLE instead.
 RELOAD, STATS = b"r", b"s"
 
 
@@ -109,3 +110,5 @@ class Report(Wire, frozen=True, kw_only=True):
     #: allocation -> why it cannot listen.
     problems: dict[str, str] = {}
     traffic: tuple[Traffic, ...] = ()
+    #: the proxy takes its table from the request, and not from the disk.
+    takes_table: bool = False

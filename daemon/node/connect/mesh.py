@@ -1,8 +1,8 @@
 """Keeps the proxy's table up to date: allocations, instances of upstreams, certificates, roots and intentions.
 
-Theory: the table is the only state, and it is on disk. Each loop follows one part of it and replaces that part; one
-more loop gives every new table to the proxy, and starts a proxy when there is none. While no server answers, the last
-values stay. The node creates this object when the first allocation needs it, or when it finds a table.
+Theory: the table is the only state; a copy on disk is for the next agent. Each loop follows one part of it and replaces
+that part; one more loop gives every new table to the proxy, and starts a proxy when there is none. While no server
+answers, the last values stay. The node creates this object when an allocation needs it, or when it finds a table.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ import random
 import time
 from collections.abc import Awaitable, Callable, Collection
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -45,6 +46,7 @@ _SIGN_S = 10.0
 _RETRY_MAX_S = 15.0
 #: the longest time between two looks at the clock, which may jump, and at the proxy, which may hang.
 _RECHECK_S = 60.0
+_STORE_AGAIN_S = 2.0
 
 
 class Mesh:
@@ -77,7 +79,7 @@ class Mesh:
             ("trust", self._follow_trust),
             ("certificates", self._renew),
         ):
-            self._scope.spawn(_repeat(name, step), name)
+            self._scope.keep("service mesh", partial(_repeat, name, step), name)
 
     def _set(self, **changes: Any) -> None:
         table = replace(self._table, **changes)
@@ -134,9 +136,10 @@ class Mesh:
     async def _keep_proxy(self) -> None:
         seen = self._changed.value
         await self._load()
+        recheck_s = _RECHECK_S if self._proxy.is_stored else _STORE_AGAIN_S
         if not self._table.members:
             await self._changed.wait_past(seen)
-        elif await _first(self._changed.wait_past(seen, _RECHECK_S), self._proxy.has_ended.wait()) is False:
+        elif await _first(self._changed.wait_past(seen, recheck_s), self._proxy.has_ended.wait()) is False:
             await self._load(force=True)
         elif self._proxy.has_ended.is_set() and self._table.members:
             raise OSError("the proxy has ended, and its connections with it; starting another")

@@ -18,7 +18,7 @@ from daemon.model.base import decode, encode
 from daemon.model.errors import InvalidInput
 from daemon.proxy.table import LOG, RELOAD, SOCKET, STATS, TABLE, Report, Table
 from plugins.private import private_directory
-from plugins.syscalls import P_PIDFD, pidfd_open, pidfd_send_signal
+from plugins.syscalls import P_PIDFD, memfd_create, pidfd_open, pidfd_send_signal
 
 log = logging.getLogger("encamp.connect")
 
@@ -34,6 +34,8 @@ class ProxyProcess:
     def __init__(self, directory: Path) -> None:
         self._directory = directory
         self._pidfd: int | None = None
+        #: whether the last table is on disk.
+        self.is_stored = True
         #: set while no proxy is known to run.
         self.has_ended = asyncio.Event()
         self.has_ended.set()
@@ -50,6 +52,17 @@ class ProxyProcess:
             )
             return Table()
 
+    async def _try_store(self, table: Table) -> None:
+        """Write the table for the next agent; `is_stored` says whether that worked."""
+        try:
+            await asyncio.to_thread(self._store, table)
+        except OSError as error:
+            if self.is_stored:
+                log.warning("the table of the service mesh is in effect, but not stored yet: %s", error)
+            self.is_stored = False
+        else:
+            self.is_stored = True
+
     def _store(self, table: Table) -> None:
         if not table.members:
             (self._directory / TABLE).unlink(missing_ok=True)
@@ -62,23 +75,29 @@ class ProxyProcess:
 
     async def load(self, table: Table) -> Report:
         """Let the proxy use this table; start one if it is needed. Calls must not overlap. Raises: OSError."""
-        await asyncio.to_thread(self._store, table)
+        await self._try_store(table)
         try:
-            async with asyncio.timeout(ANSWER_S):
-                return await self._reload(may_start=bool(table.members))
+            with open(memfd_create("table"), "wb") as file:
+                file.write(encode(table))
+                file.flush()
+                async with asyncio.timeout(ANSWER_S):
+                    return await self._reload(file.fileno(), may_start=bool(table.members))
         except TimeoutError:
-            if self._pidfd is not None:
-                with suppress(ProcessLookupError):
-                    pidfd_send_signal(self._pidfd, signal.SIGKILL)
+            self._kill()
             raise OSError(
                 f"the proxy did not answer within {ANSWER_S:g} s; see {self._directory / LOG}"
             ) from None
 
-    async def _reload(self, *, may_start: bool) -> Report:
+    def _kill(self) -> None:
+        if self._pidfd is not None:
+            with suppress(ProcessLookupError):
+                pidfd_send_signal(self._pidfd, signal.SIGKILL)
+
+    async def _reload(self, table_fd: int, *, may_start: bool) -> Report:
         starts = 0
         while True:
             try:
-                report = await self._ask(RELOAD)
+                report = await self._ask(RELOAD, table_fd)
             except (FileNotFoundError, ConnectionError):
                 if self.has_ended.is_set():
                     if not may_start:
@@ -89,6 +108,13 @@ class ProxyProcess:
                     self._watch(self._spawn())
                 await asyncio.sleep(_POLL_S)
                 continue
+            if not (self.is_stored or report.takes_table):
+                log.warning(
+                    "replacing the proxy of an older version, which would keep using the stored table"
+                )
+                self._kill()
+                await self.has_ended.wait()
+                continue
             if not may_start:
                 await self.has_ended.wait()
             return report
@@ -98,7 +124,7 @@ class ProxyProcess:
         async with asyncio.timeout(ANSWER_S):
             return await self._ask(STATS)
 
-    async def _ask(self, request: bytes) -> Report:
+    async def _ask(self, request: bytes, *fds: int) -> Report:
         loop = asyncio.get_running_loop()
         with socket.socket(socket.AF_UNIX) as sock:
             sock.setblocking(False)
@@ -112,7 +138,7 @@ class ProxyProcess:
                 self._watch(
                     struct.unpack("3i", sock.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))[0]
                 )
-            await loop.sock_sendall(sock, request)
+            socket.send_fds(sock, [request], fds)
             chunks = []
             while chunk := await loop.sock_recv(sock, 1 << 16):
                 chunks.append(chunk)

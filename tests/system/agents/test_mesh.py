@@ -11,6 +11,7 @@ from contextlib import ExitStack
 import pytest
 
 from contrib.cluster.local import LocalCluster, relatives
+from tests.support.disks import disk
 from tests.support.engine import docker_engine
 from tests.support.harness import ROOT, port_of, wait_for, with_word
 from tests.support.images import BUSYBOX, REDIS
@@ -162,6 +163,7 @@ def test_a_front_end_reaches_its_database_whatever_happens(tmp_path):
         net = cleaning.enter_context(network(*(member.address for member in cluster.members.values())))
         for member in cluster.members.values():
             member.prefix = net.at(member.address)
+        small = cleaning.enter_context(disk(far.place / "data/client", 32))
         cleaning.callback(cluster.stop)
         cluster.start()
         wait_for("the nodes", lambda: cluster.ready_nodes() == 2, detail=told)
@@ -214,6 +216,11 @@ def test_a_front_end_reaches_its_database_whatever_happens(tmp_path):
         hear("ConnectionResetError", "foreign")
         assert not any(SECRET in each for each in answers("foreign"))
         assert "are denied" in encamp("job", "why", "-namespace", "shop", "web")
+        assert any(each["Denied"] for each in cluster.read("connect", "status", "-json"))
+        # from here on, the database's node cannot store its table
+        small.fill()
+        proxies(far.place)[0].send_signal(signal.SIGKILL)
+        stored = table(far)
         encamp("intention", "create", "shop/web", "my-db")
         encamp("intention", "create", "-deny", "web", "my-db")
         hear(f"two {SECRET}", "foreign")
@@ -221,7 +228,10 @@ def test_a_front_end_reaches_its_database_whatever_happens(tmp_path):
         assert encamp("intention", "check", "web", "my-db", expected=2).startswith("Denied, by the intention")
         links = {each["Source"]: each for each in cluster.read("connect", "status", "-json")}
         assert links["default/web"]["Denied"] and not links["default/web"]["Allowed"]
-        assert links["shop/web"]["Connections"] and links["shop/web"]["Denied"]
+        assert links["shop/web"]["Connections"]
+        assert table(far) == stored
+        small.free()
+        wait_for("the table on disk", lambda: table(far) != stored, detail=told)
 
         for words in (("web",), ("-namespace", "shop", "web"), ("my-db",)):
             encamp("job", "stop", *words)
