@@ -14,6 +14,7 @@ from pathlib import Path
 #: errors of the kernel when the disk is full, or when a user has reached a quota.
 NO_SPACE = (errno.ENOSPC, errno.EDQUOT)
 _PROBE_BYTES = 4 << 20
+_FEW_BYTES = 128 << 10
 
 
 def is_disk_full(error: sqlite3.Error | OSError, directory: Path, *, opening: bool = False) -> bool:
@@ -30,6 +31,16 @@ def is_disk_full(error: sqlite3.Error | OSError, directory: Path, *, opening: bo
     if opening:
         unclear = code & 0xFF in (sqlite3.SQLITE_IOERR, sqlite3.SQLITE_CANTOPEN)
     return unclear and _is_full(directory)
+
+
+def has_space(directory: Path) -> bool:
+    """Whether a few small files could be written. It tries, because quotas and reserves decide too. Blocking."""
+    try:
+        with tempfile.TemporaryFile(dir=directory, buffering=0) as file:
+            os.posix_fallocate(file.fileno(), 0, _FEW_BYTES)
+    except OSError as error:
+        return error.errno not in NO_SPACE
+    return True
 
 
 def _is_full(directory: Path) -> bool:

@@ -181,24 +181,25 @@ class NodeAgent:
             self._consul = ConsulFront(self.config, self.identity, self._server, self.names)
             self._consul.open(self._lookup, self._machine.networks, self._view().host_ip)
             self._consul.follow_drivers(self.node.attributes)
-            self._loops.spawn(self._consul.run(), "consul")
+            self._loops.keep("consul", self._consul.run)
         await self._restore()
         self._csi.restore(mounts)
+        self._loops.spawn(self._run_heartbeat(), "heartbeat")
         for name, loop in (
-            ("heartbeat", self._run_heartbeat()),
-            ("servers", self._servers.run()),
-            ("reports", self._reporter.run()),
-            ("watch", self._run_watch()),
-            ("templates", self._watcher.run()),
-            ("client stop", self._client_stop.run()),
-            ("collection", self._collector.run()),
-            ("driver health", self._drivers.run()),
-            ("probes", self._probes.run()),
-            ("devices", self._devices.run()),
-            ("clock", self._machine.clock.watch()),
-            ("bridge", self._machine.networks.watch()),
+            ("servers", self._servers.run),
+            ("local state", self._store.run),
+            ("reports", self._reporter.run),
+            ("watch", self._run_watch),
+            ("templates", self._watcher.run),
+            ("client stop", self._client_stop.run),
+            ("collection", self._collector.run),
+            ("driver health", self._drivers.run),
+            ("probes", self._probes.run),
+            ("devices", self._devices.run),
+            ("clock", self._machine.clock.watch),
+            ("bridge", self._machine.networks.watch),
         ):
-            self._loops.spawn(loop, name)
+            self._loops.keep(name, loop)
         log.info("node %s (%s) runs %d allocations", self.config.name, self.node_id, len(self.runners))
 
     def _make_parts(self) -> None:

@@ -36,7 +36,9 @@ class Machine:
         self._lock = DirectoryLock(config.state_path)
         self.store = NodeStore(config.state_path / "state.db")
         self.disk = AllocDisk(
-            config.alloc_path, config.plugin_config.get("exec", {}).get("dynamic_uids", DYNAMIC_UIDS)
+            config.alloc_path,
+            config.plugin_config.get("exec", {}).get("dynamic_uids", DYNAMIC_UIDS),
+            config.state_path,
         )
         self.volumes = VolumePlugins(config)
         self.networks = AllNetworks(config)

@@ -16,6 +16,7 @@ import queue
 import sqlite3
 import threading
 import zlib
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -45,6 +46,7 @@ CREATE TABLE IF NOT EXISTS volumes (id TEXT PRIMARY KEY, data BLOB NOT NULL, crc
 CREATE TABLE IF NOT EXISTS csi_mounts (id TEXT PRIMARY KEY, data BLOB NOT NULL, crc INTEGER NOT NULL) WITHOUT ROWID;
 """
 _WRITES_MAX = 10_000
+_RETRY_S = 1.0
 
 Statement = tuple[str, tuple[Any, ...]]
 T = TypeVar("T")
@@ -89,6 +91,9 @@ class NodeStore:
         self._path = path
         self._queue: queue.Queue[_Write | None] = queue.Queue(maxsize=_WRITES_MAX)
         self._thread: threading.Thread | None = None
+        #: (table, key) -> its newest write, until that is on disk.
+        self._unwritten: dict[tuple[str, str], Statement] = {}
+        self._has_failed = asyncio.Event()
 
     def open(self) -> None:
         """Open or create the file and start the writer. Blocking.
@@ -180,7 +185,7 @@ class NodeStore:
 
     async def put_servers(self, addresses: tuple[str, ...]) -> None:
         """Store the addresses of the servers. Raises sqlite3.Error; Unavailable when too many writes wait."""
-        await self._write([_put("servers", "region", ServerAddresses(addresses=addresses))])
+        await self._set("servers", "region", ServerAddresses(addresses=addresses))
 
     async def load_contact(self) -> Contact | None:
         """When a server was last heard; None when nothing depended on it."""
@@ -188,7 +193,7 @@ class NodeStore:
 
     async def put_contact(self, contact: Contact) -> None:
         """Store when a server was last heard. Raises sqlite3.Error; Unavailable when too many writes wait."""
-        await self._write([_put("servers", "contact", contact)])
+        await self._set("servers", "contact", contact)
 
     async def load_meta(self) -> dict[str, str | None]:
         """The node's dynamic metadata; None: the key is unset."""
@@ -204,7 +209,7 @@ class NodeStore:
 
     async def put_vault_versions(self, versions: dict[str, str]) -> None:
         """Store them. Raises sqlite3.Error; Unavailable when too many writes wait."""
-        await self._write([_put("servers", "vaults", versions)])
+        await self._set("servers", "vaults", versions)
 
     async def load_volumes(self) -> list[DynamicVolume]:
         """The dynamic volumes that this node has made; none when they cannot be read: the servers know them, too."""
@@ -212,8 +217,7 @@ class NodeStore:
 
     async def put_volume(self, volume_id: str, volume: DynamicVolume | None) -> None:
         """Store a volume; None: forget it. Raises sqlite3.Error; Unavailable when too many writes wait."""
-        removal = ("DELETE FROM volumes WHERE id = ?", (volume_id,))
-        await self._write([_put("volumes", volume_id, volume) if volume is not None else removal])
+        await self._set("volumes", volume_id, volume)
 
     def csi_mounts(self) -> list[NodeMounts]:
         """The CSI volumes that this node has begun to mount. Blocking. If they cannot be read, the node finds its
@@ -222,8 +226,7 @@ class NodeStore:
 
     async def put_csi_mounts(self, key: str, record: NodeMounts | None) -> None:
         """Store a record; None: forget it. Raises sqlite3.Error; Unavailable when too many writes wait."""
-        removal = ("DELETE FROM csi_mounts WHERE id = ?", (key,))
-        await self._write([_put("csi_mounts", key, record) if record is not None else removal])
+        await self._set("csi_mounts", key, record)
 
     def _known(self, key: str, type_: type[T]) -> T | None:
         return self._dispensable("servers", type_, key).get(key)
@@ -268,6 +271,33 @@ class NodeStore:
         statements.append(("DELETE FROM jobs WHERE id NOT IN (SELECT job FROM allocs)", ()))
         await self._write(statements)
 
+    async def _set(self, table: str, key: str, value: Any) -> None:
+        """Write one row; None: remove it. If that fails, the error is raised, and `run` repeats the write."""
+        removal = (f"DELETE FROM {table} WHERE id = ?", (key,))  # noqa: S608
+        statement = self._unwritten[table, key] = removal if value is None else _put(table, key, value)
+        try:
+            await self._write([statement])
+        except (sqlite3.Error, Unavailable):
+            self._has_failed.set()
+            raise
+        if self._unwritten.get((table, key)) is statement:
+            del self._unwritten[table, key]
+
+    async def run(self) -> None:
+        """Repeat the writes of single rows that have failed, for ever."""
+        while True:
+            await self._has_failed.wait()
+            await asyncio.sleep(_RETRY_S)
+            self._has_failed.clear()
+            rows = dict(self._unwritten)
+            try:
+                await self._write(list(rows.values()))
+                self._unwritten = {
+                    key: each for key, each in self._unwritten.items() if each is not rows.get(key)
+                }
+            except (sqlite3.Error, Unavailable):
+                self._has_failed.set()
+
     async def _write(self, statements: list[Statement]) -> None:
         loop = asyncio.get_running_loop()
         done: asyncio.Future[None] = loop.create_future()
@@ -306,7 +336,8 @@ class NodeStore:
         except sqlite3.Error as caught:
             error = caught
             if connection.in_transaction:
-                connection.execute("ROLLBACK")
+                with suppress(sqlite3.Error):  # without this thread, all writers would wait for ever
+                    connection.execute("ROLLBACK")
         for write in batch:
             self._answer(write, error)
 

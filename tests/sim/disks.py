@@ -79,6 +79,7 @@ class SimNodeStore(NodeStore):
 
     def again(self):
         """For the next process: nothing that waited in the last one's memory."""
+        super().__init__(None)
         self._connection = None
         self._batch = deque()
         return self
@@ -171,6 +172,9 @@ class SimAllocDisk(AllocDisk):
 
     def remove(self, layout):
         self.directories.pop(layout.root.name, None)
+
+    def has_space(self):
+        return not self._machine.disk_is_full
 
     def use(self):
         return DiskUse(disk_percent=99.0 if self._machine.disk_is_full else 20.0)

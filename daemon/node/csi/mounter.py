@@ -6,6 +6,7 @@ import asyncio
 import logging
 import sqlite3
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Protocol
 
@@ -213,15 +214,25 @@ class Mounter:
         if alloc_id:
             target = record.target(alloc_id)
             await self._undo(plugin.unpublish(record.external_id, target), record.on_node(target))
-            await self._set_target(alloc_id, None)
+            targets = (
+                {id_: each for id_, each in self.record.targets.items() if id_ != alloc_id}
+                if self.record
+                else {}
+            )
+            await self._note_unmount(replace(record, targets=targets))
             return
         self._is_staged = False
         if plugin.info.can_stage:
             await self._undo(
                 plugin.unstage(record.external_id, record.staging), record.on_node(record.staging)
             )
-        await self._manager.store.put_csi_mounts("/".join(self._key), None)
-        self.record = None
+        await self._note_unmount(None)
+
+    async def _note_unmount(self, record: NodeMounts | None) -> None:
+        """A full disk must not keep the volume from other nodes: the store repeats a write that fails."""
+        with suppress(sqlite3.Error, Unavailable):
+            await self._manager.store.put_csi_mounts("/".join(self._key), record)
+        self.record = record
 
     async def _undo(self, call: Awaitable[None], path: str) -> None:
         try:
@@ -240,12 +251,9 @@ class Mounter:
             raise Unavailable(f'the plugin "{plugin_id}" is not running on this node, or is unhealthy')
         return plugin
 
-    async def _set_target(self, alloc_id: str, is_done: bool | None) -> None:
+    async def _set_target(self, alloc_id: str, is_done: bool) -> None:
         assert self.record is not None
-        targets = {id_: each for id_, each in self.record.targets.items() if id_ != alloc_id}
-        await self._store(
-            replace(self.record, targets=targets | ({} if is_done is None else {alloc_id: is_done}))
-        )
+        await self._store(replace(self.record, targets=self.record.targets | {alloc_id: is_done}))
 
     async def _store(self, record: NodeMounts) -> NodeMounts:
         if record != self.record:

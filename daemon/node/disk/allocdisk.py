@@ -14,14 +14,16 @@ from daemon.node.disk.layout import AllocLayout
 from daemon.node.disk.prepare import TaskDirs
 from daemon.node.gc import DiskUse
 from plugins.alloc_user import DYNAMIC_UIDS
+from plugins.disk_full import has_space
 from plugins.supervisor.users import parse_ranges
 
 
 class AllocDisk:
     """Operations on the disk, below the directory of all allocations."""
 
-    def __init__(self, alloc_dir: Path, uids: str = DYNAMIC_UIDS) -> None:
-        """`uids`: ranges from which allocations get users of their own."""
+    def __init__(self, alloc_dir: Path, uids: str = DYNAMIC_UIDS, state_dir: Path | None = None) -> None:
+        """`uids`: ranges from which allocations get users of their own. `state_dir`: where drivers write."""
+        self._state_dir = state_dir
         self._uids = uids
         self._alloc_dir = alloc_dir
 
@@ -52,6 +54,10 @@ class AllocDisk:
     def remove(self, layout: AllocLayout) -> None:
         """Remove the whole directory. Raises OSError. Nothing outside the directory is ever touched."""
         prepare.remove(layout)
+
+    def has_space(self) -> bool:
+        """Whether there is room for the files that the start of a task needs."""
+        return all(has_space(each) for each in (self._alloc_dir, self._state_dir) if each is not None)
 
     def use(self) -> DiskUse:
         """How full the file system is."""

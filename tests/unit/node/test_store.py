@@ -356,3 +356,22 @@ async def test_what_had_to_stop_while_the_machine_was_down_does_not_start_again(
 def test_the_agents_own_restart_is_measured_by_the_nodes_clock():
     before, now = Contact(node_ns=5 * SECOND, wall_ns=900 * SECOND), Contact(node_ns=8 * SECOND, wall_ns=0)
     assert passed_s(before, now, rebooted=False) == 3
+
+
+async def test_a_row_that_a_full_disk_refused_is_written_later(data_dir, monkeypatch):
+    monkeypatch.setattr("daemon.node.store._RETRY_S", 0.01)
+    async with running(data_dir, Server()) as agent:
+        store, refused = agent._store, []
+
+        async def refuse(statements):
+            refused.append(statements)
+            raise sqlite3.OperationalError("database or disk is full")
+
+        with monkeypatch.context() as full:
+            full.setattr(store, "_write", refuse)
+            for version in ("1", "2"):
+                with pytest.raises(sqlite3.Error):
+                    await store.put_vault_versions({"default": version})
+            await until(lambda: len(refused) > 3)
+        await until(lambda: not store._unwritten)
+        assert await store.load_vault_versions() == {"default": "2"}

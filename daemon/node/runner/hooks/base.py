@@ -23,6 +23,8 @@ from plugins.driver import Capabilities, DriverError
 
 T = TypeVar("T")
 
+_SPACE_POLL_S = 1.0
+
 
 class HookError(Exception):
     """A hook failed. If the error is `recoverable`, the restart policy decides whether the start is retried."""
@@ -79,6 +81,8 @@ class TaskContext:
     delivered: Delivered = field(default_factory=Delivered)
     #: return further values to redact, which a hook has read but not delivered yet.
     secret_sources: list[Callable[[], Iterable[str]]] = field(default_factory=list)
+    #: why the allocation's record is not on disk; "": it is.
+    unstored: str = ""
     _shared: dict[object, Any] = field(default_factory=dict)
 
     @property
@@ -139,6 +143,19 @@ class TaskContext:
         """Add an event with this text, redacted, to the task."""
         self.emit(task_events.note(event_type, self.deps.now_ns(), self.redact(text)))
 
-    def restart(self, reason: str) -> None:
-        """Restart the task. The restart policy does not count it."""
+    async def lack_of_space(self) -> str:
+        """Why a start would fail now for lack of disk space; "" if it would not."""
+        has_space = await asyncio.to_thread(self.deps.disk.has_space)
+        return self.unstored or ("" if has_space else "The disk of the node's data directory is full")
+
+    async def wait_for_space(self, what: str) -> None:
+        """Wait until the task could be started. An event says that `what` waits."""
+        if why := await self.lack_of_space():
+            self.note(f"{why}; {what} waits for free space", EventType.TASK_SETUP)
+            while await self.lack_of_space():  # noqa: ASYNC110 - free space gives no event
+                await asyncio.sleep(_SPACE_POLL_S)
+
+    async def restart(self, reason: str) -> None:
+        """Restart the task, as soon as it could start again. The restart policy does not count it."""
+        await self.wait_for_space("the restart")
         self.post(i.RestartTasks(task=self.name, reason=reason))

@@ -56,7 +56,7 @@ class IdentityHook(TaskHook):
             delivered.add(tokens.values())
             context.save()
             if any(each.change_mode == "restart" for each in due):
-                context.restart(why)
+                await context.restart(why)
             for each in due:
                 if each.change_mode == "signal":
                     await send_signal(context, running, each.change_signal, why)

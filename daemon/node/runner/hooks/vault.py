@@ -87,7 +87,7 @@ class VaultHook(TaskHook):
             ):
                 # the task could not start yet; this is tried again after the next step
                 return
-            context.restart(_REASON)
+            await context.restart(_REASON)
         elif mode == "signal":
             await send_signal(context, running, self._vault.change_signal, _REASON)
         else:
