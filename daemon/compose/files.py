@@ -12,6 +12,8 @@ from daemon.jobspec.source import Range, Source
 
 #: for one project, since files can include each other many times.
 READS_MAX = 2000
+#: of the folders in a mounted one.
+_DEPTH_MAX = 32
 
 
 class Files:
@@ -54,16 +56,24 @@ class Files:
             raise DiagnosticError(*found)
         return source
 
-    def below(self, path: str, place: Range) -> Iterator[tuple[str, bytes, bool]]:
+    def below(self, path: str, place: Range, depth: int = 0) -> Iterator[tuple[str, bytes, bool]]:
         """A file, or those in a folder: the path below `path`, the content, and whether it is executable."""
         real = self._checked(path, place)
         if os.path.isdir(real):
+            if depth > _DEPTH_MAX:
+                raise DiagnosticError(
+                    error(
+                        f"{real} is more than {_DEPTH_MAX} folders deep in the mounted one",
+                        place,
+                        suggestion="remove the link that leads back to it, if there is one",
+                    )
+                )
             try:
                 names = sorted(each.name for each in real.iterdir())
             except OSError as failure:
                 raise DiagnosticError(error(f"{path} cannot be read: {failure.strerror}", place)) from None
             for name in names:
-                for inner, data, is_program in self.below(f"{path}/{name}", place):
+                for inner, data, is_program in self.below(f"{path}/{name}", place, depth + 1):
                     yield f"/{name}{inner}", data, is_program
         elif os.path.exists(real):
             yield "", self.data(path, place), bool(real.stat().st_mode & 0o100)

@@ -12,6 +12,8 @@ from daemon.jobspec.source import Range, Source
 
 #: of a value after substitution, since variables can double each other.
 TEXT_MAX = 1024 * 1024
+#: ends the warning about a variable without a value.
+IS_UNSET = "is not set, so it is empty"
 _DEPTH_MAX = 16
 _NEXT = re.compile(r"\$(?:(\$)|([A-Za-z_]\w*)|\{)", re.ASCII)
 _BRACED = re.compile(r"([A-Za-z_]\w*)(?:(:?[-+?])(.*))?", re.ASCII | re.DOTALL)
@@ -83,9 +85,7 @@ class Variables:
                 error(f"the variable {name} is required", place, detail=other, suggestion=advice)
             )
         else:
-            self._found.append(
-                warning(f"the variable {name} is not set, so it is empty", place, suggestion=advice)
-            )
+            self._found.append(warning(f"the variable {name} {IS_UNSET}", place, suggestion=advice))
         return ""
 
 

@@ -1,25 +1,46 @@
 """Plans and applies the changes of one set.
 
 Theory: an object is recorded before it is created, so a run that is interrupted anywhere can simply be repeated. The
-create index tells a recorded object from one that somebody else has made later under the same name.
+create index tells a recorded object from one that somebody else has made later under the same name. A run has two
+steps, `apply` and `finish`. While the jobs become healthy between them, the lock is free for a run that corrects them.
 """
 
 from __future__ import annotations
 
+import uuid
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
+from enum import Enum, auto
 from typing import Any, NamedTuple
 
+from msgspec.structs import replace
+
 from daemon.cli.apply import resources
-from daemon.cli.apply.record import ADOPTED, Entry, Record
-from daemon.cli.apply.resources import CREATE, KINDS, REMOVE, UPDATE, DeclaredJob, Difference, Key, Resource
+from daemon.cli.apply.folder import Folder
+from daemon.cli.apply.others import Others
+from daemon.cli.apply.prune import LeftOver
+from daemon.cli.apply.record import ADOPTED, SUBMITTED, Entry, Record
+from daemon.cli.apply.resources import CREATE, REMOVE, UPDATE, DeclaredJob, Difference, Key, Named, Resource
 from daemon.cli.session import Session
 from daemon.cli.text import clean, many
-from daemon.model.enums import JobType
+from daemon.jobspec.rules.limits import check_limits
+from daemon.model.enums import JobHealth
 from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied
+from daemon.model.job import Job
+from daemon.model.rollout import for_region
+from daemon.model.scopes import Namespace
 
 _MARKS = {CREATE: "+", UPDATE: "~", REMOVE: "-"}
+
+
+class Prune(Enum):
+    """When the jobs that are left over are removed. Other objects are always removed last."""
+
+    NEVER = auto()
+    FIRST = auto()
+    LAST = auto()
 
 
 class Change(NamedTuple):
@@ -35,26 +56,39 @@ class Run:
 
     session: Session
     record: Record
+    folder: Folder
     declared: Sequence[Resource]
-    prune: bool = False
-    #: kinds that are neither written nor removed.
-    skipped: tuple[str, ...] = ()
-    #: recorded objects that the folder no longer declares, as the cluster has them.
-    _left_over: dict[Key, Any] = field(default_factory=dict)
+    prune: Prune = Prune.NEVER
+    #: after `plan`: the stored record has all that the folder declares, and no run waits to remove anything.
+    is_recorded: bool = False
+    _remarks: list[str] = field(default_factory=list)
+
+    def __post_init__(self) -> None:
+        """Nothing is asked yet."""
+        self.left_over = LeftOver(self.session, self.record)
+        self.jobs = [each for each in self.declared if isinstance(each, DeclaredJob)]
+        # volumes are never removed, so they need no entry
+        self._keys = {key for each in self.declared for key in each.keys if key.kind != "volume"}
 
     def plan(self) -> list[Change]:
         """Compare everything. Raises: InvalidInput, with all that the servers would refuse."""
-        if self.prune and not self.declared:
+        if self.prune is not Prune.NEVER and not self.declared:
             raise InvalidInput(
                 "the folder declares nothing, and -prune would remove the whole set; nothing was applied"
             )
+        self.is_recorded = self._keys <= self.record.entries.keys() and not self.record.notes.get("pruning")
+        self.find_left_over()
+        self._share()
         changes: dict[Key, Difference] = {}
+        spaces: dict[str, Namespace] = {}
         refused = []
         for each in self.declared:
             self.record.keep_lock()
             try:
-                if (difference := self._compare(each, changes)).action:
+                if (difference := self._compare(each, changes, spaces.get(each.key.namespace))).action:
                     changes[each.key] = difference
+                    if isinstance(each, Named) and each.key.kind == "namespace":
+                        spaces[each.key.name] = each.spec
             except (InvalidInput, PermissionDenied, NotFound, Conflict) as error:
                 refused.append(f"{each.key}: {error.message}")
         if refused:
@@ -62,43 +96,75 @@ class Run:
                 f"the servers refuse {many(len(refused), 'object')}; nothing was applied:\n\n"
                 + "\n".join(refused)
             )
-        self._find_left_over()
-        changes |= dict.fromkeys(self._left_over if self.prune else (), Difference(REMOVE))
+        self._leave_out_ended(changes)
+        if self.prune is not Prune.NEVER:
+            changes |= dict.fromkeys(self.left_over.removable, Difference(REMOVE))
         return [Change(*each) for each in changes.items()]
 
-    def _compare(self, each: Resource, planned: dict[Key, Difference]) -> Difference:
-        namespace = planned.get(Key("namespace", "", "", each.key.namespace))
-        if namespace is not None and namespace.action == CREATE:
-            return Difference(CREATE)
+    def find_left_over(self) -> None:
+        """Fill `left_over`."""
+        self.left_over.find(self.folder, self._keys)
+
+    def _share(self) -> None:
+        """An object that is new to this set may come from another one. Then both own it."""
+        self._remarks, new = [], sorted(self._keys - self.record.entries.keys())
+        for other in Others(self.session, self.record).sets if new else ():
+            for key in filter(other.entries.__contains__, new):
+                self._remarks.append(f"  {key} is also in the {other}")
+                if self.record.entries.get(key, Entry()).create_index == ADOPTED:
+                    self.record.entries[key] = other.entries[key]
+
+    def _compare(self, each: Resource, planned: dict[Key, Difference], space: Namespace | None) -> Difference:
+        """`space`: its namespace, if the plan creates or changes that."""
+        is_new = space is not None and planned[Key("namespace", "", "", space.name)].action == CREATE
         if not isinstance(each, DeclaredJob):
-            return each.compare(self.session)
+            return Difference(CREATE) if is_new else each.compare(self.session)
+        job = each.job
+        if space is not None:
+            job = replace(job, node_pool=job.node_pool or space.default_pool)
+            self._check_places(job, space, planned)
+        if is_new:
+            each.absent, each.modify_index = each.keys, 0
+            return Difference(CREATE)
         try:
-            difference = each.compare(self.session)
+            return each.compare(self.session, job)
         except (InvalidInput, NotFound):
             # the servers cannot judge the job before its namespace or pool is as the folder says
-            if namespace is None and Key("pool", "", "", each.job.node_pool) not in planned:
+            if space is None and Key("pool", "", "", job.node_pool) not in planned:
                 raise
-            found = resources.stored(self.session, each.key)
-            each.modify_index = found.job_modify_index if found else 0
-            return Difference(UPDATE if found else CREATE)
-        has_run = _digest(each) and self.record.entries.get(each.key, Entry()).digest == _digest(each)
-        return Difference() if has_run and difference.action == CREATE else difference
+            return each.look_up(self.session)
 
-    def _find_left_over(self) -> None:
-        declared = {each.key for each in self.declared}
-        self._left_over = {}
-        for key in sorted(
-            self.record.entries.keys() - declared, key=lambda key: (-KINDS.index(key.kind), key)
-        ):
-            if key.kind in self.skipped:
-                continue
-            self.record.keep_lock()
-            index = self.record.entries[key].create_index
-            found = resources.stored(self.session, key) if index != ADOPTED else None
-            if found is not None and index in (0, found.create_index):
-                self._left_over[key] = found
-            else:
-                del self.record.entries[key]
+    def _check_places(self, job: Job, space: Namespace, planned: dict[Key, Difference]) -> None:
+        """Judge a job by what its namespace will be. Raises: InvalidInput."""
+        for part in [for_region(job, name) for name in job.multiregion.names] if job.multiregion else [job]:
+            problems = [str(each) for each in check_limits(part, space) if not each.is_warning]
+            # a job may use a pool that its submitter may not read
+            with suppress(PermissionDenied):
+                pool = Key("pool", "", "", part.node_pool)
+                if pool not in planned and resources.stored(self.session, pool) is None:
+                    problems.append(f"node_pool: nonexistent node pool {part.node_pool!r}")
+            if problems:
+                raise InvalidInput("; ".join(problems))
+
+    def _leave_out_ended(self, changes: dict[Key, Difference]) -> None:
+        """A garbage-collected batch job runs again only if it has changed, or another job would wait for it."""
+        ended = {
+            each.key: each
+            for each in self.jobs
+            if each.digest
+            and each.digest == self.record.entries.get(each.key, Entry()).digest
+            and changes.get(each.key, Difference()).action == CREATE
+        }
+        live = [each for each in self.jobs if each.key not in ended]
+        while live:
+            waiting = live.pop()
+            for key in waiting.needs & ended.keys():
+                changes[key] = Difference(
+                    CREATE, (f"it runs again, because the {waiting.key} depends on it",)
+                )
+                live.append(ended.pop(key))
+        for key in ended:
+            del changes[key]
 
     def lines(self, changes: Sequence[Change]) -> list[str]:
         """A plan for people."""
@@ -110,51 +176,84 @@ class Run:
         counts = Counter(each.difference.action for each in changes)
         unchanged = len(self.declared) - counts[CREATE] - counts[UPDATE]
         summary = ", ".join([*(f"{counts[each]} to {each}" for each in _MARKS), f"{unchanged} unchanged."])
-        if not self.prune:
-            lines += [f"  {key} is no longer declared; -prune removes it" for key in self._left_over]
+        lines += self._remarks
+        lines += [f"  {key} is not pruned: {reason}" for key, reason in self.left_over.kept.items()]
+        if self.prune is Prune.NEVER:
+            lines += [f"  {key} is no longer declared; -prune removes it" for key in self.left_over.removable]
         return [*map(clean, lines), *([""] if lines else []), summary]
 
-    def apply(self, changes: Sequence[Change]) -> None:
-        """Carry out the plan that was just made under the record's lock. Raises: EncampError."""
+    def apply(self, changes: Sequence[Change]) -> str:
+        """Write what the plan says that was just made under the record's lock. Raises: EncampError.
+
+        Returns the mark by which `finish` knows that no other run has come between; "" if nothing is to be removed.
+        """
         record, actions = self.record, {key: difference.action for key, difference in changes}
-        # volumes are never removed, so they need no entry
-        created = [key for key, action in actions.items() if action == CREATE and key.kind != "volume"]
-        record.entries |= dict.fromkeys(created, Entry(0))
+        created = {
+            key
+            for each in self.declared
+            if each.key in actions
+            for key in (
+                each.absent if isinstance(each, DeclaredJob) else each.keys * (actions[each.key] == CREATE)
+            )
+        } & self._keys
+        # other sets must not remove what this one declares, whoever has created it
+        record.entries = (
+            dict.fromkeys(self._keys, Entry()) | record.entries | dict.fromkeys(created, Entry(0))
+        )
+        mark = record.notes["pruning"] = uuid.uuid4().hex[:8] if REMOVE in actions.values() else ""
         record.save()
+        if self.prune is Prune.FIRST:
+            self.left_over.remove([key for key in actions if key.kind == "job"])
         try:
             for each in self.declared:
-                entry = record.entries.get(each.key, Entry())
+                update: dict[str, Any] = {}
                 if each.key in actions:
                     record.keep_lock()
                     index = each.write(self.session)
-                    entry = (
-                        entry._replace(create_index=index)
-                        if entry.create_index == 0 and each.key in created
-                        else entry
-                    )
+                    update = {"create_index": index} if each.key in created else {}
                     self.session.console.progress(
                         [clean(f"{actions[each.key].capitalize()}d the {each.key}.")]
                     )
-                if (entry := entry._replace(digest=_digest(each))) != Entry():
-                    record.entries[each.key] = entry
-            for key, found in self._left_over.items() if self.prune else ():
-                record.keep_lock()
-                self._remove(key, found)
+                if each.key in self._keys:
+                    entry, digest = (
+                        record.entries[each.key],
+                        each.digest if isinstance(each, DeclaredJob) else "",
+                    )
+                    if each.key in actions or digest != entry.digest:
+                        update |= {"digest": digest, "outcome": SUBMITTED if digest else JobHealth.COMPLETE}
+                    record.entries[each.key] = entry._replace(**update)
         finally:
             record.save()
+        return mark
 
-    def _remove(self, key: Key, found: Any) -> None:
-        try:
-            resources.remove(self.session, key, found)
-        except Conflict as error:
-            self.session.console.warn(clean(f"the {key} stays until a later run: {error.message}"))
-        else:
-            del self.record.entries[key]
-            self.session.console.progress([clean(f"Removed the {key}.")])
+    def outcomes(self, health: Mapping[Key, str]) -> dict[Key, Entry]:
+        """The entries of the batch jobs that have ended otherwise than the record says."""
+        return {
+            each.key: entry._replace(outcome=word)
+            for each in self.jobs
+            if (word := health.get(each.key)) in (JobHealth.COMPLETE, JobHealth.FAILED)
+            and (entry := self.record.entries.get(each.key)) is not None
+            and entry.digest == each.digest != ""
+            and entry.outcome != word
+        }
 
+    def finish(self, health: Mapping[Key, str], mark: str, removed: Collection[Key]) -> None:
+        """Record how batch jobs have ended, and remove those of the objects that are still left over."""
+        if not removed and not self.outcomes(health):
+            return
+        with self.record.locked():
+            self.record.entries |= self.outcomes(health)
+            if removed and self.record.notes.get("pruning", "") != mark:
+                self.session.console.warn("nothing was removed, because the set was applied again meanwhile")
+            elif removed:
+                self.find_left_over()
+                for key in filter(self.left_over.kept.__contains__, removed):
+                    self.session.console.warn(clean(f"the {key} is not pruned: {self.left_over.kept[key]}"))
+                self.record.notes["pruning"] = ""
+                self.left_over.remove(removed)
+            self.record.save()
 
-def _digest(each: Resource) -> str:
-    """Only for a job that runs to its end, and is then garbage-collected."""
-    if not isinstance(each, DeclaredJob) or each.job.periodic or each.job.parameterized_job:
-        return ""
-    return each.digest if each.job.type in (JobType.BATCH, JobType.SYSBATCH) else ""
+    @property
+    def to_remove(self) -> list[Key]:
+        """What `finish` has to remove after `apply`."""
+        return [] if self.prune is Prune.NEVER else list(self.left_over.removable)

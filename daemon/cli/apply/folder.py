@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import dataclasses
 import graphlib
 import os
 import re
 import uuid
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -24,21 +25,21 @@ from daemon.cli.apply.resources import (
     StorageVolume,
     needed,
 )
+from daemon.cli.apply.unread import FILES_MAX, Unread, is_inside, search, top_level
 from daemon.cli.console import Console
 from daemon.cli.settings import Settings
 from daemon.cli.text import clean, many
-from daemon.jobspec.diagnostics import Diagnostic, render
+from daemon.jobspec.diagnostics import Diagnostic, Severity, render
 from daemon.jobspec.parse import ParseResult, parse_job
 from daemon.jobspec.read import decode_text
 from daemon.model.acl import Policy
 from daemon.model.errors import InvalidInput
 from daemon.model.volume import DynamicVolume
 
-FILES_MAX = 20_000
 _SPEC = re.compile(r"(.+)\.(namespace|pool|policy|quota|volume)\.(?:hcl|json)")
 _COMPOSE = re.compile(r"(?:(.+)\.)?(?:docker-)?compose\.ya?ml")
 _JOB = re.compile(r"(.+)\.nomad(?:\.hcl|\.json)?")
-_JOB_BLOCK = re.compile(rb'^job\s+["\w]', re.MULTILINE)
+_JOB_BLOCK = re.compile(r'^([ \t]*)job\s+["\w]', re.MULTILINE)
 
 
 @dataclass
@@ -49,41 +50,90 @@ class Folder:
     settings: Settings
     console: Console
     environment: Mapping[str, str]
-    #: no file outside of this folder is read; "": any.
+    #: the region of the set.
+    home: str
+    #: the checkout that a watcher follows, outside of which no file is read; "": there is none.
     root: str = ""
+    #: the words of a set's source that stand for `root`.
+    origin: str = ""
     commit: str = ""
+    #: the region of the files that name none, if that is not `home`.
+    region: str = ""
     #: the kinds that are left out, with a warning.
     skipped: tuple[str, ...] = ()
-    _errors: list[str] = field(default_factory=list)
+    _errors: list[str] = field(default_factory=list, init=False)
+    _warnings: list[Diagnostic] = field(default_factory=list, init=False)
+    _left_out: list[Path] = field(default_factory=list, init=False)
+    #: the files and folders that have yielded no resource.
+    _passed: list[Path] = field(default_factory=list, init=False)
 
     def read(self) -> list[Resource]:
-        """All resources, in the order in which they are written. Raises: InvalidInput, with all errors."""
+        """All resources, in the order of writing. Prints warnings. Raises: InvalidInput, with all errors."""
         found: dict[Key, tuple[Resource, Path]] = {}
-        for file in self._files():
-            try:
-                for each in self._resources(file):
-                    other, where = found.setdefault(each.key, (each, file))
-                    # Compose projects may name a volume that another file declares
-                    if (
-                        isinstance(other, HostVolume)
-                        and isinstance(each, HostVolume)
-                        and (other.beside or each.beside)
-                    ):
-                        found[each.key] = (
-                            (each, file) if other.spec is None or not each.beside else (other, where)
-                        )
-                    elif other is not each:
-                        raise InvalidInput(f"{file}: the {each.key} is also declared in {where}")
-            except InvalidInput as error:
-                self._errors.append(error.message)
-            except OSError as error:
-                self._errors.append(f"{file} cannot be read: {error.strerror}")
+        for each, file in self._all():
+            for key in each.keys:
+                other, where = found.setdefault(key, (each, file))
+                # Compose projects may name a volume that another file declares
+                if (
+                    isinstance(other, HostVolume)
+                    and isinstance(each, HostVolume)
+                    and (other.beside or each.beside)
+                ):
+                    found[key] = (each, file) if other.spec is None or not each.beside else (other, where)
+                elif other is not each:
+                    self._errors.append(f"{file}: the {key} is also declared in {where}")
+                    break
+        for file in self._left_out:
+            self.console.warn(clean(f"{file} is left out: policies and quotas need -with-policies"))
+        if self._warnings:
+            said = render(self._warnings)
+            self.console.note(said.replace(f"{self.root}/", "") if self.root else said)
         if self._errors:
             said = "\n".join(self._errors).rstrip()
             raise InvalidInput(
                 f"{many(len(self._errors), 'file')} with errors; nothing was applied:\n\n{said}"
             )
-        return _ordered([each for each, _ in found.values()])
+        return _ordered([each for key, (each, _) in found.items() if key == each.key])
+
+    def unread(self) -> list[Unread]:
+        """What else the folder may declare, after it was read."""
+        return list(search(self._passed, self.root))
+
+    def of_set(self, source: str, region: str, namespace: str) -> Folder | None:
+        """The folder of another set, if it is on this machine, or in the checkout of a watcher."""
+        path = Path(source)
+        if self.root:
+            if not f"{source} ".startswith(f"{self.origin} "):
+                return None
+            path = Path(self.root, source.removeprefix(self.origin).strip())
+        if not path.is_absolute() or not is_inside(path, self.root) or not os.path.isdir(path):
+            return None
+        settings = Settings(region=region, namespace=namespace)
+        return dataclasses.replace(self, path=path, settings=settings, skipped=(), region=region)
+
+    def survey(self, at_each: Callable[[], None]) -> tuple[set[Key], list[Unread]]:
+        """What the folder declares, and what else it may declare. Prints nothing, whatever its errors."""
+        keys: set[Key] = set()
+        try:
+            for each, _ in self._all():
+                at_each()
+                keys.update(each.keys)
+        except InvalidInput as error:
+            return keys, [Unread(error.message)]
+        return keys, self.unread()
+
+    def _all(self) -> Iterator[tuple[Resource, Path]]:
+        for file in self._files():
+            found = []
+            try:
+                found = list(self._resources(file))
+            except InvalidInput as error:
+                self._errors.append(error.message)
+            except OSError as error:
+                self._errors.append(f"{file} cannot be read: {error.strerror}")
+            if not found:
+                self._passed.append(file)
+            yield from ((each, file) for each in found)
 
     def _files(self) -> Iterator[Path]:
         """Hidden files and links to folders are left out."""
@@ -95,6 +145,9 @@ class Folder:
         self._check_inside(self.path)
         for folder, below, names in os.walk(self.path, onerror=fail):
             below[:] = sorted(each for each in below if not each.startswith("."))
+            self._passed += filter(Path.is_symlink, (Path(folder, each) for each in below))
+            if not below and all(each.startswith(".") for each in names):
+                self._passed.append(Path(folder))
             if (count := count + len(names)) > FILES_MAX:
                 raise InvalidInput(
                     f"{self.path} has more than {FILES_MAX} files; name a folder with only the job files"
@@ -102,7 +155,7 @@ class Folder:
             yield from (Path(folder, each) for each in sorted(names) if not each.startswith("."))
 
     def _check_inside(self, path: Path) -> None:
-        if self.root and not Path(os.path.realpath(path)).is_relative_to(os.path.realpath(self.root)):
+        if not is_inside(path, self.root):
             raise InvalidInput(f"{path} leads outside of the repository")
 
     def _data(self, file: Path) -> bytes:
@@ -114,14 +167,12 @@ class Folder:
     def _resources(self, file: Path) -> Iterator[Resource]:
         if named := _SPEC.fullmatch(file.name):
             if named[2] in self.skipped:
-                self.console.warn(clean(f"{file} is left out: policies and quotas need -with-policies"))
+                self._left_out.append(file)
             else:
                 yield self._spec(file, named[1], named[2])
         elif named := _COMPOSE.fullmatch(file.name):
             yield from self._compose(file, named[1] or "")
-        elif (named := _JOB.fullmatch(file.name)) or (
-            file.suffix == ".hcl" and _JOB_BLOCK.search(self._data(file))
-        ):
+        elif (named := _JOB.fullmatch(file.name)) or (file.suffix == ".hcl" and self._has_job(file)):
             values = file.with_name(f"{named[1] if named else file.stem}.vars.hcl")
             var_files = [(str(values), self._text(values))] if os.path.lexists(values) else []
             data, given = self._data(file), dict(self.environment)
@@ -129,12 +180,26 @@ class Folder:
                 parse_job(data, filename=str(file), var_files=var_files, environment=given, root=self.root)
             )
 
+    def _has_job(self, file: Path) -> bool:
+        """Also true for a job with mistakes, so that they are reported."""
+        data = self._data(file)
+        source, wrong = decode_text(data, str(file))
+        text = data.decode("utf-8-sig", "replace") if wrong else source.text
+        if "job" not in text or file.name.endswith(".vars.hcl"):
+            return False
+        indents = _JOB_BLOCK.findall(text)
+        if "" in indents:
+            return True
+        blocks = None if wrong else top_level(source)
+        return bool(indents) if blocks is None else "job" in blocks
+
     def _text(self, file: Path) -> str:
         source, found = decode_text(self._data(file), str(file))
         self._check(found)
         return source.text
 
-    def _check(self, found: tuple[Diagnostic, ...] | list[Diagnostic]) -> None:
+    def _check(self, found: Sequence[Diagnostic]) -> None:
+        self._warnings += [each for each in found if not each.is_error]
         if errors := [each for each in found if each.is_error]:
             raise InvalidInput(render(errors))
 
@@ -145,15 +210,17 @@ class Folder:
         given = result.fields.values if result.fields else {}
         namespace = given.get("namespace") or self._namespace
         job = replace(result.job, namespace=namespace, node_pool=result.node_pool, commit=self.commit)
-        region = (
-            job.multiregion.names[0]
+        regions = (
+            job.multiregion.names
             if job.multiregion
-            else result.region
-            if result.region != "global"
-            else ""
+            else (result.region if result.region != "global" else "",)
         )
-        job = replace(job, region=region or self.settings.region or job.region)
-        return DeclaredJob(Key("job", region, namespace, job.id), job, result.source)
+        job = replace(job, region=regions[0] or self.settings.region or job.region)
+        first, *others = (self._key("job", namespace, job.id, each) for each in regions)
+        return DeclaredJob(first, job, result.source, tuple(others))
+
+    def _key(self, kind: str, namespace: str, name: str, region: str = "") -> Key:
+        return Key(kind, region or self.region, namespace or self._namespace, name).seen_from(self.home)
 
     @property
     def _namespace(self) -> str:
@@ -162,6 +229,7 @@ class Folder:
     def _compose(self, file: Path, name: str) -> Iterator[Resource]:
         from daemon.compose.project import Options
         from daemon.compose.read import read_compose
+        from daemon.compose.variables import IS_UNSET
 
         override = file.with_suffix(f".override{file.suffix}")
         overrides = [str(override)] if os.path.lexists(override) else []
@@ -169,8 +237,13 @@ class Folder:
         environment = {key: value for key, value in self.environment.items() if key != "COMPOSE_PROJECT_NAME"}
         options = Options(overrides, default_name=name, environment=environment, root=self.root)
         result = read_compose(self._data(file), str(file), options)
+        if self.root:
+            # nobody reads a watcher's warnings in time, and `.env` is rarely committed
+            advice = "-watch refuses that: commit a .env file, or write ${NAME:-} for an empty value"
+            unset = (each for each in result.warnings if each.summary.endswith(IS_UNSET))
+            self._check([replace(each, severity=Severity.ERROR, suggestion=advice) for each in unset])
         declared = self._job(result)
-        yield from needed(declared.job, result.needs)
+        yield from needed(declared.job, result.needs, declared.key.region)
         yield declared
 
     def _spec(self, file: Path, stem: str, kind: str) -> Resource:
@@ -179,36 +252,30 @@ class Folder:
         data, name = self._data(file), str(file)
         spec: Any
         if kind == "volume":
-            register = re.search(rb'^\s*"?(host_path|external_id)\b', data, re.MULTILINE) is not None
+            register = bool(re.search(r'^\s*"?(host_path|external_id)\b', self._text(file), re.MULTILINE))
             volume, found = volume_file.read_volume(data, name, new_id=str(uuid.uuid4()), register=register)
             self._check(found)
             assert volume is not None
             if isinstance(volume, DynamicVolume):
-                return HostVolume(Key(kind, "", volume.namespace or self._namespace, volume.name), volume)
-            return StorageVolume(
-                Key(kind, "", volume.volume.namespace or self._namespace, volume.volume.id), volume
-            )
+                return HostVolume(self._key(kind, volume.namespace, volume.name), volume)
+            return StorageVolume(self._key(kind, volume.volume.namespace, volume.volume.id), volume)
         if kind == "policy":
             policy_file.read_policy(data, name)
             spec = Policy(name=stem, rules=self._text(file))
         elif kind == "quota":
             spec = quota_file.read_quota(data, name)
         else:
-            spec = (scope_file.read_pool if kind == "pool" else scope_file.read_namespace)(data, name)[0]
+            spec, found = (scope_file.read_pool if kind == "pool" else scope_file.read_namespace)(data, name)
+            self._check(found)
         return Named(Key(kind, "", "", spec.name), spec)
 
 
 def _ordered(resources: list[Resource]) -> list[Resource]:
     """By kind, and each job after those that it depends on."""
     jobs = {each.key: each for each in resources if isinstance(each, DeclaredJob)}
+    first = {key: each.key for each in jobs.values() for key in each.keys}
     graph = {
-        key: [
-            other
-            for group in each.job.task_groups
-            for dependency in each.job.dependencies(group)
-            if (other := key._replace(name=dependency.job)) in jobs and other != key
-        ]
-        for key, each in jobs.items()
+        key: [first[other] for other in sorted(each.needs) if other in first] for key, each in jobs.items()
     }
     try:
         order = list(graphlib.TopologicalSorter(graph).static_order())

@@ -3,51 +3,71 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
-from daemon.api.allocs import EVAL_GET
+from daemon.api.allocs import ALLOC_LIST, EVAL_GET
 from daemon.api.job_list import JOB_LIST
+from daemon.api.jobs import JOB_GET
+from daemon.cli.apply.record import SUBMITTED, Entry
 from daemon.cli.apply.resources import DeclaredJob, Key
 from daemon.cli.following import rollout
 from daemon.cli.following.follow import POLL_S
+from daemon.cli.following.judge import why_bad
 from daemon.cli.session import Session
 from daemon.cli.text import clean, many, span
 from daemon.model.enums import JobHealth
-from daemon.model.errors import NotFound
+from daemon.model.errors import NotFound, PermissionDenied
 
-_GOOD = (JobHealth.HEALTHY, JobHealth.COMPLETE, JobHealth.IDLE, JobHealth.ACTIVE)
-_BAD = (JobHealth.FAILED, JobHealth.REVERTED, JobHealth.STOPPED)
+#: of a batch job that was garbage-collected before any run saw its end, and of any other job that does not exist.
+_FORGOTTEN, _GONE = "over, with an unknown result", "gone"
+_GOOD = (JobHealth.HEALTHY, JobHealth.COMPLETE, JobHealth.IDLE, JobHealth.ACTIVE, _FORGOTTEN)
+_BAD = (JobHealth.FAILED, JobHealth.REVERTED, JobHealth.STOPPED, _GONE)
 
 
-def wait(session: Session, jobs: Sequence[DeclaredJob], limit_s: float) -> int:
-    """Returns the exit code: 0 when all are healthy, 1 as soon as one has failed, 2 at the time limit."""
+def unhealthy(health: Mapping[Key, str]) -> list[Key]:
+    """The jobs that are not as they should be."""
+    return [key for key, word in health.items() if word not in _GOOD]
+
+
+def wait(
+    session: Session, jobs: Sequence[DeclaredJob], entries: Mapping[Key, Entry], limit_s: float
+) -> tuple[int, dict[Key, str]]:
+    """The exit code, and the last health: 0 when all are healthy, 1 as soon as one has failed, 2 at the time limit."""
     until_s, console = time.monotonic() + limit_s, session.console
-    # until its evaluation has ended, a job has the health of its previous version
-    evaluating = {each.key: each.answer.eval_id for each in jobs if each.answer and each.answer.eval_id}
-    said: dict[Key, str] = {each.key: JobHealth.HEALTHY for each in jobs if each.answer is None}
+    said: dict[Key, str] = {each.key: JobHealth.HEALTHY for each in jobs if not each.is_written}
     while True:
-        evaluating = {key: id_ for key, id_ in evaluating.items() if _is_pending(session, key, id_)}
-        health = _health(session, jobs) | dict.fromkeys(evaluating, JobHealth.PENDING)
+        health = look(session, jobs, entries)
         console.progress(
             clean(f"The {key} is {word}.") for key, word in health.items() if said.get(key) != word
         )
-        said, open_ = health, [key for key, word in health.items() if word not in _GOOD]
+        said, open_ = health, unhealthy(health)
         if not open_:
             console.line(f"{many(len(jobs), 'job')} as declared, and healthy.")
-            return 0
+            return 0, health
         failed = [key for key in open_ if health[key] in _BAD]
         if failed or time.monotonic() > until_s:
-            key = (failed or open_)[0]
             what = (
                 f"{many(len(failed), 'job')} failed"
                 if failed
                 else f"{many(len(open_), 'job')} not healthy after {span(limit_s)}"
             )
-            console.error(
-                what, clean(f"`encamp job why -namespace {key.namespace} {key.name}` explains one.")
-            )
-            return 1 if failed else 2
+            console.error(what, *_explanation(session, (failed or open_)[0]))
+            return 1 if failed else 2, health
         time.sleep(POLL_S / 2)
+
+
+def _explanation(session: Session, key: Key) -> list[str]:
+    at, words = key.at(session), []
+    try:
+        version = session.call(JOB_GET, id=key.name, **at).job.version
+        allocs = [each for page in session.pages(ALLOC_LIST, job=key.name, **at) for each in page.allocations]
+        words = why_bad(allocs, version, "")
+    except NotFound:
+        return [clean(f"The servers no longer have the {key}; a change of its file runs it again.")]
+    except PermissionDenied:
+        pass
+    region = f" -region {key.region}" if key.region else ""
+    return [*words, clean(f"`encamp job why{region} -namespace {key.namespace} {key.name}` explains one.")]
 
 
 def _is_pending(session: Session, key: Key, eval_id: str) -> bool:
@@ -57,8 +77,12 @@ def _is_pending(session: Session, key: Key, eval_id: str) -> bool:
         return False
 
 
-def _health(session: Session, jobs: Sequence[DeclaredJob]) -> dict[Key, str]:
-    """A job that does not exist is a batch job that has been garbage-collected."""
+def look(session: Session, jobs: Sequence[DeclaredJob], entries: Mapping[Key, Entry]) -> dict[Key, str]:
+    """The health of each job. The record has that of a batch job that was garbage-collected."""
+    for each in jobs:
+        # until its evaluation has ended, a job has the health of its previous version
+        if each.eval_id and not _is_pending(session, each.key, each.eval_id):
+            each.eval_id = ""
     places = {each.key._replace(name="") for each in jobs}
     listed = {
         place._replace(name=stub.id): stub.health
@@ -66,9 +90,13 @@ def _health(session: Session, jobs: Sequence[DeclaredJob]) -> dict[Key, str]:
         for page in session.pages(JOB_LIST, allow_stale=False, **place.at(session))
         for stub in page.jobs
     }
-    found = {each.key: listed.get(each.key, JobHealth.COMPLETE) for each in jobs}
+    found: dict[Key, str] = {}
     for each in jobs:
-        if each.job.multiregion is not None:
+        outcome = entries.get(each.key, Entry()).outcome if each.digest else _GONE
+        found[each.key] = listed.get(each.key, _FORGOTTEN if outcome == SUBMITTED else outcome)
+        if each.eval_id:
+            found[each.key] = JobHealth.PENDING
+        elif each.job.multiregion is not None and (each.key in listed or each.is_written or not each.digest):
             phases = {
                 part.phase for part in rollout.parts(session, *each.job.key, each.job.multiregion.names)
             }

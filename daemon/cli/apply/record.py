@@ -4,22 +4,27 @@ from __future__ import annotations
 
 import time
 import uuid
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from typing import NamedTuple
 
 from daemon.api import variables as api
+from daemon.api.regions import REGION_LIST
 from daemon.cli.apply.resources import KINDS, Key
 from daemon.cli.session import Session
 from daemon.model.base import NS_PER_S
+from daemon.model.enums import JobHealth
 from daemon.model.errors import Conflict, EncampError, InvalidInput
 from daemon.model.variable import VariableLock, check_items
 
+PREFIX = "encamp/apply/"
 #: a killed command blocks the others for this long.
 _TTL_S = 30
 _WAIT_S = 600.0
 #: `create_index` of an object that existed before the set declared it.
 ADOPTED = -1
+#: `outcome` of a batch job whose end no run has seen.
+SUBMITTED = "submitted"
 
 
 class Entry(NamedTuple):
@@ -29,6 +34,35 @@ class Entry(NamedTuple):
     create_index: int = ADOPTED
     #: of a batch job that was submitted, so that it is not run again after its garbage collection.
     digest: str = ""
+    #: of that job: complete, failed or SUBMITTED.
+    outcome: str = JobHealth.COMPLETE
+
+    def __str__(self) -> str:
+        """As it is stored."""
+        outcome = "" if self.outcome == JobHealth.COMPLETE else self.outcome
+        return f"{self.create_index} {self.digest} {outcome}".strip()
+
+
+def parse(items: Mapping[str, str], region: str, home: str) -> tuple[dict[Key, Entry], dict[str, str]]:
+    """The entries and the notes of a record that is stored in `region`, with the keys of a set in `home`."""
+    entries: dict[Key, Entry] = {}
+    notes = {}
+    for name, value in items.items():
+        index, *more = value.split(" ")
+        if (
+            name.count("/") < 3
+            or name.partition("/")[0] not in KINDS
+            or not index.removeprefix("-").isdecimal()
+        ):
+            notes[name] = value
+            continue
+        key, entry = Key(*name.split("/", 3)), Entry(int(index), *more[:2])
+        if key.namespace:
+            key = key._replace(region=key.region or region).seen_from(home)
+        # version 0.3 spelled the region as the file did, so it may have two entries for one job
+        other = entries.get(key, entry)
+        entries[key] = max(entry, other)._replace(digest=max(entry, other).digest or min(entry, other).digest)
+    return entries, notes
 
 
 class Record:
@@ -36,35 +70,27 @@ class Record:
 
     def __init__(self, session: Session, name: str) -> None:
         self._session = session
-        self.path = f"encamp/apply/{name}"
+        self.path = PREFIX + name
+        known, asked = session.call(REGION_LIST, region=""), session.settings.region
+        self.regions = known.regions
+        #: the region that stores the record. `global` stands for the agent's, unless there is one of that name.
+        self.home = asked if any(each.name == asked for each in known.regions) else known.region
         self._lock_id = ""
         self._renewed_s = 0.0
         self.entries: dict[Key, Entry] = {}
-        #: for people: `source`, `commit` and `error`.
+        #: for people: `source`, `commit` and `error`. `pruning`: the mark of the run that has yet to remove something.
         self.notes: dict[str, str] = {}
         self._read()
 
     def _read(self) -> None:
         found = self._session.call(api.VARIABLE_GET, path=self.path, allow_stale=False).variable
         self._stored = found.items if found is not None else {}
-        self.entries, self.notes = {}, {}
-        for name, value in self._stored.items():
-            index, _, digest = value.partition(" ")
-            if (
-                name.count("/") >= 3
-                and name.partition("/")[0] in KINDS
-                and index.removeprefix("-").isdecimal()
-            ):
-                self.entries[Key(*name.split("/", 3))] = Entry(int(index), digest)
-            else:
-                self.notes[name] = value
+        self.entries, self.notes = parse(self._stored, self.home, self.home)
 
     def save(self) -> None:
         """Write it, if it has changed. Raises: InvalidInput, Conflict."""
         items = {name: value for name, value in self.notes.items() if value}
-        items |= {
-            "/".join(key): f"{each.create_index} {each.digest}".strip() for key, each in self.entries.items()
-        }
+        items |= {"/".join(key): str(each) for key, each in self.entries.items()}
         if items == self._stored:
             return
         try:

@@ -7,6 +7,7 @@ import uuid
 from abc import ABC, abstractmethod
 from collections.abc import Iterator
 from dataclasses import dataclass
+from functools import cached_property
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from msgspec.structs import asdict, replace
@@ -18,6 +19,7 @@ from daemon.cli.commands import volumes as volume_command
 from daemon.cli.session import Session
 from daemon.jobspec.render import render_diff
 from daemon.model.base import encode
+from daemon.model.enums import JobType
 from daemon.model.errors import NotFound
 from daemon.model.job import Job, JobSource
 from daemon.model.policies import Constraint
@@ -34,7 +36,7 @@ _JOB_S = 60.0
 
 
 class Key(NamedTuple):
-    """What identifies an object. The region is "" unless its file names one."""
+    """What identifies an object. The region is "" for that of the set, and for what all regions share."""
 
     kind: str
     region: str
@@ -45,6 +47,10 @@ class Key(NamedTuple):
         """For messages."""
         where = f' in namespace "{self.namespace}"' if self.namespace not in ("", "default") else ""
         return f'{self.kind} "{self.name}"{where}' + (f' of region "{self.region}"' if self.region else "")
+
+    def seen_from(self, home: str) -> Key:
+        """The only spelling of it in a set of that region."""
+        return self._replace(region="") if self.region == home else self
 
     def at(self, session: Session) -> dict[str, Any]:
         """The fields of a request about it."""
@@ -63,6 +69,11 @@ class Resource(ABC):
     """One declared object."""
 
     key: Key
+
+    @property
+    def keys(self) -> tuple[Key, ...]:
+        """All objects in the cluster that it stands for."""
+        return (self.key,)
 
     @abstractmethod
     def compare(self, session: Session) -> Difference:
@@ -106,11 +117,10 @@ def stored(session: Session, key: Key) -> Any:
         return None
 
 
-def remove(session: Session, key: Key, found: Any) -> None:
-    """Remove an object that `stored` has found."""
+def remove(session: Session, key: Key) -> None:
+    """Remove an object; a multiregion job only from the region of the key."""
     if key.kind == "job":
-        everywhere = found.multiregion is not None
-        session.call(jobs.JOB_DEREGISTER, id=key.name, purge=True, global_=everywhere, **key.at(session))
+        session.call(jobs.JOB_DEREGISTER, id=key.name, purge=True, **key.at(session))
     elif key.kind == "variable":
         session.call(variables.VARIABLE_DELETE, path=key.name, **key.at(session))
     else:
@@ -242,42 +252,73 @@ class DeclaredJob(Resource):
 
     job: Job
     source: JobSource
-    #: of the job in the cluster when it was compared.
+    #: of a multiregion job: its keys in the regions after the first.
+    elsewhere: tuple[Key, ...] = ()
+    #: when it was compared: the index of the job in the cluster, and the keys for which there was no job.
     modify_index: int = 0
-    answer: jobs.JobRegisterResponse | None = None
+    absent: tuple[Key, ...] = ()
+    is_written: bool = False
+    #: the evaluation of that write, until it is known to have ended.
+    eval_id: str = ""
 
     @property
-    def digest(self) -> str:
-        """Identifies what the file says."""
-        return hashlib.sha256(encode(replace(self.job, commit=""))).hexdigest()[:10]
+    def keys(self) -> tuple[Key, ...]:
+        """One for each region."""
+        return self.key, *self.elsewhere
 
-    def compare(self, session: Session) -> Difference:
-        """The servers also check the job."""
-        block, details, actions = self.job.multiregion, [], set()
-        for at in [{"region": name} for name in block.names] if block else [{}]:
-            wish = self.key.at(session) | at
-            answer = session.call(jobs.JOB_PLAN, job=self.job, only_diff=True, timeout_s=_JOB_S, **wish)
+    @property
+    def needs(self) -> set[Key]:
+        """The other jobs that it depends on."""
+        names = {each.job for group in self.job.task_groups for each in self.job.dependencies(group)}
+        return {key._replace(name=name) for key in self.keys for name in names - {"", self.job.id}}
+
+    @cached_property
+    def digest(self) -> str:
+        """Identifies what the file says; "" unless the job runs to its end, and is then garbage-collected."""
+        job = self.job
+        if job.periodic or job.parameterized_job or job.type not in (JobType.BATCH, JobType.SYSBATCH):
+            return ""
+        return hashlib.sha256(encode(replace(job, commit=""))).hexdigest()[:10]
+
+    def compare(self, session: Session, job: Job | None = None) -> Difference:
+        """The servers also check the job. `job`: what they will make of it, where that is not what they would now."""
+        details, actions, self.absent = [], set(), ()
+        for key in self.keys:
+            wish = {"job": job or self.job, "only_diff": True, **key.at(session)}
+            if self.job.multiregion is not None:
+                # a request without a region goes to that of its job, which is the first
+                wish["region"] = self.job.multiregion.names[self.keys.index(key)]
+            answer = session.call(jobs.JOB_PLAN, timeout_s=_JOB_S, **wish)
             self.modify_index = answer.job_modify_index
-            if answer.diff is not None:
-                actions.add(UPDATE if answer.job_modify_index else CREATE)
-                details += (
-                    render_diff(answer.diff, brief=True).splitlines()[1:] if answer.job_modify_index else []
-                )
+            if not answer.job_modify_index:
+                self.absent += (key,)
+                actions.add(CREATE)
+            elif answer.diff is not None:
+                actions.add(UPDATE)
+                details += render_diff(answer.diff, brief=True).splitlines()[1:]
         return Difference(max(actions, default=""), tuple(details))
+
+    def look_up(self, session: Session) -> Difference:
+        """Instead of `compare`: whether it exists."""
+        found = {key: stored(session, key) for key in self.keys}
+        self.absent = tuple(key for key, job in found.items() if job is None)
+        self.modify_index = getattr(found[self.key], "job_modify_index", 0)
+        return Difference(CREATE if self.absent == self.keys else UPDATE)
 
     def write(self, session: Session) -> int:
         """Raises: Conflict, if somebody has changed the job since it was compared."""
         is_local = self.job.multiregion is None
         wish = {"enforce_index": is_local, "job_modify_index": self.modify_index, **self.key.at(session)}
-        self.answer = session.call(
+        answer = session.call(
             jobs.JOB_REGISTER, job=self.job, submission=self.source, timeout_s=_JOB_S, **wish
         )
-        for warning in self.answer.warnings:
+        self.is_written, self.eval_id = True, answer.eval_id
+        for warning in answer.warnings:
             session.console.warn(f"{self.key}: {warning}")
-        return self.answer.job_modify_index
+        return answer.job_modify_index
 
 
-def needed(job: Job, needs: Needs) -> Iterator[Resource]:
+def needed(job: Job, needs: Needs, region: str = "") -> Iterator[Resource]:
     """The volumes and variables of a Compose project."""
     for name, is_own in needs.volumes.items():
         spec = DynamicVolume(
@@ -293,7 +334,7 @@ def needed(job: Job, needs: Needs) -> Iterator[Resource]:
             revision=1,
         )
         yield HostVolume(
-            Key("volume", "", job.namespace, name), spec if is_own else None, tuple(needs.volumes)
+            Key("volume", region, job.namespace, name), spec if is_own else None, tuple(needs.volumes)
         )
     for path, items in needs.variables.items():
-        yield Secrets(Key("variable", "", job.namespace, path), items)
+        yield Secrets(Key("variable", region, job.namespace, path), items)

@@ -1,7 +1,8 @@
 """Follows a branch, and applies each new commit.
 
 Theory: a commit is applied once. Applying it again at each poll would undo an automatic revert, again and again. What
-has failed for another reason than the commit's own content is retried.
+has failed for another reason than the commit's own content is retried. Later polls look at the health of the
+commit's jobs for as long as a removal, or the result of a batch job, waits for it.
 """
 
 from __future__ import annotations
@@ -14,13 +15,17 @@ from pathlib import Path
 from typing import NoReturn
 
 from daemon.cli import connect
-from daemon.cli.apply import git
-from daemon.cli.apply.changes import Run
+from daemon.cli.apply import git, health
+from daemon.cli.apply.changes import Prune, Run
 from daemon.cli.apply.folder import Folder
-from daemon.cli.apply.record import Record
+from daemon.cli.apply.record import SUBMITTED, Entry, Record
+from daemon.cli.apply.resources import Resource
 from daemon.cli.apply.sets import ApplySet, last_part
 from daemon.cli.console import Console
+from daemon.cli.session import Session
 from daemon.cli.settings import Settings
+from daemon.cli.text import clean
+from daemon.model.enums import JobHealth
 from daemon.model.errors import EncampError
 
 #: of an error in the record.
@@ -38,11 +43,14 @@ class Watch:
     #: the folder in the repository.
     path: str
     of: ApplySet
-    prune: bool
+    prune: Prune
     skipped: tuple[str, ...]
     #: the last commit that needs no further attempt, and the last error that was reported.
     _done: str = ""
     _error: str = ""
+    #: the folder of that commit, until all that waits for its jobs is done.
+    _open: tuple[Folder, list[Resource]] | None = None
+    _waiting: str = ""
 
     def run(self, interval_s: float) -> NoReturn:
         """Until the process is ended."""
@@ -59,31 +67,67 @@ class Watch:
             commit = git.check_out(checkout, self.url, self.branch)
             if commit != self._done:
                 self._apply(checkout, commit)
-        except EncampError as error:
-            said = error.message.replace(f"{checkout}/", "")
-            self._report(f"commit {commit[:12]} was not applied: {said}" if commit else said)
+            if self._open is not None:
+                with connect.session(self.settings, self.console, is_typed=False) as session:
+                    self._finish(session, *self._open)
+        # whatever a commit contains, the next one must be applied
+        except Exception as error:
+            said = error.message if isinstance(error, EncampError) else f"{type(error).__name__}: {error}"
+            said = said.replace(f"{checkout}/", "")
+            if self._open is not None and commit:
+                # an error in the record would have the commit applied again after a restart
+                self._tell(f"commit {commit[:12]} is applied, but not finished: {said}")
+            else:
+                self._report(f"commit {commit[:12]} was not applied: {said}" if commit else said)
 
     def _apply(self, checkout: Path, commit: str) -> None:
-        before, self._done = self._done, commit
-        folder = Folder(
-            checkout / self.path, self.settings, self.console, {}, str(checkout), commit, self.skipped
-        )
-        declared = folder.read()
-        self._done = before
+        self._open = None
         with connect.session(self.settings, self.console, is_typed=False) as session:
-            record = Record(session, self.of.name)
+            record, origin = Record(session, self.of.name), self.of.source.removesuffix(f" {self.path}")
+            folder = Folder(
+                checkout / self.path, self.settings, self.console, {}, record.home,
+                root=str(checkout), origin=origin, commit=commit, skipped=self.skipped,
+            )  # fmt: skip
+            before, self._done = self._done, commit
+            declared = folder.read()
+            self._done = before
             with record.locked():
-                self.of.claim(record, prune=self.prune)
+                self.of.claim(record, prune=self.prune is not Prune.NEVER)
                 # after a restart, too, a commit is not applied twice
                 if record.notes.get("commit") != commit or record.notes.get("error"):
-                    run = Run(session, record, declared, self.prune, self.skipped)
+                    run = Run(session, record, folder, declared, self.prune)
                     changes = run.plan()
                     self.console.progress([f"Commit {commit[:12]}:", *run.lines(changes)])
                     run.apply(changes)
                     record.notes |= {"commit": commit, "error": ""}
                     record.save()
-        self._done, self._error = commit, ""
+        self._done, self._error, self._open = commit, "", (folder, declared)
         self.console.progress([f"Commit {commit[:12]} is applied."])
+
+    def _finish(self, session: Session, folder: Folder, declared: list[Resource]) -> None:
+        record = Record(session, self.of.name)
+        run, mark = Run(session, record, folder, declared, self.prune), record.notes.get("pruning", "")
+        is_running = any(record.entries.get(each.key, Entry()).outcome == SUBMITTED for each in run.jobs)
+        if record.notes.get("commit") != folder.commit or not (mark or is_running):
+            self._open = None
+            return
+        found = health.look(session, run.jobs, record.entries)
+        waited = health.unhealthy(found)
+        if mark and not waited:
+            run.find_left_over()
+        elif mark:
+            self._tell(
+                f"nothing is removed until all jobs are healthy; the {waited[0]} is {found[waited[0]]}"
+            )
+        run.finish(found, mark, run.to_remove)
+        # a batch job is healthy while it runs
+        if not waited and not any(each.digest and found[each.key] == JobHealth.HEALTHY for each in run.jobs):
+            self._open = None
+
+    def _tell(self, text: str) -> None:
+        if text != self._waiting:
+            self.console.warn(clean(text))
+        self._waiting = text
 
     def _report(self, error: str) -> None:
         if error == self._error:

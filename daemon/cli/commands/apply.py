@@ -12,15 +12,15 @@ import click
 
 from daemon.cli import connect
 from daemon.cli.apply import git, health
-from daemon.cli.apply.changes import Run
+from daemon.cli.apply.changes import Prune, Run
 from daemon.cli.apply.folder import Folder
 from daemon.cli.apply.record import Record
-from daemon.cli.apply.resources import DeclaredJob
 from daemon.cli.apply.sets import ApplySet
 from daemon.cli.apply.watch import Watch
 from daemon.cli.console import Console
 from daemon.cli.durations import DURATION
 from daemon.cli.framework import command, option, settings_of
+from daemon.cli.text import many
 from daemon.model.errors import Conflict, InvalidInput
 
 DRIFT = 2
@@ -34,7 +34,15 @@ DRIFT = 2
 @option("-yes", is_flag=True, help="Do not ask before applying the plan.")
 @option("-check", is_flag=True, help="Only show the plan. Exits 2 when the cluster differs from the folder.")
 @option(
-    "-prune", is_flag=True, help="Remove what this set has created and no longer declares, except volumes."
+    "-prune",
+    is_flag=True,
+    help="When all jobs are healthy, remove what this set has created and no longer declares, except volumes.",
+)
+@option(
+    "-prune-first",
+    "prune_first",
+    is_flag=True,
+    help="Like -prune, but remove jobs before anything is written, which frees their static ports.",
 )
 @option(
     "-set",
@@ -43,7 +51,7 @@ DRIFT = 2
     metavar="NAME",
     help="Name of the set. Default: that of the folder or repository.",
 )
-@option("-detach", is_flag=True, help="Do not wait until the jobs are healthy.")
+@option("-detach", is_flag=True, help="Do not wait until the jobs are healthy, not even to prune.")
 @option(
     "-timeout",
     "timeout_s",
@@ -79,6 +87,7 @@ def apply(
     yes: bool,
     check: bool,
     prune: bool,
+    prune_first: bool,
     name: str,
     detach: bool,
     timeout_s: float,
@@ -100,6 +109,7 @@ def apply(
     console = Console(settings.color)
     if check if watch else (branch or path):
         raise InvalidInput("-check cannot be used with -watch, and -branch and -path need it")
+    when = Prune.FIRST if prune_first else Prune.LAST if prune else Prune.NEVER
     location = str(Path(source).resolve()) if Path(source).exists() or not watch else source
     if watch:
         shown = " ".join(filter(None, (git.without_password(location), branch, path)))
@@ -107,7 +117,7 @@ def apply(
         # so that the lock is released, and the checkout removed
         signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
         of = ApplySet.of(shown, name, path or location)
-        Watch(settings, console, location, branch or "HEAD", path, of, prune, skipped).run(
+        Watch(settings, console, location, branch or "HEAD", path, of, when, skipped).run(
             max(interval_s, 0.1)
         )
     if not Path(source).is_dir():
@@ -117,39 +127,52 @@ def apply(
     # almost nothing becomes garbage before the command ends
     gc.set_threshold(100_000, 50, 100)
     of, commit = ApplySet.of(location, name, location), git.commit_of(Path(source))
-    declared = Folder(Path(source), settings, console, os.environ, commit=commit).read()
-    if not declared and not prune:
-        raise InvalidInput(
-            f"{source} declares nothing; `encamp help apply` lists the names of the files that count"
-        )
     with connect.session(settings, console) as session:
-        run = Run(session, Record(session, of.name), declared, prune)
+        record = Record(session, of.name)
+        folder = Folder(Path(source), settings, console, os.environ, record.home, commit=commit)
+        run = Run(session, record, folder, folder.read(), when)
+        if not run.declared and when is Prune.NEVER:
+            raise InvalidInput(
+                f"{source} declares nothing; `encamp help apply` lists the names of the files that count"
+            )
         if check:
             changes = run.plan()
             console.lines(run.lines(changes))
-            return DRIFT if changes else 0
-        _apply(run, of, commit, is_confirmed=yes)
-        return (
-            0
-            if detach
-            else health.wait(session, [each for each in declared if isinstance(each, DeclaredJob)], timeout_s)
+            return DRIFT if changes or run.left_over.removable else 0
+        return _finish(run, _apply(run, of, commit, is_confirmed=yes), None if detach else timeout_s)
+
+
+def _finish(run: Run, mark: str, limit_s: float | None) -> int:
+    """Wait for health, unless there is no limit, and prune. Returns the exit code."""
+    session, entries = run.session, run.record.entries
+    if limit_s is None:
+        code, found = 0, health.look(session, [each for each in run.jobs if each.digest], entries)
+    else:
+        code, found = health.wait(session, run.jobs, entries, limit_s)
+    if code and run.to_remove:
+        session.console.warn(
+            f"{many(len(run.to_remove), 'object')} not removed, because not all jobs are healthy; "
+            "-prune-first does not wait for that to remove jobs"
         )
+    run.finish(found, mark, () if code else run.to_remove)
+    return code
 
 
-def _apply(run: Run, of: ApplySet, commit: str, *, is_confirmed: bool) -> None:
+def _apply(run: Run, of: ApplySet, commit: str, *, is_confirmed: bool) -> str:
     """The lock is not held while a person reads the plan, so the plan is made again under it."""
-    console, shown = run.session.console, None
+    console, shown, prunes = run.session.console, None, run.prune is not Prune.NEVER
     if not is_confirmed:
-        of.claim(run.record, prune=run.prune)
+        of.claim(run.record, prune=prunes)
         shown = run.plan()
         console.lines(run.lines(shown))
-        if not shown:
-            return
-        if not sys.stdin.isatty():
+        if not shown and run.is_recorded:
+            return ""
+        if shown and not sys.stdin.isatty():
             raise InvalidInput("nothing was applied, because there is no terminal to ask; add -yes")
-        click.confirm("Apply this plan?", default=False, abort=True)
+        if shown:
+            click.confirm("Apply this plan?", default=False, abort=True)
     with run.record.locked():
-        of.claim(run.record, prune=run.prune)
+        of.claim(run.record, prune=prunes)
         changes = run.plan()
         if shown is None:
             console.lines(run.lines(changes))
@@ -158,6 +181,7 @@ def _apply(run: Run, of: ApplySet, commit: str, *, is_confirmed: bool) -> None:
                 "the cluster has changed since the plan was shown; nothing was applied, so run the command again"
             )
         run.record.notes |= {"commit": "", "error": ""}
-        run.apply(changes)
+        mark = run.apply(changes)
         run.record.notes["commit"] = commit
         run.record.save()
+        return mark

@@ -157,5 +157,6 @@ def test_a_job_follows_a_repository_with_its_own_identity(make_agent):
     wait_for_note("error", "leads outside")
     assert jobs(agent, *token) == {"watch": 0, "web": 1}
     assert "mine" not in agent.run("acl", "policy", "list", *token).stdout
+    (repository / "link").unlink()
     wait_for_note("commit", commit(web=None, bad__nomad=job("good")))
-    assert jobs(agent, *token).keys() == {"watch", "good"}
+    wait_for("the old job to be pruned", lambda: jobs(agent, *token).keys() == {"watch", "good"}, 60)

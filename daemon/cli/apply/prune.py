@@ -1,0 +1,104 @@
+"""Finds and removes what a set has created and no longer declares.
+
+Theory: only a deletion from the folder removes an object. It stays while a file that was not read, or another set, may
+declare it. Sets that declare one object all own it, and the last one that drops it removes it. A multiregion job is one
+object in each region, so a region that the folder still names is never touched.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from dataclasses import dataclass, field
+
+from daemon.cli.apply import resources
+from daemon.cli.apply.folder import Folder
+from daemon.cli.apply.others import Others
+from daemon.cli.apply.record import ADOPTED, Entry, Record
+from daemon.cli.apply.resources import KINDS, Key
+from daemon.cli.following import rollout
+from daemon.cli.session import Session
+from daemon.cli.text import clean
+from daemon.model.errors import Conflict
+from daemon.model.rollout import Phase
+
+
+@dataclass
+class LeftOver:
+    """The recorded objects that the folder does not declare."""
+
+    session: Session
+    record: Record
+    #: in the order in which they are removed.
+    removable: list[Key] = field(default_factory=list)
+    #: those that stay, each with the reason.
+    kept: dict[Key, str] = field(default_factory=dict)
+
+    def find(self, folder: Folder, declared: Collection[Key]) -> None:
+        """Sort them. The record forgets those that are gone, or are not the set's to remove."""
+        self.removable, self.kept, entries = [], {}, self.record.entries
+        self._complete_record()
+        missing = [key for key in entries if key not in declared and key.kind not in folder.skipped]
+        unread, own = folder.unread() if missing else [], {}
+        for key in sorted(missing, key=lambda key: (-KINDS.index(key.kind), key)):
+            self.record.keep_lock()
+            index = self._own_index(key)
+            if doubt := next((each.reason for each in unread if each.may_declare(key)), ""):
+                self.kept |= {key: doubt} if index is not None else {}
+            elif index is None:
+                del entries[key]
+            else:
+                own[key] = index
+        if not own:
+            return
+        others = Others(self.session, self.record)
+        why = others.declaring(folder)
+        for key, index in own.items():
+            if reason := why(key):
+                self.kept[key] = reason
+            else:
+                self.removable.append(key)
+            if any(each.entries.get(key, Entry()).create_index in (0, index) for each in others.sets):
+                del entries[key]
+
+    def _complete_record(self) -> None:
+        """Learn the indexes that are unknown. Version 0.3 recorded only the first region of a multiregion job."""
+        entries = self.record.entries
+        for key in [key for key, entry in entries.items() if key.kind == "job" and not entry.create_index]:
+            self.record.keep_lock()
+            if (found := resources.stored(self.session, key)) is None:
+                continue
+            entries[key] = entries[key]._replace(create_index=found.create_index)
+            for name in found.multiregion.names if found.multiregion else ():
+                if (part := key._replace(region=name).seen_from(self.record.home)) not in entries:
+                    there = resources.stored(self.session, part)
+                    if there is None or there.multiregion:
+                        entries[part] = Entry(there.create_index if there else 0)
+
+    def _own_index(self, key: Key) -> int | None:
+        """The create index of the object; None: there is none that the set has created."""
+        index = self.record.entries[key].create_index
+        if index == ADOPTED:
+            return None
+        if (found := resources.stored(self.session, key)) is not None:
+            return found.create_index if index in (0, found.create_index) else None
+        if key.kind == "job" and not index:
+            # a region registers a multiregion job only in its turn
+            [part] = rollout.parts(self.session, key.namespace, key.name, [key.region or self.record.home])
+            return 0 if part.phase == Phase.PENDING else None
+        return None
+
+    def remove(self, keys: Collection[Key]) -> None:
+        """Remove those of them that `find` has just found removable, under the record's lock. Raises: EncampError."""
+        try:
+            for key in [each for each in self.removable if each in keys]:
+                self.record.keep_lock()
+                try:
+                    resources.remove(self.session, key)
+                except Conflict as error:
+                    self.session.console.warn(clean(f"the {key} stays until a later run: {error.message}"))
+                else:
+                    del self.record.entries[key]
+                    self.session.console.progress([clean(f"Removed the {key}.")])
+                self.removable.remove(key)
+        finally:
+            self.record.save()

@@ -1,0 +1,102 @@
+"""`apply -watch`, poll by poll, with real git."""
+
+import subprocess
+
+import pytest
+
+from daemon.cli.apply.changes import Prune
+from daemon.cli.apply.folder import Folder
+from daemon.cli.apply.sets import ApplySet
+from daemon.cli.apply.watch import Watch
+from daemon.cli.console import Console
+from daemon.cli.settings import Settings
+from tests.support.cli.two_regions import job_text, regions
+
+__all__ = ["regions"]
+
+SERVICE = "services:\n  app:\n    image: busybox:1\n"
+
+
+class Repository:
+    def __init__(self, path, capfd):
+        self.path, self._capfd = path, capfd
+        path.mkdir()
+        self.git("init", "-q")
+
+    def git(self, *words):
+        line = ["git", "-C", self.path, "-c", "user.name=a", "-c", "user.email=a@example.test", *words]
+        subprocess.run(line, capture_output=True, check=True)
+
+    def commit(self, files):
+        for name, text in files.items():
+            (self.path / name).parent.mkdir(exist_ok=True)
+            (self.path / name).unlink() if text is None else (self.path / name).write_text(text)
+        self.git("add", "-A")
+        self.git("commit", "-qm", "change")
+
+    def watcher(self, path="a"):
+        of = ApplySet.of(f"{self.path} {path}", "", path)
+        watch = Watch(Settings(), Console(), str(self.path), "HEAD", path, of, Prune.LAST, ())
+
+        def poll():
+            watch.poll(self.path.with_name(f"checkout-{path}"))
+            return "".join(self._capfd.readouterr())
+
+        return poll
+
+
+@pytest.fixture
+def repository(tmp_path, capfd, regions):
+    return Repository(tmp_path / "ops", capfd)
+
+
+def test_a_later_poll_prunes_when_the_jobs_are_healthy_also_after_a_restart(repository, regions):
+    poll = repository.watcher()
+    repository.commit({"a/web.hcl": job_text("old")})
+    poll()
+    repository.commit({"a/web.hcl": job_text("new")})
+    assert "nothing is removed until" in poll() and not regions.stopped
+    regions.sleep(20)
+    assert 'Removed the job "old"' in repository.watcher()()
+
+
+def test_a_file_moves_to_a_watcher_that_has_not_polled_yet(repository, regions):
+    a, b = repository.watcher("a"), repository.watcher("b")
+    repository.commit({"a/a.hcl": job_text("a"), "a/web.hcl": job_text("web"), "b/b.hcl": job_text("b")})
+    a(), b(), regions.sleep(20)
+    repository.commit({"a/web.hcl": None, "b/web.hcl": job_text("web")})
+    assert 'the folder of the set "b" declares it' in a() and not regions.stopped
+
+
+def test_jobs_that_move_into_a_submodule_stay(repository, regions):
+    poll = repository.watcher()
+    repository.commit({"a/a.hcl": job_text("a"), "a/apps/web.hcl": job_text("web")})
+    poll(), regions.sleep(20)
+    repository.git("rm", "-rq", "--cached", "a/apps")
+    for words in (("init", "-q"), ("add", "-A"), ("commit", "-qm", "apps")):
+        repository.git("-C", "a/apps", *words)
+    repository.commit({".gitmodules": '[submodule "apps"]\n\tpath = a/apps\n\turl = ./apps\n'})
+    assert "submodule" in poll() and not regions.stopped
+
+
+def test_the_end_of_a_batch_job_is_recorded(repository, regions, encamp):
+    poll = repository.watcher()
+    repository.commit({"a/once.hcl": job_text("once", 'type = "batch"', "failed")})
+    poll(), regions.sleep(20), poll()
+    assert encamp("var", "get", "-item", "job//default/once", "encamp/apply/a").out.split()[-1] == "failed"
+
+
+def test_a_bad_commit_is_reported_and_the_next_one_applied(repository, regions, monkeypatch):
+    poll = repository.watcher()
+    repository.commit({"a/compose.yaml": SERVICE + '    environment: {PASSWORD: "${SECRET}"}\n'})
+    assert "error: the variable SECRET is not set" in poll() and not regions.job("a")
+    (repository.path / "a/site").mkdir()
+    (repository.path / "a/site/loop").symlink_to(".")
+    repository.commit({"a/compose.yaml": SERVICE + '    volumes: ["./site:/site:ro"]\n'})
+    assert "link that leads back" in poll()
+    repository.commit({"a/compose.yaml": None, "a/web.hcl": job_text("web")})
+    with monkeypatch.context() as patch:
+        patch.setattr(Folder, "read", lambda _: 1 / 0)
+        assert "was not applied: ZeroDivisionError" in poll()
+    repository.commit({"a/db.hcl": job_text("db")})
+    assert "is applied" in poll() and regions.job("web")
