@@ -22,6 +22,7 @@ from plugins.supervisor.kernel import read_stat
 from plugins.supervisor.kill import kill_members
 
 END_TIMEOUT_S: Final = 10.0
+_START_TIMEOUT_S: Final = 30.0
 
 
 async def run_exec(
@@ -132,11 +133,16 @@ async def _kill(engine: Engine, container: str, exec_id: str) -> None:
     """Kill a command whose caller has disconnected, if the engine runs on this machine."""
     if not engine.address.socket_path:
         return
-    with suppress(DriverError):
-        found = await engine.call(lambda client: client.exec_inspect(exec_id))
-        pid = int(found.get("Pid") or 0)
-        if found.get("Running") and pid > 0:
-            _kill_in_container(pid, str(found.get("ContainerID") or container))
+    with suppress(DriverError, TimeoutError):
+        async with asyncio.timeout(_START_TIMEOUT_S):
+            # a busy engine starts the command although its caller has gone
+            for pause_s in pauses(0.05, 1.0):
+                found = await engine.call(lambda client: client.exec_inspect(exec_id))
+                if found.get("Pid") or (not found.get("Running") and found.get("ExitCode") is not None):
+                    break
+                await asyncio.sleep(pause_s)
+        if found.get("Running"):
+            _kill_in_container(int(found["Pid"]), str(found.get("ContainerID") or container))
 
 
 def _kill_in_container(pid: int, container_id: str) -> None:

@@ -31,6 +31,7 @@ _FIRST_DELAY_S = 0.002
 _LAST_DELAY_S = 0.2
 #: number of rounds after which a process that does not die (because it hangs in the kernel) is reported in the log.
 _COMPLAIN_ROUNDS = 60
+_PASSES_MAX = 20
 
 
 def has_marker(pid: int, marker: str) -> bool:
@@ -57,21 +58,39 @@ def find_members(main_pid: int, marker: str, start: int) -> list[Stat]:
             members.add(stat.pid)
     grew = True
     while grew:
-        found = {stat.pid for stat in stats if stat.ppid in members} - members
+        found = {stat.pid for stat in stats if stat.ppid in members or stat.session in members} - members
         members |= found
         grew = bool(found)
     return [stat for stat in stats if stat.pid in members and stat.state not in "ZX"]
 
 
 def kill_members(pid: int, start: int, is_ours: Callable[[int], bool] = lambda pid: True) -> None:
-    """Kill a command and the processes that it has started, but only those for whose pid `is_ours` returns True."""
-    for stat in find_members(pid, "", start):
-        fd = open_process(stat.pid, stat.start)
-        if fd is not None:
-            # the open pidfd keeps the pid from being reused, so the answer is about this process
-            if is_ours(stat.pid):
-                send_signal(fd, signal.SIGKILL)
-            os.close(fd)
+    """Kill a command and the processes that it has started, but only those for whose pid `is_ours` returns True.
+
+    All are stopped first, until a pass finds no new one: a child that is forked during a pass would be missed, and
+    could not be traced any more once its parent is dead.
+    """
+    seen: set[tuple[int, int]] = set()
+    stopped: list[Stat] = []
+    for _ in range(_PASSES_MAX):
+        fresh = [stat for stat in find_members(pid, "", start) if (stat.pid, stat.start) not in seen]
+        if not fresh:
+            break
+        seen.update((stat.pid, stat.start) for stat in fresh)
+        stopped += [stat for stat in fresh if _signal(stat, signal.SIGSTOP, is_ours)]
+    for stat in stopped:
+        _signal(stat, signal.SIGKILL)
+
+
+def _signal(stat: Stat, number: int, is_ours: Callable[[int], bool] = lambda pid: True) -> bool:
+    fd = open_process(stat.pid, stat.start)
+    if fd is None:
+        return False
+    try:
+        # the open pidfd keeps the pid from being reused, so the answer is about this process
+        return is_ours(stat.pid) and send_signal(fd, number)
+    finally:
+        os.close(fd)
 
 
 class Killer:
@@ -112,8 +131,5 @@ class Killer:
         pid, start = self._main
         members = find_members(pid, self._marker, start)
         for stat in members:
-            fd = open_process(stat.pid, stat.start)
-            if fd is not None:
-                send_signal(fd, signal.SIGKILL)
-                os.close(fd)
+            _signal(stat, signal.SIGKILL)
         return not members

@@ -97,5 +97,6 @@ class Session:
             return
         stat = read_stat(pid)
         # the runtime wrote the file after this command was started, so an older process is a different one
-        if stat is not None and stat.start >= self._start:
-            kill_members(pid, stat.start)
+        if pid and (stat is None or stat.start >= self._start):
+            # if it has ended, its session may still have processes
+            kill_members(pid, self._start)
