@@ -10,7 +10,6 @@ import asyncio
 import inspect
 import os
 import signal
-import sys
 import threading
 from collections.abc import AsyncGenerator, Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -28,6 +27,7 @@ from daemon.cli.registry import TABLE, Entry
 from daemon.cli.session import ConnectionPort, Session
 from daemon.cli.settings import TLS_OPTIONS, Settings
 from daemon.model.errors import DeadlineExceeded, EncampError, Unavailable
+from plugins.python_command import python_command
 
 A = TypeVar("A")
 
@@ -190,7 +190,7 @@ class Runner:
         flags = [("-address", mine.address), ("-key-file", mine.key_file), ("-region", mine.region)]
         flags += [("-namespace", namespace)]
         options = [arg for name, value in flags if value for arg in (name, value)]
-        return [sys.executable, "-m", "daemon.cli.main", *options, *argv]
+        return python_command("daemon.cli.main", *options, *argv)
 
     def environment(self) -> dict[str, str]:
         """The environment of such a process. The token is there, because other users can read arguments."""

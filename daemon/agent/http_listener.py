@@ -11,7 +11,6 @@ from __future__ import annotations
 import asyncio
 import logging
 import socket
-import sys
 from contextlib import suppress
 from pathlib import Path
 
@@ -28,6 +27,7 @@ from daemon.model.errors import Unavailable
 from daemon.rpc.address import Address
 from daemon.rpc.dispatch import Dispatcher
 from daemon.rpc.transport.listener import Listener
+from plugins.python_command import python_command
 
 log = logging.getLogger("encamp.http")
 
@@ -163,7 +163,7 @@ class HttpListener:
                 tls=self._tls,
             )
             process = self._process = await asyncio.create_subprocess_exec(
-                *(sys.executable, "-P", "-m", "daemon.http"),
+                *python_command("daemon.http"),
                 stdin=asyncio.subprocess.PIPE,
                 pass_fds=(*numbers, setup.channel),
             )

@@ -25,6 +25,7 @@ from typing import NamedTuple
 import psutil
 
 from plugins import syscalls
+from plugins.python_command import python_command
 
 #: how long processes have between SIGTERM and SIGKILL.
 KILL_S = 5.0
@@ -60,7 +61,7 @@ class Guard:
         syscalls.become_subreaper()
         self._socket, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
         with theirs:
-            words = [sys.executable, "-P", "-m", __name__, str(theirs.fileno()), repr(deadline_s), *line]
+            words = python_command(__name__, str(theirs.fileno()), repr(deadline_s), *line)
             self._process = subprocess.Popen(words, pass_fds=[theirs.fileno()])
 
     @property

@@ -33,6 +33,7 @@ from daemon.aio.scope import Scope
 from daemon.model.errors import Unavailable
 from daemon.rpc.address import SOCKET_BYTES_MAX
 from daemon.rpc.transport.pump import Pump
+from plugins.python_command import python_command
 
 log = logging.getLogger("encamp.pool")
 
@@ -298,15 +299,15 @@ class WorkerProcesses:
 
     async def _spawn(self, name: str) -> asyncio.subprocess.Process:
         return await asyncio.create_subprocess_exec(
-            sys.executable,
-            "-m",
-            "daemon.evaluation.worker",
-            "--address",
-            self._address,
-            "--name",
-            name,
-            "--parent",
-            str(os.getpid()),
+            *python_command(
+                "daemon.evaluation.worker",
+                "--address",
+                self._address,
+                "--name",
+                name,
+                "--parent",
+                str(os.getpid()),
+            ),
             stdin=asyncio.subprocess.DEVNULL,
             env={**os.environ, "PYTHONPATH": os.pathsep.join(p for p in sys.path if p)},
         )

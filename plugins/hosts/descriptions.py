@@ -19,6 +19,7 @@ from pathlib import Path
 import msgspec
 
 from plugins.hosts.calls import LOAD_S, Description, Finding, environment
+from plugins.python_command import python_command
 
 #: files of a plugin's package that are looked at for changes.
 _FILES_MAX = 2000
@@ -63,7 +64,7 @@ def _ask(question: str, name: str, value: str, limit_s: float) -> bytes:
     """The last line that a process of the plugin prints. Raises: PluginProcessError."""
     try:
         done = subprocess.run(
-            [sys.executable, "-P", "-m", "plugins.hosts", question, name, value],
+            python_command("plugins.hosts", question, name, value),
             capture_output=True,
             timeout=limit_s,
             env=environment(),

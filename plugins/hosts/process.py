@@ -11,7 +11,6 @@ import asyncio
 import logging
 import signal
 import socket
-import sys
 import time
 from contextlib import suppress
 
@@ -19,6 +18,7 @@ from plugins.hosts.calls import ANSWER_MAX_BYTES, LOAD_S, UNUSABLE_STATUS, Descr
 from plugins.hosts.channel import Channel, ChannelLost, Handler, Unexpected, WrongAnswer
 from plugins.hosts.deadline import answer_within
 from plugins.hosts.output import PluginOutput
+from plugins.python_command import python_command
 
 #: seconds between two questions whether it still answers, and seconds for the answer.
 _PING_S, _ANSWER_S = 2.0, 8.0
@@ -88,15 +88,7 @@ class PluginProcess:
         with theirs:
             try:
                 process = await asyncio.create_subprocess_exec(
-                    *(
-                        sys.executable,
-                        "-P",
-                        "-m",
-                        "plugins.hosts",
-                        str(theirs.fileno()),
-                        self.name,
-                        self.value,
-                    ),
+                    *python_command("plugins.hosts", str(theirs.fileno()), self.name, self.value),
                     stdin=asyncio.subprocess.DEVNULL,
                     stdout=asyncio.subprocess.DEVNULL,
                     stderr=asyncio.subprocess.PIPE,

@@ -10,10 +10,10 @@ import os
 import signal
 import socket
 import subprocess
-import sys
 from pathlib import Path
 
 import plugins
+from plugins.python_command import python_command
 from plugins.supervisor.kernel import read_stat
 from plugins.supervisor.protocol import LOCK_NAME, LOG_NAME, SOCKET_NAME
 
@@ -33,8 +33,7 @@ def spawn(directory: Path) -> int:
     log = directory / LOG_NAME
     if log.exists() and log.stat().st_size > _LOG_MAX_BYTES:
         log.replace(log.with_suffix(".log.old"))
-    # -P: no imports from the working directory; -S -s: no site-packages, which it does not need
-    argv = [sys.executable, "-P", "-S", "-s", "-m", "plugins.supervisor", "--dir", str(directory)]
+    argv = python_command("plugins.supervisor", "--dir", str(directory), site_packages=False)
     env = {
         "PATH": os.environ.get("PATH", os.defpath),
         "PYTHONPATH": str(Path(plugins.__file__).parent.parent),

@@ -27,6 +27,7 @@ from daemon.model.artifact import Artifact
 from daemon.node.artifacts.cache import Cache, key_of
 from daemon.node.config import NodeConfig
 from plugins.folder import Folder
+from plugins.python_command import python_command
 
 log = logging.getLogger("encamp.artifacts")
 
@@ -152,7 +153,7 @@ class Fetcher:
 async def _converse(order: Order, progress: Progress) -> Said:
     """Run a process until it has said how it ends."""
     process = await asyncio.create_subprocess_exec(
-        *(sys.executable, "-P", "-m", "daemon.fetch"),
+        *python_command("daemon.fetch"),
         stdin=asyncio.subprocess.PIPE,
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.STDOUT,

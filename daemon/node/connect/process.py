@@ -9,7 +9,6 @@ import signal
 import socket
 import struct
 import subprocess
-import sys
 from contextlib import suppress
 from pathlib import Path
 
@@ -18,6 +17,7 @@ from daemon.model.base import decode, encode
 from daemon.model.errors import InvalidInput
 from daemon.proxy.table import LOG, RELOAD, SOCKET, STATS, TABLE, Report, Table
 from plugins.private import private_directory
+from plugins.python_command import python_command
 from plugins.syscalls import P_PIDFD, memfd_create, pidfd_open, pidfd_send_signal
 
 log = logging.getLogger("encamp.connect")
@@ -153,7 +153,7 @@ class ProxyProcess:
             path.replace(path.with_suffix(".log.old"))
         # none of the agent's environment, which may have secrets; a session of its own, so that it outlives the agent
         env = {"PYTHONPATH": str(Path(daemon.__file__).parent.parent)}
-        argv = [sys.executable, "-P", "-m", "daemon.proxy", str(self._directory)]
+        argv = python_command("daemon.proxy", str(self._directory))
         with path.open("ab") as errors:
             process = subprocess.Popen(
                 argv, env=env, stdin=subprocess.DEVNULL, stdout=errors, stderr=errors, start_new_session=True

@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import logging
 import socket
-import sys
 from collections.abc import AsyncIterator, Callable
 from contextlib import suppress
 
@@ -20,6 +19,7 @@ from daemon.model.consul import LocalAgent
 from daemon.node.consul.clients import Containers
 from daemon.node.consul.feed import ApiSetup, Update, framed
 from daemon.node.network.sockets import bound
+from plugins.python_command import python_command
 
 log = logging.getLogger("encamp.consul")
 
@@ -92,7 +92,7 @@ class ApiListener:
         """Run one process. Returns its exit code; None: it was ended because it lacks a new socket."""
         numbers = tuple(each.fileno() for each in self._sockets)
         process = await asyncio.create_subprocess_exec(
-            *(sys.executable, "-P", "-m", "daemon.consul"), stdin=asyncio.subprocess.PIPE, pass_fds=numbers
+            *python_command("daemon.consul"), stdin=asyncio.subprocess.PIPE, pass_fds=numbers
         )
         pipe = process.stdin
         assert pipe is not None
