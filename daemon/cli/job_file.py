@@ -18,7 +18,7 @@ import msgspec
 from daemon.cli.console import Console
 from daemon.cli.framework import option
 from daemon.cli.settings import Settings
-from daemon.cli.text import many
+from daemon.cli.text import clean, many
 from daemon.model.errors import EncampError, InvalidInput
 from daemon.model.job import Job, JobSource
 from daemon.model.text import NotText, read_text
@@ -207,9 +207,21 @@ def load(
     """
     result = checked(console, file, parse(file, **given))
     assert result.job is not None
+    warn_of_overrides(console, settings, result)
     job = msgspec.structs.replace(placed_by_flags(result.job, settings), node_pool=result.node_pool)
     settings.region = settings.region or result.region
     return job, result.source, getattr(result, "needs", None)
+
+
+def warn_of_overrides(console: Console, settings: Settings, result: ParseResult) -> None:
+    """Warn when a variable or a context, which is easily forgotten, moves the job from where its file says."""
+    for field, origin in settings.origins.items():
+        named, used = result.fields.values.get(field) if result.fields else "", getattr(settings, field)
+        if named and named != used and used != "*" and (field, named) != ("region", "global"):
+            console.warn(
+                clean(f'{origin} puts the job into the {field} "{used}", although its file says "{named}"; ')
+                + clean(f"add `-{field} {named}` to follow the file, or `-{field} {used}` to confirm")
+            )
 
 
 def show(console: Console, result: ParseResult) -> None:

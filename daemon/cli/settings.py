@@ -20,6 +20,7 @@ TLS_OPTIONS = {
     "tls-skip-verify": ("SKIP_VERIFY", "", "Accept any certificate of the agent, which is not safe"),
 }
 CONTEXT_FIELDS = ("address", "key_file", "token", "region", "namespace")
+_PLACES = ("region", "namespace")
 
 
 class Settings:
@@ -54,6 +55,8 @@ class Settings:
         self.tls: dict[str, str] = {}
         #: the name of the context; "none" or "": there is none.
         self.context = ""
+        #: for `region` and `namespace`, unless a flag has set them: the variable or the context that has.
+        self.origins: dict[str, str] = {}
 
     def merge_environment(self, environment: Mapping[str, str]) -> None:
         """Fill settings that no flag has set. Raises: NotFound, InvalidInput for a context that cannot be used."""
@@ -70,6 +73,8 @@ class Settings:
         if self.context:
             context = found.get(self.context)
             for field in CONTEXT_FIELDS:
+                if field in _PLACES and not getattr(self, field) and getattr(context, field):
+                    self.origins[field] = f'the context "{self.context}"'
                 setattr(self, field, (getattr(self, field) or getattr(context, field)).strip())
             self.tls = context.tls | self.tls
 
@@ -81,8 +86,11 @@ class Settings:
             if value := _either(environment, variable):
                 self.tls.setdefault(name, value)
         self.key_file = self.key_file or environment.get("ENCAMP_KEY_FILE", "")
-        self.region = self.region or _either(environment, "REGION")
-        self.namespace = self.namespace or _either(environment, "NAMESPACE")
+        for field in _PLACES:
+            for variable in (f"ENCAMP_{field.upper()}", f"NOMAD_{field.upper()}"):
+                if not getattr(self, field) and environment.get(variable):
+                    setattr(self, field, environment[variable])
+                    self.origins[field] = variable
         self.token = (self.token or _either(environment, "TOKEN")).strip()
 
 

@@ -27,6 +27,7 @@ def validate(ctx: click.Context, /, file: str, json_output: bool, **given: Any) 
     settings.merge_environment(os.environ)
     console = Console(settings.color)
     result = job_file.parse(file, **given)
+    job_file.warn_of_overrides(console, settings, result)
     good = result.job is not None and not any(each.is_error for each in result.diagnostics)
     if json_output:
         from daemon.jobspec.diagnostics import to_json as findings
