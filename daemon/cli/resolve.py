@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from daemon.cli.session import Session
 from daemon.cli.text import table
-from daemon.model.errors import InvalidInput, NotFound
+from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
 
 if TYPE_CHECKING:
     from daemon.api.job_list import JobStub
@@ -49,7 +49,10 @@ def job(session: Session, typed: str) -> JobStub:
     """The job with that id, or the only one whose id begins with it. Launched jobs count only if no other matches."""
     from daemon.api.job_list import JOB_LIST
 
-    found = [stub for page in session.pages(JOB_LIST, prefix=typed) for stub in page.jobs]
+    try:
+        found = [stub for page in session.pages(JOB_LIST, prefix=typed) for stub in page.jobs]
+    except PermissionDenied:
+        return _exact_job(session, typed)
     if not found:
         found = [stub for page in session.pages(JOB_LIST, prefix=typed, children=True) for stub in page.jobs]
     if not found and (near := _alike(session, typed)):
@@ -66,6 +69,19 @@ def job(session: Session, typed: str) -> JobStub:
         "encamp job status",
     )
     return found[at]
+
+
+def _exact_job(session: Session, typed: str) -> JobStub:
+    """For a caller who may not list jobs. The stub has only what the job itself says."""
+    from daemon.api.job_list import JobStub
+    from daemon.api.jobs import JOB_GET
+
+    try:
+        found = session.call(JOB_GET, id=typed).job
+    except NotFound:
+        raise NotFound(f'no job has the id "{typed}"; a prefix needs the capability list-jobs') from None
+    names = ("id", "name", "namespace", "type", "priority", "status", "stop", "version", "create_index")
+    return JobStub(**{name: getattr(found, name) for name in names})
 
 
 def _alike(session: Session, typed: str) -> str:
