@@ -258,6 +258,11 @@ class Stream:
         if not self._done:
             self._connection._send(Header(Kind.CANCEL, True, self._call_id))
 
+    @property
+    def can_send(self) -> bool:
+        """Whether `send` need not wait."""
+        return self._credit > 0
+
     def send(self, data: bytes) -> None:
         """Send one frame; waits for credit.
 
@@ -295,10 +300,11 @@ class Stream:
         return None
 
     def poll(self, fds: list[int], timeout_s: float | None = None) -> tuple[bool, list[int]]:
-        """Wait until the stream has a frame or has ended, or until one of the file descriptors is readable."""
+        """Wait until the stream has a frame, has ended or can send again, or until a file descriptor is readable."""
         until = None if timeout_s is None else time.monotonic() + timeout_s
         ready: list[int] = []
-        while not (self._incoming or self._done or ready):
+        could_send = self.can_send
+        while not (self._incoming or self._done or ready or self.can_send != could_send):
             left = None if until is None else max(0.0, until - time.monotonic())
             if self._connection._arrived:
                 left = 0.0

@@ -25,7 +25,7 @@ from daemon.cli.tail import Escape
 from daemon.cli.with_session import with_session
 from daemon.model.alloc import Allocation
 from daemon.model.base import decode, encode
-from daemon.model.errors import InvalidInput, PeerFault
+from daemon.model.errors import EncampError, InvalidInput, PeerFault
 
 CHUNK = 16 * 1024
 TICK_S = 1.0
@@ -105,6 +105,10 @@ def run(
         return _Run(stream, terminal, interactive, escape).run()
 
 
+class _NotSent(Exception):
+    """The stream takes no more input. The argument is its error."""
+
+
 class _Run:
     """One running command: stdin to the stream, the stream to stdout and stderr."""
 
@@ -116,6 +120,15 @@ class _Run:
 
     def run(self) -> int:
         """Run until the command ends; return its exit code."""
+        try:
+            return self._relay()
+        except _NotSent as failure:
+            # a command may end before it has read all its input
+            if (code := self._output()) is None:
+                raise failure.args[0] from None
+            return code
+
+    def _relay(self) -> int:
         with ExitStack() as stack:
             resized = -1
             if self._terminal:
@@ -127,7 +140,8 @@ class _Run:
                 self._send(ExecInput(close=True))
             while True:
                 fds = [fd for fd in (self._stdin, resized) if fd is not None and fd >= 0]
-                ready, readable = self._stream.poll(fds, TICK_S)
+                # a send that waits reads no output, and a command whose output is not read takes no more input
+                ready, readable = self._stream.poll(fds if self._stream.can_send else [], TICK_S)
                 if resized in readable:
                     os.read(resized, CHUNK)
                     self._send_size()
@@ -170,7 +184,10 @@ class _Run:
         return not leave
 
     def _send(self, frame: ExecInput) -> None:
-        self._stream.send(encode(frame))
+        try:
+            self._stream.send(encode(frame))
+        except EncampError as error:
+            raise _NotSent(error) from None
 
     def _send_size(self) -> None:
         size = os.get_terminal_size(sys.stdout.fileno())

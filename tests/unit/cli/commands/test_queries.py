@@ -12,7 +12,7 @@ import pytest
 
 from daemon.api import catalog as api
 from daemon.model.base import decode, encode
-from daemon.model.errors import NotFound
+from daemon.model.errors import NotFound, PermissionDenied
 from daemon.model.node import Node
 from daemon.rpc.stream import Stream
 from tests.support.cli.records import (
@@ -175,6 +175,40 @@ def test_exec_passes_output_and_exit_code(with_alloc: ScriptedAgent, encamp: Enc
     result = encamp("exec", "-no-i", "8a1f", "ls", "-l", "-job")
     assert (result.code, result.out, result.err) == (42, "ls -l -job", "warned")
     assert "specify the command" in encamp("exec", "8a1f").err
+
+
+@pytest.mark.parametrize("frames", [1, 200])
+def test_exec_has_the_result_of_a_command_that_does_not_read_its_input(
+    with_alloc: ScriptedAgent, encamp: Encamp, monkeypatch: pytest.MonkeyPatch, frames: int
+) -> None:
+    async def serve(request: Any, stream: Stream) -> None:
+        await stream.recv()
+        for _ in range(frames):
+            await stream.send(encode(api.ExecOutput(stderr=b"E")))
+        await stream.send(encode(api.ExecOutput(exited=True, exit_code=3)))
+
+    with_alloc.on_stream(api.ALLOC_EXEC, serve)
+    with open("/dev/zero") as endless:
+        monkeypatch.setattr(sys, "stdin", endless)
+        result = encamp("exec", "8a1f", "head")
+    assert (result.code, result.err) == (3, "E" * frames)
+
+
+def test_a_job_is_found_by_its_id_without_the_right_to_list(
+    with_alloc: ScriptedAgent, encamp: Encamp
+) -> None:
+    def refuse(request: Any) -> None:
+        raise PermissionDenied("Permission denied")
+
+    def get(request: Any) -> Any:
+        if request.id != "web":
+            raise NotFound("job not found")
+        return api.JobResponse(job=make_job())
+
+    with_alloc.on(api.JOB_LIST, refuse)
+    with_alloc.on(api.JOB_GET, get)
+    assert "8a1f0000" in encamp("job", "allocs", "web").out
+    assert "a prefix needs the capability list-jobs" in encamp("job", "allocs", "we").err
 
 
 def test_exec_says_why_it_could_not_run(with_alloc: ScriptedAgent, encamp: Encamp) -> None:
