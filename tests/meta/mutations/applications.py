@@ -1,4 +1,4 @@
-"""Mistakes about Compose files, colocation, and jobs in several regions."""
+"""Mistakes about Compose files, `apply`, colocation, and jobs in several regions."""
 
 from __future__ import annotations
 
@@ -7,8 +7,13 @@ from tests.meta.mutations.mutate import Mutation
 _COMPOSE = ("tests/unit/compose/test_convert.py",)
 _COLOCATION = ("tests/unit/server/test_colocation.py",)
 _ROLLOUTS = ("tests/unit/server/multiregion/test_rollouts.py",)
+_PRUNE = ("tests/unit/cli/apply/test_prune.py",)
 
 MUTATIONS = [
+    Mutation("daemon/cli/apply/resources.py", "if self.region == home else", "if False else", _PRUNE),
+    Mutation("daemon/cli/apply/prune.py", "folder.unread() if missing else []", "[]", _PRUNE),
+    Mutation("daemon/cli/apply/others.py", "* (key in keys)", "* 0", _PRUNE),
+    Mutation("daemon/cli/commands/apply.py", "() if code else run.to_remove", "run.to_remove", _PRUNE),
     Mutation(
         "daemon/compose/files.py", "Path(os.path.realpath(path))", "Path(os.path.abspath(path))", _COMPOSE
     ),
