@@ -2,15 +2,21 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 
 import click
 
+from daemon.api.node_list import NODE_LIST
+from daemon.cli import connect
 from daemon.cli.console import Console
 from daemon.cli.framework import command, option, settings_of
-from daemon.model.errors import Conflict
+from daemon.cli.settings import Settings
+from daemon.model.errors import Conflict, EncampError
 
 DEFAULT_NAME = "example.nomad.hcl"
+#: that can run the example, in the order of preference.
+DRIVERS = ("raw_exec", "exec", "docker")
 
 SHORT = """\
 job "example" {
@@ -143,18 +149,46 @@ EOF
 """
 
 
+def _available(settings: Settings) -> str:
+    try:
+        with connect.session(settings) as session:
+            nodes = session.call(NODE_LIST, per_page=100, allow_stale=True, timeout_s=2.0).nodes
+    except EncampError:
+        # the file is useful without a cluster too
+        nodes = ()
+    healthy = {name for node in nodes for name, info in node.drivers.items() if info.healthy}
+    return next((each for each in DRIVERS if each in healthy), DRIVERS[0])
+
+
+def _with_driver(text: str, driver: str) -> str:
+    if driver == "raw_exec":
+        return text
+    text = re.sub(r"\A(# A small web server).*\n.*\n", r"\1.\n", text).replace('"raw_exec"', f'"{driver}"')
+    if driver == "docker":
+        image = 'image   = "python:3-alpine"\n        ports   = ["http"]\n        command ='
+        text = text.replace("command =", image).replace("${NOMAD_IP_http}", "0.0.0.0")
+        text = text.replace('"--directory", "local"', '"--directory", "${NOMAD_TASK_DIR}"')
+    return text
+
+
 @command("init", example="encamp job init\nencamp job run example.nomad.hcl")
 @click.argument("file", required=False, default=DEFAULT_NAME)
 @option(
     "-short/-full", "short", help="Leave out comments and optional blocks, or write them. Default: -full."
 )
+@option(
+    "-driver",
+    type=click.Choice(DRIVERS),
+    default=None,
+    help="Driver of the task. Default: one that the nodes have, or raw_exec if no agent responds.",
+)
 @click.pass_context
-def init(ctx: click.Context, file: str, short: bool) -> None:
+def init(ctx: click.Context, file: str, short: bool, driver: str | None) -> None:
     """Write an example job file, by default example.nomad.hcl. Never overwrites a file."""
-    path = Path(file)
+    path, text = Path(file), _with_driver(SHORT if short else LONG, driver or _available(settings_of(ctx)))
     try:
         with path.open("x") as opened:
-            opened.write(SHORT if short else LONG)
+            opened.write(text)
     except FileExistsError as error:
         raise Conflict(f"{file} already exists; choose another name") from error
     Console(settings_of(ctx).color).line(

@@ -20,6 +20,7 @@ from daemon.cli.text import paint
 from daemon.cli.with_session import with_session
 from daemon.model.alloc import Allocation
 from daemon.model.errors import DeadlineExceeded, EncampError, InvalidInput, NotFound, Unavailable
+from daemon.model.job import Job
 
 #: streams that are open at the same time; a connection over HTTP allows 256 calls. More outputs take turns.
 STREAMS_MAX = 200
@@ -171,7 +172,11 @@ class _Logs:
             allocs = [each for each in allocs if each.task_group == self._group]
         alive = [each for each in allocs if not each.client_terminal]
         self._alive = {each.id: each.node_name or each.node_id[:8] for each in alive}
-        shown = allocs if self._everything or (first and not alive) else alive
+        found = self._outputs(allocs if self._everything else alive, job)
+        # replacements that have not started have no output, and must not hide that of the failures before them
+        return self._outputs(allocs, job) if first and not found else found
+
+    def _outputs(self, shown: list[Allocation], job: Job) -> list[tuple[Allocation, str, str]]:
         found = []
         for alloc in sorted(shown, key=lambda each: (each.create_index, each.name)):
             names = alloc_choice.task_names(alloc, job)

@@ -239,9 +239,10 @@ def why_bad(allocs: Iterable[Allocation], version: int, known: str) -> list[str]
     newest = max(bad, key=lambda each: each.create_index)
     id_ = newest.id[:8]
     head = f'allocation "{id_}" of group "{clean(newest.task_group)}" {_ailment(newest)}'
+    # many programs log their errors to standard output
     logs = (
-        f"`encamp alloc logs -stderr {id_}` shows its error output, `encamp job logs -stderr -all "
-        f"{newest.job_id}` that of all allocations."
+        f"`encamp alloc logs -stderr {id_}` shows its error output, `encamp job logs -all "
+        f"{newest.job_id}` all output of all allocations."
     )
     return [head, *last_words(newest, known), logs]
 

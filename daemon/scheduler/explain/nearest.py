@@ -225,7 +225,7 @@ _SIMPLE = {
     "volume_writer": 'stop the other group that writes to "{subject}" on {name}, or request the volume read-only',
     "single_writer": "create the volume on another node, lower the count, or request another access_mode",
     "volume_claim": 'free capacity on the node that has the claimed volume "{subject}"',
-    "driver": "add a node with driver {subject}, or install it on {name} (only that is missing on {nodes})",
+    "driver": "add a node with driver {subject}, or enable or install it on {name} (only that is missing on {nodes})",
     "driver_health": "repair driver {subject} on {name} (only that is missing on {nodes})",
     "version": "upgrade encamp on {name}: its agent does not support {subject} (only that is missing on {nodes})",
     "volume": 'offer host volume "{subject}" on {name} (only that is missing on {nodes})',

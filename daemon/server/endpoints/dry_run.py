@@ -11,10 +11,10 @@ from daemon.model.deployment import Deployment, is_to_retry
 from daemon.model.enums import Trigger
 from daemon.model.job import Job
 from daemon.model.plan import Attempt
-from daemon.scheduler.explain.explain import explain_metric
 from daemon.scheduler.reconcile.run_limits import limited
 from daemon.server.context import ServerContext
 from daemon.server.leader import Leader
+from daemon.server.why.job import explained
 from daemon.state.job_versions import as_launched, same_spec
 
 
@@ -55,7 +55,7 @@ class DryRunner:
             )
         )
         failed = attempt.evaluation.failed_tg_allocs
-        return attempt, {group: tuple(explain_metric(future, metric)) for group, metric in failed.items()}
+        return attempt, explained(self._context.state, future, failed)
 
 
 def _submitted(latest: Deployment | None, before: Job | None, future: Job) -> Deployment | None:

@@ -47,10 +47,14 @@ _QUOTE = "  | "
 def explanations(state: State, evaluation: Evaluation) -> dict[str, tuple[str, ...]]:
     """Plain words per group that the evaluation could not place."""
     job = state.job(evaluation.namespace, evaluation.job_id)
-    if job is None:
-        return {}
+    return explained(state, job, evaluation.failed_tg_allocs) if job is not None else {}
+
+
+def explained(state: State, job: Job, failed: dict[str, AllocMetric]) -> dict[str, tuple[str, ...]]:
+    """The same for the metrics of those groups."""
     return {
-        group: tuple(explain_metric(job, metric)) for group, metric in evaluation.failed_tg_allocs.items()
+        group: (*explain_metric(job, metric), *driver_lines(state, job, group, metric))
+        for group, metric in failed.items()
     }
 
 
@@ -71,7 +75,7 @@ def why(state: State, job: Job, now_ns: int, *, with_chains: bool = True) -> Job
         found = with_deployment(state, job, _group(job, group, evals, allocs, due), allocs, now_ns)
         found = with_held(state, job, _with_nodes(state, job, found, allocs), allocs)
         if not job.stop:
-            found = with_checks(state, found, allocs)
+            found = _with_last_failure(job, with_checks(state, found, allocs), allocs)
             if group.connects and group.count and job.status != JobStatus.DEAD:
                 found = replace(found, lines=(*found.lines, *upstream_lines(state, job.namespace, group)))
         groups.append(found)
@@ -184,6 +188,23 @@ def _with_nodes(state: State, job: Job, found: GroupWhy, allocs: list[Allocation
     mine = [alloc for alloc in allocs if alloc.task_group == found.group]
     drivers = driver_lines(state, job, found.group, found.metric)
     return replace(found, lines=(*found.lines, *drivers, *quarantine_lines(state, job, found.metric, mine)))
+
+
+def _with_last_failure(job: Job, found: GroupWhy, allocs: list[Allocation]) -> GroupWhy:
+    """Lead a group with trouble to the output of its last failure, also if that allocation has a replacement."""
+    mine = (each for each in allocs if (each.task_group, each.job_version) == (found.group, job.version))
+    failed = [each for each in mine if each.client_status == ClientStatus.FAILED]
+    if not failed or not found.lines or any(line.startswith(_QUOTE) for line in found.lines):
+        return found
+    last = max(failed, key=lambda each: each.create_index)
+    quoted = [line for _, state in sorted(last.task_states.items()) for line in _quoted(state)]
+    lines = (
+        [f"Before that, {last.name} ({last.id[:8]}) failed with this error output:", *quoted]
+        if quoted
+        else []
+    )
+    hint = f"`encamp job logs -all {job.id}` shows the output of the failed allocations."
+    return replace(found, lines=(*found.lines, *lines, hint))
 
 
 def _latest_metric(evals: list[Evaluation], group: str) -> AllocMetric | None:

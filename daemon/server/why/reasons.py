@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import heapq
 from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
 
@@ -81,9 +82,11 @@ def with_deployment(
     if is_complete and finished(group):
         return found
     if deployment.status == DeploymentStatus.FAILED:
+        # the allocations of a system job belong to their nodes, and are replaced there
+        then = "updates no more nodes" if is_system(job) else "places nothing more"
         line = (
-            f"Its deployment failed with {group.healthy_allocs} of {group.desired_total} healthy, and places nothing "
-            "more. Run the job again to retry, change it, or use `encamp job revert`."
+            f"Its deployment failed with {group.healthy_allocs} of {group.desired_total} healthy, and {then}. "
+            "Run the job again to retry, change it, or use `encamp job revert`."
         )
         return replace(found, lines=(*found.lines, line))
     unhealthy = [
@@ -181,18 +184,23 @@ def quarantine_lines(
 
 
 def driver_lines(state: State, job: Job, group: str, metric: AllocMetric | None) -> list[str]:
-    """Why drivers that the group needs are unhealthy, for a few of the nodes."""
+    """Why drivers that the group needs are missing or unhealthy, for a few of the nodes."""
     found = job.group(group)
     if metric is None or found is None:
         return []
     lines = []
     for driver in sorted({task.driver for task in found.tasks}):
-        if f"driver {driver} unhealthy" not in metric.constraint_filtered:
+        if metric.constraint_filtered.keys().isdisjoint(
+            (f"driver {driver} unhealthy", f"missing driver {driver}")
+        ):
             continue
-        for node in sorted(state.nodes(), key=lambda node: node.id):
-            info = node.drivers.get(driver)
-            if info is not None and info.detected and not info.healthy and info.health_description:
-                lines.append(f"driver {driver} on node {_name(node)}: {info.health_description}")
+        nodes = (each for each in state.nodes() if job.node_pool in (ALL, each.node_pool))
+        lacking = (
+            (not info.detected, node.id, f"driver {driver} on node {_name(node)}: {info.health_description}")
+            for node in nodes
+            if (info := node.drivers.get(driver)) is not None and not info.healthy and info.health_description
+        )
+        lines += [line for _, _, line in heapq.nsmallest(_NAMED, lacking)]
     return lines[:_NAMED]
 
 

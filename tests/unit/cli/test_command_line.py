@@ -165,6 +165,7 @@ def test_durations(text: str, value: float | None) -> None:
     assert seconds(text) == value
 
 
+@pytest.mark.usefixtures("agent")
 def test_init_writes_and_never_overwrites(
     encamp: Encamp, tmp_path: object, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -73,9 +73,7 @@ def test_status_shows_groups_and_what_to_do(rollouts: ScriptedAgent, encamp: Enc
     assert max(map(len, out.splitlines())) <= 80
     rollouts.on(api.DEPLOYMENT_ALLOCS, api.AllocListResponse(allocations=(crashing(job_version=3),)))
     out = encamp("deployment", "status", ALLOC_2[:6]).out
-    assert (
-        "keeps restarting" in out and "  | no such table" in out and "encamp job logs -stderr -all web" in out
-    )
+    assert "keeps restarting" in out and "  | no such table" in out and "encamp job logs -all web" in out
     whole = json.loads(encamp("deployment", "status", "-json", ALLOC_2[:6]).out)
     assert whole["Deployment"]["ID"] == ALLOC_2 and len(whole["Allocations"]) == 1
 

@@ -16,7 +16,7 @@ from daemon.model.base import encode
 from daemon.model.enums import ClientStatus, JobStatus
 from daemon.model.errors import Unavailable
 from daemon.rpc.sync_client import Connection
-from tests.support.cli.records import ALLOC, ALLOC_3, NOW_NS, make_job, running
+from tests.support.cli.records import ALLOC, ALLOC_3, NOW_NS, make_alloc, make_job, running
 from tests.unit.cli.test_true_answers import serve_job
 
 LOG = b"one\ntwo\nthree\n"
@@ -61,6 +61,13 @@ def test_the_log_of_a_lost_allocation_is_given_up(agent, encamp):
     agent.on_stream(api.FS_LOGS, lambda request, stream: unreachable())
     result = encamp("job", "logs", "-f", "-stdout", "web")
     assert result.code == 1 and "1 of 1 could not be read" in result.err
+
+
+def test_a_replacement_that_has_not_started_does_not_hide_the_failed_allocation(agent, encamp):
+    serve(agent, lambda: asyncio.sleep(0))
+    serve_job(agent, make_job(), (running(client_status=ClientStatus.FAILED), make_alloc(id=ALLOC_3)))
+    result = encamp("job", "logs", "-stdout", "web")
+    assert result.code == 0 and "one" in result.out
 
 
 def test_more_logs_than_streams_take_turns(agent, encamp, monkeypatch):

@@ -60,6 +60,29 @@ async def test_a_missing_driver(kit: Kit) -> None:
     assert "mock_driver" in await words(kit)
 
 
+async def test_the_reason_for_a_missing_driver_is_in_every_explanation(kit: Kit) -> None:
+    await kit.node(drivers={"mock_driver": DriverInfo(detected=False, health_description="disabled")})
+    plan = await kit.call(api.JOB_PLAN, api.JobPlanRequest(job=make_job()))
+    ended = await kit.run_and_settle(make_job())
+    followed = await kit.call(api.EVAL_GET, api.EVAL_GET.request(id=ended.id))
+    for said in (await words(kit), str(plan.explanations), str(followed.explanations)):
+        assert 'driver mock_driver on node "n1": disabled' in said
+
+
+@pytest.mark.parametrize("stderr", ["", "cannot bind port 443"])
+async def test_a_replacement_does_not_hide_the_failure_before_it(kit: Kit, stderr: str) -> None:
+    node = await kit.node()
+    at_once = ReschedulePolicy(unlimited=True, delay_ns=5 * 10**9, delay_function="constant")
+    await kit.run_and_settle(make_job(count=1, group={"reschedule_policy": at_once}))
+    [first] = kit.live("web")
+    details = {"stderr": stderr} if stderr else {}
+    event = TaskEvent(type=EventType.TERMINATED, time_ns=time_ns(), exit_code=1, details=details)
+    await kit.report(node, first, ClientStatus.FAILED, event=event)
+    await kit.until("a replacement", lambda: kit.live("web"))
+    said = await words(kit)
+    assert stderr in said and "`encamp job logs -all web`" in said
+
+
 async def test_an_unhealthy_driver(kit: Kit) -> None:
     sick = DriverInfo(detected=True, healthy=False, health_description="engine down")
     await kit.node(drivers={"mock_driver": sick})
