@@ -7,6 +7,8 @@
     _NAME._tcp[.DATACENTER].consul            the same
     NODE.node[.DATACENTER].consul             the address of a node
 
+DATACENTER may be followed by `.dc`. A service that has only instances with host names gets a CNAME record.
+
 Source: RFC 1035, RFC 2782 (SRV), RFC 2308 (negative answers), RFC 8020 (names that only have others below them),
 RFC 6891 (EDNS).
 """
@@ -23,6 +25,7 @@ import dns.flags
 import dns.message
 import dns.name
 import dns.opcode
+import dns.reversename
 import dns.rrset
 from dns.rcode import Rcode
 from dns.rdataclass import RdataClass
@@ -48,9 +51,10 @@ _PROTOCOLS = ("_tcp", "_udp")
 _CONSUL_KINDS = ("service", "node", "addr", *_PROTOCOLS)
 _HEADER = struct.Struct("!HH8x")
 #: the most instances in one answer.
-INSTANCES_MAX = 64
-#: the largest datagram that is never fragmented.
-_DATAGRAM_MAX = 1232
+INSTANCES_MAX = 1024
+#: the largest datagram that we ask for, which is never fragmented, and the largest that there is.
+_PAYLOAD, _DATAGRAM_MAX = 1232, 65507
+_RECORD_MIN_BYTES = 16
 
 
 class BadQuery(ValueError):
@@ -78,7 +82,10 @@ class Question:
             raise BadQuery(data) from None
         if query.flags & dns.flags.QR or query.opcode() != dns.opcode.QUERY or len(query.question) != 1:
             raise BadQuery(data)
+        # clients are on this machine, and some take an answer for all instances even if it is marked as truncated
         self._max_size = 65535 if is_stream else min(max(query.payload, 512), _DATAGRAM_MAX)
+        #: more instances than this cannot fit into the answer.
+        self.instances_max = min(INSTANCES_MAX, self._max_size // _RECORD_MIN_BYTES)
         asked = query.question[0]
         self._name = asked.name
         self._type = asked.rdtype if asked.rdclass == RdataClass.IN else RdataType.NONE
@@ -105,8 +112,46 @@ class Question:
         """The answer for an alias of a group."""
         response = self._response(Rcode.NOERROR if addresses else Rcode.NXDOMAIN)
         response.flags |= dns.flags.AA
-        records = (_record(self._name, each) for each in map(_address, addresses[:INSTANCES_MAX]) if each)
+        records = (
+            _record(self._name, each) for each in map(_address, addresses[: self.instances_max]) if each
+        )
         response.answer += [each for each in records if self._type in (each.rdtype, RdataType.ANY)]
+        return self._wire(response)
+
+    @property
+    def reversed_address(self) -> str:
+        """The address whose name is asked for; "": this is another question."""
+        with suppress(dns.exception.DNSException, ValueError):
+            return dns.reversename.to_address(self._name) if self._type == RdataType.PTR else ""
+        return ""
+
+    def pointer(self, name: str) -> bytes:
+        """The answer to a reverse lookup; a refusal if `name` is empty or invalid."""
+        with suppress(dns.exception.DNSException):
+            if name:
+                response = self._response(Rcode.NOERROR)
+                response.answer.append(_leading(self._name, RdataType.PTR, dns.name.from_text(name)))
+                return self._wire(response)
+        return self.refusal()
+
+    def onward(self, instances: Sequence[ServiceInstance]) -> bytes:
+        """The query for the first host name among the instances, if the answer is a CNAME record; otherwise empty."""
+        wants_address = self._type in (RdataType.A, RdataType.AAAA, RdataType.CNAME)
+        if wants_address and not any(_address(each.address) for each in instances):
+            for each in instances:
+                with suppress(dns.exception.DNSException):
+                    if each.address:
+                        return dns.message.make_query(each.address, self._type, payload=_PAYLOAD).to_wire()
+        return b""
+
+    def canonical(self, onward: bytes, answer: bytes) -> bytes:
+        """A CNAME record, followed by the records in the answer to `onward`: stub resolvers do not ask again."""
+        asked, response = dns.message.from_wire(onward), self._response(Rcode.NOERROR)
+        response.flags |= dns.flags.AA
+        response.answer.append(_leading(self._name, RdataType.CNAME, asked.question[0].name))
+        with suppress(dns.exception.DNSException, ValueError):
+            if self._type != RdataType.CNAME and asked.is_response(found := dns.message.from_wire(answer)):
+                response.answer += [each for each in found.answer if each not in response.answer]
         return self._wire(response)
 
     def refusal(self) -> bytes:
@@ -129,7 +174,7 @@ class Question:
         """The answer for a name of ours. `instances`: those of its service; of many, the first ones are named."""
         if self._query.edns > 0:
             return self._wire(self._response(Rcode.BADVERS))
-        found = self.selected(instances)[:INSTANCES_MAX]
+        found = self.selected(instances)[: self.instances_max]
         addresses = [address for each in found if (address := _address(each.address))]
         labels = [each.lower() for each in self._labels]
         if labels[1:] == ["addr"]:
@@ -143,6 +188,7 @@ class Question:
         if self._type in (RdataType.SRV, RdataType.ANY) and not self.node:
             for each in found:
                 self._add_srv(response, each)
+            response.additional[:] = {each.name: each for each in response.additional}.values()
         records = (
             _APEX[self._zone]
             if self._name == self._zone
@@ -164,12 +210,12 @@ class Question:
             response.answer.append(
                 dns.rrset.from_text(self._name, _TTL, "IN", "SRV", f"1 1 {instance.port} {target}")
             )
-            if address and all(each.name != target for each in response.additional):
+            if address:
                 response.additional.append(_record(target, address))
 
     def _response(self, code: Rcode) -> dns.message.Message:
         response = dns.message.make_response(
-            self._query, recursion_available=True, our_payload=_DATAGRAM_MAX, pad=0
+            self._query, recursion_available=True, our_payload=_PAYLOAD, pad=0
         )
         response.set_rcode(code)
         return response
@@ -181,6 +227,13 @@ class Question:
 def _without_datacenter(labels: list[str]) -> tuple[list[str], str]:
     """The labels of a name below `consul.` up to its kind, and its datacenter."""
     datacenter = ""
+    if (
+        len(labels) > 2
+        and labels[-1] == "dc"
+        and labels[-3] in _CONSUL_KINDS
+        and labels[-2] not in _CONSUL_KINDS
+    ):
+        labels = labels[:-1]
     if len(labels) > 1 and labels[-1] not in _CONSUL_KINDS and labels[-2] in _CONSUL_KINDS:
         *labels, datacenter = labels
     return ([*labels, "service"] if labels and labels[-1] in _PROTOCOLS else labels), datacenter
@@ -195,8 +248,9 @@ def _service_in(labels: list[str]) -> tuple[str, str, str]:
         return "", "", ""
     *before, name, _ = labels
     tag = ".".join(before)
-    if tag.startswith("_") and name.startswith("_"):
-        name, tag = tag[1:], "" if name.lower() in _PROTOCOLS else name[1:]
+    first, has_tag, second = f"{tag}.{name}".partition("._")
+    if first.startswith("_") and has_tag:
+        name, tag = first[1:], "" if f"_{second.lower()}" in _PROTOCOLS else second
     return name, namespace, tag.lower()
 
 
@@ -209,3 +263,7 @@ def _address(text: str) -> Address | None:
 
 def _record(name: dns.name.Name, address: Address) -> dns.rrset.RRset:
     return dns.rrset.from_text(name, _TTL, "IN", "A" if address.version == 4 else "AAAA", str(address))
+
+
+def _leading(name: dns.name.Name, kind: RdataType, target: dns.name.Name) -> dns.rrset.RRset:
+    return dns.rrset.from_text(name, _TTL, "IN", kind, str(target))
