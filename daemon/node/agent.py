@@ -35,9 +35,8 @@ from daemon.node.config import NodeConfig
 from daemon.node.consul.front import ConsulFront
 from daemon.node.csi.manager import CSIManager
 from daemon.node.devices.manager import DeviceManager
-from daemon.node.dns.aliases import Aliases
 from daemon.node.dns.lookup import Lookup
-from daemon.node.dns.responder import Responder
+from daemon.node.dns.standby import Standby
 from daemon.node.drivers.manager import DriverManager, SupervisorFactory
 from daemon.node.env.taskenv import host_environment
 from daemon.node.fingerprint import Fingerprints, make_node
@@ -175,6 +174,7 @@ class NodeAgent:
         self._loops.spawn(self._volumes.start(), "volumes")
         await self._drivers.start()
         await self._loops.drain()
+        await self._standby.take_over()
         if self.config.dns is not None:
             self.names.open(*self.config.dns, self._machine.networks, self._view().host_ip)
         if self.config.consul.serve:
@@ -188,6 +188,7 @@ class NodeAgent:
         for name, loop in (
             ("servers", self._servers.run),
             ("local state", self._store.run),
+            ("DNS standby", self._standby.run),
             ("reports", self._reporter.run),
             ("watch", self._run_watch),
             ("templates", self._watcher.run),
@@ -214,7 +215,8 @@ class NodeAgent:
         self._probes = Fingerprints(config, self._probe_kinds, self._heartbeat.changed)
         self._migration = Migration(identity, self._server, self.runners, self._machine)
         self._lookup = Lookup(identity, self._server)
-        self.names = Responder(self._lookup, Aliases(self.runners.values, self._lookup))
+        self._standby = Standby(config, self._lookup, self.runners.values)
+        self.names = self._standby.names
         self._collector = Collector(
             self.runners,
             store=self._store,
@@ -279,6 +281,7 @@ class NodeAgent:
             rebooted=self._machine.rebooted,
             now_ns=self._machine.clock.now_ns,
             random_=self._random,
+            consul=lambda: self.names.consul.agent if self.names.consul else None,
             serve_api=self._serve_api,
         )
 
@@ -370,7 +373,7 @@ class NodeAgent:
         await self._loops.close()
         if self._has_parts:
             await self._allocations.close()
-            await self.names.close()
+            await self._standby.close()
             if self._consul is not None:
                 self._consul.close()
             await self._volumes.close()

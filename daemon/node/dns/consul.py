@@ -25,8 +25,8 @@ class ConsulNames:
 
     def __init__(self, lookup: Lookup, namespaces: tuple[str, ...], agent: LocalAgent) -> None:
         self._lookup = lookup
-        self._namespaces = namespaces
-        self._agent = agent
+        self.namespaces = namespaces
+        self.agent = agent
 
     async def find(self, question: Question, expiry: Expiry) -> Instances | None:
         """None when that is not known, or when the name has an unknown datacenter."""
@@ -39,18 +39,28 @@ class ConsulNames:
         if found is None or not place:
             return found
         found = tuple(each for each in found if each.datacenter.lower() == place)
-        if found or place == self._agent.member.datacenter.lower():
+        if found or place == self.agent.member.datacenter.lower():
             return found
         members = await self._lookup.members(expiry) or ()
         return () if any(each.datacenter.lower() == place for each in members) else None
 
+    async def node_at(self, address: str) -> str:
+        """The name of the node with this address; "": there is none."""
+        members = by_name(await self._lookup.members(Expiry()) or ()).values()
+        names = (
+            f"{each.name}.node.{each.datacenter or self.agent.member.datacenter}.consul"
+            for each in members
+            if each.address == address
+        )
+        return next(names, "")
+
     async def _service(self, name: str, expiry: Expiry) -> Instances | None:
         members = await self._lookup.members(expiry) if name in OF_MEMBERS else ()
-        found = [each for each in own_services(self._agent, members or ()) if each.service_name == name]
+        found = [each for each in own_services(self.agent, members or ()) if each.service_name == name]
         if name == "vault":
             found = [await _resolved(each) for each in found]
         is_known = members is not None
-        for namespace in self._namespaces:
+        for namespace in self.namespaces:
             instances = await self._lookup.instances(namespace, name, expiry)
             is_known &= instances is not None
             found += [each for each in instances or () if not each.nomad_only]
@@ -62,7 +72,7 @@ class ConsulNames:
             return None
         return tuple(
             ServiceInstance(id=each.id, service_name="", address=each.address, datacenter=each.datacenter)
-            for each in by_name(each for each in members if each.name.lower() == name).values()
+            for each in by_name(each for each in members if name in (each.name.lower(), each.id)).values()
         )
 
 

@@ -10,7 +10,10 @@ from __future__ import annotations
 import asyncio
 import math
 from collections import OrderedDict
+from collections.abc import Iterable
 from dataclasses import dataclass, field
+
+from msgspec.structs import replace
 
 from daemon.api.templates import NODE_SOURCES, Found, SourceKind, SourcesRequest, Want
 from daemon.model.consul import CatalogMember
@@ -62,6 +65,18 @@ class Lookup:
         """All nodes and servers; None when no server has named them yet."""
         found = await self._cached("", "", expiry)
         return found.members if found is not None and not found.is_refused else None
+
+    def known(self) -> tuple[tuple[str, str, Found], ...]:
+        """The last answer for each namespace and name."""
+        return tuple(
+            (*key, entry.found) for key, entry in sorted(self._cache.items()) if entry.found is not None
+        )
+
+    def adopt(self, known: Iterable[tuple[str, str, Found]]) -> None:
+        """Use the answers of an earlier agent until a server gives new ones."""
+        for namespace, name, found in known:
+            # the servers may have been founded again since, so the index says nothing
+            self._cache[namespace, name] = _CacheEntry(replace(found, index=-1))
 
     async def _cached(self, namespace: str, name: str, expiry: Expiry | None) -> Found | None:
         entry = self._cache.pop((namespace, name), None) or _CacheEntry()

@@ -14,9 +14,9 @@ import logging
 import random
 import socket
 from collections import Counter
-from collections.abc import Container, Coroutine, Mapping
+from collections.abc import Callable, Container, Coroutine, Mapping, Sequence
 from contextlib import ExitStack, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -25,13 +25,15 @@ from daemon.node.dns.aliases import Aliases
 from daemon.node.dns.lookup import TTL_S, Expiry, Lookup
 from daemon.node.dns.recent import RecentAnswers, Rotation
 from daemon.node.dns.upstream import Upstream, read_message, write_message
-from daemon.node.network.kinds import AllNetworks
 from daemon.node.network.sockets import bound
 from daemon.node.services.loopback import substituted, substitutes
 from daemon.rpc.transport.preauth_limit import files_for_others
 
 if TYPE_CHECKING:
+    from daemon.model.service import ServiceInstance
     from daemon.node.dns.consul import ConsulNames
+    from daemon.node.dns.zone import Question
+    from daemon.node.network.kinds import AllNetworks
 
 log = logging.getLogger("encamp.dns")
 
@@ -45,6 +47,10 @@ _RETRY_S = 1.0
 #: timeout of one query over TCP, with its answer.
 _TCP_TIMEOUT_S = 15.0
 _QUERY_MAX = 1232
+#: an answer with more instances takes so long that a thread builds it, in one order only.
+_QUICK_MAX = 80
+#: how many CNAME records are followed for one query.
+_ALIASES_MAX = 3
 _LOOPBACK = ipaddress.IPv4Network("127.0.0.0/8")
 
 
@@ -59,6 +65,18 @@ class Port:
     substitutes: Mapping[str, str] = field(default_factory=dict)
 
 
+@dataclass(eq=False)
+class Listener:
+    """The sockets of one address and port."""
+
+    tcp: socket.socket
+    udp: socket.socket
+    how: Port
+    #: an earlier agent has opened it, and this one has not asked for it yet.
+    is_inherited: bool = False
+    loops: list[asyncio.Task[None]] = field(default_factory=list)
+
+
 class Responder:
     """The node's DNS server. Owned by the node agent."""
 
@@ -68,7 +86,11 @@ class Responder:
         self._upstream = Upstream()
         self._recent = RecentAnswers()
         self._scope = Scope("dns")
-        self._sockets = ExitStack()
+        #: by address and port.
+        self.listeners: dict[tuple[str, int], Listener] = {}
+        #: set when a name of ours or an alias is asked for.
+        self.is_used = asyncio.Event()
+        self._building = asyncio.Lock()
         self._busy: Counter[str] = Counter()
         self._is_loaded = False
         #: the port on the loopback interface; 0: nothing is answered there.
@@ -90,28 +112,41 @@ class Responder:
 
     def listen(self, address: str, port: int, how: Port, setting: str, *, must_exist: bool = False) -> int:
         """Returns the port; 0: it cannot be used, which is only logged, with the setting that changes it."""
-        try:
-            with ExitStack() as opened:
-                tcp = opened.enter_context(bound(socket.SOCK_STREAM, address, port, must_exist=must_exist))
-                port = int(tcp.getsockname()[1])
-                udp = opened.enter_context(bound(socket.SOCK_DGRAM, address, port))
-                self._sockets.push(opened.pop_all())
-        except OSError as error:
-            log.info("cannot serve DNS at %s:%d: %s; set %s", address, port, error.strerror, setting)
-            return 0
-        if port == 53:
-            self._upstream.own.add(address)
+        listener = self.listeners.get((address, port))
+        if listener is not None and listener.is_inherited:
+            listener.how, listener.is_inherited = how, False
+        else:
+            try:
+                with ExitStack() as opened:
+                    tcp = opened.enter_context(
+                        bound(socket.SOCK_STREAM, address, port, must_exist=must_exist)
+                    )
+                    port = int(tcp.getsockname()[1])
+                    udp = opened.enter_context(bound(socket.SOCK_DGRAM, address, port))
+                    opened.pop_all()
+            except OSError as error:
+                log.info("cannot serve DNS at %s:%d: %s; set %s", address, port, error.strerror, setting)
+                return 0
+            self.serve(Listener(tcp, udp, how))
         if self.local is None and address.startswith("127."):
             self.local = address, port
-        self._scope.keep("DNS", partial(self._receive, udp, how), address)
-        self._scope.keep("DNS", partial(self._accept, tcp, how), address)
         log.info("DNS is answered at %s:%d", address, port)
         return port
 
-    async def _receive(self, udp: socket.socket, port: Port) -> None:
-        loop = asyncio.get_running_loop()
+    def serve(self, listener: Listener) -> None:
+        """Answer at sockets that are open already, and own them."""
+        address, port = listener.udp.getsockname()
+        self.listeners[address, port] = listener
+        if port == 53:
+            self._upstream.own.add(address)
+        for loop in (self._receive, self._accept):
+            listener.loops.append(self._scope.keep("DNS", partial(loop, listener), address))
+
+    async def _receive(self, listener: Listener) -> None:
+        loop, udp = asyncio.get_running_loop(), listener.udp
         while True:
             query, sender = await loop.sock_recvfrom(udp, _QUERY_MAX)
+            port = listener.how
             # other machines can send packets to the bridge's address, too
             if ipaddress.IPv4Address(sender[0]) in port.clients:
                 if answer := self._recent.answer(port, query, loop.time()):
@@ -120,16 +155,16 @@ class Responder:
                     self._admit(sender[0], self._serve_datagram(udp, query, sender, port))
             await asyncio.sleep(0)
 
-    async def _accept(self, tcp: socket.socket, port: Port) -> None:
+    async def _accept(self, listener: Listener) -> None:
         # one at a time: asyncio's own server opens a hundred before it lets us refuse the first
         while True:
             try:
-                connection, sender = await asyncio.get_running_loop().sock_accept(tcp)
+                connection, sender = await asyncio.get_running_loop().sock_accept(listener.tcp)
             except OSError as error:
                 log.warning("a connection for DNS was not accepted: %s", error)
                 await asyncio.sleep(_RETRY_S)
                 continue
-            self._connected(connection, sender[0], port)
+            self._connected(connection, sender[0], listener.how)
             await asyncio.sleep(0)
 
     def _connected(self, connection: socket.socket, client: str, port: Port) -> None:
@@ -174,8 +209,10 @@ class Responder:
                     await write_message(writer, answer)
                 await asyncio.sleep(0)
 
-    async def _answer(self, query: bytes, client: str, port: Port, *, is_stream: bool) -> bytes:
-        """The answer; empty when there is none."""
+    async def _answer(
+        self, query: bytes, client: str, port: Port, *, is_stream: bool, depth: int = 0
+    ) -> bytes:
+        """The answer; empty when there is none. `depth`: how many CNAME records have led to this query."""
         if not self._is_loaded:
             # the library needs a tenth of a second to load, and many nodes are never asked
             await asyncio.to_thread(importlib.import_module, "daemon.node.dns.zone")
@@ -188,12 +225,16 @@ class Responder:
             return bad.answer
         if not question.is_ours:
             if not port.forwards:
+                if self.consul is not None and (address := question.reversed_address):
+                    return question.pointer(await self.consul.node_at(address))
                 return question.refusal()
-            if self._aliases is not None:
+            if self._aliases is not None and not depth:
                 own = await self._aliases.find(client, question.name, port.substitutes)
                 if own is not None:
+                    self.is_used.set()
                     return question.addresses(random.sample(own, len(own)))
             return await self._upstream.forward(query, is_stream=is_stream) or question.failure()
+        self.is_used.set()
         now_s = asyncio.get_running_loop().time
         expiry = Expiry(now_s() + TTL_S)
         if question.is_consul and self.consul is not None:
@@ -207,15 +248,41 @@ class Responder:
         if found is None:
             return question.failure()
         wanted = question.selected(substituted(found, port.substitutes))
-        answers = Rotation(random.sample(wanted, len(wanted)), question.answer)
-        if not is_stream:
+        answers = await self._answers(question, random.sample(wanted, len(wanted)), client, port, depth)
+        if not (is_stream or depth):
             self._recent.keep(port, query, answers, now_s(), expiry.at_s)
         return answers.answer(query)
+
+    async def _answers(
+        self, question: Question, wanted: Sequence[ServiceInstance], client: str, port: Port, depth: int
+    ) -> Rotation:
+        if depth < _ALIASES_MAX and (onward := question.onward(wanted)):
+            found = await self._answer(
+                onward, client, replace(port, forwards=True), is_stream=False, depth=depth + 1
+            )
+            answer = question.canonical(onward, found)
+        elif min(len(wanted), question.instances_max) > _QUICK_MAX:
+            async with self._building:
+                answer = await asyncio.to_thread(question.answer, wanted)
+        else:
+            return Rotation(wanted, question.answer)
+        return Rotation((), lambda _: answer)
+
+    async def drop(self, is_meant: Callable[[Listener], bool]) -> None:
+        """Close some listeners."""
+        for place, listener in list(self.listeners.items()):
+            if is_meant(listener):
+                for each in listener.loops:
+                    each.cancel()
+                await asyncio.wait(listener.loops)
+                listener.tcp.close()
+                listener.udp.close()
+                del self.listeners[place]
 
     async def close(self) -> None:
         """Stop listening. Idempotent."""
         await self._scope.close()
-        self._sockets.close()
+        await self.drop(lambda _: True)
 
 
 def _send(udp: socket.socket, answer: bytes, client: tuple[str, int]) -> None:

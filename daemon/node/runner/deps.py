@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from daemon.model.alloc import Allocation
+from daemon.model.consul import LocalAgent
 from daemon.model.service import ServiceInstance
 from daemon.node.artifacts.fetcher import Fetcher
 from daemon.node.csi.manager import CSIManager
@@ -68,5 +69,7 @@ class RunnerDeps(msgspec.Struct, frozen=True, kw_only=True):
     rebooted: bool
     now_ns: Callable[[], int]
     random_: random.Random
+    #: the agent as Consul's clients see it; None: it does not serve them.
+    consul: Callable[[], LocalAgent | None] = lambda: None
     #: None: tasks get no API socket.
     serve_api: ServeApi | None = None

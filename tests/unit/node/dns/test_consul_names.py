@@ -6,12 +6,13 @@ import socket
 
 import dns.asyncquery
 import dns.message
+import dns.rrset
 
 from daemon.api.templates import Found, SourceKind, SourcesResponse
 from daemon.config.vault import VaultSettings
 from daemon.model.consul import CatalogMember, ConsulSettings
 from daemon.model.service import Health
-from daemon.node.dns import lookup
+from daemon.node.dns import lookup, upstream
 from daemon.node.dns.recent import RecentAnswers, Rotation
 from tests.support.dnskit import instance, told
 from tests.support.nodekit import Server, running
@@ -28,6 +29,10 @@ SERVICES = {
         instance("10.0.0.3", datacenter="dc1", status=Health.FAILING),
         instance("10.0.0.4", datacenter="dc1", nomad_only=True),
     ),
+    ("default", "managed"): (instance("db.example"),),
+    ("default", "chained"): (instance("db.service.consul"),),
+    ("default", "circle"): (instance("circle.service.consul"),),
+    ("default", "many"): tuple(instance(f"10.0.1.{number}") for number in range(100)),
     ("shared", "db"): (instance("10.0.0.5"),),
     ("team", "web"): (instance("10.0.0.6"),),
 }
@@ -37,6 +42,16 @@ ANSWERS = {
     ("v1.2.web.service.consul", "A"): ["10.0.0.1"],
     ("web.service.dc2.consul", "A"): ["10.0.0.2"],
     ("db.service.consul", "A"): ["10.0.0.5"],
+    ("web.service.dc2.dc.consul", "A"): ["10.0.0.2"],
+    ("alpha.lan.node.dc1.dc.consul", "A"): ["10.1.0.1"],
+    ("_web._v1.2.service.consul", "SRV"): [FIRST],
+    ("managed.service.consul", "A"): ["192.0.2.7", "db.example."],
+    ("managed.service.consul", "CNAME"): ["db.example."],
+    ("chained.service.consul", "A"): ["10.0.0.5", "db.service.consul."],
+    ("circle.service.consul", "A"): ["circle.service.consul."],
+    ("many.service.consul", "A"): sorted(f"10.0.1.{number}" for number in range(100)),
+    ("1.0.1.10.in-addr.arpa", "PTR"): ["Alpha.lan.node.dc1.consul."],
+    ("9.0.1.10.in-addr.arpa", "PTR"): "REFUSED",
     ("_web._tcp.consul", "SRV"): [FIRST, "1 1 81 0a000002.addr.dc2.consul."],
     ("_web._tcp.service.dc1.consul", "SRV"): [FIRST],
     ("0a000001.addr.dc1.consul", "A"): ["10.0.0.1"],
@@ -75,10 +90,18 @@ def serving(**changes):
 
 
 async def find(port, name, kind="A"):
-    return told(await dns.asyncquery.udp(dns.message.make_query(name, kind), "127.0.0.1", 30, port))
+    return told(
+        await dns.asyncquery.udp(dns.message.make_query(name, kind, payload=4096), "127.0.0.1", 30, port)
+    )
 
 
 async def test_the_names_of_consul(data_dir, monkeypatch):
+    async def forward(_, query, *, is_stream):
+        answer = dns.message.make_response(dns.message.from_wire(query))
+        answer.answer.append(dns.rrset.from_text("db.example.", 5, "IN", "A", "192.0.2.7"))
+        return answer.to_wire()
+
+    monkeypatch.setattr(upstream.Upstream, "forward", forward)
     monkeypatch.setattr(lookup, "TTL_S", 3600)
     async with running(data_dir, Catalog(), **serving()) as agent:
         port = int(agent.node.attributes["consul.dns.port"])

@@ -62,7 +62,19 @@ def test_what_does_not_fit_into_a_datagram_comes_over_tcp():
     short = answered("web.service.encamp", "SRV", many)
     assert short.flags & dns.flags.TC and short.answer
     whole = answered("web.service.encamp", "SRV", many, is_stream=True)
-    assert len(told(whole)) == len(whole.additional) == INSTANCES_MAX
+    assert len(told(whole)) == len(whole.additional) == 200
+
+
+def test_a_datagram_is_as_large_as_the_client_allows():
+    many = [instance(f"10.0.{number >> 8}.{number & 255}") for number in range(1100)]
+
+    def count(kind, instances):
+        query = dns.message.make_query("web.service.encamp", kind, payload=8192 if kind == "SRV" else 65535)
+        answer = dns.message.from_wire(Question(query.to_wire(), is_stream=False).answer(instances))
+        return len(told(answer)), len(answer.additional)
+
+    assert count("SRV", many[:80]) == (80, 80)
+    assert count("A", many) == (INSTANCES_MAX, 0)
 
 
 @settings(max_examples=examples(160, 500))
