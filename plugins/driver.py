@@ -142,6 +142,7 @@ class TaskConfig(msgspec.Struct, frozen=True, kw_only=True):
     task_dir: ALLOC/TASK: the task's own directory, with `local`, `secrets` and `tmp` inside.
     devices: for the devices that the task has; empty: it has none. `env` contains these variables already. A driver
         that isolates its tasks has to add the nodes and the mounts.
+    restricted: the namespace is restricted, so the task must not get what others have left on the node, such as images.
     """
 
     id: str
@@ -165,6 +166,7 @@ class TaskConfig(msgspec.Struct, frozen=True, kw_only=True):
     logs: LogConfig
     host_name_servers: tuple[str, ...] = ()
     engine_name_servers: tuple[str, ...] = ()
+    restricted: bool = False
 
     @property
     def network_namespace(self) -> str:

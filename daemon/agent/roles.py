@@ -40,6 +40,7 @@ def server_config(config: AgentConfig, data_dir: Path) -> ServerConfig:
         ),
         collect_interval_s=server.job_gc_interval_s,
         jobs_read_all_variables=server.jobs_read_all_variables,
+        job_max_priority=server.job_max_priority,
         acl=AclConfig(
             **msgspec.structs.asdict(config.acl),
             authoritative_region=server.authoritative_region,

@@ -15,7 +15,7 @@ class NamespacePutRequest(Write, frozen=True, kw_only=True):
     newer: ClassVar[dict[str, int]] = {"keeps_restricted": 3}
 
     spec: Namespace
-    #: the stored value of that field stays: the client does not know the field.
+    #: the client does not know `restricted`, so its stored value stays, and that of `max_priority` unless one is given.
     keeps_restricted: bool = False
 
 

@@ -104,7 +104,6 @@ _UNSUPPORTED: dict[str, tuple[Any, ...]] = {
     "server.data_dir": (),
     "server.job_default_priority": (50,),
     "server.job_max_count": (),
-    "server.job_max_priority": (100,),
     "server.non_voting_server": (False,),
     "client.cgroup_parent": (),
     "client.default_ineligible": (False,),

@@ -177,6 +177,11 @@ def _check_server(server: ServerSettings, layers: Layers, need: Need) -> None:
     issuer, message = server.oidc_issuer, "oidc_issuer must be an https or http URL without a query"
     is_valid = not issuer or (is_web_url(issuer) and "?" not in issuer)
     need(is_valid, "server.oidc_issuer", message, 'oidc_issuer = "https://encamp.example.com"')
+    need(
+        50 <= server.job_max_priority <= 100,
+        "server.job_max_priority",
+        "job_max_priority must be between 50 and 100",
+    )
     snapshot = server.snapshot
     if layers.get("server", "snapshot", "interval") or layers.get("server", "snapshot", "retain"):
         message = "backups need a directory"

@@ -111,6 +111,7 @@ class ServerSettings(Settings, frozen=True, kw_only=True):
     node_gc_threshold_s: float = 24 * 3600.0
     #: every job may read all variables of its namespace, as in Nomad without ACLs. -dev without ACLs: yes.
     jobs_read_all_variables: bool = False
+    job_max_priority: int = 100
     #: time after which an expired token is deleted.
     acl_token_gc_threshold_s: float = 3600.0
     #: the region whose namespaces, pools and ACL objects all others copy; empty: each has its own.

@@ -68,6 +68,8 @@ SERVER = block("server", "The server role, which stores the cluster's state and 
     Key("oidc_issuer", "string", "none",
         "The URL at which other programs reach `/.well-known/` of an agent's HTTP port. It becomes the claim `iss` "
         "in the identities of tasks. Set it on all servers of the region."),
+    Key("job_max_priority", "int", "`100`",
+        "The highest priority that a job may ask for, from 50 to 100. Stored jobs keep theirs. Set it on all servers."),
     Key("jobs_read_all_variables", "bool", "false; `-dev` without ACLs: true",
         "Let every job read all variables of its namespace, as Nomad does without ACLs. Set it on all servers."),
     Child("server_join", SERVER_JOIN), Child("snapshot", SNAPSHOT),

@@ -59,6 +59,7 @@ DROPPED: dict[str, tuple[str, ...]] = {
         "VersionTag",
         "RevertsTo",
         "SubmittedBy",
+        "Restricted",
         "Commit",
         "DeniedHostVolumes",
         "NomadTokenID",

@@ -35,6 +35,7 @@ _JOB_SKIPPED = frozenset(
         "reverts_to",
         "submit_time_ns",
         "submitted_by",
+        "restricted",
         "commit",
         "create_index",
         "modify_index",

@@ -28,7 +28,7 @@ _CAPABILITIES = BlockDef("capabilities", keys(**dict.fromkeys(Capabilities.__str
 _POOL_LIMITS = BlockDef("node_pool_config", keys(default="string", allowed="strings", denied="strings"))
 _NAMESPACE = BlockDef(
     "namespace",
-    keys(name="string", description="string", quota="string", restricted="bool"),
+    keys(name="string", description="string", quota="string", restricted="bool", max_priority="int"),
     (Child("meta", None), Child("capabilities", _CAPABILITIES), Child("node_pool_config", _POOL_LIMITS)),
 )
 _SCHEDULER = BlockDef(

@@ -280,6 +280,7 @@ def _by_name(key: _Groups) -> dict[str, TaskGroup]:
 
 
 SUBMITTER_SINCE = 3
+RESTRICTED_SINCE = 4
 
 
 class Job(Wire, frozen=True, kw_only=True):
@@ -338,6 +339,9 @@ class Job(Wire, frozen=True, kw_only=True):
     commit: str = ""
     #: set by the servers: the sources of type `csi` for which its submitter may not mount a host volume.
     denied_host_volumes: tuple[str, ...] = ()
+    #: set by the servers: whether its namespace was restricted when this version was accepted; None: it was accepted
+    #: before RESTRICTED_SINCE, and keeps the limits of that time. Not in `newer`: older nodes must still run the job.
+    restricted: bool | None = None
     create_index: int = 0
     modify_index: int = 0
     job_modify_index: int = 0

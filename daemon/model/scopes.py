@@ -17,6 +17,10 @@ DEFAULT = "default"
 #: the pool that includes every node, in addition to the node's own pool.
 ALL = "all"
 BUILT_IN_POOLS = (ALL, DEFAULT)
+#: the default priority of jobs, and so the highest one that evicts no job which has not lowered its own.
+RESTRICTED_PRIORITY_MAX = 50
+#: the `reason` of an error for work that its namespace does not allow.
+NAMESPACE_LIMIT = "namespace_limit"
 POOL_NAME = re.compile(r"[A-Za-z0-9_-]{1,128}")
 
 
@@ -44,7 +48,7 @@ class Namespace(Wire, frozen=True, kw_only=True):
 
     newer: ClassVar[dict[str, int]] = dict.fromkeys(
         ("quota", "capabilities", "node_pool_configuration", "restricted"), 3
-    )
+    ) | {"max_priority": 4}
 
     name: str
     description: str = ""
@@ -55,6 +59,8 @@ class Namespace(Wire, frozen=True, kw_only=True):
     node_pool_configuration: PoolLimits | None = None
     #: its jobs may use only what cannot reach the host.
     restricted: bool = False
+    #: the highest priority of its jobs; 0: RESTRICTED_PRIORITY_MAX if it is restricted, and otherwise any.
+    max_priority: int = 0
     create_index: int = 0
     modify_index: int = 0
 
@@ -62,6 +68,11 @@ class Namespace(Wire, frozen=True, kw_only=True):
     def default_pool(self) -> str:
         """The node pool of jobs that name none."""
         return (self.node_pool_configuration and self.node_pool_configuration.default) or DEFAULT
+
+    @property
+    def priority_limit(self) -> int:
+        """The highest priority that its jobs may have; 0: any."""
+        return self.max_priority or (RESTRICTED_PRIORITY_MAX if self.restricted else 0)
 
     def may_use(self, pool: str) -> bool:
         """Whether its jobs and volumes may ask for the node pool."""

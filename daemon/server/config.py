@@ -65,6 +65,7 @@ class ServerConfig(msgspec.Struct, frozen=True, kw_only=True):
     collect_interval_s: float = 300.0
     #: every job may read all variables of its namespace.
     jobs_read_all_variables: bool = False
+    job_max_priority: int = 100
     limits: Limits = Limits()
     acl: AclConfig = AclConfig()
     #: without ACLs, HTTP requests may do everything.

@@ -114,6 +114,7 @@ class ServerContext:
         self.region = region
         #: every job may read all variables of its namespace.
         self.jobs_read_all_variables = False
+        self.job_max_priority = 100
         self.has_acls = False
         self.is_http_open = False
         self.oidc_issuer = ""

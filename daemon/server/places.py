@@ -11,22 +11,30 @@ from collections.abc import Iterator
 from msgspec.structs import replace
 
 from daemon.api.rights import Rights
-from daemon.jobspec.rules.limits import check_limits, pool_refusal
+from daemon.jobspec.rules.limits import check_limits, pool_refusal, priority_refusal
 from daemon.model.errors import InvalidInput
-from daemon.model.job import Job
-from daemon.model.scopes import ALL, Namespace
+from daemon.model.job import RESTRICTED_SINCE, Job
+from daemon.model.scopes import ALL, NAMESPACE_LIMIT, Namespace
 from daemon.model.volume import MKDIR, DynamicVolume
+from daemon.server.context import ServerContext
 from daemon.state.state import State
 
 
-def check_places(state: State, job: Job, rights: Rights) -> list[str]:
-    """All reasons why the job may not run where it asks to."""
+def marked(state: State, job: Job) -> Job:
+    """The job with the mark by which schedulers and nodes know that its namespace is restricted."""
+    space = state.scopes.namespace(job.namespace)
+    is_known = space is not None and state.feature_level >= RESTRICTED_SINCE
+    return replace(job, restricted=space.restricted if space and is_known else None)
+
+
+def check_places(state: State, job: Job, rights: Rights, *, is_stored: bool = False) -> list[str]:
+    """All reasons why the job may not run where it asks to. `is_stored`: it is the current version."""
     space = state.scopes.namespace(job.namespace)
     if space is None:
         known = ", ".join(filter(rights.has_any, state.scopes.namespaces())) or "none that you may use"
         # programs match on "nonexistent namespace" and "nonexistent node pool"
         return [f"namespace: nonexistent namespace {job.namespace!r}; there are: {known}"]
-    problems = beyond_limits(state, job, space)
+    problems = beyond_limits(state, job, space, is_stored=is_stored)
     if state.scopes.node_pool(job.node_pool) is None and not pool_refusal(space, job.node_pool):
         pools = (each for each in state.scopes.node_pools() if rights.has("read-node-pool", each))
         known = ", ".join(each for each in pools if not pool_refusal(space, each)) or "none that you may read"
@@ -34,12 +42,46 @@ def check_places(state: State, job: Job, rights: Rights) -> list[str]:
     return problems
 
 
-def beyond_limits(state: State, job: Job, space: Namespace) -> list[str]:
-    """What the job uses, and the namespace does not allow."""
-    problems = [str(each) for each in check_limits(job, space)]
+def beyond_limits(state: State, job: Job, space: Namespace, *, is_stored: bool) -> list[str]:
+    """What the job uses, and the namespace does not allow. An upgrade adds no limit to a job that does not change."""
+    is_exempt = is_stored and job.restricted is None
+    problems = [str(each) for each in check_limits(job, space, is_exempt=is_exempt)]
     if space.restricted:
         problems += _host_paths(state, job)
+    if space.restricted and not is_exempt:
+        problems += memory_beyond_quota(state, job)
     return problems
+
+
+def memory_beyond_quota(state: State, job: Job) -> Iterator[str]:
+    """The tasks that may use more memory than a whole quota has, because it does not limit `memory_max`."""
+    quota = state.scopes.quota_of(job.namespace)
+    if quota is None or "memory" not in quota.limits or "memory_max" in quota.limits:
+        return
+    most = quota.limits["memory"]
+    for task in (task for group in job.task_groups for task in group.tasks):
+        if not 0 <= task.resources.memory_max_mb <= most:
+            yield (
+                f'task "{task.name}": memory_max = {task.resources.memory_max_mb} exceeds the {most} MB of memory in '
+                f'quota "{quota.name}"; set at most {most}, or give the quota a memory_max'
+            )
+
+
+def require_priority(context: ServerContext, namespace: str, priority: int, what: str) -> None:
+    """For the priority that a request gives to an evaluation or a launch. Raises: InvalidInput."""
+    if not 0 <= priority <= context.job_max_priority:
+        raise InvalidInput(
+            f"{what} must be between 1 and {context.job_max_priority} inclusively, not {priority}"
+        )
+    space = context.state.scopes.namespace(namespace)
+    if space is not None and (why := priority_refusal(space, priority)):
+        raise refusal(f"{what} was refused", [why], is_limit=True)
+
+
+def refusal(what: str, problems: list[str], *, is_limit: bool) -> InvalidInput:
+    """The error for work that is not accepted. `is_limit`: its namespace forbids it, which the audit log records."""
+    details = {"reason": NAMESPACE_LIMIT} if is_limit else {}
+    return InvalidInput(f"{what}: " + "; ".join(problems), problems=problems, **details)
 
 
 def _host_paths(state: State, job: Job) -> Iterator[str]:
@@ -56,8 +98,11 @@ def _host_paths(state: State, job: Job) -> Iterator[str]:
 
 def require_places(state: State, job: Job, rights: Rights, what: str) -> None:
     """For more work from a stored version, which may be older than a limit. Raises: InvalidInput."""
-    if problems := check_places(state, job, rights):
-        raise InvalidInput(f"job {job.id!r} was not {what}: " + "; ".join(problems), problems=problems)
+    current = state.job(*job.key)
+    if problems := check_places(
+        state, job, rights, is_stored=current is not None and current.version == job.version
+    ):
+        raise refusal(f"job {job.id!r} was not {what}", problems, is_limit=True)
 
 
 def limited_volume(state: State, space: Namespace, wanted: DynamicVolume) -> DynamicVolume:
@@ -68,5 +113,5 @@ def limited_volume(state: State, space: Namespace, wanted: DynamicVolume) -> Dyn
     if space.restricted and (wanted.host_path or wanted.plugin_id != MKDIR):
         why = f"namespace {space.name!r} is restricted: it allows no host path, and only the plugin {MKDIR}"
     if why:
-        raise InvalidInput(f'volume "{wanted.name}" was refused: {why}')
+        raise refusal(f'volume "{wanted.name}" was refused', [why], is_limit=True)
     return replace(wanted, node_pool=pool)

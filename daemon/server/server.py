@@ -131,6 +131,7 @@ class Server:
         self._grace = GracePeriod(has_restarted=bool(log_.cluster_id))
         self.context = ServerContext(log_.state, log_.propose, clock, ids, region=self.config.region)
         self.context.jobs_read_all_variables = self.config.jobs_read_all_variables
+        self.context.job_max_priority = self.config.job_max_priority
         self.context.has_acls = self.config.acl.enabled
         self.context.is_http_open = self.config.is_http_open and not self.config.acl.enabled
         self.context.oidc_issuer = self.config.oidc_issuer

@@ -13,7 +13,7 @@ VERSIONS_KEPT = 6
 
 def same_spec(one: Job, other: Job) -> bool:
     """True when both ask for the same; status, stable, version, tag, indexes and submit time do not count."""
-    return _bare(one) == _bare(other)
+    return _bare(one) == _bare(other) and {one.restricted, other.restricted} != {True, False}
 
 
 def as_launched(stored: Job | None, spec: Job) -> Job:
@@ -79,6 +79,7 @@ def _bare(job: Job) -> Job:
         submit_time_ns=0,
         submitted_by="",
         commit="",
+        restricted=None,
         create_index=0,
         modify_index=0,
         job_modify_index=0,

@@ -52,7 +52,10 @@ class Images:
         #: image id -> ids of the tasks that use it.
         self._users: dict[str, set[str]] = {}
         #: image id -> names under which this driver has pulled or loaded it.
-        self._pulled: dict[str, list[str]] = self._load()
+        self._pulled: dict[str, list[str]] = self._load(record)
+        #: image id -> the restricted namespaces that have pulled it, and so have shown that they may read it.
+        self._readers_record = record.with_suffix(".readers")
+        self._readers = self._load(self._readers_record)
         self._removals: dict[str, asyncio.TimerHandle] = {}
         self._removing: dict[str, asyncio.Task[None]] = {}
 
@@ -74,6 +77,7 @@ class Images:
         force: bool,
         auth: Callable[[], Awaitable[str]],
         is_loaded: bool = False,
+        namespace: str = "",
         timeout_s: float,
         activity_timeout_s: float,
         report: Report,
@@ -82,15 +86,16 @@ class Images:
 
         A local image is used as it is, unless its tag is `latest` (or missing) or a pull is forced. An image that was
         just loaded from a file (`is_loaded`) is always used. `auth` finds the credentials; it is called only for a
-        pull.
+        pull. `namespace`: a restricted one, for which a local image counts only if that namespace has pulled it.
         """
         found = await self.local_id(name)
+        is_foreign = bool(namespace) and namespace not in self._readers.get(found, ())
         wants_newest = force or split_image(name)[1] == DEFAULT_TAG
-        if not found or (wants_newest and not is_loaded):
+        if not found or is_foreign or (wants_newest and not is_loaded):
             try:
                 await self._pull_once(name, await auth(), timeout_s, activity_timeout_s, report)
             except DriverError as error:
-                if not found:
+                if not found or is_foreign:
                     raise
                 raise DriverError(
                     f"{error.message}. {_use_local(name, force)}", recoverable=error.recoverable
@@ -102,6 +107,9 @@ class Images:
                 )
             if found != before:
                 self._remember(found, full_name(name))
+            if namespace and namespace not in self._readers.setdefault(found, []):
+                self._readers[found].append(namespace)
+                self._write(self._readers_record, self._readers)
         self.hold(found, user)
         return found
 
@@ -195,6 +203,8 @@ class Images:
         if image_id not in self._users:
             self._pulled.pop(image_id, None)
             self._save()
+            if self._readers.pop(image_id, None):
+                self._write(self._readers_record, self._readers)
 
     async def _is_ours(self, name: str, image_id: str) -> bool:
         """True when the name still means this image. For its id: true when the image has no other name."""
@@ -219,24 +229,25 @@ class Images:
             names.append(name)
         self._save()
 
-    def _load(self) -> dict[str, list[str]]:
+    def _load(self, record: Path) -> dict[str, list[str]]:
         try:
-            return msgspec.json.decode(self._record.read_bytes(), type=dict[str, list[str]])
+            return msgspec.json.decode(record.read_bytes(), type=dict[str, list[str]])
         except FileNotFoundError:
             return {}
         except (OSError, msgspec.MsgspecError) as error:
-            self.logger.warning(
-                "cannot read %s (%s): images pulled before stay on this node", self._record, error
-            )
+            self.logger.warning("cannot read %s (%s): images pulled before stay on this node", record, error)
             return {}
 
     def _save(self) -> None:
-        fresh = self._record.with_suffix(".new")
+        self._write(self._record, self._pulled)
+
+    def _write(self, record: Path, content: dict[str, list[str]]) -> None:
+        fresh = record.with_suffix(".new")
         try:
-            fresh.write_bytes(msgspec.json.encode(self._pulled))
-            fresh.replace(self._record)
+            fresh.write_bytes(msgspec.json.encode(content))
+            fresh.replace(record)
         except OSError as error:
-            self.logger.warning("cannot write %s: %s", self._record, error)
+            self.logger.warning("cannot write %s: %s", record, error)
 
     async def close(self) -> None:
         """Cancel pulls, timers and removals."""

@@ -106,6 +106,7 @@ class Launcher:
         return await self.images.ensure(
             config.image,
             user=task.id,
+            namespace=task.namespace if task.restricted else "",
             force=config.force_pull and not config.load,
             is_loaded=bool(config.load) or not (self.renews_latest or config.force_pull),
             auth=lambda: self._credentials(task, config),

@@ -30,7 +30,7 @@ class ScriptChecks:
             def run(script, timeout_s=60):
                 argv = ("/bin/sh", "-c", script)
                 probe = Probe(type="script", host="", port=0, interval_s=1, timeout_s=timeout_s, argv=argv)
-                return run_script(lambda _: (bench.driver, task.id), probe)
+                return run_script(lambda _: (bench.driver, task.id), lambda _, argv: [*argv], probe)
 
             hanging = asyncio.ensure_future(run(hang))
             await until(lambda: len(_sleepers(seconds)) == 3)

@@ -24,6 +24,7 @@ def namespace(space: Namespace, *, color: bool) -> list[str]:
         ("Description", space.description),
         ("Quota", space.quota),
         ("Restricted", str(space.restricted).lower()),
+        ("Max Priority", str(space.priority_limit or "")),
         ("Enabled Drivers", ", ".join(may.enabled_task_drivers) or "*"),
         ("Disabled Drivers", ", ".join(may.disabled_task_drivers)),
         ("Enabled Network Modes", ", ".join(may.enabled_network_modes) or "*"),

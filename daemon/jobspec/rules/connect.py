@@ -157,7 +157,7 @@ def _check_gateway(gateway: Gateway, ports: _Ports, report: Report) -> None:
 def _check_name(report: Report, key: str, name: str, *, may_interpolate: bool) -> None:
     if not name:
         report.error(key, f"{key} is missing: the name of a service")
-    elif not SERVICE_NAME.match(name) and not (may_interpolate and "${" in name):
+    elif not SERVICE_NAME.match(name) and not (may_interpolate and report.defers(name)):
         report.error(
             key, f'"{name}" is not a valid service name', "name one service, in letters, digits and dashes"
         )
@@ -166,6 +166,8 @@ def _check_name(report: Report, key: str, name: str, *, may_interpolate: bool) -
 def _check_address(report: Report, key: str, address: str) -> None:
     import ipaddress
 
+    if report.defers(address):
+        return
     try:
         ipaddress.ip_address(address)
     except ValueError:

@@ -7,9 +7,14 @@ from daemon.model.job import Job, TaskGroup
 from daemon.model.scopes import ALL, Capabilities, Namespace
 
 
-def check_limits(job: Job, space: Namespace) -> list[Problem]:
-    """All that the job uses, and the namespace does not allow."""
+def check_limits(job: Job, space: Namespace, *, is_exempt: bool = False) -> list[Problem]:
+    """All that the job uses, and the namespace does not allow.
+
+    `is_exempt`: from the rules that restricted namespaces have had only since feature level 4.
+    """
     report = Report()
+    if (space.max_priority or not is_exempt) and (why := priority_refusal(space, job.priority)):
+        report.error("priority", why)
     if why := pool_refusal(space, job.node_pool):
         report.error("node_pool", why)
     if space.capabilities is not None:
@@ -18,9 +23,18 @@ def check_limits(job: Job, space: Namespace) -> list[Problem]:
     if space.restricted:
         from daemon.jobspec.rules.restricted import check_restricted
 
-        for group in job.task_groups:
-            check_restricted(group, report.below(step("group", group.name)))
+        check_restricted(job, report, is_exempt=is_exempt)
     return report.problems
+
+
+def priority_refusal(space: Namespace, priority: int) -> str:
+    """Why the namespace may not use a priority; "" when it may."""
+    if not 0 < space.priority_limit < priority:
+        return ""
+    return (
+        f"namespace {space.name!r} allows a priority of at most {space.priority_limit}, not {priority}; "
+        "an administrator can raise its max_priority"
+    )
 
 
 def pool_refusal(space: Namespace, pool: str) -> str:

@@ -32,10 +32,16 @@ class Report(Struct):
 
     path: Path = ()
     problems: list[Problem] = field(default_factory=list)
+    #: a node has expanded the values, so one that still has a `${...}` is checked as it is.
+    is_expanded: bool = False
 
     def below(self, *steps: str) -> Report:
         """A report for an inner path. It adds to the same list of problems."""
-        return Report((*self.path, *steps), self.problems)
+        return Report((*self.path, *steps), self.problems, self.is_expanded)
+
+    def defers(self, text: str) -> bool:
+        """Whether a value can be checked only later, on the node."""
+        return "${" in text and not self.is_expanded
 
     def error(self, key: str, message: str, suggestion: str = "") -> None:
         """Add an error: the job is refused. An empty key means the path itself."""

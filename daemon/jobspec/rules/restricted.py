@@ -3,6 +3,8 @@
 Theory: the lists name what is allowed, so a new key or a driver of a third party is refused until somebody has judged
 it. Nodes expand `${...}` later, with values that the job controls. Therefore a key allows either every value, or only
 some literal ones. The rules do not depend on the plugin settings of any node.
+
+Not here: which fields of a job need no rule (judged.py).
 """
 
 from __future__ import annotations
@@ -11,9 +13,12 @@ import re
 from collections.abc import Callable, Mapping
 from typing import Any
 
+from daemon.jobspec.rules.judged import unjudged
 from daemon.jobspec.rules.problem import Report, step
-from daemon.model.job import Task, TaskGroup
-from daemon.model.service import Service
+from daemon.jobspec.rules.services import port_labels
+from daemon.model.connect import PROXY_SUFFIX
+from daemon.model.job import Job, Task, TaskGroup
+from daemon.model.service import ALLOC_MODES, Service
 
 Test = Callable[[Any], bool]
 _WHERE = "in a restricted namespace"
@@ -68,8 +73,18 @@ _ON_HOST = ("exec", "java")
 _HTTPS = re.compile(r"(git::)?https://|(github|gitlab)\.com/")
 
 
-def check_restricted(group: TaskGroup, report: Report) -> None:
-    """Report all that a group may not use."""
+def check_restricted(job: Job, report: Report, *, is_exempt: bool) -> None:
+    """Report all that a job may not use. `is_exempt`: see `check_limits`."""
+    for name in dict.fromkeys(unjudged(job)):
+        report.error("", f"{name} is not allowed {_WHERE}")
+    for group in job.task_groups:
+        inner = report.below(step("group", group.name))
+        _check_group(group, inner)
+        if not is_exempt:
+            _check_registrations(group, inner)
+
+
+def _check_group(group: TaskGroup, report: Report) -> None:
     modes = [network.mode for network in group.networks] or ["host"]
     for mode in modes:
         report.need(
@@ -78,9 +93,7 @@ def check_restricted(group: TaskGroup, report: Report) -> None:
     for port in (port for network in group.networks for port in network.reserved_ports):
         message = f'the static port "{port.label}" is not allowed {_WHERE}: it could be that of a service of the node'
         report.error("network", message, "use a dynamic port")
-    labels = {
-        port.label for network in group.networks for port in (*network.dynamic_ports, *network.reserved_ports)
-    }
+    labels = port_labels(group)
     _check_services(group.services, labels, report)
     for task in group.tasks:
         inner = report.below(step("task", task.name))
@@ -136,3 +149,38 @@ def _check_services(services: tuple[Service, ...], labels: set[str], report: Rep
             message = f"a check may connect only to a port of its group {_WHERE}"
             advice = "name the port by its label, and remove `address`"
             report.need(is_own and not service.address, step("service", service.name), message, advice)
+
+
+def _check_registrations(group: TaskGroup, report: Report) -> None:
+    """Gateways and load balancers connect to whatever a service names, and they do so from a node's network."""
+    for task in (None, *group.tasks):
+        labels = {"", *port_labels(group), *(task.port_labels if task else ())}
+        outer = report.below(step("task", task.name)) if task else report
+        for service in (task or group).services:
+            inner = outer.below(step("service", service.name))
+            check_service_name(service, inner)
+            # `_check_services` has reported the address of a service with such a check
+            if service.address and all(each.type == "script" for each in service.checks):
+                inner.error("address", f"a service may name only its own allocation {_WHERE}", "remove it")
+            # the service of a sidecar or a gateway names a port inside the allocation
+            is_inside = service.address_mode in (*ALLOC_MODES, "driver") or service.connect is not None
+            message = f"a service may name only a port of its group {_WHERE}"
+            inner.need(
+                is_inside or service.port_label in labels, "port", message, "name the port by its label"
+            )
+            if (gateway := service.connect.gateway if service.connect else None) is not None:
+                message = (
+                    f"a terminating gateway is not allowed {_WHERE}: it connects from the node's network"
+                )
+                inner.need(gateway.terminating is None, "connect", message, "give the service a sidecar")
+                message = f"an ingress gateway may not listen in the node's network {_WHERE}"
+                is_own = gateway.ingress is None or group.has_own_network
+                inner.need(
+                    is_own, "connect", message, 'write network { mode = "bridge" }, with a dynamic port'
+                )
+
+
+def check_service_name(service: Service, report: Report) -> None:
+    """The proxies of all nodes connect to the instances with such a name."""
+    message = f'a name that ends with "{PROXY_SUFFIX}" is not allowed {_WHERE}'
+    report.need(not service.name.lower().endswith(PROXY_SUFFIX), "name", message)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 
 from daemon.jobspec.rules.problem import Problem, Report
+from daemon.jobspec.validate import PRIORITY_MAX
 from daemon.model.acl import TEXT_MAX
 from daemon.model.patterns import matches
 from daemon.model.scheduler_config import ALGORITHMS
@@ -31,6 +32,8 @@ def check_namespace_spec(space: Namespace) -> list[Problem]:
     """All that is wrong with a namespace."""
     report = Report()
     _check_common(space, _NAME, "use 1 to 128 letters, digits and hyphens", report)
+    message = f"max_priority must be between 1 and {PRIORITY_MAX}, not {space.max_priority}"
+    report.need(0 <= space.max_priority <= PRIORITY_MAX, "max_priority", message)
     if space.capabilities is not None:
         _check_capabilities(space.capabilities, report.below("capabilities"))
     if space.node_pool_configuration is not None:

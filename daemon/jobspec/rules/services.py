@@ -8,7 +8,7 @@ from collections.abc import Collection, Sequence
 
 from daemon.jobspec.rules.policies import one_of
 from daemon.jobspec.rules.problem import Report, step
-from daemon.model.job import TaskGroup
+from daemon.model.job import Task, TaskGroup
 from daemon.model.policies import SECOND
 from daemon.model.service import ALLOC_MODES, Check, Service
 
@@ -19,18 +19,18 @@ _PROTOCOLS = ("http", "https")
 _ON_UPDATE = ("require_healthy", "ignore_warnings", "ignore")
 
 
+def port_labels(group: TaskGroup) -> set[str]:
+    """The labels of a group's ports."""
+    return {port.label for each in group.networks for port in (*each.reserved_ports, *each.dynamic_ports)}
+
+
 def check_group_services(group: TaskGroup, report: Report) -> None:
     """Check the services of a group and of its tasks."""
-    labels = {
-        port.label for network in group.networks for port in (*network.reserved_ports, *network.dynamic_ports)
-    }
-    own = ALLOC_MODES if group.has_own_network else ()
-    _check_services(group.services, labels, ("auto", "host", *own), report)
+    _check_services(group, None, report)
     _check_script_tasks(group.services, [task.name for task in group.tasks], report)
     for task in group.tasks:
-        known = labels | set(task.port_labels)
         inner = report.below(step("task", task.name))
-        _check_services(task.services, known, ("auto", "host", "driver"), inner)
+        _check_services(group, task, inner)
         _check_script_tasks(task.services, [task.name], inner)
     waits = group.shutdown_delay_ns or any(task.shutdown_delay_ns for task in group.tasks)
     if group.all_services and group.tasks and not waits:
@@ -53,21 +53,23 @@ def _check_script_tasks(services: Sequence[Service], tasks: Sequence[str], repor
                 inner.error("task", message, f"set task to one of: {', '.join(tasks)}")
 
 
-def _check_services(
-    services: Sequence[Service], labels: Collection[str], modes: tuple[str, ...], report: Report
-) -> None:
+def _check_services(group: TaskGroup, task: Task | None, report: Report) -> None:
+    services = (task or group).services
     seen = Counter((service.name, service.port_label) for service in services)
     for at, service in enumerate(services):
         inner = report.below(f"service[{at}]")
         if seen[(service.name, service.port_label)] > 1:
             message = f'the service "{service.name}" with port "{service.port_label}" is given twice'
             inner.error("", message, "give each its own name or port")
-        _check_service(service, labels, modes, inner)
+        check_service(group, task, service, inner)
 
 
-def _check_service(service: Service, labels: Collection[str], modes: tuple[str, ...], report: Report) -> None:
+def check_service(group: TaskGroup, task: Task | None, service: Service, report: Report) -> None:
+    """Check one service of a task, or of the group."""
+    labels = port_labels(group) | set(task.port_labels if task else ())
+    modes = ("auto", "host", *(("driver",) if task else ALLOC_MODES if group.has_own_network else ()))
     one_of(report, "provider", service.provider, ("consul", "nomad"))
-    if "${" not in service.name and not SERVICE_NAME.match(service.name):
+    if not report.defers(service.name) and not SERVICE_NAME.match(service.name):
         message = f'"{service.name}" is not a valid service name'
         report.error("name", message, "1 to 63 letters, digits and dashes, with no dash at either end")
     if service.address_mode in ALLOC_MODES and "alloc" not in modes:
@@ -100,7 +102,7 @@ def _is_unspecified(address: str) -> bool:
 
 
 def _check_port(port: str, labels: Collection[str], report: Report) -> None:
-    if not port or port in labels or "${" in port:
+    if not port or port in labels or report.defers(port):
         return
     if port.isdecimal():
         report.need(1 <= int(port) <= 65535, "port", f"a port must be between 1 and 65535, not {port}")
@@ -153,7 +155,7 @@ def _check_check(
             ("method", check.method, _METHODS),
             ("protocol", check.protocol, _PROTOCOLS),
         ):
-            if "${" not in text:
+            if not report.defers(text):
                 one_of(report, key, text, known)
         whole = "://" in check.path.partition("?")[0]
         report.need(bool(check.path) and not whole, "path", "an http check needs a path", 'path = "/health"')

@@ -35,7 +35,7 @@ def _listeners(placed: Placed, service: Service, connect: Connect, texts: Interp
             texts.text(each.destination_namespace) or namespace, texts.text(each.destination_name)
         )
         yield Outbound(
-            host=each.local_bind_address,
+            host=texts.text(each.local_bind_address),
             port=each.local_bind_port,
             source=identity(namespace, service.name),
             destination=destination,

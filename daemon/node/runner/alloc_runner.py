@@ -72,7 +72,13 @@ class AllocRunner:
         self._task_runners: dict[str, TaskRunner] = {}
         self._timers = Timers(self._timer)
         self._setup = AllocSetupHook(self.layout, deps, self.post)
-        self._services = ServiceHook(self.core, deps, self.post, self._driver_of)
+        self._services = ServiceHook(
+            self.core,
+            deps,
+            self.post,
+            self._driver_of,
+            lambda task, argv: self._task_runners[task].expanded(argv),
+        )
         self._reported: tuple[Allocation, tuple[ServiceInstance, ...] | None] | None = None
         #: the last state that was written to the agent's log. For a restored allocation, an earlier agent has logged
         #: it.

@@ -11,6 +11,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
+from collections.abc import Iterable
 from typing import Any
 
 from daemon.aio.retry import backoff_s
@@ -82,10 +83,14 @@ class TaskRunner:
         if found is None:
             known = ", ".join(sorted(each.name for each in task.actions)) or "none"
             raise NotFound(f"task {self._name!r} has no action {name!r}; it has: {known}", reason="no_action")
+        return self.expanded((found.command, *found.args))
+
+    def expanded(self, argv: Iterable[str]) -> list[str]:
+        """A command line that runs inside the task, with the task's own variables and paths."""
         delivered = self.context.delivered
         names = self.context.interpolator(self.driver().capabilities, delivered)
         names = names.with_env({**delivered.tokens, **delivered.env})
-        return [names.text(arg) for arg in (found.command, *found.args)]
+        return [names.text(arg) for arg in argv]
 
     def id_of(self, attempt: int) -> str:
         """The driver's id of an attempt."""

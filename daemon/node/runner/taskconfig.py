@@ -170,6 +170,7 @@ def build(
         alloc_name=alloc.name,
         job_id=alloc.job_id,
         namespace=alloc.namespace,
+        restricted=bool(placed.job.restricted),
         group=alloc.task_group,
         task=name,
         config=config,

@@ -105,7 +105,7 @@ def _redirected(probe: Probe, code: int, location: bytes) -> Probe | None:
     if (there.scheme, there.hostname, port) == (here.scheme, here.hostname, here.port or _PORTS[here.scheme]):
         # the URL may name the virtual host of the job's Host header
         port = probe.port
-    elif there.hostname != probe.host:
+    elif there.hostname != probe.host or (probe.keeps_port and port != probe.port):
         return None
     if not _REDIRECTS[code]:
         probe = replace(probe, method="HEAD" if probe.method == "HEAD" else "GET", body="")

@@ -27,7 +27,9 @@ class Probe(msgspec.Struct, frozen=True, kw_only=True):
     grpc_service: str = ""
     #: path of the network namespace from which it connects; "": the node's.
     network: str = ""
-    #: for a script: its task and its command line, which is empty for the health check of its image.
+    #: redirects to another port are not followed.
+    keeps_port: bool = False
+    #: for a script: its task and its unexpanded command line, which is empty for the health check of its image.
     task: str = ""
     argv: tuple[str, ...] = ()
 

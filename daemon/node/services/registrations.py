@@ -7,6 +7,7 @@ computes the rest, once for each version of the allocation.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Iterator, Mapping
 from typing import NamedTuple
 
@@ -20,10 +21,13 @@ from daemon.model.service import ALLOC_MODES, Check, Service, ServiceInstance
 from daemon.node.env.interpolate import Interpolator
 from daemon.node.env.taskenv import INSIDE, EnvInput, task_environment
 from daemon.node.runner.taskconfig import NodeView, Placed, driver_ports
+from daemon.node.services.expanded import fault_of
 from daemon.node.services.probes import Probe
 
 #: the environment of a group's services needs a task, but none is meant.
 _NO_TASK = Task(name="group", driver="")
+#: a running task keeps such a name although it is not valid: earlier versions registered it, and clients may use it.
+_HARMLESS = re.compile(r"[\w./-]+", re.ASCII)
 
 
 class ServiceCheck(NamedTuple):
@@ -35,6 +39,8 @@ class ServiceCheck(NamedTuple):
     service: str
     check: Check
     probe: Probe
+    #: where it connects if it asks for the address of a task or an allocation that has none.
+    on_node: tuple[str, int] = ("", 0)
 
 
 class Registration(NamedTuple):
@@ -43,6 +49,9 @@ class Registration(NamedTuple):
     instance: ServiceInstance
     checks: tuple[ServiceCheck, ...]
     needs_task_address: bool = False
+    #: the rule that it breaks after expansion, and whether it is left unregistered for that.
+    fault: str = ""
+    is_withheld: bool = False
 
 
 def registrations_of(
@@ -84,7 +93,7 @@ def local_endpoint(placed: Placed, service: Service, names: Interpolator) -> tup
     assert service.connect is not None and service.connect.sidecar_service is not None
     proxy, label = service.connect.sidecar_service.proxy, names.text(service.port_label)
     port = proxy.local_service_port or _number(_port(placed, None, label), label, inside=True)
-    return proxy.local_service_address, port
+    return names.text(proxy.local_service_address), port
 
 
 def still_listed(before: Collection[ServiceInstance], after: Collection[Registration]) -> set[str]:
@@ -98,7 +107,7 @@ def still_listed(before: Collection[ServiceInstance], after: Collection[Registra
     moved = {each.service_name for each in before if each.is_usable and each.id not in ids}
     return {
         check.id
-        for instance, checks, _ in after
+        for instance, checks, *_ in after
         if instance.id in kept or (instance.id not in known and instance.service_name in moved)
         for check in checks
     }
@@ -130,6 +139,9 @@ def _registration(
     port = _port(placed, task, label)
     of_task = service.address_mode == "driver"
     of_alloc = service.address_mode in ALLOC_MODES
+    if placed.job.restricted and label and port is None:
+        # a number: at the node's address it would be somebody else's port
+        of_alloc = not of_task
     address = names.text(service.address) or (
         own_address(placed, service.address_mode) if of_alloc else _host_ip(port, node)
     )
@@ -169,9 +181,14 @@ def _registration(
             probe = replace(probe, host=host, port=number, network=placed.network.namespace)
         if check.type == "script":
             runs_in = task or placed.group.task(check.task_name) or placed.group.tasks[0]
-            own = names if task is not None else interpolator_of(placed, runs_in, node)
-            argv = () if check.from_image else tuple(map(own.text, (check.command, *check.args)))
+            # expanded when it runs: only the task's driver knows which paths the task sees
+            argv = () if check.from_image else (check.command, *check.args)
             probe = replace(probe, task=runs_in.name, argv=argv)
+        on_node = probe.host, probe.port
+        if placed.job.restricted:
+            # any other port of the node is somebody else's
+            probe = replace(probe, keeps_port=True)
+            on_node = _host_ip(tested, node), tested.value if tested is not None else 0
         # checks without a name of their own share one
         duplicates = sum(check.name == other.name for other in service.checks[:at])
         checks.append(
@@ -182,9 +199,12 @@ def _registration(
                 service=name,
                 check=replace(check, name=names.text(check.name)),
                 probe=probe,
+                on_node=on_node,
             )
         )
-    return Registration(instance, tuple(checks), of_task)
+    fault = fault_of(placed, task, service, names)
+    is_withheld = bool(fault) and (placed.job.restricted or not _HARMLESS.fullmatch(name))
+    return Registration(instance, tuple(checks), of_task, fault, is_withheld)
 
 
 def _port(placed: Placed, task: Task | None, label: str) -> AllocatedPort | None:

@@ -7,7 +7,7 @@ then kills the command with the processes that it has started.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Literal
 
 from daemon.model.errors import EncampError
@@ -19,6 +19,8 @@ from plugins.driver import DriverError
 OUTPUT_MAX = 4096
 #: the driver of a running task, and its id for the task. Raises: EncampError.
 FindTask = Callable[[str], tuple[RemoteDriver, str]]
+#: a command line with the `${...}` of the environment of a task. Raises: DriverError, EncampError.
+Expand = Callable[[str, Iterable[str]], list[str]]
 
 
 class _Output(NoInput):
@@ -30,7 +32,7 @@ class _Output(NoInput):
         self.data = (self.data + data)[-OUTPUT_MAX:]
 
 
-async def run_script(find_task: FindTask, probe: Probe) -> Result:
+async def run_script(find_task: FindTask, expand: Expand, probe: Probe) -> Result:
     """Run the script once. Whatever goes wrong is a result."""
     io = _Output()
     try:
@@ -39,7 +41,7 @@ async def run_script(find_task: FindTask, probe: Probe) -> Result:
             if not probe.argv:
                 problem = await driver.image_health(task_id)
                 return Result(good=not problem, output=problem[-OUTPUT_MAX:])
-            ended = await driver.exec(task_id, [*probe.argv], tty=False, io=io)
+            ended = await driver.exec(task_id, expand(probe.task, probe.argv), tty=False, io=io)
     except TimeoutError:
         return Result(good=False, output=f"the script did not end within {probe.timeout_s:g} s")
     except (DriverError, EncampError, OSError) as error:

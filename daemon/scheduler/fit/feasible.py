@@ -152,7 +152,9 @@ def rows_of(fleet: Fleet, mask: Mask) -> Ints | None:
 def level_needed(job: Job, group: TaskGroup) -> Newer:
     """The highest feature level among the group's settings, which a node's agent must have, and what needs it."""
     csi = Newer(3, "CSI volumes") if group.volumes and group.csi_requests else OLDEST
-    return max(newest(group), newest(job, besides="task_groups"), csi)
+    expands = group.services and any(connect.expands_addresses for _, connect in group.connects)
+    mesh = Newer(4, "${...} in an address of a sidecar") if expands else OLDEST
+    return max(newest(group), newest(job, besides="task_groups"), csi, mesh)
 
 
 def _knowing(fleet: Fleet, level: int) -> Mask:

@@ -21,6 +21,7 @@ from daemon.model.enums import JobType
 from daemon.model.job import Job
 from daemon.model.plan import EvalInput, Neighbour
 from daemon.model.scheduler_config import PreemptionConfig
+from daemon.model.scopes import RESTRICTED_PRIORITY_MAX
 from daemon.scheduler.explain.report import GroupView, distinct_checks
 from daemon.scheduler.preempt.unit_victims import unit_victims
 from daemon.scheduler.preempt.victims import choose_victims, preemption_score
@@ -45,6 +46,13 @@ def enabled(config: PreemptionConfig, job: Job) -> bool:
     }[job.type]
 
 
+def _may_evict(job: Job | None, victim: Neighbour) -> bool:
+    """A restricted job takes room from other namespaces only with a priority that an administrator has allowed."""
+    if job is None or not job.restricted:
+        return True
+    return victim.namespace == job.namespace or job.priority > RESTRICTED_PRIORITY_MAX
+
+
 class Found(NamedTuple):
     """A node, the allocations that must end there, and the parts of its score."""
 
@@ -59,7 +67,9 @@ class Preemption:
     def __init__(self, input_: EvalInput, working: Working) -> None:
         self.working = working
         self.known: dict[int, list[Neighbour]] = {
-            row: list(held) for node, held in input_.neighbours.items() if (row := working.row(node)) >= 0
+            row: [each for each in held if _may_evict(input_.job, each)]
+            for node, held in input_.neighbours.items()
+            if (row := working.row(node)) >= 0
         }
         self.gone: dict[tuple[str, str, str], int] = {}
         #: nodes whose allocations the pass wants to see.

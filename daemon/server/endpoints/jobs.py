@@ -33,7 +33,7 @@ from daemon.server.csi.jobs import denied_host_volumes, volume_warnings
 from daemon.server.endpoints.dry_run import DryRunner
 from daemon.server.endpoints.rollouts import RolloutEndpoints
 from daemon.server.launches.periodic import next_ns
-from daemon.server.places import check_places
+from daemon.server.places import check_places, marked, memory_beyond_quota, refusal, require_priority
 from daemon.server.queries import namespace_of
 from daemon.server.routing.to_region import RegionRouter
 from daemon.server.variables.access import access_warnings
@@ -106,16 +106,13 @@ class JobEndpoints:
         """The job and the source to store, and warnings. Raises what the submission is refused for."""
         self._context.admit("the job", False)
         self._context.check_open("the job")
-        _check_priority(request.eval_priority)
         job = self._admit(request, call)
+        require_priority(self._context, job.namespace, request.eval_priority, "Eval priority")
         require_volumes(job, call)
         source = request.submission
-        if request.preserve_resources:
-            job = _with_resources(job, self._context.state.job(*job.key))
-        if request.preserve_counts:
-            written, job = job, _with_counts(job, self._context.state.job(*job.key))
-            if source is not None and self._context.state.feature_level >= source.newer["written_counts"]:
-                source = source.recounted(written, job)
+        notes_counts = self._context.state.feature_level >= JobSource.newer["written_counts"]
+        if request.preserve_counts and source is not None and notes_counts:
+            source = source.recounted(self._regional(request), job)
         warnings = self._warnings(job)
         if source is not None and len(source.source) + len(source.variables_text) > SOURCE_BYTES_MAX:
             source, warnings = (
@@ -133,17 +130,21 @@ class JobEndpoints:
         found = consul_warnings(job, state.nodes()) + access_warnings(
             job, state, self._acl.of_task, reads_all=reads_all
         )
-        found += tuple(volume_warnings(state, job))
+        found += (*volume_warnings(state, job), *memory_beyond_quota(state, job))
         return found if self._vaults else (*found, *vault.warnings(job, state))
 
-    def _admit(self, request: api.JobRequest, call: Call) -> Job:
-        """The job with defaults filled in. Raises InvalidInput with all that is wrong with it."""
+    def _regional(self, request: api.JobRequest) -> Job:
+        """The submitted job for this region, with defaults filled in."""
         job, namespace = request.job, request.namespace
         if namespace and namespace != job.namespace:
             job = replace(job, namespace=namespace)
         if job.multiregion is not None:
             job = for_region(job, self._context.region)
-        job = canonicalize(self._context.state.scopes.with_pool(job))
+        return canonicalize(self._context.state.scopes.with_pool(job))
+
+    def _admit(self, request: api.JobRequest, call: Call) -> Job:
+        """The job as it is to be stored. Raises InvalidInput with all that is wrong with it."""
+        job = marked(self._context.state, self._regional(request))
         # only the servers launch children: a job file that names a parent makes an independent job
         job = replace(
             job,
@@ -161,6 +162,14 @@ class JobEndpoints:
             job = spelled_as(with_own_fields(job, before) if request.keep_own_fields else job, before)
         if self._context.state.feature_level < 3:
             job = without_nomad_only(job)
+        if isinstance(request, api.JobRegisterRequest):
+            job = _with_resources(job, before) if request.preserve_resources else job
+            job = _with_counts(job, before) if request.preserve_counts else job
+        self._check(job, before, call)
+        return job
+
+    def _check(self, job: Job, before: Job | None, call: Call) -> None:
+        """Nothing may change the job after this. Raises: InvalidInput."""
         found = validate_job(job, sound=self._sound)
         problems = [_words(problem) for problem in found if not problem.is_warning]
         if job.region not in ("global", self._context.region):
@@ -169,7 +178,15 @@ class JobEndpoints:
             )
         if sum(group.count for group in job.task_groups) > JOB_COUNT_MAX:
             problems.append(f"group: the counts of all groups exceed {JOB_COUNT_MAX}")
-        problems += check_places(self._context.state, job, call.rights)
+        is_stored = before is not None and before.restricted is None and same_spec(before, job)
+        if self._context.job_max_priority < job.priority <= PRIORITY_MAX and not (
+            before and before.priority >= job.priority
+        ):
+            problems.append(f"priority: the servers' job_max_priority is {self._context.job_max_priority}")
+        limits = check_places(
+            self._context.state, before if before and is_stored else job, call.rights, is_stored=is_stored
+        )
+        problems += limits
         if job.has_dependencies and not problems:
             circle = cycle(job, lambda job_id: self._context.state.job(job.namespace, job_id))
             problems += [f"depends_on: {cycle_text(job, circle)}"] if circle else []
@@ -177,8 +194,7 @@ class JobEndpoints:
         if before is not None and (refused := changed_kind(before, job)) is not None:
             problems.append(refused.message)
         if problems:
-            raise InvalidInput(f"job {job.id!r} was refused: " + "; ".join(problems), problems=problems)
-        return job
+            raise refusal(f"job {job.id!r} was refused", problems, is_limit=bool(limits))
 
     @handles(api.JOB_PARSE)
     async def parse(self, request: api.Query, call: Call) -> api.Empty:
@@ -238,8 +254,8 @@ class JobEndpoints:
     async def deregister(self, request: api.JobDeregisterRequest, call: Call) -> api.EvalIdResponse:
         """Stop a job. An unknown job is no error."""
         self._context.admit("the stop", True)
-        _check_priority(request.eval_priority)
         namespace = namespace_of(request.namespace)
+        require_priority(self._context, namespace, request.eval_priority, "Eval priority")
         if request.purge:
             call.require("purge-job", namespace)
         await self.rollouts.stop(request, call)
@@ -326,11 +342,6 @@ class JobEndpoints:
     async def why(self, request: api.IdQuery, call: Call) -> api.JobWhyResponse:
         """Say in plain words why the job does not run as it should."""
         return why(self._context.state, call.target, self._context.clock.now_ns())
-
-
-def _check_priority(priority: int) -> None:
-    if not 0 <= priority <= PRIORITY_MAX:
-        raise InvalidInput(f"Eval priority must be between 1 and {PRIORITY_MAX} inclusively, not {priority}")
 
 
 def _with_counts(job: Job, stored: Job | None) -> Job:

@@ -12,7 +12,7 @@ from daemon.rpc.dispatch import Call, handles
 from daemon.server.endpoints.base import Endpoints
 from daemon.server.launches.parameterized import check_dispatch, dispatched_child
 from daemon.server.launches.periodic import Due
-from daemon.server.places import require_places
+from daemon.server.places import marked, require_places, require_priority
 from daemon.state.changes import Launched
 from daemon.state.commands import JobDispatch
 
@@ -28,11 +28,14 @@ class LaunchEndpoints(Endpoints):
         parent: Job = call.target
         check_dispatch(parent, request)
         require_places(self._context.state, parent, call.rights, "dispatched")
+        require_priority(self._context, parent.namespace, request.priority, "the priority")
         now = self._context.clock.now_ns()
         child = dispatched_child(
             parent, request, now, self._context.clock.wall_ns(), self._context.ids.new()[:8]
         )
         child = replace(child, submitted_by=self._context.submitter(call))
+        if parent.restricted is not None:
+            child = marked(self._context.state, child)
         evaluation = None
         if child.periodic is None:
             evaluation = self._context.evaluation(child, Trigger.JOB_REGISTER)

@@ -32,7 +32,9 @@ class NamespaceEndpoints(Endpoints):
             raise InvalidInput(f"the namespace is not valid: {'; '.join(map(str, problems))}")
         spec, stored = request.spec, self._context.state.scopes.namespace(request.spec.name)
         if request.keeps_restricted and stored is not None:
-            spec = replace(spec, restricted=stored.restricted)
+            spec = replace(
+                spec, restricted=stored.restricted, max_priority=spec.max_priority or stored.max_priority
+            )
         command = NamespaceUpsert(time_ns=self._context.clock.now_ns(), namespace=spec)
         changes = await self._context.propose(command)
         warnings = tuple(islice(self._warnings(spec), _WARNINGS_MAX))
@@ -45,7 +47,9 @@ class NamespaceEndpoints(Endpoints):
         for key, job, _ in state.jobs_from((space.name, ""), children=False):
             if key[0] != space.name:
                 return
-            if job.status != JobStatus.DEAD and (problems := beyond_limits(state, job, space)):
+            if job.status != JobStatus.DEAD and (
+                problems := beyond_limits(state, job, space, is_stored=True)
+            ):
                 yield f"job {job.id!r} keeps running until it is stopped or changed, although: {problems[0]}"
 
     @handles(api.NAMESPACE_DELETE)

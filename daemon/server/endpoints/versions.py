@@ -13,7 +13,7 @@ from daemon.server.auth.authorize import require_volumes
 from daemon.server.context import is_parent
 from daemon.server.endpoints.base import Endpoints
 from daemon.server.launches.periodic import next_ns
-from daemon.server.places import require_places
+from daemon.server.places import marked, require_places
 from daemon.state.changes import JobRegistered
 from daemon.state.commands import JobRegister, JobStable, JobTag
 from daemon.state.job_versions import repeated
@@ -54,6 +54,8 @@ class VersionEndpoints(Endpoints):
         require_places(state, version, call.rights, f"set to version {version.version}")
         now = self._context.clock.now_ns()
         again = msgspec.structs.replace(repeated(version, now, self._context.submitter(call)), stop=False)
+        if version.version != job.version or job.restricted is not None:
+            again = marked(state, again)
         evaluation = None if is_parent(again) else self._context.evaluation(again, Trigger.JOB_REGISTER)
         changes = await self._context.propose(
             JobRegister(

@@ -124,7 +124,9 @@ class QuarantineController(Controller):
         if not (self._marked or touched or (len(self.scores) and changed != set())):
             return
         only = None if changed is None else changed | touched
-        marks = step(state.nodes(), self.scores, config, now_ns, only)
+        spaces = filter(None, map(state.scopes.namespace, state.scopes.namespaces()))
+        restricted = {each.name for each in spaces if each.restricted}
+        marks = step(state.nodes(), self.scores, config, now_ns, only, restricted)
         if not marks:
             return
         for node_id, mark in sorted(marks.items()):

@@ -50,10 +50,12 @@ def step(
     config: QuarantineConfig,
     now_ns: int,
     only: Collection[str] | None = None,
+    restricted: Collection[str] = (),
 ) -> Marks:
     """Node id -> its new mark; None removes the mark. Nodes whose mark does not change are left out.
 
     `only`: nodes that have changed, other than by fading scores. All others are skipped, except marked ones.
+    `restricted`: namespaces whose jobs count as one, so that a team cannot take a node from the others.
     """
     pools: dict[str, list[Node]] = {}
     for node in nodes:
@@ -62,10 +64,16 @@ def step(
     blames: Blames = {}
     for node in (each for pool in pools.values() for each in pool) if config.mode != OFF else ():
         if only is None or node.quarantine is not None or node.id in only:
-            blames[node.id] = scores.blames(node.id, now_ns)
+            blames[node.id] = _one_for_each(restricted, scores.blames(node.id, now_ns))
     for name in sorted(pools):
         _pool(name, pools[name], blames, config, now_ns, marks)
     return marks
+
+
+def _one_for_each(namespaces: Collection[str], blames: list[Blame]) -> list[Blame]:
+    """Of the jobs in each of these namespaces, only the one with the highest weight, which comes first."""
+    first = {each.job[0]: each for each in reversed(blames) if each.job[0] in namespaces}
+    return [each for each in blames if first.get(each.job[0], each) is each]
 
 
 def quarantine_limit(serving: int, share_percent: int) -> int:

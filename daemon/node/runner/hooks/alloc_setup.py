@@ -16,6 +16,7 @@ from daemon.node.runner import inputs as i
 from daemon.node.runner import task_events
 from daemon.node.runner.deps import RunnerDeps
 from daemon.node.runner.taskconfig import NodeView, Placed, task_user
+from daemon.node.services.expanded import fault_of
 from daemon.node.services.registrations import interpolator_of
 from plugins.driver import Capabilities
 
@@ -72,8 +73,13 @@ class AllocSetupHook:
             network = await self._deps.networks.attach(
                 placed.alloc, placed.job, placed.group, lambda: interpolator_of(placed, None, node)
             )
+        placed = placed.connected(network)
+        if placed.group.services and not again:
+            names = interpolator_of(placed, None, node)
+            for service in placed.group.services:
+                if fault := fault_of(placed, None, service, names):
+                    raise NetworkProblem(fault)
         if placed.group.connects:
-            placed = placed.connected(network)
             try:
                 await self._deps.mesh().join(placed, interpolator_of(placed, None, node), wait=not again)
             except NetworkProblem as problem:

@@ -11,7 +11,7 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from daemon.model.service import ServiceInstance
+from daemon.model.service import ALLOC_MODES, ServiceInstance
 from daemon.node.runner import inputs as i
 from daemon.node.runner import task_events
 from daemon.node.runner.alloc_core import AllocCore
@@ -28,16 +28,21 @@ from daemon.node.services.registrations import (
     registrations_of,
     still_listed,
 )
-from daemon.node.services.script import FindTask, run_script
+from daemon.node.services.script import Expand, FindTask, run_script
 
 
 class ServiceHook:
     """The hook of an allocation for its services. Owned by the allocation's runner."""
 
     def __init__(
-        self, core: AllocCore, deps: RunnerDeps, post: Callable[[i.AllocInput], None], find_task: FindTask
+        self,
+        core: AllocCore,
+        deps: RunnerDeps,
+        post: Callable[[i.AllocInput], None],
+        find_task: FindTask,
+        expand: Expand,
     ) -> None:
-        self._run_script = partial(run_script, find_task)
+        self._run_script = partial(run_script, find_task, expand)
         self._core = core
         self._deps = deps
         self._post = post
@@ -49,8 +54,8 @@ class ServiceHook:
         self._instances: tuple[ServiceInstance, ...] = ()
         #: the running checks by id.
         self._running: dict[str, ServiceCheck] = {}
-        #: ids of the instances whose missing address was reported in an event.
-        self._reported_unreachable: set[str] = set()
+        #: the events that were added, with the ids of their instances.
+        self._noted: set[tuple[str, str]] = set()
         self._reported = i.Checked(statuses=core.record.checks, good_since_ns=0)
 
     def sync(
@@ -83,9 +88,23 @@ class ServiceHook:
         """Whether the service is registered now."""
         record = self._core.record
         if registration.instance.task:
-            return self._core.tasks[registration.instance.task].record.phase == Phase.RUNNING
-        is_restarting = record.restart is not None and record.restart.is_whole
-        return record.phase == AllocPhase.RUNNING and not is_restarting
+            is_due = self._core.tasks[registration.instance.task].record.phase == Phase.RUNNING
+        else:
+            is_restarting = record.restart is not None and record.restart.is_whole
+            is_due = record.phase == AllocPhase.RUNNING and not is_restarting
+        if is_due and registration.fault:
+            # the task had started before an update or a template changed the value, which may be a secret
+            outcome = "is not registered" if registration.is_withheld else "will fail the next start"
+            self._note(registration.instance, f"A service is no longer valid after expansion, and {outcome}")
+        return is_due and not registration.is_withheld
+
+    def _note(self, instance: ServiceInstance, text: str) -> None:
+        """Add an event about an instance to its task, once."""
+        if (instance.id, text) not in self._noted:
+            self._noted.add((instance.id, text))
+            note = i.Note(event=task_events.driver_note(self._deps.now_ns(), text))
+            for task in [instance.task] if instance.task else self._core.tasks:
+                self._post(i.ForTask(task=task, input=note))
 
     def _should_check(self, registration: Registration) -> bool:
         """Whether the service's checks run: not before its tasks do, so that a slow prestart does not fail them."""
@@ -101,11 +120,10 @@ class ServiceHook:
             return instance
         if address := self._address_of(instance.task):
             return replace(instance, address=address)
-        if instance.id not in self._reported_unreachable:
-            self._reported_unreachable.add(instance.id)
-            text = f'Service "{instance.service_name}" is not registered: the task has no address of its own'
-            note = i.Note(event=task_events.driver_note(self._deps.now_ns(), text))
-            self._post(i.ForTask(task=instance.task, input=note))
+        self._note(
+            instance,
+            f'Service "{instance.service_name}" is not registered: the task has no address of its own',
+        )
         return None
 
     def _address_of(self, task: str) -> str:
@@ -117,8 +135,11 @@ class ServiceHook:
 
     def _with_task_address(self, check: ServiceCheck) -> ServiceCheck:
         """The check, aimed at the task's own address if it asks for that. A task without one listens on the node's."""
-        if check.check.address_mode == "driver" and (address := self._address_of(check.task)):
+        mode = check.check.address_mode
+        if mode == "driver" and (address := self._address_of(check.task)):
             return check._replace(probe=replace(check.probe, host=address))
+        if mode == "driver" or (mode in ALLOC_MODES and not check.probe.host):
+            return check._replace(probe=replace(check.probe, host=check.on_node[0], port=check.on_node[1]))
         return check
 
     def _set_checks(self, checks: tuple[ServiceCheck, ...]) -> None:

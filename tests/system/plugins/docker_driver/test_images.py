@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from plugins.docker_driver.driver import DockerDriver
 from plugins.driver import DriverError
@@ -343,3 +344,21 @@ async def test_a_pull_that_stalls_is_given_up(
         server.close()
         await driver.close()
         await stalled.hang_up()
+
+
+async def test_a_restricted_namespace_gets_only_the_images_that_it_has_pulled(
+    drivers: Drivers, make_task: MakeTask, registry: Registry
+) -> None:
+    driver, name = drivers.make(), registry.push()
+
+    async def run(namespace: str, **config: Any) -> None:
+        task = replace(
+            make_task("true", config={"image": name, **config}), namespace=namespace, restricted=True
+        )
+        await driver.start(task)
+        assert (await asyncio.wait_for(driver.wait(task.id), END_S)).successful
+
+    await run("blue", auth=AUTH)
+    with pytest.raises(DriverError, match="was refused"):
+        await run("red")
+    await run("blue")

@@ -275,3 +275,11 @@ def test_never_more_than_the_share_and_one_step_settles(
     assert step(after, scores, config, T0 + 20 * HALF) == {
         each.id: None for each in after if each.quarantine is not None
     }
+
+
+def test_the_jobs_of_a_restricted_namespace_count_as_one() -> None:
+    nodes, scores, config = [node(each) for each in "abc"], failing(["a"], jobs=9), QuarantineConfig(mode=ON)
+    assert step(nodes, scores, config, T0, restricted={"default"}) == {}
+    for namespace in ("blue", "green"):
+        scores.add("a", (namespace, "web"), T0)
+    assert list(step(nodes, scores, config, T0, restricted={"default", "blue"})) == ["a"]
