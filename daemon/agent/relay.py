@@ -116,6 +116,13 @@ class Relay:
             if not verdict.allowed:
                 refuse(name, f"it needs {verdict.needs}; {answer.caller} lacks that: {verdict.reason}")
 
+    def confirm(self, request: Any, call: Call) -> None:
+        """The server does that for what it answers, and this agent's own answers do not wait."""
+
+    def readable(self, answer: Any, call: Call) -> Any:
+        """The answer as it is: the server has left out what it must."""
+        return answer
+
     @asynccontextmanager
     async def supervising(self, request: Any, call: Call) -> AsyncIterator[None]:
         """Surrounds a handler, and ends it when the server refuses its token."""

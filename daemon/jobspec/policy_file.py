@@ -12,7 +12,7 @@ from daemon.jobspec.schema.blocks import BlockDef, Child, Key
 from daemon.jobspec.schema.reader import Fields, Reader
 from daemon.jobspec.support import Support
 from daemon.model.acl import Rule
-from daemon.model.capabilities import DENY, KINDS
+from daemon.model.capabilities import DENY, IMPLIED, KINDS
 from daemon.model.errors import InvalidInput
 
 RULES_MAX = 2000
@@ -91,4 +91,5 @@ def _words(kind: str, block: Fields, reader: Reader) -> tuple[str, ...]:
                 reader.report(
                     f"{word[:140]!r} is not a {what} of {kind}", reader.places[*block.path, key], advice
                 )
-    return tuple(dict.fromkeys([*shorthands.get(policy or "", ()), *words]))
+    words = [*shorthands.get(policy or "", ()), *words]
+    return tuple(dict.fromkeys([*words, *(each for word in words for each in IMPLIED.get(word, ()))]))

@@ -94,7 +94,7 @@ KINDS = {
             host_volume_register="host-volume-create host-volume-read",
             host_volume_write="host-volume-register host-volume-create host-volume-delete host-volume-read",
         ),
-        _shorthands(read=_READ, write=_WRITE, scale=f"{_SCALING} scale-job"),
+        _shorthands(read=_READ, write=_WRITE, scale=f"{_SCALING} scale-job read-job submit-recommendation"),
         is_named=True,
     ),
     "variables": RuleKind(
@@ -139,6 +139,8 @@ KINDS = {
     ),
     "sentinel": _by_level(),
 }
+#: word -> those that come with it when a policy is written. Unlike a change in KINDS, this gives stored ones no right.
+IMPLIED = {"list-jobs": ("csi-list-volume",), "read-job": ("csi-read-volume",)}
 #: capability -> the kind of rule that grants it. Only management tokens have one that no rule grants.
 KIND_OF = {each: name for name, kind in KINDS.items() for granted in kind.words.values() for each in granted}
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Protocol, TypeVar
 
 from msgspec.structs import replace
@@ -69,6 +70,8 @@ class Call:
     #: what the caller may do, and who it is for the ACLs; None: its role decides. Set before the handler runs.
     rights: Rights = NOBODY
     bearer: Bearer | None = None
+    #: the log index at which the ACLs have last judged the caller.
+    judged_at: int = 0
 
     @property
     def stream(self) -> Stream:
@@ -142,6 +145,12 @@ class Acl(Protocol):
 
     def supervising(self, request: Any, call: Call) -> AbstractAsyncContextManager[None]:
         """Surrounds a handler that may run for long."""
+
+    def confirm(self, request: Any, call: Call) -> None:
+        """Judge the caller again, and set its present rights. Raises: PermissionDenied."""
+
+    def readable(self, answer: A, call: Call) -> A:
+        """The answer without the parts that need a right which the caller lacks."""
 
 
 class Audit(Protocol):
@@ -272,11 +281,12 @@ class Dispatcher:
         self.find_and_authorize(request, call)
         if self.audit is not None:
             self.audit.begin(request, call)
-        waits_for: int = getattr(request, "min_query_index", 0)
-        if acl is None or not (call.operation.is_stream or waits_for):
+        if acl is None:
             return await self._handle(handler, request, call)
+        if not (call.operation.is_stream or getattr(request, "min_query_index", 0)):
+            return await self._handle(partial(_confirmed, acl, handler), request, call)
         async with acl.supervising(request, call):
-            return await self._handle(handler, request, call)
+            return await self._handle(partial(_confirmed, acl, handler), request, call)
 
     async def _handle(self, handler: Handler, request: Any, call: Call) -> bytes:
         operation = call.operation
@@ -296,6 +306,21 @@ class Dispatcher:
             return None
         answer = await self.to_region(request, call)
         return await self.router.route(request, call) if answer is None and served_by == "server" else answer
+
+
+async def _confirmed(acl: Acl, handler: Handler, request: Any, call: Call) -> Any:
+    """The handler's answer, if the caller may still read it. A write is done, and a stream is supervised."""
+    while True:
+        rights = call.rights
+        answer = await handler(request, call)
+        if call.operation.is_write or call.operation.is_stream:
+            return answer
+        acl.confirm(request, call)
+        if call.rights is rights:
+            return acl.readable(answer, call)
+        # what the handler has checked or filtered before its wait is out of date
+        if getattr(request, "min_query_index", 0):
+            request = replace(request, min_query_index=0)
 
 
 def require(value: str, what: str) -> str:

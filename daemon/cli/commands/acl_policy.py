@@ -15,6 +15,7 @@ from daemon.cli.with_session import with_session
 from daemon.model.acl import AclRole, Link, Policy, Workload
 from daemon.model.errors import InvalidInput
 
+_USERS_MAX = 10
 _description_option = option("-description", "description", metavar="TEXT", help="A description, for people.")
 _policies_option = option(
     "-policy", "policies", multiple=True, metavar="NAME", help="A policy of the role. Can be repeated."
@@ -73,6 +74,15 @@ def delete(session: Session, name: str) -> None:
     """Delete a policy. Its tokens lose its rights at once."""
     session.call(api.POLICY_DELETE, name=name)
     session.console.line(f'Deleted the ACL policy "{name}".')
+    roles = [row for page in session.pages(api.ROLE_LIST) for row in page.roles]
+    tokens = [row for page in session.pages(api.TOKEN_LIST) for row in page.tokens]
+    users = [f"role {each.name}" for each in roles if any(link.name == name for link in each.policies)]
+    users += [f"token {each.accessor_id[:8]}" for each in tokens if name in each.policies]
+    if users:
+        more = f" and {len(users) - _USERS_MAX} more" if len(users) > _USERS_MAX else ""
+        session.console.warn(
+            f"a new policy of this name would apply to those that still list it: {', '.join(users[:_USERS_MAX])}{more}"
+        )
 
 
 @command("info", example="encamp acl policy info shop")

@@ -20,6 +20,7 @@ from daemon.model.capabilities import OF_EVERY_TOKEN
 from daemon.model.errors import EncampError, PermissionDenied, Unavailable
 from daemon.rpc.dispatch import Call
 from daemon.server.auth.authorize import authorize
+from daemon.server.auth.output import readable
 from daemon.server.auth.workload_tokens import WorkloadTokens
 from daemon.server.context import ServerContext
 from daemon.state.changes import Changes
@@ -90,6 +91,7 @@ class Acl:
 
     async def identify(self, request: Any, call: Call) -> None:
         """Set the call's bearer and rights. Raises: PermissionDenied."""
+        call.judged_at = self._context.state.index
         if call.caller.is_unencrypted and (request.token or call.operation.response is TokenResponse):
             refuse(call.operation.name, _NEEDS_TLS, reason="needs_tls")
         if call.operation is ACL_BOOTSTRAP and call.caller.entry is Entry.FULL:
@@ -169,6 +171,18 @@ class Acl:
         )
 
     # ---- calls that last ----
+
+    def confirm(self, request: Any, call: Call) -> None:
+        """Judge the caller again: even a right of an unchanged token may be gone. Raises: PermissionDenied."""
+        if self._context.state.index != call.judged_at:
+            call.judged_at = self._context.state.index
+            if not self._resolve(request.token, call):
+                self._refuse_unknown(call)
+            authorize(self._context.state, request, call)
+
+    def readable(self, answer: Any, call: Call) -> Any:
+        """The answer without the output of tasks whose logs the caller may not read."""
+        return readable(answer, call.rights)
 
     @asynccontextmanager
     async def supervising(self, request: Any, call: Call) -> AsyncIterator[None]:

@@ -95,9 +95,12 @@ class PolicyEndpoints(Endpoints):
 
     @handles(api.ROLE_PUT)
     async def put_role(self, request: api.RolePutRequest, call: Call) -> api.RoleResponse:
-        """Create or replace a role."""
-        role = request.role
-        names = dict.fromkeys(self._policy(link.name, call).name for link in role.policies)
+        """Create or replace a role. A policy that it lists already may have been deleted since."""
+        role, stored = request.role, self._context.state.acl.roles.get(request.role.id)
+        listed = {link.name for link in stored.policies} if stored is not None else set()
+        names = dict.fromkeys(
+            link.name if link.name in listed else self._policy(link.name, call).name for link in role.policies
+        )
         check_name("role", role.name)
         check_text("description", role.description)
         if not names:

@@ -65,6 +65,11 @@ class TokenEndpoints:
                 await self._tokens.create(replace(token, expiration_time_ns=self._expiry(request)))
             )
         before = self._tokens.open(self._tokens.find(token.accessor_id))
+        # clients send back the TTL that they have read, which is rounded to seconds
+        ttl_ns = request.expiration_ttl_ns
+        if ttl_ns and abs(before.create_time_ns + ttl_ns - before.expiration_time_ns) >= NS_PER_S:
+            # programs match on the beginning
+            raise InvalidInput("cannot update expiration TTL of a token; create a new one")
         is_same_time = token.expiration_time_ns in (0, before.expiration_time_ns)
         if (
             token.global_ != before.global_

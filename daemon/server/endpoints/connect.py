@@ -123,9 +123,9 @@ class ConnectEndpoints:
         """The roots and intentions, when they have changed."""
         await self._context.catch_up(request.state_index)
         state, namespaces = self._context.state, set(request.namespaces)
-        authenticate(state, request.node_id, request.secret_id)
 
         def read() -> api.MeshTrustResponse:
+            authenticate(state, request.node_id, request.secret_id)
             authority = self._authorities.get(AUTHORITY)
             roots = authority.trusted(self._context.clock.wall_ns()) if authority else ()
             return api.MeshTrustResponse(

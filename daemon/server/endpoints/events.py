@@ -13,6 +13,7 @@ from daemon.api import catalog as api
 from daemon.model.base import encode
 from daemon.model.errors import Conflict, InvalidInput
 from daemon.rpc.dispatch import Call, handles
+from daemon.server.auth.output import readable
 from daemon.server.context import ServerContext
 from daemon.server.events.buffer import ChangeBuffer
 from daemon.server.events.catalog import TOPICS, Found
@@ -151,7 +152,9 @@ class _Reader:
                     namespace=found.namespace,
                     filter_keys=found.filter_keys,
                     is_deleted=found.is_deleted,
-                    row=encode(shown(found.make(), self._context.state.calendar)),
+                    row=encode(
+                        shown(readable(found.make(), self._call.rights), self._context.state.calendar)
+                    ),
                 )
         if is_elsewhere and self.is_proxy:
             # a proxy may watch without a namespace, and then read the services of any

@@ -341,7 +341,8 @@ class JobEndpoints:
     @handles(api.JOB_WHY)
     async def why(self, request: api.IdQuery, call: Call) -> api.JobWhyResponse:
         """Say in plain words why the job does not run as it should."""
-        return why(self._context.state, call.target, self._context.clock.now_ns())
+        quotes = call.rights.has("read-logs", call.target.namespace)
+        return why(self._context.state, call.target, self._context.clock.now_ns(), quotes=quotes)
 
 
 def _with_counts(job: Job, stored: Job | None) -> Job:

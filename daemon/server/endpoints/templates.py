@@ -120,11 +120,11 @@ class TemplateEndpoints:
     async def read(self, request: SourcesRequest, call: Call) -> SourcesResponse:
         """What has changed; empty when nothing did in time."""
         await self._context.catch_up(request.state_index)
-        authenticate(self._context.state, request.node_id, request.secret_id)
         now_s = self._context.clock.mono_s
         until = now_s() + min(WAIT_MAX_S, request.max_query_time_ns / 1e9)
         topics = {"policies", *map(_topic, request.wants)}
         while True:
+            authenticate(self._context.state, request.node_id, request.secret_id)
             found = self._newer(request)
             left = until - now_s()
             if found or left <= 0:

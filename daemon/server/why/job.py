@@ -16,6 +16,7 @@ from daemon.model.job import Job, TaskGroup
 from daemon.model.metrics import AllocMetric
 from daemon.model.tasks import TaskState
 from daemon.scheduler.explain.explain import explain_metric
+from daemon.server.auth.output import without_output
 from daemon.server.context import is_parent, is_system
 from daemon.server.job_health import counts_of, health_of, revert_notice
 from daemon.server.mesh import upstream_lines
@@ -58,8 +59,10 @@ def explained(state: State, job: Job, failed: dict[str, AllocMetric]) -> dict[st
     }
 
 
-def why(state: State, job: Job, now_ns: int, *, with_chains: bool = True) -> JobWhyResponse:
-    """The whole answer for one job. `with_chains`: also what its groups wait for."""
+def why(
+    state: State, job: Job, now_ns: int, *, with_chains: bool = True, quotes: bool = True
+) -> JobWhyResponse:
+    """The whole answer for one job. `with_chains`: also what its groups wait for; `quotes`: what failed tasks wrote."""
     health = health_of(state, job, counts_of(state, job, state.summary(*job.key), now_ns))
     answer = JobWhyResponse(index=state.index, id=job.id, status=job.status.value, health=health.value)
     if is_parent(job) and not job.stop:
@@ -68,7 +71,7 @@ def why(state: State, job: Job, now_ns: int, *, with_chains: bool = True) -> Job
     blocked = next(
         (e for e in evals if e.status == EvalStatus.BLOCKED and (e.failed_tg_allocs or not e.awaited)), None
     )
-    allocs = list(state.allocs_by_job(*job.key))
+    allocs = [each if quotes else without_output(each) for each in state.allocs_by_job(*job.key)]
     due = replaced_later(state, job, evals, allocs, now_ns)
     groups = []
     for group in job.task_groups:
@@ -81,7 +84,12 @@ def why(state: State, job: Job, now_ns: int, *, with_chains: bool = True) -> Job
         groups.append(found)
     if with_chains and job.has_dependencies and not job.stop:
         groups = with_dependencies(
-            state, job, groups, evals, now_ns, lambda other: why(state, other, now_ns, with_chains=False)
+            state,
+            job,
+            groups,
+            evals,
+            now_ns,
+            lambda other: why(state, other, now_ns, with_chains=False, quotes=quotes),
         )
     queued = queued_reason(state, job)
     deployment = current_deployment(state, job)

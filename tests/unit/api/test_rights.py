@@ -26,7 +26,12 @@ def rights(*texts, **more):
     ("rule", "granted"),
     [
         ('policy = "read"', READ),
-        ('policy = "scale"', "list-scaling-policies read-job-scaling read-scaling-policy scale-job"),
+        (
+            'policy = "scale"',
+            "list-scaling-policies read-job-scaling read-scaling-policy scale-job "
+            "read-job read-services csi-list-volume csi-read-volume",
+        ),
+        ('capabilities = ["list-jobs"]', "list-jobs csi-list-volume"),
         ('policy = "deny"\ncapabilities = ["read-job"]', ""),
         (
             'policy = "write"',
@@ -44,6 +49,43 @@ def test_what_a_namespace_rule_grants(rule, granted):
     found = rights(f'namespace "a" {{\n{rule}\n}}')
     assert found.in_namespace("a") == sorted(granted.split())
     assert found.in_namespace("b") == [] and not found.has_any("b")
+
+
+_READ = """list-jobs parse-job read-job csi-list-volume csi-read-volume read-job-scaling list-scaling-policies
+read-scaling-policy host-volume-read read-intentions"""
+#: Nomad's, and the intentions of encamp's service mesh.
+SHORTHANDS = {
+    "namespace": {
+        "read": _READ,
+        "write": f"""{_READ} scale-job submit-job dispatch-job read-logs read-fs alloc-exec alloc-lifecycle
+            csi-mount-volume csi-write-volume submit-recommendation host-volume-create write-intentions""",
+        "scale": "list-scaling-policies read-scaling-policy read-job-scaling scale-job read-job submit-recommendation",
+    },
+    "variables": {},
+    "node_pool": {"read": "read", "write": "read write delete"},
+    "host_volume": {"read": "mount-readonly", "write": "mount-readonly mount-readwrite"},
+    "plugin": {"list": "list", "read": "read", "write": "write"},
+    **{
+        kind: {"read": "read", "write": "write"}
+        for kind in ("node", "agent", "operator", "quota", "sentinel")
+    },
+}
+
+
+def test_all_shorthands():
+    found = {
+        kind: {name: set(words) for name, words in each.shorthands.items()} for kind, each in KINDS.items()
+    }
+    assert found == {
+        kind: {name: set(words.split()) for name, words in each.items()} for kind, each in SHORTHANDS.items()
+    }
+
+
+def test_a_stored_policy_gains_no_right_from_a_newer_reading_of_its_text():
+    words = ("list-jobs", "read-job-scaling", "scale-job")
+    text = 'namespace "a" {\npolicy = "scale"\ncapabilities = ["list-jobs"]\n}'
+    stored = ParsedPolicy(name="p", rules=text, parsed=(Rule(kind="namespace", name="a", words=words),))
+    assert Rights(policies=[stored]).in_namespace("a") == sorted(words)
 
 
 def test_every_capability_but_management_can_be_granted():
@@ -66,7 +108,7 @@ def test_equal_labels_are_merged_and_deny_wins():
         'namespace "a" { capabilities = ["read-logs"] }',
         'namespace "a" { capabilities = ["list-jobs"] }',
     )
-    assert rights(logs, jobs).in_namespace("a") == ["list-jobs", "read-logs"]
+    assert rights(logs, jobs).in_namespace("a") == ["csi-list-volume", "list-jobs", "read-logs"]
     assert rights(logs, 'namespace "a" { policy = "deny" }', jobs).in_namespace("a") == []
     assert not rights('node { policy = "write" }', 'node { policy = "deny" }').has("node:read")
 

@@ -10,7 +10,7 @@ from daemon.api import catalog as api
 from daemon.api.access import Caller, Principal, Role
 from daemon.model.acl import AclRole, Link, Token, Workload
 from daemon.model.enums import ClientStatus
-from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied, Unavailable
+from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound, PermissionDenied, Unavailable
 from daemon.model.job import VolumeRequest
 from daemon.model.template import Identity
 from daemon.model.volume import DynamicVolume
@@ -319,3 +319,23 @@ async def test_check_says_whether_and_why(guarded):
     )
     with pytest.raises(InvalidInput, match="neither an operation"):
         await ask(guarded, api.ACL_CHECK, token, operation="fly")
+
+
+@pytest.mark.parametrize("ttl_s", [0, 3600])
+async def test_an_update_with_another_ttl_is_refused(guarded, ttl_s):
+    token = await new_token(guarded, "p", ttl_s=ttl_s)
+    await guarded.call(api.TOKEN_PUT, api.TokenPutRequest(acl_token=token, expiration_ttl_ns=ttl_s * 10**9))
+    with pytest.raises(InvalidInput, match="cannot update expiration TTL"):
+        await guarded.call(api.TOKEN_PUT, api.TokenPutRequest(acl_token=token, expiration_ttl_ns=600 * 10**9))
+
+
+async def test_a_role_with_a_deleted_policy_can_be_updated(guarded):
+    async def put(role):
+        return (await guarded.call(api.ROLE_PUT, api.RolePutRequest(role=role))).role
+
+    await put_policy(guarded, "p", READ)
+    role = await put(AclRole(name="r", policies=(Link(name="p"),)))
+    await guarded.call(api.POLICY_DELETE, api.NameWrite(name="p"))
+    assert (await put(replace(role, description="new"))).description == "new"
+    with pytest.raises(EncampError, match="'other'"):
+        await put(replace(role, policies=(Link(name="other"),)))
