@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from daemon.jobspec.rules.csi import NO_BLOCK_DEVICES
+from daemon.jobspec.diagnostics import warning
+from daemon.jobspec.rules.csi import BLOCK_DEVICE_LEFT_OUT, NO_BLOCK_DEVICES
 from daemon.jobspec.schema.blocks import BlockDef, Child, keys
 from daemon.jobspec.schema.reader import Fields, Reader
 from daemon.jobspec.support import Support
@@ -59,10 +60,7 @@ def csi_volume(fields: Fields, reader: Reader, sizes: tuple[int, int], *, regist
         reader.report(
             "the plugin chooses the external_id of a new volume", reader.places["external_id",], advice
         )
-    capabilities = fields.blocks.get("capability", [])
-    for at, each in enumerate(capabilities):
-        if each.values.get("attachment_mode", "file-system") != "file-system":
-            reader.report(NO_BLOCK_DEVICES, reader.places[f"capability[{at}]", "attachment_mode"])
+    capabilities = _capabilities(fields.blocks.get("capability", []), reader)
     options, request = fields.one("mount_options"), fields.one("topology_request")
     mounting = options.values if options is not None else {}
 
@@ -89,3 +87,17 @@ def csi_volume(fields: Fields, reader: Reader, sizes: tuple[int, int], *, regist
     )
     flags = tuple(mounting.get("mount_flags", ()))
     return CSIVolumeFile(volume, CSISecrets(secrets=reader.text_map(fields, "secrets"), mount_flags=flags))
+
+
+def _capabilities(blocks: list[Fields], reader: Reader) -> list[Fields]:
+    """Those of file systems. A capability only allows a use, so the others are no error while one remains."""
+    modes = [each.values.get("attachment_mode", "file-system") for each in blocks]
+    usable = [each for each, mode in zip(blocks, modes, strict=True) if mode == "file-system"]
+    for at, mode in enumerate(modes):
+        if mode != "file-system":
+            place = reader.places[f"capability[{at}]", "attachment_mode"]
+            if usable and mode == "block-device":
+                reader.found.append(warning(BLOCK_DEVICE_LEFT_OUT, place))
+            else:
+                reader.report(NO_BLOCK_DEVICES, place)
+    return usable or blocks

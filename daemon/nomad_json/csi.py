@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from daemon.api.csi import CSIPlugin, CSIVolumeStatus
-from daemon.jobspec.rules.csi import NO_BLOCK_DEVICES
+from daemon.jobspec.rules.csi import BLOCK_DEVICE_LEFT_OUT, NO_BLOCK_DEVICES
 from daemon.model.alloc import Allocation
 from daemon.model.csi import ClaimState, CSISecrets, CSIVolume, Topology
 from daemon.model.errors import InvalidInput
@@ -136,7 +136,7 @@ def info_json(info: CSIPluginInfo, *, controller: bool) -> dict[str, Any]:
     }
 
 
-def wanted_volume(sent: Any, *, register: bool) -> tuple[CSIVolume, CSISecrets]:
+def wanted_volume(sent: Any, warnings: list[str], *, register: bool) -> tuple[CSIVolume, CSISecrets]:
     """The volume that a client asks for. The other fields of what it has read are ignored. Raises: InvalidInput."""
 
     def read(value: Any, key: str, kind: Any, default: Any) -> Any:
@@ -152,6 +152,10 @@ def wanted_volume(sent: Any, *, register: bool) -> tuple[CSIVolume, CSISecrets]:
         )
 
     capabilities, options = read(sent, "RequestedCapabilities", list[Any], []), member(sent, "MountOptions")
+    others = [each for each in capabilities if member(each, "AttachmentMode") != "block-device"]
+    if others and others != capabilities:
+        warnings.append(f"RequestedCapabilities: {BLOCK_DEVICE_LEFT_OUT}")
+        capabilities = others
     if any(member(each, "AttachmentMode") not in (None, "", _FILE_SYSTEM) for each in capabilities):
         raise InvalidInput(NO_BLOCK_DEVICES)
     if member(sent, "SnapshotID") or member(sent, "CloneID"):

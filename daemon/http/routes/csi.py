@@ -14,7 +14,7 @@ from daemon.http.errors import HttpError
 from daemon.http.exchange import Exchange
 from daemon.http.listing import listed
 from daemon.http.route import route
-from daemon.model.errors import NotFound
+from daemon.model.errors import InvalidInput, NotFound
 from daemon.model.volume import DELETING, PENDING, READY
 from daemon.nomad_json.csi import plugin_json, plugin_stub, volume_json, wanted_volume
 from daemon.nomad_json.read import member
@@ -22,6 +22,8 @@ from daemon.nomad_json.read import member
 _MISSING = "volume not found"
 #: how long an answer waits for the plugin.
 PLUGIN_S = 130.0
+#: Terraform retries an error for minutes, without a message, unless it has such a phrase.
+_FINAL = "validation: "
 _VOLUMES_MAX = 100
 
 
@@ -58,21 +60,28 @@ async def create(exchange: Exchange) -> dict[str, Any]:
 
 
 async def _put(exchange: Exchange, *, register: bool) -> dict[str, Any]:
+    try:
+        return await _put_volumes(exchange, register=register)
+    except InvalidInput as error:
+        raise HttpError(400, f"{_FINAL}{error.message}") from error
+
+
+async def _put_volumes(exchange: Exchange, *, register: bool) -> dict[str, Any]:
     sent = member(exchange.require_body(), "Volumes")
     if not isinstance(sent, list) or not 0 < len(sent) <= _VOLUMES_MAX:
         raise HttpError(400, f"missing volume definition: Volumes must have 1 to {_VOLUMES_MAX} items")
     made = []
-    for wanted, secrets in [wanted_volume(each, register=register) for each in sent]:
+    for wanted, secrets in [wanted_volume(each, exchange.warnings, register=register) for each in sent]:
         namespace = wanted.namespace or exchange.query.get("namespace") or "default"
         await exchange.ask(api.CSI_PUT, volume=wanted, secrets=secrets, namespace=namespace)
         found = await _outcome(exchange, namespace, wanted.id, PENDING)
         if found.volume.state != READY:
             await exchange.ask(api.CSI_DEREGISTER, id=wanted.id, namespace=namespace)
             raise HttpError(
-                500, f'the plugin has refused volume "{wanted.id}": {found.volume.state_description}'
+                500, f'{_FINAL}the plugin has refused volume "{wanted.id}": {found.volume.state_description}'
             )
         made.append(volume_json(found, ()))
-    return {"Volumes": made, "Warnings": ""}
+    return {"Volumes": made, "Warnings": "; ".join(exchange.warnings)}
 
 
 @route(api.CSI_DEREGISTER, missing=_MISSING)

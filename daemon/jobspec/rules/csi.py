@@ -17,6 +17,7 @@ _VOLUME_ID = re.compile(_PLUGIN_ID.pattern + r"(\[[0-9]{1,9}\])?")
 _CHARACTERS = "up to 128 letters, digits, - _ and ."
 SPECIFICATION_BYTES_MAX = 64 * 1024
 NO_BLOCK_DEVICES = 'a CSI volume must have attachment_mode = "file-system"; block devices are not supported'
+BLOCK_DEVICE_LEFT_OUT = "block devices are not supported, so this capability is left out"
 
 
 def check_plugin(config: CSIPluginConfig, driver: str, report: Report) -> None:

@@ -41,7 +41,9 @@ def called(
     volume, rows, assigned = records
     if call != assigned:
         return records
-    if call.action in ("detach", "delete") and result.code == "NOT_FOUND":
+    # from a detach, this code does not say that the node is cut off; only an operator can
+    is_forced = call.action == "detach" and rows[call.target_node_id].is_forced
+    if result.code == "NOT_FOUND" and (call.action == "delete" or is_forced):
         result = CallResult()
     error = f"{result.code}: {result.message}" if result.code else ""
     if call.target_node_id:

@@ -77,7 +77,13 @@ class CSIEndpoints:
         controllers = [each for each in infos if each.is_controller]
         if not infos:
             raise Conflict(f"no healthy task runs the CSI {name}; `encamp plugin status` lists the plugins")
-        if not controllers and any(each.requires_controller for each in infos):
+        # a plugin that offers a controller can still mount an existing volume without one
+        is_offered = any(each.requires_controller for each in infos)
+        if (
+            not controllers
+            and is_offered
+            and (not wanted.external_id or self._expects_controller(wanted.plugin_id))
+        ):
             raise Conflict(
                 f'the CSI {name} needs a controller; run one with csi_plugin {{ type = "controller" }}'
             )
@@ -94,6 +100,17 @@ class CSIEndpoints:
             if other.is_attachable and other.external_id == wanted.external_id:
                 raise Conflict(f"another volume of the {name} has this external_id")
         return wanted if controllers else replace(wanted, state=READY)
+
+    def _expects_controller(self, plugin_id: str) -> bool:
+        """Whether a job has a controller of this plugin, which may only be late or unhealthy."""
+        state = self._context.state
+        tasks = (
+            task for job in state.jobs() if not job.stop for group in job.task_groups for task in group.tasks
+        )
+        configs = (task.csi_plugin_config for task in tasks)
+        return any(info.is_controller for _, info in state.volumes.csi.instances(plugin_id)) or any(
+            each is not None and each.id == plugin_id and each.type != "node" for each in configs
+        )
 
     @handles(api.CSI_DEREGISTER)
     async def deregister(self, request: api.CSIRemoveRequest, call: Call) -> api.Empty:
@@ -317,7 +334,7 @@ def _summary(plugin_id: str, instances: list[tuple[Node, CSIPluginInfo]]) -> api
         id=plugin_id,
         provider=known.provider if known else "",
         version=known.provider_version if known else "",
-        controller_required=any(each.requires_controller for each in infos),
+        controller_required=any(each.is_controller for each in infos),
         controllers_healthy=sum(each.is_controller and each.healthy for each in infos),
         controllers_expected=sum(each.is_controller for each in infos),
         nodes_healthy=sum(each.is_node and each.healthy for each in infos),

@@ -122,3 +122,9 @@ def test_what_is_wrong_in_the_file_of_a_volume_is_named(text, register, words):
 def test_a_damaged_file_is_read_or_refused(at, length, filler):
     found, problems = volume(FILE[:at] + filler + FILE[at + length :])
     assert (found is None) == any(each.is_error for each in problems)
+
+
+def test_a_block_device_beside_a_file_system_is_left_out():
+    more = 'capability {\naccess_mode = "multi-node-multi-writer"\nattachment_mode = "block-device"\n}'
+    found, [warning] = read_volume((FILE + more).encode(), "v.hcl", new_id="", register=False)
+    assert found.volume.access_modes == ("single-node-writer",) and "left out" in warning.summary

@@ -197,6 +197,9 @@ async def test_an_attach_that_has_failed_is_undone_before_the_volume_is_free(kit
         await kit.call(api.CSI_DELETE, api.CSIRemoveRequest(id="data"))
     await answer(kit, "detach", code="INTERNAL")
     await answer(kit, "detach", code="NOT_FOUND")
+    assert attachment(kit, node).state == "detaching", "that code does not say that the node is cut off"
+    await kit.call(api.CSI_DETACH, api.CSIDetachRequest(id="data", node=node.id))
+    await answer(kit, "detach", code="NOT_FOUND")
     await kit.until("the end", lambda: not records(kit).attachments)
 
 
@@ -310,3 +313,19 @@ async def test_a_replacement_on_the_same_node_waits_for_the_unmount_but_needs_no
     assert first.id[:8] in attachment(kit, node).claim(second.id).waits_for
     await unmount(kit, node, first)
     await kit.until("the grant", lambda: attachment(kit, node).is_usable_by(second.id))
+
+
+async def test_an_existing_volume_needs_a_controller_only_if_a_job_has_one(kit):
+    await plugin_node(kit, requires_controller=True)
+
+    async def put(id_, external_id):
+        await kit.call(api.CSI_PUT, api.CSIPutRequest(volume=specification(id_, external_id=external_id)))
+
+    await put("data", "share")
+    assert records(kit).volume.state == "ready"
+    with pytest.raises(Conflict, match="needs a controller"):
+        await put("new", "")
+    config = CSIPluginConfig(id=records(kit).volume.plugin_id, type="controller")
+    await kit.run(make_job("controller", task={"csi_plugin_config": config}))
+    with pytest.raises(Conflict, match="needs a controller"):
+        await put("other", "disk")
