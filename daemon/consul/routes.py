@@ -9,11 +9,10 @@ from msgspec.structs import replace
 
 from daemon.consul import shapes
 from daemon.consul.catalog import ALL, KEYS, MEMBERS, Catalog, service_topic
-from daemon.model.consul import CatalogMember, status_of
+from daemon.model.connect import PROXY_SUFFIX
+from daemon.model.consul import CONSUL_VERSION, CatalogMember, status_of
 from daemon.model.service import ServiceInstance
 
-#: of Consul, for programs that ask what they may use.
-_VERSION = "1.8.0"
 _STATES = ("any", "passing", "warning", "critical")
 
 
@@ -76,19 +75,22 @@ class View:
         member = self._catalog.agent.member
         config = {"Datacenter": member.datacenter, "NodeName": member.name, "NodeID": member.id}
         return {
-            "Config": config | {"Server": False, "Revision": "", "Version": _VERSION},
-            "Member": {
-                "Name": member.name,
-                "Addr": member.address,
-                "Status": 1,
-                "Tags": {"dc": member.datacenter},
-            },
+            "Config": config | {"Server": False, "Revision": "", "Version": CONSUL_VERSION},
+            "Member": shapes.member(member),
             "Meta": {},
         }
 
     def agent_services(self) -> Any:
         """The instances on that node."""
         return {each.id: shapes.service(each) for each, _ in self._on_node(self._catalog.agent.member.name)}
+
+    def agent_checks(self) -> Any:
+        """The checks of those instances."""
+        return {each["CheckID"]: each for each in _checks((), self._on_node(self._catalog.agent.member.name))}
+
+    def members(self) -> Any:
+        """All nodes and servers."""
+        return list(map(shapes.member, self._catalog.nodes.values()))
 
     def peers(self) -> Any:
         """The addresses of the servers."""
@@ -118,6 +120,11 @@ class View:
         services = {each.id: shapes.service(each) for each, _ in self._on_node(self._name)}
         return {"Node": shapes.node(member), "Services": services}
 
+    def node_services(self) -> Any:
+        """The same, with the instances as a list."""
+        found = self.node()
+        return found and found | {"Services": list(found["Services"].values())}
+
     def services(self) -> Any:
         """Name -> the tags of all its instances."""
         tags: dict[str, dict[str, None]] = {}
@@ -137,6 +144,14 @@ class View:
             for each, member in self._placed(self._catalog.named(self._name))
             if not wants_passing or status_of(each) == "passing"
         ]
+
+    def connect(self) -> Any:
+        """The proxies through which the service mesh reaches one service."""
+        proxy = {
+            "Kind": "connect-proxy",
+            "Proxy": {"DestinationServiceName": self._name.removesuffix(PROXY_SUFFIX)},
+        }
+        return [each | {"Service": each["Service"] | proxy} for each in self.health()]
 
     def checks(self) -> Any:
         """The checks of one service."""
@@ -184,24 +199,29 @@ def _checks(
 
 
 class Route(NamedTuple):
-    """`topic`: what a blocking query waits for; "": the service in the path."""
+    """`topic`: what a blocking query waits for; "": the service in the path, plus `suffix`."""
 
     read: Callable[[View], Any]
     topic: str
+    suffix: str = ""
 
 
 #: by their paths below /v1/. A name follows those that end with a slash.
 ROUTES = {
     "agent/self": Route(View.agent, MEMBERS),
     "agent/services": Route(View.agent_services, ALL),
+    "agent/checks": Route(View.agent_checks, ALL),
+    "agent/members": Route(View.members, MEMBERS),
     "status/leader": Route(View.leader, MEMBERS),
     "status/peers": Route(View.peers, MEMBERS),
     "catalog/datacenters": Route(View.datacenters, MEMBERS),
     "catalog/nodes": Route(View.nodes, MEMBERS),
     "catalog/node/": Route(View.node, ALL),
+    "catalog/node-services/": Route(View.node_services, ALL),
     "catalog/services": Route(View.services, ALL),
     "catalog/service/": Route(View.service, ""),
     "health/service/": Route(View.health, ""),
+    "health/connect/": Route(View.connect, "", PROXY_SUFFIX),
     "health/checks/": Route(View.checks, ""),
     "health/node/": Route(View.node_checks, ALL),
     "health/state/": Route(View.state, ALL),
@@ -216,5 +236,6 @@ def find_route(path: str) -> tuple[Route, str]:
         if name != path and (start.endswith("/") or not name):
             if start.endswith("/") and not name and route.topic != KEYS:
                 raise Refusal(400, f"a name must follow /v1/{start}")
+            name += route.suffix
             return route._replace(topic=route.topic or service_topic(name)), name
     raise Refusal(404, "encamp answers only a part of Consul's API; see `encamp help consul`")

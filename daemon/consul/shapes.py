@@ -31,6 +31,16 @@ def node(member: CatalogMember) -> Json:
     }
 
 
+def member(of: CatalogMember) -> Json:
+    """A node, as a member of the gossip pool. The status 1 is alive, and 4 is failed."""
+    return {
+        "Name": of.name,
+        "Addr": of.address,
+        "Status": 1 if of.is_ready else 4,
+        "Tags": {"dc": of.datacenter},
+    }
+
+
 def service(instance: ServiceInstance) -> Json:
     """An instance, as the routes about health have it."""
     family, place = (

@@ -20,6 +20,7 @@ ATTRIBUTES = {
     },
     "Consul, on nodes that serve its names and API": {
         "attr.consul.namespaces": "The namespaces whose services are shown, separated by commas.",
+        "attr.consul.version": "The version of Consul whose API the node imitates.",
         "attr.consul.datacenter": "The node's datacenter.",
         "attr.unique.consul.name": "The node's name.",
         "attr.consul.http.port": "The port of Consul's API, unless it was taken.",

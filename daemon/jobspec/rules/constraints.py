@@ -72,6 +72,9 @@ def check_comparison(
         )
     else:
         report.need(bool(right) or not left, "value", f'"{operand}" needs a value', 'or operator = "is_set"')
+    if left == "${attr.nomad.version}" and re.search(r"(?<![\d.])[12]\.\d", right):
+        message = "attr.nomad.version is the version of encamp, and this looks like a version of Nomad"
+        report.warn("value", message, f"remove the {what}; encamp checks by itself which nodes can run a job")
     if right and "${" not in right:
         _check_value(operand, right, report)
 

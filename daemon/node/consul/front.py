@@ -15,7 +15,7 @@ from urllib.parse import urlsplit
 
 from msgspec.structs import replace
 
-from daemon.model.consul import NAMESPACES_ATTRIBUTE, CatalogMember, LocalAgent
+from daemon.model.consul import CONSUL_VERSION, NAMESPACES_ATTRIBUTE, CatalogMember, LocalAgent
 from daemon.model.node import Node
 from daemon.node.config import NodeConfig
 from daemon.node.consul.clients import Clients, Containers
@@ -132,6 +132,7 @@ class ConsulFront:
         """The node's record, with the attributes that job files use to find Consul."""
         attributes = {
             NAMESPACES_ATTRIBUTE: ",".join(self._settings.namespaces),
+            "consul.version": CONSUL_VERSION,
             "consul.datacenter": node.datacenter,
             "unique.consul.name": node.name,
             "consul.http.port": str(self._http_port or ""),

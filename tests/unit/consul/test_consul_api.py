@@ -219,3 +219,18 @@ async def test_containers_of_a_development_agent_get_their_gateway_instead_of_th
 def test_any_request_gets_an_answer(start, name, query):
     target = f"{start}{name}?" + "&".join(map("=".join, query.items()))
     assert asyncio.run(ask(filled(), target)).status in (200, 400, 404, 500)
+
+
+async def test_members_checks_and_the_proxies_of_a_service():
+    api = filled()
+    assert [each["Name"] for each in (await ask(api, "agent/members")).value] == ["alpha", "beta", "boss"]
+    assert set((await ask(api, "agent/checks")).value) == {"service:web-0", "service:web-2", "service:web-3"}
+    listed = (await ask(api, "catalog/node-services/beta")).value
+    assert listed["Node"]["Node"] == "beta" and "web-1" in [each["ID"] for each in listed["Services"]]
+    asking = await waiting(api, "health/connect/web")
+    api.apply(CatalogResponse(index=11, services=(service("web-sidecar-proxy", {}),)))
+    [found] = (await asking).value
+    assert (found["Service"]["Kind"], found["Service"]["Proxy"]["DestinationServiceName"]) == (
+        "connect-proxy",
+        "web",
+    )

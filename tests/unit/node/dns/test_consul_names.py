@@ -57,6 +57,7 @@ ANSWERS = {
     ("0a000001.addr.dc1.consul", "A"): ["10.0.0.1"],
     ("alpha.lan.node.consul", "A"): ["10.1.0.1"],
     ("alpha.lan.node.dc1.consul", "A"): ["10.1.0.1"],
+    ("2.node.consul", "A"): ["10.1.0.2"],
     ("consul.service.consul", "A"): ["127.0.0.1"],
     ("nomad.service.consul", "A"): ["10.1.0.3"],
     ("http.nomad-client.service.consul", "A"): ["10.1.0.1"],
@@ -105,6 +106,7 @@ async def test_the_names_of_consul(data_dir, monkeypatch):
     monkeypatch.setattr(lookup, "TTL_S", 3600)
     async with running(data_dir, Catalog(), **serving()) as agent:
         port = int(agent.node.attributes["consul.dns.port"])
+        assert agent.node.attributes["consul.version"]
         found = {question: await find(port, *question) for question in ANSWERS}
         assert {
             key: sorted(each) if isinstance(each, list) else each for key, each in found.items()
