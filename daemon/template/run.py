@@ -16,6 +16,7 @@ from daemon.template.values import (
     Int64,
     Items,
     Loop,
+    Number,
     Thing,
     in_order,
     is_integer,
@@ -264,7 +265,7 @@ class Run:
             return NOTHING
         if value is None:
             self._fail("nil-pointer", f"cannot read the field {name} of a missing value", at)
-        method = value.method(name) if isinstance(value, Thing | Items) else None
+        method = value.method(name) if isinstance(value, Thing | Items | Number) else None
         if method is not None:
             return self._apply(name, method, arguments, at, dot, final)
         table = value.fields if isinstance(value, Thing) else value

@@ -67,6 +67,9 @@ class Sources(Protocol):
     def services(self, name: str, region: str) -> Sequence[Service]:
         """The instances of a service in the servers' order."""
 
+    def built_in(self, name: str) -> Sequence[Service]:
+        """The instances that Consul, Nomad or Vault would have registered for themselves under this name."""
+
     def chosen(self, name: str, region: str, count: int, key: str) -> Sequence[Service]:
         """So many of them, always the same ones for one key."""
 

@@ -32,6 +32,23 @@ class Uint64(int):
 class Number(str):
     """A number as a secret has it: it prints as it was written."""
 
+    @property
+    def value(self) -> int | float:
+        """An int if it fits into 64 bits, otherwise a float."""
+        is_whole = self.removeprefix("-").isdecimal() and len(self) <= 20
+        return int(self) if is_whole and -(2**63) <= int(self) < 2**63 else float(self)
+
+    def method(self, name: str) -> Callable[..., Any] | None:
+        """One of its methods; None: it has no such method."""
+
+        def int64() -> Int64:
+            if not isinstance(self.value, int):
+                raise ValueError("the number is not an integer of 64 bits")
+            return Int64(self)
+
+        methods = {"Int64": int64, "Float64": lambda: float(self), "String": lambda: str(self)}
+        return methods.get(name)
+
 
 class Strings(list[str]):
     """A list that holds strings only."""

@@ -41,6 +41,9 @@ class Data:
     def services(self, name, region):
         return [row for row in self._services if row.name == name]
 
+    def built_in(self, name):
+        return []
+
     def chosen(self, name, region, count, key):
         def digest(row):
             words = [row.alloc_id, row.id, "default", row.address, row.name, *row.tags, key]

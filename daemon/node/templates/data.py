@@ -12,7 +12,7 @@ from datetime import datetime
 from typing import Any
 
 from daemon.api.templates import Found, SourceKind
-from daemon.model.consul import by_name
+from daemon.model.consul import OF_MEMBERS, LocalAgent, by_name, own_services
 from daemon.model.service import Health, ServiceInstance, rank
 from daemon.model.variable import Variable, item_of_key
 from daemon.node.templates.secrets import Secrets, VaultView
@@ -39,6 +39,7 @@ class Data:
         read_file: Callable[[str], str],
         interfaces: Callable[[], Sequence[Interface]],
         vault: VaultView | None = None,
+        consul: LocalAgent | None = None,
     ) -> None:
         self.env = env
         self.now = now
@@ -47,6 +48,7 @@ class Data:
         self.namespace = namespace
         self.region = region
         self._known = known
+        self._consul = consul
         self._reader = reader
         self._read_file = read_file
         self._interfaces = interfaces
@@ -82,6 +84,14 @@ class Data:
         """All instances, in the order of their ids."""
         found = self._find(SourceKind.SERVICE, name, self.namespace, region)
         return list(map(_service, found.instances)) if found is not None else []
+
+    def built_in(self, name: str) -> Sequence[Service]:
+        """As in Consul's DNS names and API, on a node that serves them."""
+        if self._consul is None:
+            return []
+        found = self._find(SourceKind.MEMBERS, "", "", self.region) if name in OF_MEMBERS else None
+        instances = own_services(self._consul, found.members if found is not None else ())
+        return [_service(each) for each in instances if each.service_name == name]
 
     def chosen(self, name: str, region: str, count: int, key: str) -> Sequence[Service]:
         """So many of those that work, always the same ones for one key."""

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar
 from msgspec.structs import replace
 
 from daemon.api.templates import Found
+from daemon.model.consul import LocalAgent
 from daemon.model.errors import EncampError
 from daemon.model.template import Secret, Template
 from daemon.model.variable import item_of_key
@@ -80,6 +81,8 @@ class RenderInputs(NamedTuple):
     rendered_ns: Mapping[str, int] = MappingProxyType({})
     #: None: the task has no `vault` block.
     vault: VaultView | None = None
+    #: None: the node does not serve Consul's names and API.
+    consul: LocalAgent | None = None
 
 
 #: renders a template or reads a secret. Raises: Waits, HookError.
@@ -153,6 +156,7 @@ class Renderer:
             restarting=frozenset(each.destination for each in templates if each.change_mode == "restart"),
             own_services=frozenset(names.text(each.name) for each in placed.group.all_services),
             job_version=job.version,
+            consul=context.deps.consul(),
             addresses=substitutes(node.host_ip, placed.network.gateway if placed.network else ""),
         )
 
@@ -273,6 +277,7 @@ def _render_pass(
             read_file=lambda path: read_file(inputs.layout, inputs.task, path),
             interfaces=inputs.interfaces,
             vault=inputs.vault,
+            consul=inputs.consul,
         )
         try:
             found[name] = _Outcome(work(data), frozenset(data.asked))

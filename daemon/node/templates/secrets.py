@@ -17,7 +17,7 @@ from daemon.api.templates import Found, SourceKind
 from daemon.model.variable import Variable, check_path, former_path_of_secret, path_of_secret, put_command
 from daemon.model.vault import is_own_path, mount_of_issue
 from daemon.node.vault import answers
-from daemon.node.vault.core import CALLS_MAX, Answer, Call
+from daemon.node.vault.core import CALLS_MAX, WRITE, Answer, Call
 from daemon.template.values import Number, SecretData, Strings, Thing
 
 _NEEDS_VAULT = "needs a real Vault; see `encamp help vault`"
@@ -75,12 +75,15 @@ class Secrets:
 
     def write(self, function: str, path: str, arguments: Mapping[str, str]) -> Mapping[str, Any] | None:
         """The same for a call with arguments. Raises: ValueError."""
+        if not self._is_real and function == "secret" and not arguments and not mount_of_issue(path):
+            return self.read(path)
         if not self._is_real and not mount_of_issue(path):
             raise ValueError(
                 f"with arguments, {function} writes to {path}; except for MOUNT/issue/ROLE, that {_NEEDS_VAULT}"
             )
         if self._vault is None:
             raise ValueError("a task that gets certificates needs a block `vault {}`")
+        function = WRITE if function == "secret" and not arguments else function
         return _fields(self._call(Call(function, path, tuple(sorted(arguments.items())))))
 
     def items(self, path: str, engine: str) -> Mapping[str, str] | None:
@@ -129,7 +132,8 @@ class Secrets:
     def _variable(self, path: str) -> Variable | None:
         if "?" in path:
             raise ValueError(f"variables have no earlier versions, so {path} {_NEEDS_VAULT}")
-        own, former = path_of_secret(path), former_path_of_secret(path)
+        cleaned = re.sub("/+", "/", path)
+        own, former = path_of_secret(cleaned), former_path_of_secret(cleaned)
         if self._vault is not None:
             check_path(own)
         elif former != own:
@@ -168,6 +172,8 @@ def _fields(answer: dict[str, Any] | None) -> dict[str, Any] | None:
         "RequestID": str(answer.get("request_id", "")),
         "Warnings": Strings(map(str, warnings) if isinstance(warnings, list) else ()),
         "Auth": Thing("SecretAuth", of_token) if auth else None,
+        # encamp never asks for a wrapped response
+        "WrapInfo": None,
     }
 
 

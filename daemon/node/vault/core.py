@@ -25,10 +25,16 @@ _SHORT = 0.4
 _INTERVAL_MIN_S = 0.5
 #: calls of one template.
 CALLS_MAX = 256
+#: the function of a call of `secret` that writes without data.
+WRITE = "write"
+#: a token that Vault has accepted within this time is not the reason for a denial.
+_FRESH_S = 30.0
+#: after an outage, the tasks of a node spread their requests over this time.
+_RETURN_S = 2.0
 
 
 class Call(NamedTuple):
-    """What a template asks for. `function`: secret, secrets or pkiCert. `arguments` are sorted."""
+    """What a template asks for. `function`: secret, secrets, pkiCert or `WRITE`. `arguments` are sorted."""
 
     function: str
     path: str
@@ -240,6 +246,8 @@ class Core:
     def failed(self, step: Step, failure: Failure, now_s: float, draw: float) -> None:
         """A request has failed. Here `now_s` is the time of the failure."""
         record = self.record
+        if failure.status == 403 and step.entry is not None and not step.entry.failures:
+            self._doubt_token(now_s)
         if step.action is Action.LOG_IN or (step.action is Action.RENEW_TOKEN and failure.is_outage):
             record.failures += 1
             record.problem, record.is_refused = str(failure), not failure.is_outage
@@ -255,6 +263,25 @@ class Core:
             entry.due_s = now_s + max(0.0, entry.ends_s - now_s) * (0.6 + 0.1 * draw)
         else:
             self._secret_failed(step.entry, failure, now_s, draw)
+
+    def vault_is_back(self, now_s: float, draw: float) -> None:
+        """An outage is over, so the steps that it has delayed are due."""
+        record, due_s = self.record, now_s + _RETURN_S * draw
+        if record.failures and not record.is_refused:
+            record.due_s = min(record.due_s, due_s)
+        for entry in record.entries:
+            if entry.is_in_outage:
+                entry.due_s = min(entry.due_s, due_s)
+
+    def _doubt_token(self, now_s: float) -> None:
+        """OpenBao denies a revoked token in the same words as a missing right. A renewal tells them apart."""
+        record, token = self.record, self.record.token
+        if (
+            token is not None
+            and self._renews(token)
+            and now_s - (record.token_ends_s - token.duration_s) > _FRESH_S
+        ):
+            record.due_s = min(record.due_s, now_s)
 
     def _secret_failed(self, entry: Entry, failure: Failure, now_s: float, draw: float) -> None:
         entry.failures += 1

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import posixpath
+import re
 from collections.abc import Mapping
 from typing import Any
 
@@ -11,7 +13,10 @@ from daemon.model.vault import Vault
 from daemon.node.runner.hooks.base import TaskContext
 from daemon.node.vault import answers
 from daemon.node.vault.client import Mount
-from daemon.node.vault.core import CALLS_MAX, Call, Failure, Lease
+from daemon.node.vault.core import CALLS_MAX, WRITE, Call, Failure, Lease
+
+#: Vault answers 400 when it cannot get encamp's public keys, as it does for a login that it refuses for good.
+_NO_KEYS = re.compile(r"fetching keys|get keys failed|configuring token validator")
 
 
 class Remote:
@@ -20,6 +25,7 @@ class Remote:
     def __init__(self, context: TaskContext, vault: Vault) -> None:
         self._context = context
         self._vault = vault
+        self.cluster = vault.cluster
         self._client = context.deps.vaults.client(vault.cluster)
         self.namespace = vault.namespace or self._client.settings.namespace
         self._mounts: dict[str, Mount] = {}
@@ -41,7 +47,8 @@ class Remote:
             # Vault does not say that the mount is missing
             why = f"Vault has no auth method at {mount}; `encamp setup vault` shows how to add it"
             raise Failure(
-                failure.status, why if failure.status == 403 else str(failure).replace(jwt, "")
+                0 if _NO_KEYS.search(str(failure)) else failure.status,
+                why if failure.status == 403 else str(failure).replace(jwt, ""),
             ) from None
         token = answers.lease_of(answers.member(answer, "auth"), "client_token")
         if not (token.id and token.id.isascii() and token.id.isprintable()):
@@ -60,13 +67,17 @@ class Remote:
     async def fetch(self, token: str, call: Call) -> str:
         """Read, list or write, as the call says."""
         path, _, query = call.path.partition("?")
+        # Vault refuses a path that is not canonical, and its own client library cleans each one
+        path = posixpath.normpath(f"/{path.lstrip('/')}")[1:]
         mount = self._mounts.get(path) or await self._client.mount(
             path, token=token, namespace=self.namespace
         )
         if mount is not None and len(self._mounts) < CALLS_MAX:
             self._mounts[path] = mount
         is_list, body = call.function == "secrets", None
-        if call.arguments or call.function == "pkiCert":
+        # a write without data would erase a secret of key-value, which no template can have meant
+        is_bare_write = call.function == WRITE and not (mount and mount.is_key_value)
+        if call.arguments or call.function == "pkiCert" or is_bare_write:
             body = {"data": dict(call.arguments)} if mount and mount.is_versioned else dict(call.arguments)
         try:
             return await self._client.request(

@@ -150,11 +150,17 @@ class Session:
                     error if isinstance(error, Failure) else Failure(0, f"unexpected {type(error).__name__}")
                 )
                 self.core.failed(step, failure, self._now(), self._context.deps.random_.random())
+                if failure.is_outage and self.remote is not None:
+                    self._context.deps.vaults.on_return(self.remote.cluster, self._vault_is_back)
             self.save()
             self._report()
             self.stepped.notify()
             if self.answers() != before:
                 self.on_change()
+
+    def _vault_is_back(self) -> None:
+        self.core.vault_is_back(self._now(), self._context.deps.random_.random())
+        self._wake.notify()
 
     async def _take(self, step: Step, now_s: float) -> None:
         """Raises: Failure."""

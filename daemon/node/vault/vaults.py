@@ -15,6 +15,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from daemon.aio.scope import Scope
+from daemon.aio.signal import Signal
 from daemon.model.errors import Unavailable
 from daemon.model.node import PLUGIN_PROBLEM
 from daemon.model.vault import VaultSettings, version_attribute
@@ -25,7 +26,7 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("encamp.vault")
 
-#: interval of the questions for the version: until the first answer, and after it.
+#: interval of the questions for the version: until the first answer and in an outage, and otherwise.
 _FIRST_S, _LATER_S = 3.0, 300.0
 _VERSION = re.compile(r"\d{1,9}\.\d{1,9}\.\d{1,9}(?:[-+][\w.+-]{1,40})?")
 
@@ -45,6 +46,9 @@ class Vaults:
         self._versions: dict[str, str] = {}
         #: cluster -> why it has never been reached.
         self._problems: dict[str, str] = {}
+        #: cluster -> those who wait for the end of an outage.
+        self._waiting: dict[str, dict[Callable[[], None], None]] = {}
+        self._doubts = Signal()
 
     def client(self, cluster: str) -> Client:
         """The client of a cluster. If the node has no such block, its requests fail and say so."""
@@ -70,15 +74,22 @@ class Vaults:
         for cluster in self.settings:
             self.scope.keep("Vault", partial(self._watch, cluster), cluster)
 
+    def on_return(self, cluster: str, callback: Callable[[], None]) -> None:
+        """A request has failed. If that Vault turns out to be sealed or unreachable, call back when it works again."""
+        if cluster in self.settings:
+            self._waiting.setdefault(cluster, {})[callback] = None
+            self._doubts.notify()
+
     async def _watch(self, cluster: str) -> None:
         from daemon.node.vault.answers import parse
         from daemon.node.vault.core import Failure
 
+        was_away = False
         while True:
+            seen, is_away = self._doubts.value, True
             try:
-                found = _VERSION.search(
-                    str(parse(await self.client(cluster).request("sys/seal-status")).get("version"))
-                )
+                status = parse(await self.client(cluster).request("sys/seal-status"))
+                found, is_away = _VERSION.search(str(status.get("version"))), status.get("sealed") is True
                 if found is None:
                     raise Failure(0, "the answer has no version; is this the address of a Vault?")
                 if found[0] != self._versions.get(cluster):
@@ -88,7 +99,13 @@ class Vaults:
                     self._problems[cluster] = f"this node runs no task with a vault block yet: {failure}"
                     log.warning("%s", self._problems[cluster])
                     self._on_change()
-            await asyncio.sleep(_LATER_S if cluster in self._versions else _FIRST_S)
+            for callback in () if is_away else self._waiting.pop(cluster, ()):
+                if was_away:
+                    callback()
+            was_away = is_away
+            await asyncio.sleep(_FIRST_S)
+            if cluster in self._versions and cluster not in self._waiting:
+                await self._doubts.wait_past(seen, _LATER_S)
 
     async def _reached(self, cluster: str, version: str) -> None:
         self._versions[cluster] = version

@@ -31,6 +31,7 @@ from daemon.template.values import (
 )
 
 _SERVICE = re.compile(r"(?:(?P<tag>[\w=:.-]+)\.)?(?P<name>[\w-]+)(?:@(?P<place>[\w.-]+))?")
+_NEAR = re.compile(r"~[\w.-]+$")
 _NODES = re.compile(r"(?:@(?P<place>[\w.-]+))?(?:~[\w.-]+)?")
 _NODE = re.compile(r"(?P<name>[^@]+)?(?:@(?P<place>[\w.-]+))?")
 _STATUSES = ("passing", "warning", "critical", "maintenance")
@@ -128,13 +129,17 @@ class Lookups:
             raise ValueError(f"{wanted!r} is no status: any, {', '.join(_STATUSES)}")
         if not text:
             return []
-        match = _match(_SERVICE, text, "a service: [tag.]name[@datacenter]")
-        rows = self._sources.services(match["name"], self._sources.region)
+        # no distances between nodes are known, so `~near` changes no order
+        match = _match(_SERVICE, _NEAR.sub("", text), "a service: [tag.]name[@datacenter][~near]")
+        rows = [
+            *self._sources.services(match["name"], self._sources.region),
+            *self._sources.built_in(match["name"]),
+        ]
         found = [
             row
             for row in sorted(rows, key=lambda row: (row.node, row.id))
             if row.status in statuses
-            and (not match["tag"] or match["tag"] in row.tags)
+            and (not match["tag"] or match["tag"].lower() in map(str.lower, row.tags))
             and (not match["place"] or match["place"] == row.datacenter)
         ]
         return list(map(_consul, found))
@@ -149,7 +154,7 @@ class Lookups:
         match = _match(_NODE, "".join(words), "a node: [name][@datacenter]")
         name = match["name"] or self._env("node.unique.name")
         for each in self._sources.nodes():
-            if each.name == name and match["place"] in (None, each.datacenter):
+            if name in (each.name, each.id) and match["place"] in (None, each.datacenter):
                 return Thing("CatalogNode", {"Node": _node(each), "Services": self._services_on(each)})
         return None
 
@@ -249,7 +254,7 @@ class Lookups:
             return None
         if not all(equals for _, equals, _ in pairs):
             raise ValueError(f"after the path, {function} takes arguments of the form KEY=VALUE")
-        is_write = bool(pairs) or function == "pkiCert"
+        is_write = bool(written) or function == "pkiCert"
         arguments = {key.strip(): value.strip() for key, _, value in pairs}
         found = (
             self._sources.written_secret(function, path, arguments)

@@ -8,7 +8,7 @@ from typing import Any
 from daemon.template.calls import Functions
 from daemon.template.functions.json_text import written
 from daemon.template.show import general
-from daemon.template.values import Thing, in_order, type_name
+from daemon.template.values import Number, Thing, in_order, type_name
 
 
 def to_toml(value: Any) -> str:
@@ -26,6 +26,8 @@ def _key(key: Any) -> str:
 def _value(value: Any) -> str:
     if isinstance(value, Thing) and value.text is not None:
         value = value.text
+    if isinstance(value, Number):
+        value = value.value
     if isinstance(value, bool):
         return str(value).lower()
     if isinstance(value, int):

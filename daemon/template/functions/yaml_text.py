@@ -12,7 +12,7 @@ from daemon.template.calls import Functions
 from daemon.template.constants import bytes_of
 from daemon.template.faults import TemplateFault
 from daemon.template.show import general
-from daemon.template.values import AnyMap, Thing, in_order, type_name
+from daemon.template.values import AnyMap, Number, Thing, in_order, type_name
 
 _TAG = "tag:yaml.org,2002:"
 _BOOL, _INT, _FLOAT = (_TAG + name for name in ("bool", "int", "float"))
@@ -133,6 +133,7 @@ def _other(_: yaml.SafeDumper, value: Any) -> yaml.Node:
 _Loader.add_constructor(_INT, _integer)
 _Dumper.add_multi_representer(str, _text)
 _Dumper.add_representer(str, _text)
+_Dumper.add_representer(Number, lambda dumper, value: dumper.represent_data(value.value))
 _Dumper.add_representer(float, _number)
 _Dumper.add_multi_representer(dict, _map)
 _Dumper.add_representer(dict, _map)

@@ -4,7 +4,7 @@ import pytest
 
 from tests.support.template_sources import made
 
-WEB = {"Name": "web", "Address": "10.0.0.2", "Port": 80, "Tags": []}
+WEB = {"Name": "web", "Address": "10.0.0.2", "Port": 80, "Tags": ["Blue"]}
 
 
 @pytest.mark.parametrize(
@@ -17,6 +17,10 @@ WEB = {"Name": "web", "Address": "10.0.0.2", "Port": 80, "Tags": []}
             "n2 b:80",
         ),
         ('{{ with node "alpha@dc2" }}found{{ else }}none{{ end }}', "none"),
+        (
+            '{{ range service "blue.web~_agent" }}{{ with node .NodeID }}{{ .Node.Node }}{{ end }}{{ end }}',
+            "alphabeta",
+        ),
         ('{{ datacenters | join "," }}', "dc1,dc2"),
     ],
 )
