@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-import time
+from types import SimpleNamespace
 
 import pytest
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.cli import connect
+from daemon.cli.apply import health, record
 from daemon.model.alloc import AllocHealth
 from daemon.model.enums import ClientStatus, TaskStateName
 from daemon.model.tasks import TaskEvent, TaskState
@@ -96,11 +97,10 @@ def _reported(state, alloc):
 @pytest.fixture
 def regions(monkeypatch):
     regions = TwoRegions()
-    with monkeypatch.context() as patch:
-        patch.setattr(connect, "connect", lambda *_: regions)
-        patch.setattr(time, "sleep", regions.sleep)
-        patch.setattr(time, "monotonic", regions.loop.time)
-        yield regions
+    monkeypatch.setattr(connect, "connect", lambda *_: regions)
+    for module in (health, record):
+        monkeypatch.setattr(module, "time", SimpleNamespace(sleep=regions.sleep, monotonic=regions.loop.time))
+    yield regions
     regions.loop.run_until_complete(regions.end())
 
 
