@@ -29,7 +29,7 @@ class Provider:
 
     def __init__(self):
         self.asked, self.codes = [], {}
-        self.is_silent = False
+        self.is_silent = self.wants_post = False
         self.user = {"sub": "alice", "groups": ["dev"]}
         self.document = {
             "issuer": ISSUER,
@@ -65,10 +65,18 @@ class Provider:
             "/keys": {"keys": [7, {"kty": "new"}, key]},
             "/userinfo": self.user,
         }[path])  # fmt: skip
-        return status, json.dumps(body).encode()
+        return status, (body if isinstance(body, str) else json.dumps(body)).encode()
 
     def _token(self, authorization, form):
-        if authorization != f"Basic {b64encode(b'encamp:hunter2').decode()}":
+        is_posted = not authorization and (form.get("client_id"), form.get("client_secret")) == (
+            "encamp",
+            "hunter2",
+        )
+        if not (
+            is_posted
+            if self.wants_post
+            else authorization == f"Basic {b64encode(b'encamp:hunter2').decode()}"
+        ):
             return 401, {"error": "invalid_client"}
         query, claims = self.codes.pop(form["code"], ({}, {}))
         challenge = urlsafe_b64encode(hashlib.sha256(form["code_verifier"].encode()).digest()).decode()

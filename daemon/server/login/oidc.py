@@ -13,6 +13,7 @@ import hashlib
 import json
 import re
 from base64 import b64encode, urlsafe_b64decode, urlsafe_b64encode
+from functools import partial
 from typing import Any
 from urllib.parse import quote_plus, urlencode
 
@@ -32,6 +33,7 @@ from daemon.server.variables.encrypter import Encrypter
 #: the time between the two steps.
 LOGIN_S = 600
 _CHARS_MAX = 8192
+_LOOPBACK_PORT = re.compile(r"\A(http://(?:localhost|127\.0\.0\.1|\[::1\])):[0-9]{1,5}(?=/|\Z)")
 _ERROR_CODE = re.compile(r"[a-z_]{1,40}")
 
 
@@ -90,7 +92,11 @@ class Oidc:
             return claims
         bearer = f"Bearer {tokens.get('access_token')}"
         status, more = await web.fetch(
-            "user info", provider.userinfo_endpoint, ca_of(config), authorization=bearer
+            "user info",
+            provider.userinfo_endpoint,
+            ca_of(config),
+            authorization=bearer,
+            read_jwt=partial(self._signed_user_info, config, provider),
         )
         if status != 200:
             raise web.failure(
@@ -99,6 +105,22 @@ class Oidc:
         if more.get("sub") != claims["sub"]:
             refuse("the provider's user info is about another user (sub)")
         return more | claims
+
+    async def _signed_user_info(self, config: AuthConfig, provider: Discovery, token: str) -> dict[str, Any]:
+        """It need not have times, an issuer or an audience, but those that it has must be right (Core, 5.3.2)."""
+        unbound = replace(
+            config,
+            bound_audiences=(),
+            bound_issuer=(),
+            jwks_url=provider.jwks_uri,
+            jwks_ca_cert=ca_of(config),
+        )
+        claims = await self._providers.claims(token, unbound, is_timed=False)
+        audience = claims.get("aud", config.oidc_client_id)
+        is_ours = config.oidc_client_id in (audience if isinstance(audience, list) else [audience])
+        if not is_ours or claims.get("iss", provider.issuer) != provider.issuer:
+            refuse("the provider's user info has another issuer (iss) or audience (aud)")
+        return claims
 
     async def _discover(self, config: AuthConfig) -> Discovery:
         provider = await self._providers.discover(config)
@@ -124,17 +146,23 @@ async def _redeem(
     config: AuthConfig, provider: Discovery, request: CompleteAuthRequest, seed: str
 ) -> dict[str, Any]:
     """The provider's tokens for a code."""
-    client, secret, basic = config.oidc_client_id, config.oidc_client_secret, ""
+    client, secret = config.oidc_client_id, config.oidc_client_secret
     form = {"grant_type": "authorization_code", "code": request.code, "redirect_uri": request.redirect_uri}
     if config.oidc_enable_pkce:
         form["code_verifier"] = _hashed(f"verifier {seed}")
-    if secret and not provider.posts_secret:
-        basic = "Basic " + b64encode(f"{quote_plus(client)}:{quote_plus(secret)}".encode()).decode()
-    else:
-        form |= {"client_id": client, "client_secret": secret} if secret else {"client_id": client}
-    status, tokens = await web.fetch(
-        "token endpoint", provider.token_endpoint, ca_of(config), authorization=basic, form=form
-    )
+    basic = "Basic " + b64encode(f"{quote_plus(client)}:{quote_plus(secret)}".encode()).decode()
+    in_form = {"client_id": client, "client_secret": secret} if secret else {"client_id": client}
+    # the way is registered for each client (Core, 9). A provider that refuses the client has not used up the code
+    for posts in provider.posts_secret if secret else (True,):
+        status, tokens = await web.fetch(
+            "token endpoint",
+            provider.token_endpoint,
+            ca_of(config),
+            authorization="" if posts else basic,
+            form=form | in_form if posts else form,
+        )
+        if status != 401 and tokens.get("error") != "invalid_client":
+            break
     if status in (400, 401, 403):
         # the provider's description may repeat the code
         error = tokens.get("error")
@@ -148,7 +176,9 @@ async def _redeem(
 
 def _bound_to(config: AuthConfig, request: AuthUrlRequest | CompleteAuthRequest) -> str:
     """What must be the same in both steps. Raises: InvalidInput."""
-    if request.redirect_uri not in config.allowed_redirect_uris:
+    if _without_loopback_port(request.redirect_uri) not in map(
+        _without_loopback_port, config.allowed_redirect_uris
+    ):
         raise InvalidInput(
             f"{request.redirect_uri[:200]!r} is not among the AllowedRedirectURIs of the auth method; add it there, "
             "or use -oidc-callback-addr"
@@ -158,6 +188,11 @@ def _bound_to(config: AuthConfig, request: AuthUrlRequest | CompleteAuthRequest)
     return json.dumps(
         [request.auth_method_name, config.oidc_discovery_url, request.redirect_uri, request.client_nonce]
     )
+
+
+def _without_loopback_port(uri: str) -> str:
+    """A command listens on whichever port is free, so any port matches there (RFC 8252, 7.3)."""
+    return _LOOPBACK_PORT.sub(r"\1", uri)
 
 
 def _hashed(text: str) -> str:

@@ -39,8 +39,8 @@ class Discovery(NamedTuple):
     authorization_endpoint: str
     token_endpoint: str
     userinfo_endpoint: str
-    #: the client secret must be sent in the form, not in a header.
-    posts_secret: bool
+    #: the ways to send the client secret, in the order in which they are tried: False in a header, True in the form.
+    posts_secret: tuple[bool, ...]
 
 
 @dataclass(slots=True)
@@ -64,8 +64,11 @@ class Providers:
         self._clock = clock
         self._cache: dict[tuple[str, str, str], _Cached] = {}
 
-    async def claims(self, token: str, config: AuthConfig) -> dict[str, Any]:
-        """The claims of a valid token. Raises: PermissionDenied; Unavailable, when the keys cannot be fetched."""
+    async def claims(self, token: str, config: AuthConfig, *, is_timed: bool = True) -> dict[str, Any]:
+        """The claims of a valid token. `is_timed`: it must say when it is valid.
+
+        Raises: PermissionDenied; Unavailable, when the keys cannot be fetched.
+        """
         if len(token) > verify.TOKEN_CHARS_MAX:
             verify.refuse(f"the token has more than {verify.TOKEN_CHARS_MAX} characters")
         url, now_ns = config.jwks_url, self._clock.wall_ns
@@ -76,12 +79,12 @@ class Providers:
             url, config = found.jwks_uri, replace(config, bound_issuer=config.bound_issuer or (found.issuer,))
         keys = await self._document("keys", url, ca_of(config), verify.published_keys, FRESH_S)
         try:
-            return await in_thread(verify.verify, token, keys, config, now_ns())
+            return await in_thread(verify.verify, token, keys, config, now_ns(), is_timed)
         except verify.UnknownKey:
             newer = await self._document("keys", url, ca_of(config), verify.published_keys, RETRY_S)
             if newer is keys:
                 raise
-        return await in_thread(verify.verify, token, newer, config, now_ns())
+        return await in_thread(verify.verify, token, newer, config, now_ns(), is_timed)
 
     async def discover(self, config: AuthConfig) -> Discovery:
         """The addresses of a provider. Raises: Unavailable."""
@@ -130,5 +133,6 @@ def _discovery(base: str, document: dict[str, Any]) -> Discovery:
             "discovery document", "its issuer differs from the OIDCDiscoveryURL of the auth method"
         )
     ways = document.get("token_endpoint_auth_methods_supported")
-    posts = isinstance(ways, list) and "client_secret_basic" not in ways and "client_secret_post" in ways
-    return Discovery(**urls, posts_secret=posts)
+    names = ("client_secret_basic", "client_secret_post")
+    posts = tuple(name == names[1] for name in names if isinstance(ways, list) and name in ways)
+    return Discovery(**urls, posts_secret=posts or (False,))

@@ -69,7 +69,9 @@ def published_keys(document: dict[str, Any]) -> list[Key]:
     return keys
 
 
-def verify(token: str, keys: Sequence[Key], config: AuthConfig, now_ns: int) -> dict[str, Any]:
+def verify(
+    token: str, keys: Sequence[Key], config: AuthConfig, now_ns: int, is_timed: bool = True
+) -> dict[str, Any]:
     """The claims of a token that is valid now. Raises: PermissionDenied, of which UnknownKey is one."""
     allowed = config.signing_algs or ("RS256",)
     options: Any = {**_OPTIONS, "verify_aud": bool(config.bound_audiences)}
@@ -98,7 +100,8 @@ def verify(token: str, keys: Sequence[Key], config: AuthConfig, now_ns: int) -> 
             refuse("the token is not a valid JWT")
         if config.bound_issuer and claims.get("iss") not in config.bound_issuer:
             refuse("the token's issuer (iss) is not one that the auth method accepts")
-        _check_times(claims, config, now_ns / NS_PER_S)
+        if is_timed or "exp" in claims:
+            _check_times(claims, config, now_ns / NS_PER_S)
         return claims
     raise UnknownKey("the login is refused: no key of the auth method has signed the token")
 

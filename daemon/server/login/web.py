@@ -8,7 +8,9 @@ from __future__ import annotations
 import asyncio
 import json
 import logging
+import re
 import ssl
+from collections.abc import Awaitable, Callable
 from functools import lru_cache
 from typing import Any
 from urllib.parse import urlencode, urlsplit
@@ -25,6 +27,8 @@ log = logging.getLogger("encamp.login")
 
 FETCH_S = 5.0
 BYTES_MAX = 1 << 20
+_JWT = re.compile(rb"[\w-]+\.[\w-]+\.[\w-]+")
+ReadJwt = Callable[[str], Awaitable[dict[str, Any]]]
 
 
 def failure(what: str, why: str) -> Unavailable:
@@ -33,9 +37,18 @@ def failure(what: str, why: str) -> Unavailable:
 
 
 async def fetch(
-    what: str, url: str, ca_pem: str, *, authorization: str = "", form: dict[str, str] | None = None
+    what: str,
+    url: str,
+    ca_pem: str,
+    *,
+    authorization: str = "",
+    form: dict[str, str] | None = None,
+    read_jwt: ReadJwt | None = None,
 ) -> tuple[int, dict[str, Any]]:
-    """Status and content of the answer; a `form` is posted. Only a status 200 needs content. Raises: Unavailable."""
+    """Status and content of the answer; a `form` is posted. Only a status 200 needs content.
+
+    `read_jwt`: verifies an answer that is a signed JWT, and returns its claims. Raises: Unavailable.
+    """
     try:
         async with asyncio.timeout(FETCH_S):
             status, body = await _exchange(url, ca_pem, authorization, form)
@@ -52,6 +65,8 @@ async def fetch(
     except (h11.ProtocolError, ValueError):
         why = "the exchange is not valid HTTP"
     else:
+        if status == 200 and read_jwt is not None and _JWT.fullmatch(body.strip()):
+            return status, await read_jwt(body.strip().decode())
         try:
             found = json.loads(body)
         except (ValueError, RecursionError):
@@ -59,6 +74,7 @@ async def fetch(
         if isinstance(found, dict) or status != 200:
             return status, found if isinstance(found, dict) else {}
         why = "the answer is not a JSON object"
+        why += " or a signed JWT; OIDCDisableUserInfo skips it" if read_jwt is not None else ""
     log.warning("the %s at %s cannot be used: %s", what, url, why)
     raise failure(what, why)
 
