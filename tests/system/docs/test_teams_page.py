@@ -50,6 +50,13 @@ def test_the_guide_works_as_written(agent):
         elif language == "text":
             assert block.strip() in output
     assert len(variables) == 3 and not [each for each in variables.values() if each in agent.log.read_text()]
+    for name, capability, code in (
+        ("shop-db", "mount-readwrite", 0),
+        ("data-db", "mount-readonly", 2),
+        ("", "host-volume-delete", 0),
+    ):
+        line = f"encamp acl check -token $ALICE -namespace shop {capability} {name} # exits with {code}"
+        typed(agent, line, variables)
 
 
 def test_a_rule_for_its_namespace_is_enough_for_a_team(agent):
