@@ -19,7 +19,7 @@ ALL = "all"
 BUILT_IN_POOLS = (ALL, DEFAULT)
 #: the default priority of jobs, and so the highest one that evicts no job which has not lowered its own.
 RESTRICTED_PRIORITY_MAX = 50
-#: the `reason` of an error for work that its namespace does not allow.
+#: in the audit log, the beginning of the error for work that its namespace does not allow.
 NAMESPACE_LIMIT = "namespace_limit"
 POOL_NAME = re.compile(r"[A-Za-z0-9_-]{1,128}")
 

@@ -14,10 +14,12 @@ from daemon.api.rights import Rights
 from daemon.jobspec.rules.limits import check_limits, pool_refusal, priority_refusal
 from daemon.model.errors import InvalidInput
 from daemon.model.job import RESTRICTED_SINCE, Job
-from daemon.model.scopes import ALL, NAMESPACE_LIMIT, Namespace
+from daemon.model.scopes import ALL, Namespace
 from daemon.model.volume import MKDIR, DynamicVolume
 from daemon.server.context import ServerContext
 from daemon.state.state import State
+
+_MISSING = ("namespace: nonexistent", "node_pool: nonexistent")
 
 
 def marked(state: State, job: Job) -> Job:
@@ -75,13 +77,13 @@ def require_priority(context: ServerContext, namespace: str, priority: int, what
         )
     space = context.state.scopes.namespace(namespace)
     if space is not None and (why := priority_refusal(space, priority)):
-        raise refusal(f"{what} was refused", [why], is_limit=True)
+        raise refusal(f"{what} was refused", [why], [why])
 
 
-def refusal(what: str, problems: list[str], *, is_limit: bool) -> InvalidInput:
-    """The error for work that is not accepted. `is_limit`: its namespace forbids it, which the audit log records."""
-    details = {"reason": NAMESPACE_LIMIT} if is_limit else {}
-    return InvalidInput(f"{what}: " + "; ".join(problems), problems=problems, **details)
+def refusal(what: str, problems: list[str], of_places: list[str]) -> InvalidInput:
+    """The error for work that is not accepted. Of `of_places`, the audit log records all but typing errors."""
+    limits = [each for each in of_places if not each.startswith(_MISSING)]
+    return InvalidInput(f"{what}: " + "; ".join(problems), problems=problems, limits=limits)
 
 
 def _host_paths(state: State, job: Job) -> Iterator[str]:
@@ -102,7 +104,7 @@ def require_places(state: State, job: Job, rights: Rights, what: str) -> None:
     if problems := check_places(
         state, job, rights, is_stored=current is not None and current.version == job.version
     ):
-        raise refusal(f"job {job.id!r} was not {what}", problems, is_limit=True)
+        raise refusal(f"job {job.id!r} was not {what}", problems, problems)
 
 
 def limited_volume(state: State, space: Namespace, wanted: DynamicVolume) -> DynamicVolume:
@@ -113,5 +115,5 @@ def limited_volume(state: State, space: Namespace, wanted: DynamicVolume) -> Dyn
     if space.restricted and (wanted.host_path or wanted.plugin_id != MKDIR):
         why = f"namespace {space.name!r} is restricted: it allows no host path, and only the plugin {MKDIR}"
     if why:
-        raise refusal(f'volume "{wanted.name}" was refused', [why], is_limit=True)
+        raise refusal(f'volume "{wanted.name}" was refused', [why], [why])
     return replace(wanted, node_pool=pool)

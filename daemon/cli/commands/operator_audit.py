@@ -15,6 +15,7 @@ from daemon.cli.session import Session
 from daemon.cli.text import clean, paint
 from daemon.cli.with_session import with_session
 from daemon.model.errors import DeadlineExceeded, Unavailable
+from daemon.model.scopes import NAMESPACE_LIMIT
 
 POLL_S = 1.0
 
@@ -85,9 +86,13 @@ def entry_line(entry: dict[str, Any], *, color: bool = False) -> str:
     outcome, style = {None: ("began", ""), 200: ("ok", "green"), 403: ("refused", "red")}.get(
         response.get("status_code"), ("failed", "yellow")
     )
+    if response.get("error", "").startswith(NAMESPACE_LIMIT):
+        outcome, style = "refused", "red"
     what = "/".join(filter(None, (request.get("namespace", {}).get("id"), request.get("object"))))
     if response.get("id") not in (None, request.get("object")):
         what = f"{what} -> {response['id']}".strip()
+    if details := request.get("details"):
+        what = f"{what} {json.dumps(details)}".strip()
     id_ = auth.get("accessor_id") or auth.get("allocation_id") or auth.get("key")
     named = () if id_ == "anonymous" else (auth.get("name") and f'"{auth["name"]}"', id_ and f"({id_[:8]})")
     address = request.get("request_meta", {}).get("remote_address")

@@ -1,7 +1,7 @@
 """The lines of the audit log, in the shape of Nomad's. Pure.
 
-Theory: a line is made of fields that name things, never of a whole request or answer. Only a refusal has its message
-recorded; other errors may quote a job or a variable.
+Theory: a line is made of fields that name things, never of a whole request or answer. Only a refusal, for lack of
+rights or by the limits of a namespace, has its message recorded; other errors may quote a job or a variable.
 """
 
 from __future__ import annotations
@@ -17,9 +17,12 @@ import msgspec
 
 from daemon.api.access import InNamespace
 from daemon.config.settings import AuditFilter
+from daemon.model.acl import Link
 from daemon.model.base import NS_PER_S, decode
 from daemon.model.errors import EncampError, PermissionDenied
+from daemon.model.scopes import NAMESPACE_LIMIT
 from daemon.rpc.dispatch import Call
+from daemon.server.audit.subjects import details_of, field_of, object_of
 from daemon.state.state import State
 from daemon.state.token_table import hash_of
 
@@ -35,8 +38,6 @@ _STATUS = {
 _CHARS_MAX = 256
 _ERROR_CHARS_MAX = 1024
 _POLICIES_MAX = 16
-#: fields of requests that name their object; the first one that is set counts.
-_NAMING = ("path", "job_id", "id", "deployment_id", "node_id", "name", "auth_method_name", "accessor_id")
 #: fields of answers with the id that the servers have given to an object.
 _CREATED = ("token.accessor_id", "role.id", "binding_rule.id", "volume.id", "dispatched_job_id")
 _FIELD = re.compile(r"\{([\w.]+)\}")
@@ -88,17 +89,28 @@ def request_of(state: State, call: Call, request: Any) -> dict[str, Any]:
         # people confuse the accessor of a token with its secret
         return "(secret)" if state.acl.tokens.with_hash(hash_of(text)) is not None else text
 
+    def plain(value: Any) -> Any:
+        if isinstance(value, tuple):
+            return [plain(each) for each in value[:_POLICIES_MAX]] + ["..."] * (len(value) > _POLICIES_MAX)
+        if isinstance(value, Link):
+            return shown(value.name or value.id)
+        if isinstance(value, msgspec.Struct):
+            return {name: plain(each) for name, each in msgspec.structs.asdict(value).items()}
+        return value if value is None or isinstance(value, int | float) else shown(value)
+
     verb, _, route = (call.operation.http or f"RPC {call.operation.name}").partition(" ")
     found: dict[str, Any] = {
         "operation": verb,
-        "endpoint": _FIELD.sub(lambda field: shown(_get(request, field[1])), route),
+        "endpoint": _FIELD.sub(lambda field: shown(field_of(request, field[1])), route),
         "rpc": call.operation.name,
-        "object": shown(_get(call.target, "id") or _object(request)),
+        "object": shown(field_of(call.target, "id") or object_of(call.operation.name, request)),
         "request_meta": {"remote_address": call.caller.address[:_CHARS_MAX]},
     }
+    if details := details_of(call.operation.name, request):
+        found["details"] = {name: plain(value) for name, value in details.items()}
     if request is not None and isinstance(call.operation.needs, InNamespace):
         # a request overrides the namespace of a submitted job, but not that of an object that was found by its id
-        named = (_get(call.target, "namespace"), request.namespace)
+        named = (field_of(call.target, "namespace"), request.namespace)
         is_submitted = call.target is getattr(request, "job", None)
         found["namespace"] = {"id": shown(next(filter(None, named[:: -1 if is_submitted else 1]), "default"))}
     return found
@@ -108,13 +120,15 @@ def response_of(call: Call, error: BaseException | None, answer: bytes) -> dict[
     """The outcome."""
     if isinstance(error, EncampError):
         said = error.message[:_ERROR_CHARS_MAX] if isinstance(error, PermissionDenied) else error.code
+        if limits := error.details.get("limits"):
+            said = f"{NAMESPACE_LIMIT}: {'; '.join(limits)}"[:_ERROR_CHARS_MAX]
         return {"status_code": _STATUS.get(error.code, 500), "error": said}
     if error is not None:
         is_bug = isinstance(error, Exception)
         return {"status_code": 500 if is_bug else 499, "error": "internal" if is_bug else "cancelled"}
     kind = call.operation.response
     path = next((each for each in _CREATED if each.partition(".")[0] in kind.__struct_fields__), "")
-    return {"status_code": 200, **({"id": _get(decode(answer, kind), path)} if path and answer else {})}
+    return {"status_code": 200, **({"id": field_of(decode(answer, kind), path)} if path and answer else {})}
 
 
 def is_filtered(filters: Iterable[AuditFilter], stage: str, request: dict[str, Any]) -> bool:
@@ -129,19 +143,3 @@ def is_filtered(filters: Iterable[AuditFilter], stage: str, request: dict[str, A
         and matches(each.endpoints, request["endpoint"].partition("?")[0])
         for each in filters
     )
-
-
-def _get(value: Any, path: str) -> Any:
-    for name in path.split("."):
-        value = getattr(value, name, "")
-    return value
-
-
-def _object(request: Any) -> str:
-    """The name in the request, or else in the struct that it submits."""
-    fields = (
-        getattr(request, name) for name in getattr(request, "__struct_fields__", ()) if name != "on_behalf_of"
-    )
-    submitted = [each for each in fields if isinstance(each, msgspec.Struct)]
-    names = (_get(each, name) for each in (request, *submitted) for name in _NAMING)
-    return next((name for name in names if name and isinstance(name, str)), "")

@@ -194,7 +194,7 @@ class JobEndpoints:
         if before is not None and (refused := changed_kind(before, job)) is not None:
             problems.append(refused.message)
         if problems:
-            raise refusal(f"job {job.id!r} was refused", problems, is_limit=bool(limits))
+            raise refusal(f"job {job.id!r} was refused", problems, limits)
 
     @handles(api.JOB_PARSE)
     async def parse(self, request: api.Query, call: Call) -> api.Empty:

@@ -5,15 +5,19 @@ import errno
 import json
 from contextlib import asynccontextmanager, nullcontext, suppress
 
+import msgspec
 import pytest
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
-from daemon.api.access import Caller, Role
+from daemon.api.access import Caller, Capable, Role
 from daemon.config.settings import AuditFilter, AuditSettings
+from daemon.model.acl import Token
 from daemon.model.errors import EncampError, PermissionDenied, Unavailable
+from daemon.model.intention import Intention
+from daemon.model.scopes import Namespace
 from daemon.rpc.timeouts import LOST_S
-from daemon.server.audit import auditor
+from daemon.server.audit import auditor, subjects
 from daemon.server.audit.files import AuditFile
 from tests.support.aclkit import WITH_ACLS, ask, token_for
 from tests.support.clusterkit import Gossip, Host, MemoryConnection, Network, until
@@ -90,6 +94,45 @@ async def test_changes_and_refusals_are_recorded_without_secrets(tmp_path):
     )
     assert asked["request_meta"] == {"remote_address": caller.address} and asked["node_meta"]["name"] == "s1"
     assert (tmp_path / "audit.log").stat().st_mode & 0o777 == 0o600
+
+
+def test_every_change_declares_what_its_line_names():
+    changes = {
+        name: each
+        for name, each in api.OPERATIONS.items()
+        if each.is_write and isinstance(each.needs, Capable)
+    }
+    assert subjects.NAMED.keys() == changes.keys()
+    for name, paths in subjects.NAMED.items():
+        for path in paths.replace("|", " ").split():
+            kind = changes[name].request
+            for part in path.split("."):
+                kind = {each.name: each.type for each in msgspec.structs.fields(kind)}[part]
+
+
+async def test_a_line_says_what_was_changed_and_what_a_namespace_has_refused(tmp_path):
+    async with audited(tmp_path) as kit:
+
+        async def do(operation, **fields):
+            await kit.call(operation, operation.request(**fields))
+
+        await do(api.TOKEN_PUT, acl_token=Token(type="management"))
+        await do(
+            api.INTENTION_PUT, intention=Intention(destination_name="db", source_name="web", action="allow")
+        )
+        await do(api.JOB_DEREGISTER, id="web", purge=True)
+        await do(api.NAMESPACE_PUT, spec=Namespace(name="red", restricted=True))
+        with pytest.raises(EncampError):
+            await kit.run(make_job(namespace="red", task={"driver": "raw_exec", "config": {"command": "a"}}))
+    found = {each["request"]["rpc"]: each["request"] | each["response"] for each in payloads(tmp_path)}
+    assert found["ACL.UpsertToken"]["details"] == {"type": "management"}
+    assert found["Intention.Upsert"]["object"] == "db"
+    assert found["Intention.Upsert"]["details"].items() >= {"source_name": "web", "action": "allow"}.items()
+    assert found["Job.Deregister"]["details"] == {"purge": True}
+    assert (
+        found["Job.Register"]["error"].startswith("namespace_limit")
+        and "raw_exec" in found["Job.Register"]["error"]
+    )
 
 
 @pytest.fixture
