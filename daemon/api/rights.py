@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, NamedTuple
 
-from daemon.model.capabilities import ALL, DENY, KIND_OF, KINDS, words_for
+from daemon.model.capabilities import ALL, DENY, IMPLIED_MARK, KIND_OF, KINDS, words_for
 from daemon.model.patterns import matches_parts
 
 if TYPE_CHECKING:
@@ -69,7 +69,11 @@ def _merged(rules: list[tuple[str, Rule]]) -> Grant:
 
 
 def _granted_by(rule: Rule) -> Iterable[str]:
-    return (each for word in rule.words for each in KINDS[rule.kind].words.get(word, ()))
+    return (
+        each
+        for word in rule.words
+        for each in KINDS[rule.kind].words.get(word.removeprefix(IMPLIED_MARK), ())
+    )
 
 
 def variable_name(namespace: str, path: str) -> str:

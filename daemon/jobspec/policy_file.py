@@ -12,7 +12,7 @@ from daemon.jobspec.schema.blocks import BlockDef, Child, Key
 from daemon.jobspec.schema.reader import Fields, Reader
 from daemon.jobspec.support import Support
 from daemon.model.acl import Rule
-from daemon.model.capabilities import DENY, IMPLIED, KINDS
+from daemon.model.capabilities import DENY, IMPLIED, IMPLIED_MARK, KINDS
 from daemon.model.errors import InvalidInput
 
 RULES_MAX = 2000
@@ -92,4 +92,6 @@ def _words(kind: str, block: Fields, reader: Reader) -> tuple[str, ...]:
                     f"{word[:140]!r} is not a {what} of {kind}", reader.places[*block.path, key], advice
                 )
     words = [*shorthands.get(policy or "", ()), *words]
-    return tuple(dict.fromkeys([*words, *(each for word in words for each in IMPLIED.get(word, ()))]))
+    return tuple(
+        dict.fromkeys([*words, *(IMPLIED_MARK + each for word in words for each in IMPLIED.get(word, ()))])
+    )

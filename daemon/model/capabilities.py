@@ -141,6 +141,8 @@ KINDS = {
 }
 #: word -> those that come with it when a policy is written. Unlike a change in KINDS, this gives stored ones no right.
 IMPLIED = {"list-jobs": ("csi-list-volume",), "read-job": ("csi-read-volume",)}
+#: before such a word in a stored rule, so that it is not shown as one that the policy has.
+IMPLIED_MARK = "+"
 #: capability -> the kind of rule that grants it. Only management tokens have one that no rule grants.
 KIND_OF = {each: name for name, kind in KINDS.items() for granted in kind.words.values() for each in granted}
 

@@ -11,7 +11,7 @@ import msgspec
 
 from daemon.model.acl import AclRole, Link, Policy, PolicyStub, Rule, Token, TokenStub
 from daemon.model.base import NS_PER_S
-from daemon.model.capabilities import KINDS
+from daemon.model.capabilities import IMPLIED_MARK, KINDS
 from daemon.model.login import AuthConfig, AuthMethod, AuthMethodStub, BindingRule
 from daemon.nomad_json.shapes import shape
 from daemon.nomad_json.write import duration_text
@@ -53,7 +53,7 @@ def rules_json(rules: Iterable[Rule]) -> dict[str, Any]:
             paths = entry.setdefault("Variables", {"Paths": []})["Paths"]
             paths.append({"PathSpec": rule.path, "Capabilities": list(rule.words)})
         else:
-            entry["Capabilities"] += rule.words
+            entry["Capabilities"] += (each for each in rule.words if not each.startswith(IMPLIED_MARK))
     return found | {key: list(each.values()) or None for key, each in named.items()}
 
 
