@@ -44,6 +44,14 @@ class TextFormatter(logging.Formatter):
     def __init__(self) -> None:
         super().__init__("%(asctime)s [%(levelname)s] %(name)s: %(message)s")
 
+    def format(self, record: logging.LogRecord) -> str:
+        """Messages quote jobs, so control characters are escaped, and no further line looks like a record."""
+        text = super().format(record)
+        if text.isprintable():
+            return text
+        lines = ("".join(c if c.isprintable() else ascii(c)[1:-1] for c in line) for line in text.split("\n"))
+        return "\n  | ".join(lines)
+
 
 class JsonFormatter(logging.Formatter):
     """One JSON object a line, with the keys that Nomad's users know."""

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import shlex
+
 from daemon.api.allocs import ALLOC_GET, ALLOC_LIST
 from daemon.cli import resolve
 from daemon.cli.session import Session
@@ -38,7 +40,9 @@ def _of_job(session: Session, typed: str, group: str, task: str) -> Allocation:
     if not found:
         where = f' in group "{group}"' if group else ""
         what = f' with task "{task}"' if task else ""
-        raise NotFound(f'job "{stub.id}" has no allocation{where}{what}; `encamp job why {stub.id}` says why')
+        raise NotFound(
+            f'job "{stub.id}" has no allocation{where}{what}; `encamp job why {shlex.quote(stub.id)}` says why'
+        )
     return max(
         found, key=lambda each: (each.client_status == "running", each.create_time_ns, each.create_index)
     )

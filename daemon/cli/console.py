@@ -1,7 +1,8 @@
 """Writes to the terminal: results to stdout, everything else to stderr.
 
 Theory: programs read stdout, people read both. Colours are used only on a terminal. If a wait takes more than a second,
-a message on the terminal says what the command waits for, and is erased afterwards.
+a message on the terminal says what the command waits for, and is erased afterwards. Jobs choose much of the
+text, so control characters are removed here; only a result that goes to a program stays exact.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from typing import TextIO
 
 from daemon.cli import shaping
 from daemon.cli.settings import wants_color
-from daemon.cli.text import paint, title
+from daemon.cli.text import harmless, paint, title
 
 PATIENCE_S = 1.0
 
@@ -37,11 +38,11 @@ class Console:
         """Print lines of the result."""
         text = "\n".join(lines)
         if text:
-            sys.stdout.write(f"{text}\n")
+            self.line(text)
 
     def line(self, line: str = "") -> None:
         """Print one line of the result."""
-        sys.stdout.write(f"{line}\n")
+        sys.stdout.write(f"{harmless(line) if _is_terminal(sys.stdout) else line}\n")
 
     def section(self, heading: str, lines: Iterable[str]) -> None:
         """Print a blank line, a heading and a block; print nothing when the block is empty."""
@@ -53,7 +54,7 @@ class Console:
         """Print progress messages at once."""
         stream = sys.stderr if self.progress_to_stderr else sys.stdout
         for each in lines:
-            stream.write(f"{each}\n")
+            stream.write(f"{harmless(each)}\n")
         stream.flush()
 
     def json(self, data: bytes) -> None:
@@ -67,17 +68,17 @@ class Console:
 
     def warn(self, text: str) -> None:
         """Print a warning."""
-        sys.stderr.write(f"{paint('Warning:', 'yellow', self.color_err)} {text}\n")
+        self.note(f"{paint('Warning:', 'yellow', self.color_err)} {text}")
 
     def note(self, text: str) -> None:
         """Print a remark that is not part of the result."""
-        sys.stderr.write(f"{text}\n")
+        sys.stderr.write(f"{harmless(text)}\n")
 
     def error(self, text: str, *hints: str) -> None:
         """Print what failed, then what to do."""
-        sys.stderr.write(f"{paint('Error:', 'red', self.color_err)} {text}\n")
+        self.note(f"{paint('Error:', 'red', self.color_err)} {text}")
         for hint in hints:
-            sys.stderr.write(f"  {hint}\n")
+            self.note(f"  {hint}")
 
     @contextmanager
     def patience(self, what: str, asked_s: float = 0.0) -> Iterator[None]:

@@ -6,6 +6,7 @@ So a coloured table is aligned like a plain one.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -104,6 +105,14 @@ def title(text: str, *, color: bool = False) -> str:
 def clean(text: str) -> str:
     """Text from other sources, made safe for a terminal: control characters become spaces."""
     return text if text.isprintable() else "".join(char if char.isprintable() else " " for char in text)
+
+
+def harmless(text: str) -> str:
+    """Output that keeps its line breaks, its tabs and the colours of `paint`, but no other control character."""
+    if text.replace("\n", "").isprintable():
+        return text
+    kept = "|".join(("0", *_CODES.values()))
+    return re.sub(rf"(\x1b\[(?:{kept})m)|[\x00-\x08\x0b-\x1f\x7f-\x9f]", lambda found: found[1] or " ", text)
 
 
 def short(id_: str, verbose: bool = False) -> str:

@@ -64,7 +64,9 @@ class _Printer:
         return self.verbose or kind != "None"
 
     def escape(self, text: str) -> str:
-        """The text, escaped so that it is not read as markup."""
+        """A name or a value of the job, so that it is read neither as markup nor as a command for the terminal."""
+        if not text.isprintable():
+            text = "".join(char if char.isprintable() else "\ufffd" for char in text)
         return text.replace("[", "\\[") if self.color else text
 
     def line(self, indent: int, kind: str, text: str, width: int = 3) -> str:
@@ -116,7 +118,7 @@ class _Printer:
             lines.append(self.line(indent, field.type, f"{name} {self.values(field)}{notes}"))
         for each in objects:
             if self.shown(each.type):
-                lines.append(self.line(indent, each.type, f"{each.name} {{"))
+                lines.append(self.line(indent, each.type, f"{self.escape(each.name)} {{"))
                 lines += self.content(indent + 2, each.fields, each.objects)
                 lines.append(self.line(indent, "None", "}"))
         return lines
@@ -136,6 +138,4 @@ class _Printer:
     def quote(self, text: str) -> str:
         """The text in double quotes, on one line."""
         inner = text.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n")
-        if not inner.isprintable():
-            inner = "".join(char if char.isprintable() else "\ufffd" for char in inner)
         return self.escape(f'"{inner}"')

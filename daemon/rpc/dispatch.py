@@ -283,7 +283,8 @@ class Dispatcher:
             self.audit.begin(request, call)
         if acl is None:
             return await self._handle(handler, request, call)
-        if not (call.operation.is_stream or getattr(request, "min_query_index", 0)):
+        waits_for: int = getattr(request, "min_query_index", 0)
+        if not (call.operation.is_stream or waits_for):
             return await self._handle(partial(_confirmed, acl, handler), request, call)
         async with acl.supervising(request, call):
             return await self._handle(partial(_confirmed, acl, handler), request, call)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 import time
 from collections.abc import Mapping, Sequence
 
@@ -67,7 +68,10 @@ def _explanation(session: Session, key: Key) -> list[str]:
     except PermissionDenied:
         pass
     region = f" -region {key.region}" if key.region else ""
-    return [*words, clean(f"`encamp job why{region} -namespace {key.namespace} {key.name}` explains one.")]
+    return [
+        *words,
+        clean(f"`encamp job why{region} -namespace {key.namespace} {shlex.quote(key.name)}` explains one."),
+    ]
 
 
 def _is_pending(session: Session, key: Key, eval_id: str) -> bool:

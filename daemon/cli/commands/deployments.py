@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from typing import Any
 
 import click
@@ -88,7 +89,9 @@ def status(session: Session, deployment: str | None, monitor: bool, verbose: boo
         allocs = session.call(DEPLOYMENT_ALLOCS, id=row.id, namespace=row.namespace).allocations
         console.section("Trouble", why_bad(allocs, row.job_version, row.status_description))
     if row.active and row.needs_promotion:
-        console.line(f"\n`encamp job promote {row.job_id}` promotes its canaries once they are healthy.")
+        console.line(
+            f"\n`encamp job promote {shlex.quote(row.job_id)}` promotes its canaries once they are healthy."
+        )
     return 0
 
 

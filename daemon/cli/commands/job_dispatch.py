@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 import sys
 from pathlib import Path
 
@@ -105,7 +106,7 @@ def dispatch(
     verdict = follower.evaluation(answer.eval_id, limit_s=min(timeout_s, limit_s))
     if in_turns and not wait and verdict.outcome is Outcome.TIMED_OUT:
         session.console.progress(
-            [f"`encamp job why {answer.dispatched_job_id}` shows its position in the queue"]
+            [f"`encamp job why {shlex.quote(answer.dispatched_job_id)}` shows its position in the queue"]
         )
         return 0
     if verdict.outcome is not Outcome.PLACED or not wait:

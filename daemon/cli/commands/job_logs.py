@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shlex
 import sys
 import time
 from typing import Any
@@ -110,7 +111,7 @@ class _Logs:
                     f'job "{self._job_id}" only launches other jobs; read their logs instead: {launched}'
                 )
             raise NotFound(
-                f'job "{self._job_id}" has no output yet; `encamp job why {self._job_id}` says why'
+                f'job "{self._job_id}" has no output yet; `encamp job why {shlex.quote(self._job_id)}` says why'
             )
         if self._follow:
             self._follow_all(started)
@@ -161,7 +162,7 @@ class _Logs:
         """The `job logs` commands for the newest launches of a periodic or parameterized job."""
         row = self._session.call(JOB_GET, id=self._job_id, namespace=self._namespace).launches
         newest = [run.job_id for run in (row.runs if row is not None else ()) if run.job_id][:3]
-        return ", ".join(f"`encamp job logs {id_}`" for id_ in newest)
+        return ", ".join(f"`encamp job logs {shlex.quote(id_)}`" for id_ in newest)
 
     def _targets(self, *, first: bool) -> list[tuple[Allocation, str, str]]:
         """(allocation, task, output) of all outputs that are not open yet, oldest allocation first."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 import time
 from typing import Any
 
@@ -106,7 +107,7 @@ def restart(
     ]
     if not running:
         raise InvalidInput(
-            f'job "{stub.id}" has no running allocation to restart; `encamp job why {stub.id}` says why'
+            f'job "{stub.id}" has no running allocation to restart; `encamp job why {shlex.quote(stub.id)}` says why'
         )
     follower = Follower(session, stub.namespace, verbose=verbose)
     spec = session.call(JOB_GET, id=stub.id, namespace=stub.namespace).job

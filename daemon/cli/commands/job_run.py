@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shlex
 import time
 from typing import Any
 
@@ -144,7 +145,9 @@ def _submit(
         try:
             verdict = _follow(session, job, answer, wait, until == "healthy", timeout_s, verbose)
         except (KeyboardInterrupt, NotLeader, Unavailable, DeadlineExceeded):
-            session.console.note(f'\nJob "{job.id}" stays submitted; `encamp job status {job.id}` shows it')
+            session.console.note(
+                f'\nJob "{job.id}" stays submitted; `encamp job status {shlex.quote(job.id)}` shows it'
+            )
             raise
     if json_output:
         session.console.json(to_json(_result(session, job, answer, verdict), indent=2))
@@ -156,9 +159,9 @@ def _next(session: Session, job: Job, answer: JobRegisterResponse) -> list[str]:
     if answer.eval_id:
         return [f"Evaluation ID: {answer.eval_id}"]
     if answer.rollout_id:
-        return [f"`encamp job status {job.id}` shows its progress in each region"]
+        return [f"`encamp job status {shlex.quote(job.id)}` shows its progress in each region"]
     if job.parameterized_job is not None:
-        return [f"`encamp job dispatch {job.id}` launches it"]
+        return [f"`encamp job dispatch {shlex.quote(job.id)}` launches it"]
     found = session.call(JOB_GET, id=job.id, namespace=job.namespace).next_launch_ns
     return [f"Next launch: {next_launch(found, time.time_ns())}"]
 
@@ -179,7 +182,7 @@ def _follow(
             Verdict(
                 Outcome.BLOCKED,
                 f'Job "{job.id}" is submitted, but not all of it could be placed',
-                (f"`encamp job why {job.id}` explains why.",),
+                (f"`encamp job why {shlex.quote(job.id)}` explains why.",),
             )
         )
     if verdict.outcome is not Outcome.PLACED:
@@ -188,7 +191,7 @@ def _follow(
     job = follower.fetch(JOB_GET, id=job.id).job
     is_over = job.type in (JobType.BATCH, JobType.SYSBATCH) and job.status == JobStatus.DEAD
     if is_over and not follower.allocs and any(group.count for group in job.task_groups):
-        again = f"`encamp job stop {job.id}` followed by this command runs it again."
+        again = f"`encamp job stop {shlex.quote(job.id)}` followed by this command runs it again."
         head = f"Nothing was run: version {answer.version} has run before, and nothing in it has changed."
         follower.say([Line(head, info=True), Line(f"    {again}", bare=True)])
         return follower.completion(job, answer.version, timeout_s)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from typing import Any
 
 import click
@@ -99,7 +100,8 @@ def revert(
         version = _tagged(session, stub.id, tag, at)
     if version == stub.version:
         raise InvalidInput(
-            f'job "{stub.id}" is at version {version} already; `encamp job history {stub.id}` lists the others'
+            f'job "{stub.id}" is at version {version} already; '
+            f"`encamp job history {shlex.quote(stub.id)}` lists the others"
         )
     return _bring_back(session, stub, version, prior, detach=detach, verbose=verbose, as_json=as_json)
 
@@ -115,7 +117,7 @@ def start(session: Session, job: str, detach: bool, verbose: bool, as_json: bool
     stub = resolve.job(session, job)
     if not stub.stop:
         raise InvalidInput(
-            f'job "{stub.id}" is not stopped; `encamp job restart {stub.id}` restarts its tasks'
+            f'job "{stub.id}" is not stopped; `encamp job restart {shlex.quote(stub.id)}` restarts its tasks'
         )
     versions = session.call(JOB_VERSIONS, id=stub.id, namespace=stub.namespace).versions
     from daemon.state.job_versions import same_spec

@@ -5,6 +5,7 @@ It is separate from the list of jobs. The list is used most, and starts faster w
 
 from __future__ import annotations
 
+import shlex
 import time
 from typing import Any
 
@@ -73,7 +74,7 @@ def show(
     if blocked is not None and not answer.job.stop:
         explained = session.call(EVAL_GET, id=blocked.id, **at)
         console.section("Placement Failure", failures(blocked.failed_tg_allocs, explained.explanations))
-        console.line(f"`encamp job why {stub.id}` explains why.")
+        console.line(f"`encamp job why {shlex.quote(stub.id)}` explains why.")
     if answer.job.multiregion is not None:
         show_regions(session, stub.namespace, stub.id, answer.job.multiregion.names, verbose)
     if latest is not None:

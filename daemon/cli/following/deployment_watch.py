@@ -7,6 +7,7 @@ wants to see the rest.
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Sequence
 
 from msgspec import Struct, field
@@ -84,7 +85,7 @@ class DeploymentWatch(Struct):
             (
                 clean(deployment.status_description),
                 *why_bad(allocs, self.version, deployment.status_description),
-                f"`encamp deployment status {id_}` and `encamp job status {self.job_id}` show more.",
+                f"`encamp deployment status {id_}` and `encamp job status {shlex.quote(self.job_id)}` show more.",
             ),
         )
 
@@ -95,6 +96,7 @@ class DeploymentWatch(Struct):
             Outcome.PROMOTABLE,
             f'Job "{self.job_id}": {count} {verb} for promotion',
             (
-                f"`encamp job promote {self.job_id}` deploys version {self.version} to the remaining allocations.",
+                f"`encamp job promote {shlex.quote(self.job_id)}` deploys version {self.version} "
+                "to the remaining allocations.",
             ),
         )

@@ -6,6 +6,7 @@ what the drain still waits for. It mentions only allocations that were present a
 
 from __future__ import annotations
 
+import shlex
 from collections import Counter
 from collections.abc import Sequence
 
@@ -152,7 +153,8 @@ class DrainWatch:
             named = ", ".join(f'{count} of "{job}"' for job, count in places.most_common(5))
             lines.append(
                 Line(
-                    f"No other node can run {named} (`encamp job why {next(iter(places))}` says why): it keeps "
+                    f"No other node can run {named} (`encamp job why {shlex.quote(next(iter(places)))}` says why): "
+                    "it keeps "
                     "running here until another node has capacity, and is stopped at the deadline"
                 )
             )

@@ -10,6 +10,7 @@ allocations; during a deployment, a failure is therefore only reported, and does
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from enum import StrEnum
 
@@ -224,7 +225,7 @@ def _ailment(alloc: Allocation) -> str:
 
 
 def _logs(job_id: str) -> str:
-    return f"`encamp job logs -stderr -all {job_id}` shows the full error output."
+    return f"`encamp job logs -stderr -all {shlex.quote(job_id)}` shows the full error output."
 
 
 def why_bad(allocs: Iterable[Allocation], version: int, known: str) -> list[str]:
@@ -242,7 +243,7 @@ def why_bad(allocs: Iterable[Allocation], version: int, known: str) -> list[str]
     # many programs log their errors to standard output
     logs = (
         f"`encamp alloc logs -stderr {id_}` shows its error output, `encamp job logs -all "
-        f"{newest.job_id}` all output of all allocations."
+        f"{shlex.quote(newest.job_id)}` all output of all allocations."
     )
     return [head, *last_words(newest, known), logs]
 

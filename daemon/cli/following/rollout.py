@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 import time
 from collections.abc import Sequence
 from typing import NamedTuple
@@ -63,7 +64,7 @@ def verdict(job_id: str, rollout_id: str, found: Sequence[Part]) -> Verdict | No
         return Verdict(Outcome.HEALTHY, f'Job "{job_id}" is deployed in all its regions')
     failed = [each.region for each in found if each.phase == Phase.FAILED]
     if failed and not any(each.phase in (Phase.PENDING, Phase.RUNNING) for each in found):
-        advice = f"`encamp job why -region {failed[0]} {job_id}` says more."
+        advice = f"`encamp job why -region {failed[0]} {shlex.quote(job_id)}` says more."
         return Verdict(
             Outcome.FAILED, f'Job "{job_id}" has failed in {", ".join(failed)}', (*lines(found), advice)
         )

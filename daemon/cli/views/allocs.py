@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Mapping
 from datetime import tzinfo
 
@@ -97,7 +98,8 @@ def tasks(
         lines += ["", *_task_times(state, color, zone)]
         lines += ["", "Recent Events:", *events(state.events, color=color, zone=zone)]
         if wrote := quoted(state):
-            head = f"Last lines of its standard error (`encamp job logs -stderr -all {clean(alloc.job_id)}` shows all):"
+            command = f"encamp job logs -stderr -all {shlex.quote(clean(alloc.job_id))}"
+            head = f"Last lines of its standard error (`{command}` shows all):"
             lines += ["", head, *wrote]
     return lines
 

@@ -161,6 +161,22 @@ def _registration(
         nomad_only=service.nomad_only and service.provider == "nomad",
         port=port_in_task(task, port, label) if of_task else _number(port, label, inside=of_alloc),
     )
+    checks = _checks(placed, task, service, instance, names, node)
+    fault = fault_of(placed, task, service, names)
+    is_withheld = bool(fault) and (placed.job.restricted or not _HARMLESS.fullmatch(name))
+    return Registration(instance, checks, of_task, fault, is_withheld)
+
+
+def _checks(
+    placed: Placed,
+    task: Task | None,
+    service: Service,
+    instance: ServiceInstance,
+    names: Interpolator,
+    node: NodeView,
+) -> tuple[ServiceCheck, ...]:
+    label = names.text(service.port_label)
+    port = _port(placed, task, label)
     checks = []
     for at, check in enumerate(service.checks):
         check_label = names.text(check.port_label)
@@ -194,17 +210,15 @@ def _registration(
         checks.append(
             ServiceCheck(
                 id=f"{instance.id}/{check.name}" + (f"#{duplicates + 1}" if duplicates else ""),
-                group=alloc.name,
+                group=placed.alloc.name,
                 task=instance.task,
-                service=name,
+                service=instance.service_name,
                 check=replace(check, name=names.text(check.name)),
                 probe=probe,
                 on_node=on_node,
             )
         )
-    fault = fault_of(placed, task, service, names)
-    is_withheld = bool(fault) and (placed.job.restricted or not _HARMLESS.fullmatch(name))
-    return Registration(instance, tuple(checks), of_task, fault, is_withheld)
+    return tuple(checks)
 
 
 def _port(placed: Placed, task: Task | None, label: str) -> AllocatedPort | None:

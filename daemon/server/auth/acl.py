@@ -13,6 +13,7 @@ from typing import Any
 
 from daemon.api.access import MANAGER, NOBODY, PUBLIC, Bearer, Entry, Role, is_loopback, refuse
 from daemon.api.acl import ACL_BOOTSTRAP, TokenResponse
+from daemon.api.output import readable
 from daemon.api.rights import Rights
 from daemon.api.snapshots import SNAPSHOT_RESTORE
 from daemon.model.acl import ANONYMOUS, MANAGEMENT, ParsedPolicy, Workload, already_bootstrapped
@@ -20,7 +21,6 @@ from daemon.model.capabilities import OF_EVERY_TOKEN
 from daemon.model.errors import EncampError, PermissionDenied, Unavailable
 from daemon.rpc.dispatch import Call
 from daemon.server.auth.authorize import authorize
-from daemon.server.auth.output import readable
 from daemon.server.auth.workload_tokens import WorkloadTokens
 from daemon.server.context import ServerContext
 from daemon.state.changes import Changes

@@ -10,10 +10,10 @@ import asyncio
 from collections.abc import Iterator
 
 from daemon.api import catalog as api
+from daemon.api.output import readable
 from daemon.model.base import encode
 from daemon.model.errors import Conflict, InvalidInput
 from daemon.rpc.dispatch import Call, handles
-from daemon.server.auth.output import readable
 from daemon.server.context import ServerContext
 from daemon.server.events.buffer import ChangeBuffer
 from daemon.server.events.catalog import TOPICS, Found

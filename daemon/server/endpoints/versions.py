@@ -13,7 +13,7 @@ from daemon.server.auth.authorize import require_volumes
 from daemon.server.context import is_parent
 from daemon.server.endpoints.base import Endpoints
 from daemon.server.launches.periodic import next_ns
-from daemon.server.places import marked, require_places
+from daemon.server.places import marked, require_places, require_priority
 from daemon.state.changes import JobRegistered
 from daemon.state.commands import JobRegister, JobStable, JobTag
 from daemon.state.job_versions import repeated
@@ -52,6 +52,8 @@ class VersionEndpoints(Endpoints):
             )
         require_volumes(version, call)
         require_places(state, version, call.rights, f"set to version {version.version}")
+        if version.priority > job.priority:
+            require_priority(self._context, job.namespace, version.priority, "the priority of that version")
         now = self._context.clock.now_ns()
         again = msgspec.structs.replace(repeated(version, now, self._context.submitter(call)), stop=False)
         if version.version != job.version or job.restricted is not None:

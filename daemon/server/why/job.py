@@ -6,9 +6,12 @@ something that was placed does not run. This module puts both into plain words, 
 
 from __future__ import annotations
 
+import shlex
+
 from msgspec.structs import replace
 
 from daemon.api.jobs import GroupWhy, JobWhyResponse
+from daemon.api.output import without_output
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus, DesiredStatus, EvalStatus, JobHealth, JobStatus, JobType
 from daemon.model.evaluation import Evaluation
@@ -16,7 +19,6 @@ from daemon.model.job import Job, TaskGroup
 from daemon.model.metrics import AllocMetric
 from daemon.model.tasks import TaskState
 from daemon.scheduler.explain.explain import explain_metric
-from daemon.server.auth.output import without_output
 from daemon.server.context import is_parent, is_system
 from daemon.server.job_health import counts_of, health_of, revert_notice
 from daemon.server.mesh import upstream_lines
@@ -211,7 +213,7 @@ def _with_last_failure(job: Job, found: GroupWhy, allocs: list[Allocation]) -> G
         if quoted
         else []
     )
-    hint = f"`encamp job logs -all {job.id}` shows the output of the failed allocations."
+    hint = f"`encamp job logs -all {shlex.quote(job.id)}` shows the output of the failed allocations."
     return replace(found, lines=(*found.lines, *lines, hint))
 
 
@@ -265,7 +267,7 @@ def _allocation_lines(job: Job, group: TaskGroup, mine: list[Allocation], due: d
                 f"{where} is {alloc.client_status.value}: {alloc.client_description or 'its node is unreachable'}"
             )
     if any(line.startswith(_QUOTE) for line in lines):
-        lines.append(f"`encamp job logs -stderr -all {job.id}` shows the full error output.")
+        lines.append(f"`encamp job logs -stderr -all {shlex.quote(job.id)}` shows the full error output.")
     return lines
 
 

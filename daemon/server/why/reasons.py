@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import heapq
+import shlex
 from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
 
@@ -153,7 +154,7 @@ def with_held(state: State, job: Job, found: GroupWhy, allocs: Iterable[Allocati
         f"{found.running - running} of {found.desired} run. The replacements of {len(mine)} wait until "
         f"{datetime.fromtimestamp(until_ns // NS_PER_S, UTC):%Y-%m-%dT%H:%M:%SZ} at the latest, because "
         f"{lost.gone} of {lost.nodes} nodes vanished at once; allocations on nodes that reconnect by then keep "
-        f"running. `encamp job eval {job.id}` replaces them now."
+        f"running. `encamp job eval {shlex.quote(job.id)}` replaces them now."
     )
     return replace(
         found,

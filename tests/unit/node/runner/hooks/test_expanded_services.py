@@ -151,3 +151,8 @@ async def test_a_check_of_a_restricted_job_reaches_no_other_port_of_the_node(tmp
         )
         await until(lambda: [each.status for each in server.services.get(alloc, ())] == [Health.PASSING])
     assert bool(other.requests) != restricted
+
+
+def test_a_signal_that_no_node_expands_causes_a_warning():
+    [problem] = validate_job(serverkit.make_job(name="web", task={"kill_signal": X}))
+    assert problem.is_warning and problem.path[-1] == "kill_signal"
