@@ -2,7 +2,8 @@
 
 One server, one node, and the keys of both. There are jobs of several kinds, versions, a rollout, enough entries for a
 snapshot beside the log, a backup, task logs, and a task that was running when its agent was stopped. From level 2
-on there are also a variable, a dynamic volume, and a job with a service, a template and an identity.
+on there are also a variable, a dynamic volume, and a job with a service, a template and an identity. From level 3 on
+there are a namespace with a quota, an intention, and a job with the record that `apply` keeps of it.
 """
 
 from __future__ import annotations
@@ -20,8 +21,12 @@ from tests.support.jobs import service
 
 #: a snapshot is taken after 8,192 entries.
 MANY_ENTRIES = """
-from daemon.rpc import messages as m, methods
-from daemon.rpc.blocking import Connection
+try:
+    from daemon.api import catalog as m, catalog as methods
+    from daemon.rpc.sync_client import Connection
+except ImportError:  # where the first two releases have them
+    from daemon.rpc import messages as m, methods
+    from daemon.rpc.blocking import Connection
 with Connection.open() as connection:
     for number in range(8300):
         connection.call(methods.JOB_STABLE, m.JobStableRequest(job_id="web", job_version=0, stable=number % 2 == 0))
@@ -58,6 +63,16 @@ READER = service(
       }
     """,
 )
+QUOTA = """
+name = "small"
+limit {
+  region = "global"
+  region_limit {
+    memory = 500
+  }
+}
+"""
+DECLARED = service("declared").replace("{", '{\n  namespace = "team"', 1)
 
 
 def archive_of(level: int) -> Path:
@@ -109,6 +124,14 @@ def _work(cluster: LocalCluster, place: Path, version: dict[str, str], level: in
         submit(READER)
         (place / "volume.hcl").write_text('name = "data"')
         run("volume", "create", str(place / "volume.hcl"))
+    if level >= 3:
+        (place / "quota.hcl").write_text(QUOTA)
+        run("quota", "apply", str(place / "quota.hcl"))
+        run("namespace", "apply", "-quota", "small", "team")
+        run("intention", "create", "-deny", "reader", "web")
+        (cluster.directory / "applied").mkdir()
+        (cluster.directory / "applied/declared.nomad.hcl").write_text(DECLARED)
+        run("apply", "-yes", str(cluster.directory / "applied"))
     run("job", "tag", "apply", "-name", "good", "-version", "0", "web")
     subprocess.run(
         [sys.executable, "-c", MANY_ENTRIES],

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from contrib.cluster.local import LocalCluster
-from tests.released.make import archive_of
+from tests.released.make import CLOCK, archive_of
 from tests.released.sources import COMMITS
 from tests.support.forkserver import fork_server
 from tests.support.harness import wait_for
@@ -52,6 +52,18 @@ def test_everything_is_there_and_goes_on(cluster: LocalCluster, level: int) -> N
         # its template and its token need the keys of that release
         wait_for("the reader", lambda: cluster.run("job", "logs", "reader").stdout.count("kept") == 2, 60)
         wait_for("its service", lambda: cluster.read("service", "info", "-json", "reader"))
+    if level >= 3:
+        assert "Denied" in cluster.run("intention", "check", "reader", "web").stdout
+        assert "/ 500" in said(cluster, "quota", "status", "small")
+        (cluster.directory / "applied/declared.nomad.hcl").rename(cluster.directory / "declared.nomad.hcl")
+        (cluster.directory / "applied/clock.nomad.hcl").write_text(CLOCK)
+        # only the release's record says that this job belongs to the folder
+        said(cluster, "apply", "-yes", "-prune", "-set", "applied", str(cluster.directory / "applied"))
+        wait_for(
+            "the pruning",
+            lambda: cluster.run("job", "status", "-namespace", "team", "declared").returncode,
+            60,
+        )
     versions = cluster.read("job", "history", "-json", "web")
     assert [version["Version"] for version in versions] == [1, 0]
     assert versions[1]["VersionTag"]["Name"] == "good"
