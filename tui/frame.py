@@ -129,7 +129,11 @@ def tabs(titles: Sequence[str], active: int) -> Text:
 
 _ROWS = (
     ("Servers", "servers", ("alive", "suspect", "failed", "left")),
-    ("Nodes", "nodes", ("ready", "draining", "ineligible", "quarantined", "disconnected", "down")),
+    (
+        "Nodes",
+        "nodes",
+        ("ready", "draining", "ineligible", "quarantined", "restarting", "disconnected", "down"),
+    ),
     ("Jobs", "jobs", tuple(JobHealth)),
     ("Allocations", "allocs", ("running", "pending", "queued", "unknown", "lost", "failed", "complete")),
     ("Evaluations", "evals", ("pending", "blocked", "complete", "failed", "canceled")),

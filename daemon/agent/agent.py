@@ -38,7 +38,10 @@ from daemon.config.settings import AgentConfig
 from daemon.jobspec import driverconfig
 from daemon.model.base import decode, encode
 from daemon.model.errors import DeadlineExceeded, Unavailable
+from daemon.node.config import NodeConfig
 from daemon.node.identity import load_identity
+from daemon.node.ports import ServerPort
+from daemon.node.restart import starting
 from daemon.rpc.address import Address, host_port, parse_address
 from daemon.rpc.client import Client
 from daemon.rpc.discovery import Discovery
@@ -123,7 +126,11 @@ class Agent:
         else:
             await self._connect()
         if self.config.client.enabled:
-            await self._start_node()
+            node = node_config(self.config, self.data_dir)
+            private_directory(node.state_path)
+            port = self._client if self._client is not None else LocalServer(self._dispatcher)
+            async with starting(port, load_identity(node.state_path)):
+                await self._start_node(node, port)
         else:
             await asyncio.to_thread(driverconfig.prepare)
         await self._listen()
@@ -190,7 +197,7 @@ class Agent:
     def _connected(self) -> None:
         log.info("connected to server %s", self._client.address if self._client else "")
 
-    async def _start_node(self) -> None:
+    async def _start_node(self, config: NodeConfig, port: ServerPort) -> None:
         from daemon.node.agent import NodeAgent
         from plugins.hosts.hosts import RECORDS, Hosts
         from plugins.manager import PluginManager
@@ -199,13 +206,11 @@ class Agent:
         self._plugins = Hosts(
             self.data_dir / RECORDS, logging.getLogger("encamp.plugin"), self.config.plugins
         )
-        config = node_config(self.config, self.data_dir)
-        # a plugin that hangs must not keep the node silent until the servers replace all of its allocations
+        # a plugin that hangs must not keep the node from looking after its allocations
         with self._plugins.hurry(any(config.alloc_path.glob("*"))):
             plugins = PluginManager(hosts=self._plugins, may_replace=self.config.client.plugins_may_replace)
             await asyncio.to_thread(plugins.load_all)
             driverconfig.prepare(plugins)
-            port = self._client if self._client is not None else LocalServer(self._dispatcher)
             self._node = NodeAgent(
                 config,
                 port,

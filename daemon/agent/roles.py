@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 import encamp
-from daemon.config.settings import AgentConfig, ArtifactSettings, ClientSettings
+from daemon.config.settings import HEARTBEAT_MIN_S, AgentConfig, ArtifactSettings, ClientSettings
 from daemon.model.base import NS_PER_S
 from daemon.model.node import HostVolume, NodeReserved
 from daemon.node.config import ArtifactLimits, GcLimits, HostNetworkRule, NodeConfig
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 def server_config(config: AgentConfig, data_dir: Path) -> ServerConfig:
     """Configuration of the server role. With `-dev`, the server keeps nothing on disk."""
     # these load the state and numpy: 13 MB that a node does not need
-    from daemon.server.config import AclConfig, BackupConfig, ServerConfig
+    from daemon.server.config import AclConfig, BackupConfig, Liveness, ServerConfig
     from daemon.server.gc.rules import Ages
 
     server = config.server
@@ -37,6 +37,12 @@ def server_config(config: AgentConfig, data_dir: Path) -> ServerConfig:
             job_ns=int(server.job_gc_threshold_s * NS_PER_S),
             deployment_ns=int(server.deployment_gc_threshold_s * NS_PER_S),
             node_ns=int(server.node_gc_threshold_s * NS_PER_S),
+        ),
+        liveness=Liveness(
+            beat_s=max(HEARTBEAT_MIN_S, server.min_heartbeat_ttl_s),
+            grace_s=max(HEARTBEAT_MIN_S, server.heartbeat_grace_s),
+            failover_s=server.failover_heartbeat_ttl_s,
+            restart_grace_s=server.node_restart_grace_s,
         ),
         collect_interval_s=server.job_gc_interval_s,
         jobs_read_all_variables=server.jobs_read_all_variables,

@@ -115,8 +115,12 @@ class NodeRegisterRequest(Write, frozen=True, kw_only=True):
     node: Node
 
 
+#: statuses of a heartbeat: the agent has not registered since its start; it is exiting while its tasks continue.
+STARTING, STOPPING = "starting", "stopping"
+
+
 class NodeHeartbeatRequest(Write, frozen=True, kw_only=True):
-    """A heartbeat. `status` is `ready` unless the node says otherwise."""
+    """A heartbeat. `status` is `ready`, STARTING or STOPPING."""
 
     node_id: str
     secret_id: str
@@ -124,8 +128,8 @@ class NodeHeartbeatRequest(Write, frozen=True, kw_only=True):
 
 
 class NodeHeartbeatResponse(Answer, frozen=True, kw_only=True):
-    """When to send the next heartbeat, how often to report, and whether to register again because the server does not
-    know the node."""
+    """When to send the next heartbeat, how often to report, and whether to register again because the servers' record
+    of the node is missing or out of date."""
 
     heartbeat_ttl_ns: int = 3_000_000_000
     report_interval_ns: int = 200_000_000

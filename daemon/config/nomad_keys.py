@@ -40,8 +40,7 @@ _IGNORED = {
     "it tunes Nomad's Raft": """server.protocol_version server.raft_boltdb server.raft_logstore server.raft_multiplier
         server.raft_protocol server.raft_snapshot_interval server.raft_snapshot_threshold server.raft_trailing_logs
         server.redundancy_zone server.upgrade_version server.start_timeout""",
-    "the intervals of heartbeats follow the size of the cluster": """server.failover_heartbeat_ttl
-        server.heartbeat_grace server.max_heartbeats_per_second server.min_heartbeat_ttl""",
+    "the intervals of heartbeats follow the size of the cluster": "server.max_heartbeats_per_second",
     "it tunes Nomad's servers": """server.deploy_query_rate_limit server.enable_event_broker server.enabled_schedulers
         server.event_buffer_size server.job_max_source_size server.job_tracked_versions server.plan_apply_pipeline
         server.plan_rejection_tracker server.root_key_gc_interval server.root_key_gc_threshold server.search""",

@@ -12,6 +12,7 @@ from daemon.config.http import check_http, http_warnings
 from daemon.config.keys import bound, check_keys, reachable
 from daemon.config.merge import Layers
 from daemon.config.settings import (
+    HEARTBEAT_MIN_S,
     AgentConfig,
     ArtifactSettings,
     ClientSettings,
@@ -312,8 +313,14 @@ def check_plugins(name: str, settings: dict[str, Any]) -> list[tuple[str, str]]:
 
 def doubtful(config: AgentConfig) -> tuple[str, ...]:
     """Warnings about settings that are valid, but probably a mistake."""
-    return tuple(http_warnings(config)) + tuple(
+    fractions = (
         f"client.{key} = {value:g} is {value:g} percent; for {100 * value:g} percent write {100 * value:g}"
         for key in ("gc_disk_usage_threshold", "gc_inode_usage_threshold")
         if (value := getattr(config.client, key)) < 1
     )
+    hasty = (
+        f"server.{key} is raised to {HEARTBEAT_MIN_S:g}s; with less, healthy nodes would count as down"
+        for key in ("min_heartbeat_ttl", "heartbeat_grace")
+        if getattr(config.server, f"{key}_s") < HEARTBEAT_MIN_S
+    )
+    return (*http_warnings(config), *fractions, *hasty)

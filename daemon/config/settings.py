@@ -12,6 +12,9 @@ import msgspec
 from daemon.model.consul import ConsulSettings
 from daemon.model.vault import VaultSettings
 
+#: smaller values of min_heartbeat_ttl and heartbeat_grace would take healthy nodes for dead.
+HEARTBEAT_MIN_S = 1.0
+
 
 class Settings(msgspec.Struct, frozen=True, kw_only=True):
     """A group of settings."""
@@ -109,6 +112,13 @@ class ServerSettings(Settings, frozen=True, kw_only=True):
     deployment_gc_threshold_s: float = 3600.0
     #: age at which a node that is down is deleted.
     node_gc_threshold_s: float = 24 * 3600.0
+    #: the shortest interval of a node's heartbeats, and the time by which one may be late.
+    min_heartbeat_ttl_s: float = 3.0
+    heartbeat_grace_s: float = 7.0
+    #: the least time that nodes get to find a new leader.
+    failover_heartbeat_ttl_s: float = 0.0
+    #: how long the servers wait for an agent that has stopped in an orderly way while its tasks run.
+    node_restart_grace_s: float = 90.0
     #: every job may read all variables of its namespace, as in Nomad without ACLs. -dev without ACLs: yes.
     jobs_read_all_variables: bool = False
     job_max_priority: int = 100

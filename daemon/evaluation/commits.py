@@ -90,7 +90,11 @@ class Commits:
             self.contention.count(False)
             self._broker.pause(flight.evaluation.id, flight.token)
             outcome = (attempt.evaluation, *attempt.new_evals)
-            commands.append(plan_apply(attempt.plan, time_ns=now_ns, evaluations=outcome))
+            commands.append(
+                plan_apply(
+                    attempt.plan, time_ns=now_ns, evaluations=outcome, presumed_lost=flight.presumed_lost
+                )
+            )
         command = PlansApply(time_ns=now_ns, plans=tuple(commands))
         self._send(command, [flight for flight, _ in answers], plans)
 
@@ -121,7 +125,7 @@ class Commits:
         self._tickets[flight.evaluation.id] = self._tracker.reserve(plan), only_places(plan)
         self._broker.pause(flight.evaluation.id, flight.token)
         losers = pushed_out(plan, self._losing(plan), self._new_id, self._now_ns())
-        self._send(_command(plan, (*outcome, *losers), self._now_ns()), [flight], [plan])
+        self._send(_command(flight, plan, (*outcome, *losers), self._now_ns()), [flight], [plan])
 
     def _losing(self, plan: Plan) -> dict[tuple[str, str], Job]:
         """The jobs that lose allocations to this plan by preemption."""
@@ -255,7 +259,7 @@ def nodes_of(plan: Plan) -> list[str]:
     return list(nodes)
 
 
-def _command(plan: Plan, outcome: tuple[Evaluation, ...], now_ns: int) -> Command:
+def _command(flight: Flight, plan: Plan, outcome: tuple[Evaluation, ...], now_ns: int) -> Command:
     if plan.empty:
         return EvalsUpsert(time_ns=now_ns, evaluations=outcome)
-    return plan_apply(plan, time_ns=now_ns, evaluations=outcome)
+    return plan_apply(plan, time_ns=now_ns, evaluations=outcome, presumed_lost=flight.presumed_lost)

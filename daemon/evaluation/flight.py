@@ -27,6 +27,8 @@ class Flight(msgspec.Struct):
     full: bool = False
     #: nodes whose allocations the scheduler has asked for.
     seeing: set[str] = set()
+    #: the lost allocations without a replacement that the scheduler was shown for this attempt.
+    presumed_lost: tuple[str, ...] = ()
 
     def looks_at(self, node_ids: tuple[str, ...]) -> bool:
         """Add nodes whose allocations the scheduler asks for.

@@ -40,8 +40,10 @@ from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
 from daemon.model.node import Node
 from daemon.model.plan import Attempt, EvalInput
+from daemon.scheduler.reconcile.classify import node_lost
 from daemon.scheduler.reconcile.run_limits import limited
 from daemon.state.changes import Changes
+from daemon.state.commands.nodes import NodeRestart
 from daemon.state.state import State
 
 log = logging.getLogger("encamp.evaluation")
@@ -320,6 +322,12 @@ class EvaluationService:
                 failed_on=self._failed_on,
             )
         )
+        if self._state.feature_level >= NodeRestart.since:
+            absent = {node.id for node in item.nodes if node.silent or node_lost(node)}
+            shown = item.allocs if absent else ()
+            flight.presumed_lost = tuple(
+                each.id for each in shown if each.node_id in absent and each.is_lost_without_replacement
+            )
         if item.job is not None and item.job.has_dependencies:
             item = replace(item, holds=holds(self._state, item.job, now_ns))
         return seeing(self._state, item, sorted(flight.seeing)) if flight.seeing else item

@@ -15,7 +15,16 @@ from daemon.model.resources import Usage
 
 #: values of `NodeFacts.state`: 0 means that the node takes new work; the others say why it does not.
 READY = 0
-STATE_WORDS = ("ready", "initializing", "down", "disconnected", "ineligible", "draining", "quarantined")
+STATE_WORDS = (
+    "ready",
+    "initializing",
+    "down",
+    "disconnected",
+    "ineligible",
+    "draining",
+    "quarantined",
+    "restarting",
+)
 UNLIMITED = 2**62
 
 DRIVER_ABSENT = 0
@@ -93,6 +102,8 @@ def state_of(node: Node) -> int:
         return STATE_WORDS.index("draining")
     if node.scheduling_eligibility != Eligibility.ELIGIBLE:
         return STATE_WORDS.index("ineligible")
+    if node.restart is not None:
+        return STATE_WORDS.index("restarting")
     return STATE_WORDS.index("quarantined") if node.quarantined else READY
 
 

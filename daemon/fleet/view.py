@@ -83,6 +83,7 @@ def node_view(node: Node, now_ns: int = 0, *, asked: bool = False) -> NodeView:
         draining=drain is not None and not (node.csi_plugins and drain.overdue(now_ns)),
         ready=node.ready,
         held=node.held and not asked,
+        silent=node.is_absent and not node.lost,
     )
 
 

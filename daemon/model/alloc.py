@@ -14,6 +14,9 @@ from daemon.model.metrics import AllocMetric
 from daemon.model.resources import AllocatedPort, AllocatedResources, AllocatedShared
 from daemon.model.tasks import TaskState
 
+#: why an allocation is stopped that the job still wants.
+NODE_LOST = "its node is down or gone"
+
 
 class DesiredTransition(Wire, frozen=True, kw_only=True):
     """What the servers ask the scheduler to do with this allocation."""

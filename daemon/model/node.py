@@ -172,10 +172,18 @@ class NodeEvent(Wire, frozen=True, kw_only=True):
     details: dict[str, str] = {}
 
 
+class AgentRestart(Wire, frozen=True, kw_only=True):
+    """The node's agent has stopped in an orderly way, or is starting. Its tasks continue, and it gets no new work."""
+
+    since_ns: int
+    #: until then, its silence does not mean that the node is down.
+    due_ns: int = 0
+
+
 class Node(Wire, frozen=True, kw_only=True):
     """A machine that runs tasks."""
 
-    newer: ClassVar[dict[str, int]] = {"csi_plugins": 3}
+    newer: ClassVar[dict[str, int]] = {"csi_plugins": 3, "restart": 4, "absent_since_ns": 4}
 
     id: str
     secret_id: str = ""
@@ -207,6 +215,9 @@ class Node(Wire, frozen=True, kw_only=True):
     held: bool = False
     #: since when the work of a lost node is replaced; 0: the node is not lost, or held.
     released_at_ns: int = 0
+    restart: AgentRestart | None = None
+    #: since when its heartbeats are overdue, even if it is given time for a restart; 0: they are not.
+    absent_since_ns: int = 0
     #: increases whenever the node's readiness or resources change. Plans carry it, and apply drops placements with an
     #: old epoch.
     epoch: int = 0
@@ -217,6 +228,11 @@ class Node(Wire, frozen=True, kw_only=True):
     def lost(self) -> bool:
         """True when the servers hear nothing of the node."""
         return self.status in (NodeStatus.DOWN, NodeStatus.DISCONNECTED)
+
+    @property
+    def is_absent(self) -> bool:
+        """True when it is lost, or would be if its agent were not restarting."""
+        return self.lost or self.absent_since_ns > 0
 
     @property
     def quarantined(self) -> bool:
@@ -233,6 +249,7 @@ class Node(Wire, frozen=True, kw_only=True):
         """Like `ready`, but ignores a quarantine."""
         return (
             self.status == NodeStatus.READY
+            and self.restart is None
             and self.drain_strategy is None
             and self.scheduling_eligibility == Eligibility.ELIGIBLE
         )

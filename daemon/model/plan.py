@@ -104,6 +104,8 @@ class NodeView(Wire, frozen=True, kw_only=True):
     ready: bool = True
     #: it is lost, and its work is replaced later.
     held: bool = False
+    #: its agent is restarting, and has been silent for so long that `disconnect` blocks apply.
+    silent: bool = False
 
 
 class Neighbour(Wire, frozen=True, kw_only=True):

@@ -47,6 +47,7 @@ from daemon.node.meta import NodeMeta
 from daemon.node.migration import Migration
 from daemon.node.ports import ServerPort
 from daemon.node.report import Reporter
+from daemon.node.restart import announce_stop
 from daemon.node.runner.alloc_runner import AllocRunner
 from daemon.node.runner.deps import RunnerDeps, ServeApi
 from daemon.node.runner.taskconfig import NodeView
@@ -371,6 +372,13 @@ class NodeAgent:
         if kill_tasks and self._has_parts:
             await self._allocations.end_tasks()
         await self._loops.close()
+        leaves_tasks = not kill_tasks and any(not each.done.is_set() for each in self.runners.values())
+        if (
+            leaves_tasks
+            and not self._reporter.is_mute
+            and not await in_thread(self._machine.is_shutting_down)
+        ):
+            await announce_stop(self._server, self.identity)
         if self._has_parts:
             await self._allocations.close()
             await self._standby.close()

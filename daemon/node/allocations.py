@@ -144,6 +144,9 @@ class Allocations:
             runner.report_again()
         else:
             runner.post(placed)
+            if not alloc.server_terminal:
+                # it may have been revived or restored, and then the servers lack its status and its services
+                runner.report_again()
 
     async def vanished(self, alloc_ids: list[str]) -> None:
         """End and remove allocations that the servers do not know any more."""

@@ -113,7 +113,7 @@ class Heartbeat:
             return
         now = time.monotonic()
         self._refused_at = self._refused_at or now
-        if now - self._refused_at >= max(DUPLICATE_AFTER_S, 2 * error.details.get("patience_s", 0.0)):
+        if now - self._refused_at >= max(DUPLICATE_AFTER_S, 2 * error.details.get("takeover_after_s", 0.0)):
             raise DuplicateAgent(error.message)
 
     async def _beat(self) -> NodeHeartbeatResponse:

@@ -6,6 +6,7 @@ memory that crashes. All methods block, except `driver_host`.
 
 from __future__ import annotations
 
+import subprocess
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -67,6 +68,18 @@ class Machine:
     def refuse(self, why: str) -> None:
         """Prevent that an agent opens this directory again: its identity belongs to another machine."""
         (self._config.state_path / "refused").write_text(why)
+
+    def is_shutting_down(self) -> bool:
+        """True when systemd is shutting the machine down, which ends all tasks."""
+        if not Path("/run/systemd/system").is_dir():
+            return False
+        try:
+            said = subprocess.run(
+                ["systemctl", "is-system-running"], capture_output=True, timeout=2, check=False
+            )
+        except (OSError, subprocess.TimeoutExpired):
+            return False
+        return said.stdout.strip() == b"stopping"
 
     def driver_host(self) -> DriverHost:
         """The thread on which the drivers run."""

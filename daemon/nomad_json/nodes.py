@@ -104,7 +104,16 @@ _FLAT = ("cpu_shares", "memory_mb", "disk_mb")
 shape(
     Node,
     keys={"reserved": "ReservedResources"},
-    hidden=("secret_id", "http_addr", "epoch", "pardoned_at_ns", "released_at_ns", "csi_plugins"),
+    hidden=(
+        "secret_id",
+        "http_addr",
+        "epoch",
+        "pardoned_at_ns",
+        "released_at_ns",
+        "absent_since_ns",
+        "restart",
+        "csi_plugins",
+    ),
     never_null=("attributes", "meta", "drivers", "events"),
     constants={
         "SecretID": "",

@@ -12,6 +12,9 @@ import math
 #: failed heartbeats and a failover.
 BEAT_S = 3.0
 EXPIRY_S = 10.0
+#: how long an agent that has stopped in an orderly way may be silent, and how long one may take to start.
+RESTART_GRACE_S = 90.0
+START_MAX_S = 600.0
 #: the most heartbeats that all nodes together send in a second: a tenth of what one processor can take. If there are
 #: more nodes, each of them sends its heartbeats less often. It then counts as down so much later, unless a server has
 #: seen the end of its connection: from that moment on, a node has EXPIRY_S to return.
@@ -23,6 +26,8 @@ REPORT_MAX_S = 1.0
 NODE_BEAT_CALL_S = 2.5
 NODE_REGISTER_CALL_S = 5.0
 NODE_REPORT_CALL_S = 15.0
+#: the last heartbeat of an agent that stops. It delays the exit while no server leads, but must outlast an election.
+NODE_STOP_CALL_S = 4.0
 #: how a node learns what it shall run. Its query waits for changes, and for a lagging server to catch up with the node.
 NODE_WATCH_S = 60.0
 NODE_WATCH_CALL_S = 75.0
@@ -56,9 +61,9 @@ _SHARE = 0.2
 _SHARE_MAX_S = 1.0
 
 
-def beat_interval_s(nodes: int) -> float:
+def beat_interval_s(nodes: int, least_s: float = BEAT_S) -> float:
     """Seconds between two heartbeats of a node, in a cluster of so many nodes."""
-    return max(BEAT_S, math.ceil(2 * nodes / BEATS_PER_S) / 2)
+    return max(least_s, math.ceil(2 * nodes / BEATS_PER_S) / 2)
 
 
 def lag_max_s(nodes: int) -> float:

@@ -5,7 +5,8 @@ node is lost; the node is disconnected or held, and the scheduler waits for it; 
 draining, and the allocation stays until the drain asks for its stop; the job does not target the node (or the node
 accepts no new work, and the spec has changed); the spec has changed; otherwise the allocation continues. The row of a
 node that has its allocation is removed from `missing`. A finished allocation of a sysbatch job counts as long as the
-spec is the same. An allocation of the newest spec keeps its devices, also while they are unhealthy or not found.
+spec is the same. An allocation of the newest spec stays, also while its driver or devices are unhealthy or not
+found.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from daemon.fleet.columns import Mask
+from daemon.fleet.deltas import STATE_WORDS
 from daemon.fleet.fleet import Fleet
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus, JobType
@@ -88,6 +90,12 @@ class Nodewise:
         if node is not None and node.draining:
             # it stays until the drain asks for its stop, even if the spec has changed
             decision.ignored += 1
+            return False
+        if row >= 0 and STATE_WORDS[self.fleet.state[row]] == "restarting":
+            # its return brings another evaluation
+            missing[row] = False
+            decision.ignored += 1
+            decision.held += changed
             return False
         ready = row >= 0 and bool(self.fleet.ready[row])
         if row < 0 or (not ready and changed) or (ready and not targeted[row]):

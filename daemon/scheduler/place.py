@@ -24,7 +24,15 @@ from daemon.scheduler.context import PlanContext
 from daemon.scheduler.explain.nearest import explained, for_group
 from daemon.scheduler.explain.report import GroupView, build_metric
 from daemon.scheduler.fit.distinct import Staying, distinct_rules
-from daemon.scheduler.fit.feasible import Check, Suited, conjunction, location_checks, rows_of, suited
+from daemon.scheduler.fit.feasible import (
+    DRIVER_CHECKS,
+    Check,
+    Suited,
+    conjunction,
+    location_checks,
+    rows_of,
+    suited,
+)
 from daemon.scheduler.fit.ports import port_ask
 from daemon.scheduler.fit.unit_ask import unit_ask
 from daemon.scheduler.fit.volumes import GroupVolumes
@@ -98,7 +106,7 @@ class Placer:
         if row < 0 or not fleet.alive[row]:
             return False
         checks = (*self.location[:2], *self.feasibility(group))
-        if not all(check.mask[row] for check in checks):
+        if not all(check.mask[row] or check.kind in DRIVER_CHECKS for check in checks):
             return False
         if not self._staying.may_stay(row, group):
             return False

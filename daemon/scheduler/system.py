@@ -109,7 +109,8 @@ class _System:
     def _group(self, group: TaskGroup, allocs: list[Allocation]) -> None:
         checks = (*self.placer.location[:2], *self.placer.feasibility(group))
         targeted = conjunction(self.fleet, checks)
-        keeping = conjunction(self.fleet, [check for check in checks if check.kind != "device"])
+        lasting = [check for check in checks if check.kind != "device" and not check.is_about_driver]
+        keeping = conjunction(self.fleet, lasting)
         if group.count <= 0:
             targeted = keeping = np.zeros(self.fleet.length, dtype=np.bool_)
         decision = GroupDecision(group.name)

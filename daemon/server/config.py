@@ -8,7 +8,7 @@ import msgspec
 
 from daemon.config.settings import AuditSettings
 from daemon.model.vault import VaultSettings
-from daemon.rpc.timeouts import EXPIRY_S
+from daemon.rpc.timeouts import BEAT_S, EXPIRY_S, RESTART_GRACE_S
 from daemon.server.admission import Limits
 from daemon.server.gc.rules import Ages
 from daemon.state.commands.base import SCHEMA
@@ -51,6 +51,18 @@ class AclConfig(msgspec.Struct, frozen=True, kw_only=True):
     token_gc_threshold_s: float = 3600.0
 
 
+class Liveness(msgspec.Struct, frozen=True, kw_only=True):
+    """How long nodes may be silent."""
+
+    #: the interval of heartbeats in a small cluster, and the time by which one may be late.
+    beat_s: float = BEAT_S
+    grace_s: float = EXPIRY_S - BEAT_S
+    #: the least time that a new leader gives every node to find it.
+    failover_s: float = 0.0
+    #: after an agent has stopped in an orderly way.
+    restart_grace_s: float = RESTART_GRACE_S
+
+
 class ServerConfig(msgspec.Struct, frozen=True, kw_only=True):
     """The settings that the server role gets from the agent's configuration."""
 
@@ -80,8 +92,7 @@ class ServerConfig(msgspec.Struct, frozen=True, kw_only=True):
     vaults: dict[str, VaultSettings] = {}
     #: seconds after which a worker that does not answer is replaced.
     hang_s: float = 30.0
-    #: silence after which a node counts as gone.
-    heartbeat_expiry_s: float = EXPIRY_S
+    liveness: Liveness = Liveness()
     #: None: this server stays alone.
     cluster: ClusterConfig | None = None
     #: None: only operators make backups.

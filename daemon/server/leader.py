@@ -70,9 +70,7 @@ class Leader:
         self.quarantine = add(QuarantineController(context))
         self.launches = add(LaunchController(context))
         self.mass_loss = add(MassLossController(context))
-        self.nodes = add(
-            HeartbeatController(context, config.heartbeat_expiry_s, self.mass_loss.holds, log_.members)
-        )
+        self.nodes = add(HeartbeatController(context, config.liveness, self.mass_loss.holds, log_.members))
         self.autopilot = add(AutopilotController(context, log_, me, pool))
         self.key_rotation = add(KeyRotation(context, encrypter))
         self.locks = add(Locks(context))

@@ -17,6 +17,8 @@ QUICKLY_CAUGHT = (
     "answer from a state that lags",
     "trust the scheduler with a quota",
     "skip an fsync",
+    "wait for no restart",
+    "revive nothing",
     "crash in the runner of an allocation",
     "no re-check of a plan",
     "count by the wall clock",

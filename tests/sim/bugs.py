@@ -21,7 +21,7 @@ from daemon.evaluation import commits
 from daemon.evaluation.blocked import BlockedEvals
 from daemon.evaluation.broker import Broker
 from daemon.evaluation.plan_check import Checked
-from daemon.fleet import view
+from daemon.fleet import deltas, view
 from daemon.model.plan import PlanResult
 from daemon.node import allocations
 from daemon.node.migration import Migration
@@ -30,15 +30,21 @@ from daemon.node.runner.hooks import services
 from daemon.node.store import NodeStore
 from daemon.node.volumes.manager import VolumeManager
 from daemon.rpc.failover import Failover
+from daemon.scheduler.fit.feasible import Check
 from daemon.scheduler.reconcile.decision import GroupDecision
 from daemon.server.auth.acl import Acl
 from daemon.server.clock import Clock
 from daemon.server.cluster.gossip_pool import GossipPool
+from daemon.server.endpoints import heartbeat as heartbeat_endpoints
+from daemon.server.endpoints.nodes import NodeEndpoints
 from daemon.server.mass_loss.controller import MassLossController
 from daemon.server.multiregion import controller as rollout_controller
+from daemon.server.nodes import controller as node_controller
 from daemon.server.nodes.grace import GracePeriod
 from daemon.server.routing.to_region import RegionRouter
+from daemon.state.apply import nodes as apply_nodes
 from daemon.state.apply import plan as apply_plan
+from daemon.state.apply import revival
 from daemon.state.apply.draft import Draft
 from daemon.state.quotas import QuotaLedger
 from daemon.state.service_table import ServiceTable
@@ -224,6 +230,46 @@ BUGS = {
     ),
     "drop the report of a node that is ahead": Bug(
         Log, "read_barrier", lambda real: _read_at_once, "is pending", 10, "busy_leader"
+    ),
+    "wait for no restart": Bug(
+        node_controller,
+        "is_excused",
+        lambda real: lambda *_: False,
+        "while its agent restarts",
+        1,
+        "slow_restarts",
+    ),
+    "ignore an agent that starts": Bug(
+        heartbeat_endpoints,
+        "is_starting_too_long",
+        lambda real: lambda *_: True,
+        "is healthy",
+        1,
+        "slow_restarts",
+    ),
+    "place on a node that restarts": Bug(
+        deltas,
+        "state_of",
+        lambda real: lambda node: real(msgspec.structs.replace(node, restart=None)),
+        "not ready",
+        5,
+        "slow_restarts",
+    ),
+    "stop what has an unhealthy driver": Bug(
+        Check, "is_about_driver", lambda real: False, "is healthy, and is stopped", 1, "slow_restarts"
+    ),
+    "revive nothing": Bug(apply_nodes, "revive", _drop, "stays lost", 1, "late_returns"),
+    "revive what was replaced": Bug(
+        revival, "_is_wanted", lambda real: lambda *_: True, "is wanted running", 60, "late_returns"
+    ),
+    "apply a plan that was made for a loss": Bug(
+        revival, "is_stale", _drop, "is wanted running", 60, "late_returns"
+    ),
+    "tell an absent node of its stops": Bug(
+        NodeEndpoints, "_check_present", _drop, "its node has stopped it", 20, "late_returns"
+    ),
+    "keep the records of a backup": Bug(
+        node_controller.HeartbeatController, "is_unverified", _drop, "old record", 3, "late_returns"
     ),
     "keep the rights of a changed policy": Bug(Acl, "observe", _drop, "was revoked", 1, "tokens_short"),
     "read without asking the others": Bug(

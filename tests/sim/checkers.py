@@ -25,6 +25,7 @@ from tests.sim.dependencies import DependencyRules
 from tests.sim.multiregion import RolloutRules
 from tests.sim.process import CURRENT
 from tests.sim.quotas import QuotaRules
+from tests.sim.restarts import RestartRules
 from tests.sim.tell import tell
 
 #: after each start of a whole cluster it may count up to two minutes that nobody has seen.
@@ -54,6 +55,7 @@ class Checkers:
         self.rollouts = RolloutRules(world)
         self.quotas = QuotaRules(world)
         self.storage = Storage(world)
+        self.restarts = RestartRules(world)
 
     @contextlib.contextmanager
     def watching(self):
@@ -118,6 +120,7 @@ class Checkers:
             self.dependencies.check(state, changes)
             self.quotas.check(state, command, changes)
             self.storage.check(changes)
+            self.restarts.check(state, changes)
 
     def _check_region(self, region, command):
         """What is meant for one region is never written in another; such jobs end with its name."""
@@ -196,7 +199,7 @@ class Checkers:
     def _check_names(self, state, changes):
         """Never two allocations wanted running under one name, but for canaries and what is out of sight."""
         jobs = {(block.namespace, block.job_id): None for block in changes.blocks}
-        jobs.update({(new.namespace, new.job_id): None for old, new in changes.allocs if old is None and new})
+        jobs.update({(new.namespace, new.job_id): None for old, new in changes.allocs if _begins(old, new)})
         for key in jobs:
             job = state.job(*key)
             if job is None or job.type in (JobType.SYSTEM, JobType.SYSBATCH):
@@ -215,7 +218,7 @@ class Checkers:
     def _check_nodes(self, state, changes):
         """What is wanted on a node fits into it, and no two hold one port."""
         nodes = {node_id: None for block in changes.blocks for node_id in block.nodes}
-        nodes.update({new.node_id: None for old, new in changes.allocs if old is None and new})
+        nodes.update({new.node_id: None for old, new in changes.allocs if _begins(old, new)})
         for node_id in nodes:
             node = state.node(node_id)
             live = [alloc for alloc in state.allocs_by_node(node_id) if not alloc.terminal]
@@ -256,6 +259,11 @@ class Checkers:
                     f"{config.id} starts on {task.machine.name} and wants port {min(shared)}, "
                     f"which {other.config.id} holds"
                 )
+
+
+def _begins(old, new):
+    """It is placed, or revived."""
+    return new is not None and (old is None or (old.terminal and not new.terminal))
 
 
 def _may_be_double(job, alloc):

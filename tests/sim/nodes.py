@@ -12,6 +12,7 @@ from daemon.node.agent import NodeAgent
 from daemon.node.clock import NodeClock
 from daemon.node.config import GcLimits, NodeConfig
 from daemon.node.identity import Identity
+from daemon.node.restart import starting
 from daemon.node.services.probes import Result
 from daemon.rpc.discovery import Discovery
 from daemon.rpc.dispatch import Dispatcher
@@ -156,6 +157,9 @@ class SimNodeMachine:
         self.store.open()
         return self._node.identity
 
+    def is_shutting_down(self):
+        return False
+
     def driver_host(self):
         return SimHost()
 
@@ -222,7 +226,8 @@ class SimNode:
             machine=SimNodeMachine(self),
             on_servers=places.learn,
         )
-        await agent.start()
+        async with starting(client, self.identity):
+            await agent.start()
         dispatcher.add(agent.endpoints)
         failing = asyncio.ensure_future(agent.run())
         ending = asyncio.ensure_future(process.terminated.wait())

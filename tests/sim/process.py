@@ -34,6 +34,7 @@ class Machine:
         #: path -> CSI volume.
         self.mounts = {}
         self.supervisor_is_away = False
+        self.engine_hangs = False
         self.was_rebooted = False
         #: what agents here have begun to count by since the machine was started.
         self.clock_ahead_ns = None

@@ -21,6 +21,11 @@ def unrest(state, nodes, day_ns):
     ]
     if len(list(state.nodes())) < len(nodes):
         found.append("a node is not registered")
+    found += [f"node {node.name} is restarting" for node in state.nodes() if node.restart or node.is_absent]
+    for node in nodes:
+        known = state.node(node.identity.node_id)
+        if known is not None and node.agent.ready.is_set() and known.meta != node.agent.node.meta:
+            found.append(f"the servers have an old record of {node.name}")
     waiting = [e for e in state.evals() if e.status == EvalStatus.PENDING and not e.wait_until_ns]
     found += [f"evaluation {e.id} of {e.job_id} ({e.triggered_by}) is pending" for e in waiting]
     found += [

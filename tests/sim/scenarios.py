@@ -25,6 +25,7 @@ from tests.sim.faults import DAY_S, HOUR_S
 from tests.sim.jobs import make_checked, make_job
 from tests.sim.multiregion import multiregion
 from tests.sim.quotas import quotas
+from tests.sim.restarts import late_returns, slow_restarts
 from tests.sim.tokens import tokens
 
 
@@ -353,5 +354,7 @@ SCENARIOS = {
         quotas,
         csi_volumes,
         tokens,
+        slow_restarts,
+        late_returns,
     )
 }

@@ -58,7 +58,16 @@ class SimDriver(Driver):
         self._machine = self._process.machine
         self._random = self._process.random
 
+    async def _engine(self):
+        while self._machine.engine_hangs:
+            await asyncio.sleep(0.5)
+
+    async def held(self):
+        await self._engine()
+        return await super().held()
+
     async def fingerprint(self):
+        await self._engine()
         if self._machine.supervisor_is_away:
             return Fingerprint(health="unhealthy", description="the supervisor is away")
         return Fingerprint(attributes={"driver.mock_driver": "1"})

@@ -17,9 +17,9 @@ def instance(alloc, name="web", port=80, **facts):
     )
 
 
-async def new_node(kit):
+async def new_node(kit, name="n1"):
     """Older agents get no jobs with services."""
-    return await kit.node(attributes={**make_node().attributes, ATTRIBUTE: str(LEVEL)})
+    return await kit.node(name, attributes={**make_node().attributes, ATTRIBUTE: str(LEVEL)})
 
 
 async def offer(kit, node, alloc, *instances, status=ClientStatus.RUNNING):

@@ -9,7 +9,7 @@ pytestmark = pytest.mark.timeout(600)
 
 
 @pytest.mark.parametrize(
-    "name", [*(f"{name}_light" for name in LIGHT if name != "data_on_the_move"), "mass_loss"]
+    "name", [*(f"{name}_light" for name in LIGHT if name != "data_on_the_move"), "mass_loss", "late_returns"]
 )
 def test_a_cluster_survives(name):
     check(0, name)
@@ -21,6 +21,8 @@ def test_a_cluster_survives_under_full_load(name):
     check(0, name)
 
 
-@pytest.mark.parametrize("name", ["servers_part_often", "servers_fall_silent", "a_majority_returns"])
+@pytest.mark.parametrize(
+    "name", ["servers_part_often", "servers_fall_silent", "a_majority_returns", "slow_restarts"]
+)
 def test_no_healthy_node_goes_down_when(name):
     check(0, name)

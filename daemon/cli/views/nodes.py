@@ -62,6 +62,8 @@ def node_pairs(
     ]
     if node.status_description:
         items.append(("Status Description", node.status_description))
+    if node.restart is not None:
+        items.append(("Agent", "restarting; its tasks continue, and it gets no new work"))
     mark = node.quarantine
     if mark is not None:
         items.append(("Quarantine", clean(_quarantine(mark, zone))))

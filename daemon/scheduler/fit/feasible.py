@@ -26,6 +26,7 @@ from daemon.scheduler.fit.targets import constraint_mask, escapes, remember
 from daemon.scheduler.fit.unit_ask import UnitAsk, offers, unit_ask
 
 ALL_POOL = "all"
+DRIVER_CHECKS = ("driver", "driver_health")
 
 
 @dataclass(frozen=True)
@@ -39,6 +40,13 @@ class Check:
     subject: Any = None
     #: nodes of one computed class all give the same answer.
     by_class: bool = False
+
+    @property
+    def is_about_driver(self) -> bool:
+        """True when it fails while an engine is slow or down, which says nothing about the tasks that run already."""
+        if self.kind == "constraint":
+            return bool(self.subject.l_target.startswith("${attr.driver."))
+        return self.kind in DRIVER_CHECKS
 
 
 def conjunction(fleet: Fleet, checks: Sequence[Check]) -> Mask:

@@ -7,7 +7,8 @@ whose node is back is `reconnecting`, whatever has happened to it meanwhile. An 
 `untainted`: the reschedule rules decide whether it is replaced.
 
 If many nodes vanished together, some of them are `held` for a while: their allocations stay until the servers release
-the node, or until it is back.
+the node, or until it is back. The same goes for a node whose agent is restarting, except in groups with a `disconnect`
+block, which says itself how long to wait.
 """
 
 from __future__ import annotations
@@ -15,6 +16,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from enum import Enum, auto
+
+from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus, NodeStatus
@@ -92,6 +95,8 @@ def fate(
     `eval_id`: the current evaluation. It may be the one that marks the end of the allocation's wait.
     """
     was_away, wait_ns = alloc.away_since_ns > 0, lost_after_ns(disconnect)
+    if disconnect is not None and node is not None and node.silent:
+        node = replace(node, status=NodeStatus.DISCONNECTED)
     out_of_sight = node_lost(node)
     if alloc.client_terminal:
         return Fate.RECONNECTING if was_away and not out_of_sight else Fate.UNTAINTED

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from daemon.model.alloc import NODE_LOST as NODE_LOST
+
 STOPPED = "the job is stopped"
 NOT_NEEDED = "it exceeds the group's count"
 GROUP_GONE = "the group is not part of the job any more"
-NODE_LOST = "its node is down or gone"
 MIGRATING = "it is being moved to another node"
 RESCHEDULED = "it failed and is replaced by its reschedule policy"
 UPDATED = "it is replaced because of an update of the job"

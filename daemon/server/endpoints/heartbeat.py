@@ -9,6 +9,7 @@ import msgspec
 
 from daemon.api import catalog as api
 from daemon.api.access import Caller
+from daemon.api.nodes import STARTING, STOPPING
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import NodeStatus
 from daemon.model.errors import Conflict, InvalidInput, PermissionDenied
@@ -16,20 +17,22 @@ from daemon.model.levels import ATTRIBUTE
 from daemon.model.node import Node, NodeEvent
 from daemon.model.scopes import ALL
 from daemon.rpc.dispatch import Call, handles, require
-from daemon.rpc.timeouts import BEAT_S, report_interval_s
+from daemon.rpc.timeouts import BEAT_S, beat_interval_s, report_interval_s
 from daemon.server.auth.node_secret import authenticate, check_secret, runs_on
 from daemon.server.context import ServerContext
 from daemon.server.leader import Leader
 from daemon.server.nodes import evals
 from daemon.server.nodes.connections import NodeConnections
 from daemon.server.nodes.duplicate_agents import takeover_after_s
-from daemon.server.nodes.liveness import status_of_returning
+from daemon.server.nodes.liveness import is_starting_too_long, status_of_returning
 from daemon.state.commands import NodeRegister, NodeStatusUpdate
+from daemon.state.commands.nodes import NodeRestart
 
 log = logging.getLogger("encamp.server")
 
 #: seconds between two heartbeats of a node that is back but not ready yet.
 RETURN_S = 0.5
+_REGISTER_AGAIN = api.NodeHeartbeatResponse(heartbeat_ttl_ns=int(BEAT_S * NS_PER_S), register_again=True)
 
 
 class HeartbeatEndpoints:
@@ -61,13 +64,18 @@ class HeartbeatEndpoints:
         new = before is None or before.status != NodeStatus.READY
         stored = msgspec.structs.replace(node, status=NodeStatus.READY, status_updated_at_ns=now)
         evaluations = evals.for_node(self._context, stored) if before is None else ()
-        if before is not None and not new and _shape(before) != _shape(node):
+        if before is not None and not before.lost and before.is_absent:
+            evaluations = evals.for_return(self._context, before, is_ready=True)
+        elif before is not None and not new and (before.restart or _shape(before) != _shape(node)):
             evaluations = evals.for_system_jobs(self._context, stored)
         changes = await self._context.propose(NodeRegister(time_ns=now, node=stored, evaluations=evaluations))
         status = NodeStatus.READY
-        if before is not None and new:
-            status = await self._come_back(before)
-        return self._answer(changes.index, node, status)
+        # it may have been marked as down while its registration was on the way to the log
+        registered = self._context.state.node(node.id)
+        if registered is not None and registered.status != NodeStatus.READY:
+            status = await self._come_back(registered)
+        must_report = self._leader().nodes.must_report(node.id) or (before is not None and before.is_absent)
+        return self._answer(changes.index, node, status, must_report)
 
     def _check_pool(self, node: Node, before: Node | None) -> None:
         """Raises PermissionDenied, unless the node's key allows the pool that it asks for."""
@@ -116,7 +124,7 @@ class HeartbeatEndpoints:
                 node_ids=(node.id,),
                 status=status,
                 event=event,
-                evaluations=evals.for_node(self._context, node) if ready else (),
+                evaluations=evals.for_return(self._context, node, is_ready=ready),
             )
         )
         return status
@@ -131,7 +139,7 @@ class HeartbeatEndpoints:
         self, index: int, node: Node, status: NodeStatus, report_all: bool = False
     ) -> api.NodeHeartbeatResponse:
         ready, ttl_s = status == NodeStatus.READY, self._interval_s(node, status)
-        report_s = report_interval_s(self._leader().nodes.heartbeats.interval_s)
+        report_s = report_interval_s(beat_interval_s(len(self._leader().nodes.heartbeats)))
         servers = (server.rpc_address for server in self._context.state.servers())
         return api.NodeHeartbeatResponse(
             index=index,
@@ -143,18 +151,34 @@ class HeartbeatEndpoints:
 
     @handles(api.NODE_HEARTBEAT)
     async def heartbeat(self, request: api.NodeHeartbeatRequest, call: Call) -> api.NodeHeartbeatResponse:
-        """Note a heartbeat. A node that is unknown here is told to register again."""
+        """Note a heartbeat. A node whose record is missing or out of date is told to register again."""
         node = self._context.state.node(request.node_id)
         if node is None:
-            return api.NodeHeartbeatResponse(heartbeat_ttl_ns=int(BEAT_S * NS_PER_S), register_again=True)
+            return _REGISTER_AGAIN
         authenticate(self._context.state, request.node_id, request.secret_id)
+        if request.status in (STARTING, STOPPING):
+            await self._restarts(node, is_stopping=request.status == STOPPING)
+            return _REGISTER_AGAIN
         self._record_heartbeat(node.id, request, call.caller)
+        # only a registration ends a restart: this heartbeat may be a late one of the agent that has stopped
+        if node.restart is not None or self._leader().nodes.is_unverified(node.id):
+            return _REGISTER_AGAIN
         status = node.status
         if status != NodeStatus.READY:
             status = await self._come_back(node)
-        return self._answer(
-            self._context.state.index, node, status, self._leader().nodes.must_report(node.id)
-        )
+        return self._answer(self._context.state.index, node, status, node.is_absent)
+
+    async def _restarts(self, node: Node, *, is_stopping: bool) -> None:
+        """The node's agent is stopping or starting. That keeps a node alive, but does not bring a lost one back."""
+        nodes, clock = self._leader().nodes, self._context.clock
+        if node.lost or is_starting_too_long(node, clock.now_ns()):
+            return
+        nodes.heartbeats.beat(node.id, clock.mono_s())
+        if node.restart is None and self._context.state.feature_level >= NodeRestart.since:
+            grace_ns = int(nodes.liveness.restart_grace_s * NS_PER_S) if is_stopping else 0
+            await self._context.propose(
+                NodeRestart(time_ns=clock.now_ns(), node_id=node.id, grace_ns=grace_ns)
+            )
 
 
 def _shape(node: Node) -> tuple[object, ...]:

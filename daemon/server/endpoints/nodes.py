@@ -12,7 +12,7 @@ import msgspec
 from daemon.api import catalog as api
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
-from daemon.model.enums import Eligibility, NodeStatus
+from daemon.model.enums import Eligibility
 from daemon.model.errors import InvalidInput, Unavailable
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
@@ -30,6 +30,7 @@ from daemon.server.nodes.watch import NodeWatch
 from daemon.server.queries import WAIT_MAX_S, blocking, find, page
 from daemon.server.volumes import VolumesByNode
 from daemon.state.allocs.task_packing import pack_states
+from daemon.state.apply.revival import lost_with
 from daemon.state.commands import (
     AllocClientUpdate,
     ClientUpdate,
@@ -172,6 +173,7 @@ class NodeEndpoints:
         if request.min_query_index > 0:
             wait_s = min(WAIT_MAX_S, request.max_query_time_ns / NS_PER_S or WAIT_MAX_S)
             await self._watch.wait_past(request.node_id, request.min_query_index, wait_s)
+        self._check_present(request.node_id)
         return api.NodeAllocsResponse(
             index=self._watch.index(request.node_id),
             state_index=self._context.state.index,
@@ -182,6 +184,15 @@ class NodeEndpoints:
             csi_attachments=self._context.state.volumes.csi.attachments_on(request.node_id),
             csi_calls=self._context.state.volumes.csi.calls_of(request.node_id),
         )
+
+    def _check_present(self, node_id: str) -> None:
+        """An absent node must not hear of stops that its return would take back. Raises: Unavailable."""
+        state = self._context.state
+        node = state.node(node_id)
+        if node is not None and node.is_absent and lost_with(node, state.allocs_by_node(node_id)):
+            raise Unavailable(
+                f"node {node_id} is silent for the servers; send a heartbeat first", retry_after_s=1
+            )
 
     def _check_cluster_id(self, cluster_id: str) -> None:
         """A new cluster without a restored state must not end the work that a node runs for a lost cluster.
@@ -202,6 +213,7 @@ class NodeEndpoints:
         """Whole allocations of the node, with the job versions that they refer to."""
         await self._context.catch_up(request.known_index)
         authenticate(self._context.state, request.node_id, request.secret_id)
+        self._check_present(request.node_id)
         state = self._context.state
         found: list[Allocation] = []
         jobs: dict[tuple[str, str, int], Job] = {}
@@ -224,8 +236,9 @@ class NodeEndpoints:
             # the node has its work from a quicker server, and does not repeat a report that was accepted
             await self._context.read_barrier()
         node = authenticate(self._context.state, request.node_id, request.secret_id)
-        if node.status in (NodeStatus.DOWN, NodeStatus.DISCONNECTED):
-            raise InvalidInput(f"node {node.id} is {node.status} for the servers; send a heartbeat first")
+        if node.is_absent:
+            status = node.status if node.lost else "restarting"
+            raise InvalidInput(f"node {node.id} is {status} for the servers; send a heartbeat first")
         stored = state.allocs_by_id([update.id for update in request.updates])
         # a report without services is of a group that has none, also if an in-place update has just removed them
         services = {

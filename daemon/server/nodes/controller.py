@@ -14,15 +14,17 @@ from daemon.model.errors import EncampError
 from daemon.model.node import Node, NodeEvent
 from daemon.model.write import WriteId
 from daemon.rpc.timeouts import SILENT_S
+from daemon.server.config import Liveness
 from daemon.server.context import ServerContext
 from daemon.server.controller import Controller
 from daemon.server.nodes import evals
 from daemon.server.nodes.arrivals import Arrivals
 from daemon.server.nodes.duplicate_agents import DuplicateAgents
 from daemon.server.nodes.heartbeat import Heartbeats
-from daemon.server.nodes.liveness import status_of_silent
+from daemon.server.nodes.liveness import is_excused, status_of_silent
 from daemon.state.changes import Changes
 from daemon.state.commands import NodeStatusUpdate
+from daemon.state.commands.nodes import NodeRestart
 
 log = logging.getLogger("encamp.server")
 
@@ -37,19 +39,22 @@ class HeartbeatController(Controller):
     def __init__(
         self,
         context: ServerContext,
-        expiry_s: float,
+        liveness: Liveness,
         holds: Callable[[Sequence[Node], int], set[str]],
         servers: Callable[[], Sequence[PeerStatus]],
     ) -> None:
         """`holds`: which of the silent nodes keep their work for now, because of a mass loss."""
         super().__init__(context)
-        self.heartbeats = Heartbeats(expiry_s)
+        self.liveness = liveness
+        self.heartbeats = Heartbeats(liveness.beat_s + liveness.grace_s, liveness.beat_s)
         self.arrivals = Arrivals()
         self._holds = holds
         self._servers = servers
         self._agents = DuplicateAgents()
         #: nodes whose data comes from a restored backup, or from another agent with the same identity.
         self._unverified: set[str] = set()
+        #: silent nodes whose agents have time left to restart.
+        self._excused: set[str] = set()
         #: the event loop's time at the end of the last pass.
         self._idle_since_s = math.inf
 
@@ -59,6 +64,7 @@ class HeartbeatController(Controller):
         nodes = list(state.nodes())
         self._unverified.update(node.id for node in nodes if node.modify_index <= state.restored_index)
         living = (node.id for node in nodes if node.status != NodeStatus.DOWN)
+        grace_s = max(grace_s, self.liveness.failover_s - self.heartbeats.expiry_s)
         self.heartbeats.start(living, self._context.clock.mono_s(), grace_s)
 
     def observe(self, changes: Changes) -> None:
@@ -83,6 +89,10 @@ class HeartbeatController(Controller):
             if self._agents.is_last(departure.node_id, departure.last):
                 self.heartbeats.leave(departure.node_id, now_s)
 
+    def is_unverified(self, node_id: str) -> bool:
+        """True when a node must register again, because its record did not come from the node."""
+        return node_id in self._unverified
+
     def must_report(self, node_id: str) -> bool:
         """True, once, when a node must report on all its work, because the data about it did not come from the node."""
         is_due = node_id in self._unverified
@@ -101,8 +111,18 @@ class HeartbeatController(Controller):
         await self._mark_all(beats.expired(now_s), reason)
         reason = f"it lost its connection to the servers {beats.expiry_s:g} s ago and has not returned"
         await self._mark_all(beats.not_back(now_s), reason)
+        await self._mark_all(self._not_restarted(), "its agent has stopped and has not returned in time")
         self._idle_since_s = loop.time()
         return INTERVAL_S
+
+    def _not_restarted(self) -> list[str]:
+        """Nodes that are excused no longer. Some of them may have returned."""
+        state, now = self._context.state, self._context.clock.now_ns()
+        over = [
+            id_ for id_ in self._excused if (node := state.node(id_)) is None or not is_excused(node, now)
+        ]
+        self._excused.difference_update(over)
+        return sorted(over)
 
     async def _mark_all(self, node_ids: list[str], reason: str) -> None:
         for start in range(0, len(node_ids), SILENT_AT_ONCE):
@@ -113,10 +133,14 @@ class HeartbeatController(Controller):
         context = self._context
         now = context.clock.now_ns()
         found: dict[NodeStatus, list[Node]] = {}
+        excused: list[Node] = []
         for node_id in node_ids:
             node = context.state.node(node_id)
             if node is None or node.status == NodeStatus.DOWN or node_id in self.heartbeats:
                 # the last condition: it sent a heartbeat while others were marked
+                continue
+            if is_excused(node, now):
+                excused.append(node)
                 continue
             status = status_of_silent(context.state, node, now)
             if status == NodeStatus.DISCONNECTED:
@@ -126,6 +150,21 @@ class HeartbeatController(Controller):
                 found.setdefault(status, []).append(node)
         for status, nodes in found.items():
             await self._mark(nodes, status, reason, now)
+        for node in excused:
+            await self._excuse(node, now)
+
+    async def _excuse(self, node: Node, now: int) -> None:
+        """Wait for a restarting agent. Groups with a `disconnect` block do not wait with the others."""
+        self._excused.add(node.id)
+        evaluations = () if node.is_absent else evals.for_disconnect_blocks(self._context, node)
+        if not evaluations or node.id in self.heartbeats:
+            return
+        try:
+            command = NodeRestart(time_ns=now, node_id=node.id, is_absent=True, evaluations=evaluations)
+            await self._context.propose(command)
+        except EncampError as error:
+            log.error("node %s could not be marked as silent and is still monitored: %s", node.id, error)
+            self.heartbeats.beat(node.id, self._context.clock.mono_s())
 
     async def _mark(self, nodes: list[Node], status: NodeStatus, reason: str, now: int) -> None:
         held = self._holds(nodes, now)

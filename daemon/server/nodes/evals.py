@@ -10,6 +10,7 @@ from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
 from daemon.model.node import Node
 from daemon.server.context import ServerContext
+from daemon.state.apply.revival import lost_with
 
 
 def for_node(context: ServerContext, node: Node, *, held: bool = False) -> tuple[Evaluation, ...]:
@@ -30,6 +31,28 @@ def for_node(context: ServerContext, node: Node, *, held: bool = False) -> tuple
             made[job.key] = context.evaluation(job, Trigger.NODE_UPDATE, node_id=node.id)
     for evaluation in for_system_jobs(context, node) if not held else ():
         made.setdefault((evaluation.namespace, evaluation.job_id), evaluation)
+    return tuple(made.values())
+
+
+def for_return(context: ServerContext, node: Node, *, is_ready: bool) -> tuple[Evaluation, ...]:
+    """For a node that was absent or restarting: as `for_node`, and one per job whose allocation may be revived."""
+    state = context.state
+    made = {(each.namespace, each.job_id): each for each in (for_node(context, node) if is_ready else ())}
+    for alloc in lost_with(node, state.allocs_by_node(node.id)):
+        job = state.job(alloc.namespace, alloc.job_id)
+        if job is not None and job.key not in made:
+            made[job.key] = context.evaluation(job, Trigger.NODE_UPDATE, node_id=node.id)
+    return tuple(made.values())
+
+
+def for_disconnect_blocks(context: ServerContext, node: Node) -> tuple[Evaluation, ...]:
+    """One evaluation per job that runs a group with a `disconnect` block on the node."""
+    made: dict[tuple[str, str], Evaluation] = {}
+    for alloc in context.state.allocs_by_node(node.id):
+        job = context.state.job(alloc.namespace, alloc.job_id) if not alloc.terminal else None
+        group = job.group(alloc.task_group) if job is not None and job.key not in made else None
+        if job is not None and group is not None and group.disconnect is not None:
+            made[job.key] = context.evaluation(job, Trigger.NODE_UPDATE, node_id=node.id)
     return tuple(made.values())
 
 

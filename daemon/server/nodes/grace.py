@@ -36,5 +36,5 @@ class GracePeriod:
             self._ended.append((now_s, min(now_s - self._began_s, FAILOVER_MAX_S)))
 
     def grace_s(self, now_s: float, servers: int) -> float:
-        """Seconds until a node has had the time to try each of the other servers."""
-        return max([0.0, *(at + (servers - 1) * stay_s - now_s for at, stay_s in self._ended)])
+        """Seconds until a node has had the time to try each of the other servers, or to find the only one again."""
+        return max([0.0, *(at + max(1, servers - 1) * stay_s - now_s for at, stay_s in self._ended)])

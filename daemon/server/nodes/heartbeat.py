@@ -18,9 +18,11 @@ from daemon.rpc.timeouts import BEAT_S, EXPIRY_S, beat_interval_s
 class Heartbeats:
     """Last-seen times of the nodes that are not down, the longest silent first."""
 
-    def __init__(self, expiry_s: float = EXPIRY_S) -> None:
+    def __init__(self, expiry_s: float = EXPIRY_S, beat_s: float = BEAT_S) -> None:
+        """`expiry_s` and `beat_s` are those of a small cluster."""
         self.expiry_s = expiry_s
-        #: node -> when it was last heard, minus the credit given until then, plus what its interval exceeds BEAT_S by.
+        self._beat_s = beat_s
+        #: node -> when it was last heard, minus the credit given until then, plus the extra time of its interval.
         self._seen: dict[str, float] = {}
         #: the same for nodes that have lost their connection: when that was, minus the credit given until then.
         self._left: dict[str, float] = {}
@@ -37,24 +39,25 @@ class Heartbeats:
     @property
     def interval_s(self) -> float:
         """How often each node shall send a heartbeat."""
-        return beat_interval_s(len(self))
+        return beat_interval_s(len(self), self._beat_s)
 
     @property
     def silence_s(self) -> float:
         """After how long a silence a node counts as down."""
-        return self.expiry_s + self.interval_s - BEAT_S
+        return self.expiry_s + self.interval_s - self._beat_s
 
     def start(self, node_ids: Iterable[str], now_s: float, grace_s: float = 0.0) -> None:
         """Begin with these nodes. Their silence counts from now, or after `grace_s`."""
         known = dict.fromkeys(node_ids, now_s + grace_s)
         self._seen, self._awaited = ({}, known) if grace_s else (known, {})
         self._left = {}
-        self.credit(self.interval_s - BEAT_S)
+        self.credit(self.interval_s - self._beat_s)
 
     def beat(self, node_id: str, now_s: float) -> None:
         """The node sent a heartbeat."""
         self.forget(node_id)
-        self._seen[node_id] = now_s - self._credit_s + beat_interval_s(len(self) + 1) - BEAT_S
+        extra_s = beat_interval_s(len(self) + 1, self._beat_s) - self._beat_s
+        self._seen[node_id] = now_s - self._credit_s + extra_s
 
     def leave(self, node_id: str, now_s: float) -> None:
         """The node has lost its connection. It gets one expiry time to return, if it does not have less already."""

@@ -4,6 +4,8 @@ Theory: a silent node is `disconnected` as long as the servers wait for one of i
 group says for how long; otherwise it is `down`. It is checked again after each further silence, so it becomes down when
 the servers wait for nothing any more. When a disconnected node is back, it is `initializing` until it has reported on
 all its unknown allocations. Only then can it get new work.
+
+A node whose agent has announced a restart stays ready while it is silent, until the time for the restart is over.
 """
 
 from __future__ import annotations
@@ -11,8 +13,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from daemon.model.alloc import Allocation
+from daemon.model.base import NS_PER_S
 from daemon.model.enums import ClientStatus, NodeStatus
 from daemon.model.node import Node
+from daemon.rpc.timeouts import START_MAX_S
 from daemon.scheduler.reconcile.classify import lost_after_ns
 from daemon.state.state import State
 
@@ -24,6 +28,17 @@ def status_of_silent(state: State, node: Node, now_ns: int) -> NodeStatus:
     ):
         return NodeStatus.DISCONNECTED
     return NodeStatus.DOWN
+
+
+def is_excused(node: Node, now_ns: int) -> bool:
+    """True while a silent node has time left for the restart of its agent."""
+    return node.restart is not None and now_ns < node.restart.due_ns
+
+
+def is_starting_too_long(node: Node, now_ns: int) -> bool:
+    """True when the heartbeats of a starting agent count no longer: it hangs, or crashes in each start."""
+    restart = node.restart
+    return restart is not None and now_ns > max(restart.since_ns, restart.due_ns) + START_MAX_S * NS_PER_S
 
 
 def status_of_returning(node: Node, allocs: Iterable[Allocation]) -> NodeStatus:

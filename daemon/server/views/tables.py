@@ -211,6 +211,8 @@ def node_status(node: Node) -> str:
         return "draining"
     if node.quarantined:
         return "quarantined"
+    if node.restart is not None:
+        return "restarting"
     return "ready" if node.ready else "ineligible"
 
 

@@ -11,20 +11,21 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation, AllocHealth, DesiredTransition
-from daemon.model.enums import ClientStatus, EvalStatus, NodeStatus
+from daemon.model.enums import ClientStatus, EvalStatus
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.commands import AllocClientUpdate, AllocTransition, ClientUpdate
-
-#: states in which a node's reports are dropped.
-AWAY = (NodeStatus.DOWN, NodeStatus.DISCONNECTED)
 
 
 @applies(AllocClientUpdate)
 def apply_client_update(draft: Draft, command: AllocClientUpdate) -> None:
     """Store a node's reports. Those about unknown or foreign allocations, or that go back, are dropped."""
     node = draft.tables.nodes.get(command.node_id)
-    if node is None or node.status in AWAY:
-        reason = "the node is unknown" if node is None else f"the node is {node.status}"
+    if node is None or node.is_absent:
+        reason = (
+            "the node is unknown"
+            if node is None
+            else f"the node is {node.status if node.lost else 'restarting'}"
+        )
         for update in command.updates:
             draft.drop(update.alloc_id, f"{reason}; it must register or come back first")
         return

@@ -86,6 +86,8 @@ def _begun(draft: Draft, stored: Node, asked: DrainStrategy, meta: dict[str, str
     return replace(
         stored,
         drain_strategy=drain,
+        # a drain does not wait for an agent that has stopped
+        restart=stored.restart and replace(stored.restart, due_ns=0),
         scheduling_eligibility=Eligibility.INELIGIBLE,
         last_drain=DrainMetadata(
             started_at_ns=started,

@@ -10,12 +10,13 @@ from msgspec.structs import replace
 
 from daemon.model.enums import Eligibility, NodeStatus
 from daemon.model.errors import Conflict, NotFound, PermissionDenied
-from daemon.model.node import Node, NodeEvent
+from daemon.model.node import AgentRestart, Node, NodeEvent
 from daemon.model.node_class import computed_class
 from daemon.model.scopes import BUILT_IN_POOLS, NodePool
 from daemon.state.apply.draft import Draft, applies
+from daemon.state.apply.revival import revive
 from daemon.state.commands import NodeEligibility, NodeRegister, NodeStatusUpdate
-from daemon.state.commands.nodes import NodePurge, NodesRelease
+from daemon.state.commands.nodes import NodePurge, NodeRestart, NodesRelease
 from daemon.state.scopes import Scopes
 
 EVENTS_KEPT = 10
@@ -42,6 +43,8 @@ def apply_node_register(draft: Draft, command: NodeRegister) -> None:
         pardoned_at_ns=0,
         held=False,
         released_at_ns=0,
+        restart=None,
+        absent_since_ns=0,
     )
     if stored is None:
         event = NodeEvent(message="Node registered", subsystem="Cluster", timestamp_ns=draft.time_ns)
@@ -67,12 +70,17 @@ def apply_node_register(draft: Draft, command: NodeRegister) -> None:
             pardoned_at_ns=stored.pardoned_at_ns,
             held=stored.held,
             released_at_ns=stored.released_at_ns,
+            absent_since_ns=stored.absent_since_ns,
             events=stored.events,
             epoch=stored.epoch,
             create_index=stored.create_index,
             modify_index=stored.modify_index,
         )
-        if node != stored:
+        if not node.lost:
+            node = _returned(draft, node)
+        # the new index says that the record no longer comes from a backup
+        is_restored = stored.modify_index <= draft.tables.restored_index
+        if node != stored or (is_restored and draft.tables.feature_level >= NodeRestart.since):
             store_node(draft, stored, node)
     for evaluation in command.evaluations:
         draft.put_eval(evaluation)
@@ -93,13 +101,42 @@ def apply_node_status(draft: Draft, command: NodeStatusUpdate) -> None:
             status_updated_at_ns=draft.time_ns,
         )
         if not node.lost:
-            node = replace(node, held=False, released_at_ns=0)
+            node = _returned(draft, replace(node, held=False, released_at_ns=0))
         elif not stored.lost:
             held = node_id in command.held
-            node = replace(node, held=held, released_at_ns=0 if held else draft.time_ns)
+            node = replace(node, held=held, released_at_ns=0 if held else draft.time_ns, restart=None)
+            if draft.tables.feature_level >= NodeRestart.since:
+                node = replace(node, absent_since_ns=stored.absent_since_ns or draft.time_ns)
         if command.event is not None:
             node = replace(node, events=(*node.events, command.event)[-EVENTS_KEPT:])
         store_node(draft, stored, node)
+    for evaluation in command.evaluations:
+        draft.put_eval(evaluation)
+
+
+def _returned(draft: Draft, node: Node) -> Node:
+    """The node is present. If it was absent, its lost allocations continue where they can."""
+    if not node.absent_since_ns:
+        return node
+    revive(draft, node)
+    return replace(node, absent_since_ns=0)
+
+
+@applies(NodeRestart)
+def apply_node_restart(draft: Draft, command: NodeRestart) -> None:
+    """Begin a restart, or note that its silence has grown long. A drain allows no extra time."""
+    stored = draft.tables.nodes.get(command.node_id)
+    if stored is None or stored.lost or (command.is_absent and stored.restart is None):
+        draft.drop(command.node_id, "the node is lost, or has registered again")
+        return
+    if stored.restart is None:
+        grace_ns = command.grace_ns if stored.drain_strategy is None else 0
+        event = NodeEvent(message="Node agent is restarting", subsystem="Cluster", timestamp_ns=draft.time_ns)
+        restart = AgentRestart(since_ns=draft.time_ns, due_ns=draft.time_ns + grace_ns)
+        node = replace(stored, restart=restart, events=(*stored.events, event)[-EVENTS_KEPT:])
+        store_node(draft, stored, node)
+    elif command.is_absent and not stored.absent_since_ns:
+        store_node(draft, stored, replace(stored, absent_since_ns=draft.time_ns))
     for evaluation in command.evaluations:
         draft.put_eval(evaluation)
 
@@ -203,6 +240,7 @@ def _shape(node: Node) -> tuple[object, ...]:
     drivers = {name: (info.detected, info.healthy) for name, info in node.drivers.items()}
     return (
         node.status,
+        node.restart is None,
         node.drain_strategy,
         node.scheduling_eligibility,
         node.quarantined,

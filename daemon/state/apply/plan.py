@@ -19,14 +19,14 @@ from daemon.model.job import Job, TaskGroup
 from daemon.model.plan import AllocMark, AllocStop, InPlaceUpdate
 from daemon.state.allocs.block_columns import column_faults, has_repeats, node_rows, only_rows
 from daemon.state.allocs.node_codes import GONE
-from daemon.state.apply import csi
-from daemon.state.apply.allocs import AWAY
+from daemon.state.apply import csi, revival
 from daemon.state.apply.deployments import begin_deployment, change_deployment
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.apply.plan_quota import QuotaGate
 from daemon.state.apply.volumes import claim_volumes, refused
 from daemon.state.changes import PlanApplied, PlansApplied
 from daemon.state.commands import CSIUpdate, PlanApply, PlansApply
+from daemon.state.commands.nodes import NodeRestart
 
 
 class _Pass:
@@ -95,6 +95,11 @@ def _fault(command: PlanApply) -> InvalidInput | None:
 
 
 def _store(draft: Draft, command: PlanApply) -> PlanApplied:
+    if (command.stops or command.presumed_lost) and draft.tables.feature_level >= NodeRestart.since:
+        draft.tables.allocs.expect([stop.alloc_id for stop in command.stops])
+        if revival.is_stale(draft, command):
+            draft.drop(command.eval_id, "a node that the plan takes for lost has returned")
+            return PlanApplied(full=False, placed=0, eval_id=command.eval_id)
     run = _Pass(draft, command)
     moved = _job_moved(run)
     for change in command.deployment_changes:
@@ -349,7 +354,7 @@ def _mark(run: _Pass, mark: AllocMark) -> None:
     after = before
     if mark.unknown:
         node = draft.tables.nodes.get(before.node_id)
-        if before.terminal or node is None or node.status not in AWAY:
+        if before.terminal or node is None or not node.is_absent:
             draft.drop(mark.alloc_id, "it is over, or its node is in sight again")
             return
         after = replace(

@@ -30,6 +30,18 @@ class NodeStatusUpdate(Command, frozen=True, kw_only=True):
     held: tuple[str, ...] = ()
 
 
+class NodeRestart(Command, frozen=True, kw_only=True):
+    """The agent of a node is restarting, until it registers again. `grace_ns`: how long it may be silent from now on.
+    `is_absent`: its heartbeats are overdue."""
+
+    since: ClassVar[int] = 4
+
+    node_id: str
+    grace_ns: int = 0
+    is_absent: bool = False
+    evaluations: tuple[Evaluation, ...] = ()
+
+
 class NodesRelease(Command, frozen=True, kw_only=True):
     """The work of these lost nodes was held, and is replaced from now on."""
 

@@ -20,6 +20,8 @@ class EvalsUpsert(Command, frozen=True, kw_only=True):
 class PlanApply(Command, frozen=True, kw_only=True):
     """The accepted part of a plan, with the evaluation's outcome if the whole plan was accepted."""
 
+    newer: ClassVar[dict[str, int]] = {**Command.newer, "presumed_lost": 4}
+
     eval_id: str
     namespace: str
     job_id: str
@@ -33,6 +35,8 @@ class PlanApply(Command, frozen=True, kw_only=True):
     deployment: Deployment | None = None
     deployment_changes: tuple[DeploymentChange, ...] = ()
     evaluations: tuple[Evaluation, ...] = ()
+    #: lost allocations that the plan may replace, and that the return of their node would revive.
+    presumed_lost: tuple[str, ...] = ()
 
 
 class PlansApply(Command, frozen=True, kw_only=True):
@@ -43,7 +47,9 @@ class PlansApply(Command, frozen=True, kw_only=True):
     plans: tuple[PlanApply, ...]
 
 
-def plan_apply(plan: Plan, *, time_ns: int, evaluations: tuple[Evaluation, ...] = ()) -> PlanApply:
+def plan_apply(
+    plan: Plan, *, time_ns: int, evaluations: tuple[Evaluation, ...] = (), presumed_lost: tuple[str, ...] = ()
+) -> PlanApply:
     """The command that stores a plan, or its accepted part."""
     return PlanApply(
         time_ns=time_ns,
@@ -60,4 +66,5 @@ def plan_apply(plan: Plan, *, time_ns: int, evaluations: tuple[Evaluation, ...] 
         deployment=plan.deployment,
         deployment_changes=plan.deployment_changes,
         evaluations=evaluations,
+        presumed_lost=presumed_lost,
     )

@@ -28,7 +28,7 @@ from daemon.rpc.client import Client
 from daemon.rpc.cluster_key import derive
 from daemon.rpc.dispatch import Dispatcher
 from daemon.rpc.transport.listener import Listener
-from daemon.server.config import AclConfig, ClusterConfig, ServerConfig
+from daemon.server.config import AclConfig, ClusterConfig, Liveness, ServerConfig
 from daemon.server.ports import ServerPorts
 from daemon.server.server import Server
 
@@ -143,7 +143,7 @@ async def serve(seat: Seat) -> None:
         data_dir=Path(seat.directory),
         workers=seat.workers,
         hang_s=120.0,
-        heartbeat_expiry_s=1e9,
+        liveness=Liveness(grace_s=1e9),
         acl=AclConfig(enabled=seat.has_acls),
         name="server" if seat.http_port else "",
         is_http_open=bool(seat.http_port),

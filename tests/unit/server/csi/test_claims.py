@@ -14,6 +14,7 @@ from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDeni
 from daemon.model.job import CSIPluginConfig
 from daemon.model.node import HostVolume
 from daemon.model.volume import MKDIR, USUAL_CAPABILITIES, DynamicVolume
+from daemon.server.config import Liveness
 from daemon.state.commands import PlanApply, VolumesPut
 from tests.support.aclkit import WITH_ACLS, ask, token_for
 from tests.support.claimkit import (
@@ -34,7 +35,7 @@ STATIC = {"host_volumes": {"data": HostVolume(name="data", path="/srv")}}
 
 @pytest.fixture
 async def kit():
-    kit = await Kit(replace(WITH_ACLS, heartbeat_expiry_s=3600.0)).start()
+    kit = await Kit(replace(WITH_ACLS, liveness=Liveness(grace_s=3600.0))).start()
     yield kit
     await kit.close()
 
@@ -329,3 +330,20 @@ async def test_an_existing_volume_needs_a_controller_only_if_a_job_has_one(kit):
     await kit.run(make_job("controller", task={"csi_plugin_config": config}))
     with pytest.raises(Conflict, match="needs a controller"):
         await put("other", "disk")
+
+
+@pytest.mark.parametrize("attachable", [False, True])
+async def test_a_writer_continues_when_its_node_returns_unless_it_was_detached(kit, attachable):
+    node = await plugin_node(kit, **CONTROLLER)
+    await ready_volume(kit, attachable=attachable)
+    await kit.run_and_settle(user())
+    [alloc] = kit.live("db")
+    if attachable:
+        await answer(kit, "attach")
+    await kit.report(node, alloc, ClientStatus.RUNNING)
+    await asyncio.sleep(3700)
+    assert not kit.live("db")
+    await kit.beat(node)
+    assert kit.server.context.state.alloc(alloc.id).terminal == attachable
+    row = attachment(kit, node)
+    assert attachable or (row.state, row.claim(alloc.id).state) == ("attached", "granted")

@@ -20,7 +20,7 @@ def after(*leaderless):
 
 
 @pytest.mark.parametrize(
-    ("lasted", "servers", "grace"), [(2, 3, 0), (10, 3, 20), (900, 3, 60), (900, 5, 120), (900, 1, 0)]
+    ("lasted", "servers", "grace"), [(2, 3, 0), (10, 3, 20), (900, 3, 60), (900, 5, 120), (900, 1, 30)]
 )
 def test_the_grace_grows_with_the_outage_and_the_number_of_servers(lasted, servers, grace):
     assert after((1000 - lasted, 1000)).grace_s(1000, servers) == grace

@@ -1,0 +1,188 @@
+"""Apply: allocations that were lost with their node continue when it returns, if nothing has taken their place. Pure.
+
+Theory: a silent node is not a dead one, and its tasks usually still run. Where no replacement could be placed, ending
+them would only start the same work again. So the entry in which the node returns takes back the stop. That is safe
+because the node has not heard of it (`Node.GetClientAllocs` does not answer until then), and because a plan that was
+made for the loss is refused afterwards (`is_stale`).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from msgspec.structs import replace
+
+from daemon.model.alloc import NODE_LOST, Allocation
+from daemon.model.csi import AttachmentState, ClaimState, CSIAttachment
+from daemon.model.enums import ClientStatus, DesiredStatus, JobStatus, JobType
+from daemon.model.job import Job, TaskGroup
+from daemon.model.node import Node
+from daemon.model.resources import usage_of
+from daemon.state.allocs.table import JobKey
+from daemon.state.apply import volumes
+from daemon.state.apply.draft import Draft
+from daemon.state.commands import PlanApply
+from daemon.state.csi import CSITables
+
+
+def lost_with(node: Node, allocs: Iterable[Allocation]) -> list[Allocation]:
+    """Those of a node's allocations that only its present absence has stopped, and that have no successor."""
+    if not node.absent_since_ns:
+        return []
+    return [
+        alloc
+        for alloc in allocs
+        if alloc.is_lost_without_replacement
+        and alloc.desired_description == NODE_LOST
+        and alloc.away_since_ns >= node.absent_since_ns
+    ]
+
+
+def revive(draft: Draft, node: Node) -> None:
+    """Take back the stops of a node that returns. `node`: its newest record, which still says that it is absent."""
+    drain = node.last_drain
+    if node.drain_strategy is not None or (drain is not None and drain.updated_at_ns >= node.absent_since_ns):
+        return
+    table = draft.tables.allocs
+    #: the allocations of each job are read once, because a job may have very many.
+    known: dict[JobKey, dict[str, Allocation]] = {}
+    for lost in lost_with(node, table.by_node(node.id)):
+        key = lost.namespace, lost.job_id
+        job = draft.tables.jobs.get(key)
+        # after a backup was made, the node may have heard of the stop
+        if job is None or lost.alloc_modify_index <= draft.tables.restored_index:
+            continue
+        if key not in known:
+            known[key] = {each.id: each for each in table.by_job(key, brief=True)}
+        if _is_wanted(job, lost, known[key].values()) and _may_continue(draft, node, job, lost):
+            known[key][lost.id] = _continue(draft, lost)
+
+
+def is_stale(draft: Draft, plan: PlanApply) -> bool:
+    """True when a plan gives up or replaces an allocation whose node has returned since the plan was made."""
+    allocs, nodes = draft.tables.allocs, draft.tables.nodes
+    if any((alloc := allocs.bare(id_)) is not None and not alloc.terminal for id_ in plan.presumed_lost):
+        return True
+    for stop in plan.stops:
+        alloc = allocs.bare(stop.alloc_id) if stop.client_status == ClientStatus.LOST else None
+        # the time to wait for an unknown allocation may end while its node is present
+        if alloc is not None and not alloc.terminal and alloc.client_status != ClientStatus.UNKNOWN:
+            node = nodes.get(alloc.node_id)
+            if node is not None and not node.is_absent:
+                return True
+    return False
+
+
+def _may_continue(draft: Draft, node: Node, job: Job, alloc: Allocation) -> bool:
+    versions = (job, *(draft.tables.old_versions.get(job.key) or ()))
+    own = next((each for each in versions if each.version == alloc.job_version), None)
+    group = own.group(alloc.task_group) if own is not None else None
+    # with stop_on_client_after, the node has stopped the tasks itself
+    if own is None or group is None or group.self_stop_limit_ns is not None:
+        return False
+    return _has_room(draft, node, alloc) and _has_volumes(draft, own, group, alloc)
+
+
+def _is_wanted(job: Job, alloc: Allocation, of_job: Iterable[Allocation]) -> bool:
+    """True when the job's newest version has a vacant place for it."""
+    group = job.group(alloc.task_group)
+    has_ended = job.stop or (bool(job.parent_id) and job.status == JobStatus.DEAD)
+    if has_ended or group is None or not group.count or alloc.desired_transition.migrate:
+        return False
+    is_nodewise = job.type in (JobType.SYSTEM, JobType.SYSBATCH)
+    others = [
+        each
+        for each in of_job
+        if each.task_group == group.name
+        and each.id != alloc.id
+        and (not is_nodewise or each.node_id == alloc.node_id)
+    ]
+    # a replacement that was placed in a later evaluation has only the name in common with it
+    if any(
+        each.name == alloc.name and (each.create_index > alloc.create_index or not each.terminal)
+        for each in others
+    ):
+        return False
+    running = sum(not each.terminal for each in others)
+    return is_nodewise or (alloc.index < group.count and running < (group.max_running or group.count))
+
+
+def _has_room(draft: Draft, node: Node, alloc: Allocation) -> bool:
+    """True when it fits its node and its quota."""
+    others = [each for each in draft.tables.allocs.by_node(node.id) if not each.client_terminal]
+    usages = [usage_of(each.allocated_resources) for each in (alloc, *others)]
+    total, kept = node.node_resources, node.reserved
+    if (
+        sum(each.cpu for each in usages) > total.cpu_shares - kept.cpu_shares
+        or sum(each.memory_mb for each in usages) > total.memory_mb - kept.memory_mb
+        or sum(each.disk_mb for each in usages) > total.disk_mb - kept.disk_mb
+        or 0 < node.node_max_allocs < len(usages)
+        or not _exclusive(alloc).isdisjoint(item for each in others for item in _exclusive(each))
+    ):
+        return False
+    quotas = draft.quotas
+    if quotas is None or (budget := quotas.budget(alloc.namespace)) is None:
+        return True
+    return budget.fitting(quotas.charge(alloc.allocated_resources)) > 0
+
+
+def _exclusive(alloc: Allocation) -> set[tuple[object, ...]]:
+    """The ports, cores and devices that no other allocation may hold."""
+    resources = alloc.allocated_resources
+    held: set[tuple[object, ...]] = {
+        ("port", port.value) for port in resources.shared.ports if port.value and not port.ignore_collision
+    }
+    for task in resources.tasks.values():
+        held.update(("core", core) for core in task.reserved_cores)
+        held.update((each.vendor, each.name, id_) for each in task.devices for id_ in each.device_ids)
+    return held
+
+
+def _has_volumes(draft: Draft, job: Job, group: TaskGroup, alloc: Allocation) -> bool:
+    if volumes.refused(draft, job, group, alloc.node_id, alloc.index):
+        return False
+    return all(_reclaimed(draft, alloc, id_) for id_ in alloc.allocated_resources.shared.csi_volumes)
+
+
+def _reclaimed(draft: Draft, alloc: Allocation, volume_id: str) -> CSIAttachment | None:
+    """The attachment with the allocation's claim granted again; None: the volume was taken from it, or is promised."""
+    row = draft.tables.csi_attachments.get((alloc.namespace, volume_id, alloc.node_id))
+    if (
+        row is None
+        or row.is_forced
+        or row.state not in (AttachmentState.ATTACHED, AttachmentState.UNMOUNTING)
+    ):
+        return None
+    own = next((each for each in row.claims if each.alloc_id == alloc.id), None)
+    if own is None or own.state not in (ClaimState.GRANTED, ClaimState.LOST):
+        return None
+    if any(CSITables(draft.tables).holders(row.key, against=own)):
+        return None
+    granted = replace(own, state=ClaimState.GRANTED, lost_at_ns=0)
+    claims = tuple(granted if each is own else each for each in row.claims)
+    return replace(row, state=AttachmentState.ATTACHED, waits_for="", claims=claims)
+
+
+def _continue(draft: Draft, lost: Allocation) -> Allocation:
+    """The node's next report corrects the status, and registers the services again."""
+    tables = draft.tables
+    for volume_id in lost.allocated_resources.shared.csi_volumes:
+        row = _reclaimed(draft, lost, volume_id)
+        volume = CSITables(tables).get((lost.namespace, volume_id))
+        assert row is not None and volume is not None
+        draft.put(tables.csi_attachments, row)
+        draft.upsert(tables.csi_volumes, volume)
+    revived = replace(
+        lost,
+        desired_status=DesiredStatus.RUN,
+        desired_description="",
+        client_status=ClientStatus.RUNNING if lost.began else ClientStatus.PENDING,
+        client_description="its node has returned",
+        followup_eval_id="",
+        away_since_ns=0,
+        modify_index=draft.index,
+        modify_time_ns=draft.time_ns,
+        alloc_modify_index=draft.index,
+    )
+    draft.put_alloc(lost, revived)
+    return revived
