@@ -1,7 +1,7 @@
 """Messages about regions, and from one region to another. Pure."""
 
 from daemon.api.access import InCluster, Servers
-from daemon.api.base import Answer, Empty, Query
+from daemon.api.base import Answer, Empty, Query, Write
 from daemon.api.operation import Kind, Operation
 from daemon.model.base import Wire
 from daemon.model.key import EnrolledKey
@@ -75,10 +75,16 @@ class SharedResponse(Answer, frozen=True, kw_only=True):
     """By table name."""
 
     tables: dict[str, SharedTable] = {}
+    #: of the region that answers; "": its version does not say.
+    cluster_id: str = ""
+    #: its state comes from an earlier cluster, by a restore or a recovery.
+    is_continued: bool = False
 
 
 # fmt: off
 REGION_SHARED = Operation("Region.ReadShared", SharedRequest, SharedResponse, Kind.READ, needs=Servers(), http=None)
+REGION_ACCEPT = Operation(
+    "Region.AcceptAuthority", Write, Empty, Kind.WRITE, needs=InCluster("cluster:manage"), http=None)
 REGION_LIST = Operation(
     "Region.List", Query, RegionListResponse, Kind.READ, served_by="agent",
     needs=InCluster("status:read"), http="GET /v1/regions")

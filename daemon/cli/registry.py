@@ -209,7 +209,12 @@ TABLE: tuple[Entry, ...] = (
     Entry("plugin doctor", "plugin:doctor", "Examine plugins on this machine."),
     Entry("plugin new", "plugin:new", "Write a package with a task driver."),
     Entry("region", "", "Inspect the regions."),
-    Entry("region list", "region_list:list_", "List the regions."),
+    Entry("region list", "regions:list_", "List the regions."),
+    Entry(
+        "region accept-authority",
+        "regions:accept_authority",
+        "Copy from an authoritative region that is new.",
+    ),
     Entry("server", "", "Inspect the servers."),
     Entry("server members", "server_members:members", "List the servers, and show which one is the leader."),
     Entry("server join", "server_join:join", "Join this server to other servers."),

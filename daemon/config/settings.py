@@ -100,24 +100,16 @@ class ServerSettings(Settings, frozen=True, kw_only=True):
     snapshot: SnapshotSettings = SnapshotSettings()
     #: worker processes that evaluate jobs. Default: the number of cores minus one, at least 1.
     num_schedulers: int = 1
-    #: time between two garbage collections.
+    #: tables.py describes these times.
     job_gc_interval_s: float = 300.0
-    #: age at which a dead job is deleted.
     job_gc_threshold_s: float = 4 * 3600.0
-    #: age at which a finished evaluation and its allocations are deleted.
     eval_gc_threshold_s: float = 3600.0
-    #: the same for batch jobs, whose results users may check later.
     batch_eval_gc_threshold_s: float = 24 * 3600.0
-    #: age at which a finished deployment is deleted.
     deployment_gc_threshold_s: float = 3600.0
-    #: age at which a node that is down is deleted.
     node_gc_threshold_s: float = 24 * 3600.0
-    #: the shortest interval of a node's heartbeats, and the time by which one may be late.
     min_heartbeat_ttl_s: float = 3.0
     heartbeat_grace_s: float = 7.0
-    #: the least time that nodes get to find a new leader.
     failover_heartbeat_ttl_s: float = 0.0
-    #: how long the servers wait for an agent that has stopped in an orderly way while its tasks run.
     node_restart_grace_s: float = 90.0
     #: every job may read all variables of its namespace, as in Nomad without ACLs. -dev without ACLs: yes.
     jobs_read_all_variables: bool = False

@@ -69,6 +69,8 @@ class NetworkStatus(Wire, frozen=True, kw_only=True):
 class Allocation(Wire, frozen=True, kw_only=True):
     """One placed task group on one node."""
 
+    newer: ClassVar[dict[str, int]] = {"holds_quota": 4}
+
     id: str
     name: str
     namespace: str = "default"
@@ -96,6 +98,8 @@ class Allocation(Wire, frozen=True, kw_only=True):
     #: when the servers lost contact with it: it became unknown, or lost with its node. 0: never, or this has been
     #: resolved.
     away_since_ns: int = 0
+    #: it was stopped under a quota, and counts in it until it has ended on its node.
+    holds_quota: bool = False
     preempted_allocations: tuple[str, ...] = ()
     preempted_by_allocation: str = ""
     network_status: NetworkStatus | None = None
@@ -122,6 +126,11 @@ class Allocation(Wire, frozen=True, kw_only=True):
     def terminal(self) -> bool:
         """True when it has ended, or shall end, according to the servers or to the node."""
         return self.server_terminal or self.client_terminal
+
+    @property
+    def counts_in_quota(self) -> bool:
+        """True while the quota of its namespace includes it."""
+        return not self.client_terminal and (self.holds_quota or not self.server_terminal)
 
     @property
     def is_lost_without_replacement(self) -> bool:

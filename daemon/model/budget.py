@@ -1,10 +1,14 @@
 """Budget: what one plan may still place within a quota. The scheduler and the apply rule share it. Pure.
 
-Theory: the plan's stops make room first. A replacement needs only what it uses beyond the allocation that stops for it
-(its `credit`), so an update or a migration of the same size passes even above the limit. What a smaller replacement
-leaves over is not available to the same plan. Therefore the order of the placements does not matter, and a plan that
-the scheduler has fitted into a quota passes when it is applied to the same usage.
+Theory: an allocation counts until its tasks have ended, which its job can put off for ever. So a stop makes no room.
+But a replacement needs only what it uses beyond the allocation that stops for it (its `credit`), so an update or a
+migration of the same size passes even above the limit. An allocation gives no credit while its own predecessor is still
+stopping; otherwise each update could leave another one behind. What a smaller replacement leaves over is not available
+to the same plan. Therefore the order of the placements does not matter, and a plan that the scheduler has fitted into a
+quota passes when it is applied to the same usage.
 """
+
+from collections.abc import Iterable
 
 from daemon.model.alloc import Allocation
 from daemon.model.base import Wire
@@ -19,31 +23,42 @@ class QuotaView(Wire, frozen=True, kw_only=True, array_like=True):
     name: str
     limits: Amounts
     used: Amounts
+    #: False: an allocation leaves the quota as soon as it is asked to stop.
+    counts_stops: bool = False
 
 
 class Budget:
     """The usage of a quota, with the stops and placements of one plan."""
 
-    __slots__ = ("_limits", "_name", "_stopped", "_used", "credit")
+    __slots__ = ("_counts_stops", "_limits", "_name", "_stopped", "_stopping", "_used", "credit")
 
-    def __init__(self, name: str, limits: Amounts, used: Amounts) -> None:
-        self._name = name
-        self._limits = limits
-        self._used = dict(used)
+    def __init__(self, quota: QuotaView, allocs: Iterable[Allocation] = ()) -> None:
+        """`allocs`: those of the job."""
+        self._name = quota.name
+        self._limits = quota.limits
+        self._used = dict(quota.used)
+        self._counts_stops = quota.counts_stops
+        self._stopping = {each.id for each in allocs if each.holds_quota and each.counts_in_quota}
         self._stopped: set[str] = set()
         #: the charge of the allocation that stops if the next placement succeeds.
         self.credit: Amounts = {}
 
     def held_by(self, alloc: Allocation | None) -> Amounts:
-        """What stopping the allocation would free."""
-        if alloc is None or alloc.terminal or alloc.id in self._stopped:
+        """The credit for the replacement of this allocation."""
+        if (
+            alloc is None
+            or alloc.terminal
+            or alloc.id in self._stopped
+            or alloc.previous_allocation in self._stopping
+        ):
             return {}
         return charge_of(alloc.allocated_resources)
 
-    def stop(self, alloc: Allocation) -> None:
-        """The plan stops the allocation in any case."""
-        for dimension, amount in self.held_by(alloc).items():
-            self._used[dimension] = self._used.get(dimension, 0) - amount
+    def stop(self, alloc: Allocation, *, is_lost: bool) -> None:
+        """The plan stops the allocation in any case. `is_lost`: nobody waits for its tasks to end."""
+        if (is_lost or not self._counts_stops) and alloc.counts_in_quota and alloc.id not in self._stopped:
+            for dimension, amount in charge_of(alloc.allocated_resources).items():
+                self._used[dimension] = self._used.get(dimension, 0) - amount
         self._stopped.add(alloc.id)
 
     def room(self, dimension: str, wanted: int) -> int:

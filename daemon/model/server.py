@@ -54,3 +54,10 @@ class ServerHealth(Wire, frozen=True, kw_only=True):
     region: str = ""
     #: what the gossip says of it: alive, suspect, failed or left; "": nothing.
     gossip: str = ""
+
+
+class AuthorityRecord(Wire, frozen=True, kw_only=True):
+    """The cluster from which this region copies the shared objects."""
+
+    region: str
+    cluster_id: str

@@ -126,7 +126,7 @@ def _metric(metric: AllocMetric, found: dict[str, Any]) -> None:
 
 
 # fmt: off
-shape(Allocation, hidden=("job_spec_index", "away_since_ns"))
+shape(Allocation, hidden=("job_spec_index", "away_since_ns", "holds_quota"))
 shape(AllocatedResources, hidden=("usage",))
 shape(AllocatedTask, constants={"Networks": None}, finish=_task)
 shape(AllocatedShared, hidden=("csi_volumes",), finish=_shared)

@@ -52,7 +52,7 @@ def generic_attempt(input_: EvalInput, fleet: Fleet) -> Attempt:
         for stop in decision.stops:
             outcome.stops.append(stop_record(stop))
             if placer:
-                placer.plan.working.end(stop.alloc)
+                placer.plan.working.end(stop.alloc, is_lost=stop.client_status is not None)
         outcome.waits(decision)
         if input_.evaluation.annotate_plan:
             outcome.annotations[decision.name] = _annotation(decision)
@@ -67,7 +67,11 @@ def generic_attempt(input_: EvalInput, fleet: Fleet) -> Attempt:
         if base is not None and (old_group := base.group(group.name)) is not None:
             outcome.add(group.name, placer.of_version(base).place(old_group, older))
         placer.plan.deployment_id = member
-        outcome.add(group.name, placer.place(group, decision))
+        placed = placer.place(group, decision)
+        outcome.add(group.name, placed)
+        # a new allocation that finds no room must not use up the max_parallel of the update
+        if spare := decision.spare[: min(placed.failed, len(decision.fresh))]:
+            outcome.add(group.name, placer.place(group, GroupDecision(group.name, destructive=spare)))
     if placer is not None:
         placer.plan.working.close()
     preemption = placer.preemption if placer is not None else None

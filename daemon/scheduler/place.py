@@ -61,7 +61,7 @@ class Placer:
     ) -> None:
         if working is None:
             quota = input_.quota
-            budget = Budget(quota.name, quota.limits, quota.used) if quota is not None else None
+            budget = Budget(quota, input_.allocs) if quota is not None else None
             working = Working(fleet, input_.allocs, budget)
         self.plan = PlanContext(input_, job, fleet, ids, working)
         if preemption is None and enabled(input_.config.preemption_config, job):

@@ -104,7 +104,7 @@ class _System:
     def _stop(self, stops: list[Stop]) -> None:
         for stop in stops:
             self.outcome.stops.append(stop_record(stop))
-            self.placer.plan.working.end(stop.alloc)
+            self.placer.plan.working.end(stop.alloc, is_lost=stop.client_status is not None)
 
     def _group(self, group: TaskGroup, allocs: list[Allocation]) -> None:
         checks = (*self.placer.location[:2], *self.placer.feasibility(group))

@@ -157,12 +157,12 @@ class Working:
             self._free_ports(row, ports_of(alloc), 1)
         return row
 
-    def end(self, alloc: Allocation) -> None:
-        """The plan stops the allocation whatever else happens, so that it also leaves the quota."""
+    def end(self, alloc: Allocation, *, is_lost: bool) -> None:
+        """The plan stops the allocation whatever else happens. If it is lost, it also leaves the quota."""
         self.stop(alloc)
         self.ended.add(alloc.id)
         if self.budget is not None:
-            self.budget.stop(alloc)
+            self.budget.stop(alloc, is_lost=is_lost)
 
     def unstop(self, alloc: Allocation) -> int:
         """Take a stop back."""

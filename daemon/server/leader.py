@@ -34,6 +34,7 @@ from daemon.server.launches.controller import LaunchController
 from daemon.server.mass_loss.controller import MassLossController
 from daemon.server.multiregion.controller import RolloutController
 from daemon.server.nodes.controller import HeartbeatController
+from daemon.server.purges import Purges
 from daemon.server.quarantine.controller import QuarantineController
 from daemon.server.quota_region import QuotaRegion
 from daemon.server.routing.to_region import RegionRouter
@@ -80,6 +81,7 @@ class Leader:
         add(DeploymentController(context))
         add(DependencyController(context))
         add(QuotaRegion(context))
+        add(Purges(context))
         add(Revocations(context, regions))
         add(RolloutController(context, regions))
         if config.acl.enabled:

@@ -222,7 +222,7 @@ class Server:
             )
             self.directory.bootstrap = self.bootstrap
             dispatcher.add(ClusterEndpoints(context, log_, self.bootstrap, self.get_leader))
-        self.regions = RegionRouter(region, self.wan, self.peers, context.ids.new)
+        self.regions = RegionRouter(region, self.wan, self.peers, context.ids.new, bool(self.retry_join_wan))
         self.regions.authoritative = self.config.acl.authoritative_region
         self.regions.is_shared_write = partial(is_shared_write, context.state)
         self.removal_check = RemovalCheck(log_, self.peers, context.clock)

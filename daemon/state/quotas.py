@@ -6,6 +6,7 @@ of allocations is counted once, with its size. An entry's changes are summed up,
 
 from __future__ import annotations
 
+from daemon.model.alloc import Allocation
 from daemon.model.budget import Budget, QuotaView
 from daemon.model.quota import Amounts, QuotaUsed, StoredQuota, charge_of
 from daemon.model.resources import AllocatedResources
@@ -22,12 +23,18 @@ def _stored_usage(tables: Tables, name: str) -> QuotaUsed:
     return tables.quota_usage.get(name) or QuotaUsed(name=name)
 
 
+def counts_stops(tables: Tables) -> bool:
+    """Whether an allocation that is stopped now counts until it has ended. Older servers free it at once."""
+    return tables.feature_level >= Allocation.newer["holds_quota"]
+
+
 def quota_view(tables: Tables, namespace: str) -> QuotaView | None:
     """The limits and the usage of a namespace's quota; None when nothing limits the namespace."""
     quota = _quota_of(tables, namespace)
     if quota is None or not quota.enforced:
         return None
-    return QuotaView(name=quota.name, limits=quota.enforced, used=_stored_usage(tables, quota.name).amounts)
+    used = _stored_usage(tables, quota.name).amounts
+    return QuotaView(name=quota.name, limits=quota.enforced, used=used, counts_stops=counts_stops(tables))
 
 
 class QuotaLedger:
@@ -68,7 +75,14 @@ class QuotaLedger:
         account = self._account(namespace)
         if account is None or not account[0].enforced:
             return None
-        return Budget(account[0].name, account[0].enforced, account[1])
+        return Budget(
+            QuotaView(
+                name=account[0].name,
+                limits=account[0].enforced,
+                used=account[1],
+                counts_stops=counts_stops(self._tables),
+            )
+        )
 
     def count(self, namespace: str, resources: AllocatedResources, count: int) -> None:
         """Add allocations to the usage of their namespace's quota; a negative count removes them."""

@@ -28,7 +28,7 @@ from daemon.model.rollout import Rollout
 from daemon.model.scaling import JobScaling
 from daemon.model.scheduler_config import SchedulerConfig
 from daemon.model.scopes import Namespace, NodePool
-from daemon.model.server import ServerRecord
+from daemon.model.server import AuthorityRecord, ServerRecord
 from daemon.model.service import ServiceInstance
 from daemon.model.summary import JobSummary
 from daemon.model.variable import RootKey, SealedVariable
@@ -161,6 +161,7 @@ class Tables:
         table, indexed = self._table, self._indexed
         # fmt: off
         self.servers = table("servers", ServerRecord, lambda row: row.id, "cluster", _FEW)
+        self.copied_from = table("copied_from", AuthorityRecord, lambda row: "", "cluster", _FEW)
         self.namespaces = table("namespaces", Namespace, lambda row: row.name, "settings", _FEW)
         self.node_pools = table("node_pools", NodePool, lambda row: row.name, "settings", _FEW)
         self.quotas = table("quotas", StoredQuota, lambda row: row.name, "settings", _FEW)
@@ -190,6 +191,8 @@ class Tables:
         self.jobs = table("jobs", Job, lambda row: row.key, "jobs", load=Tables.put_job)
         #: earlier versions, newest first, without the latest.
         self.old_versions = table("old_versions", tuple[Job, ...], lambda row: row[0].key, "jobs")
+        #: keys of the stopped jobs that are purged when their tasks have ended.
+        self.purges = table("purges", tuple[str, str], lambda row: row, "jobs", _FEW)
         self.summaries = table("summaries", JobSummary, _job_key, "summaries")
         self.rollouts = table("rollouts", Rollout, lambda row: row.key, "rollouts")
         self.launches = table("launches", Launches, _job_key, "launches")

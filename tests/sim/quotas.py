@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from daemon.api import catalog as api
 from daemon.model.enums import EvalStatus
+from daemon.model.quota import charge_of
 from daemon.model.scopes import Namespace
 from daemon.state.commands import NamespaceUpsert
+from tests.sim.jobs import make_job
 from tests.support.quotakit import counted_usage, quota, stored_usage
 
 _REFUSED, _WAITED = "apply kept a plan within a quota", "an evaluation waited for a quota"
@@ -30,6 +32,10 @@ def quotas(cluster):
     for turn in range(int(cluster.plan.virtual_s) // 4):
         for name in ("one", "two"):
             world.at(3.0 + 4.0 * turn, limit, name, random.randrange(1000, 9000))
+        # both are planned while the limit changes
+        for id_ in ("wide-0", "wide-1"):
+            job = make_job(random, id_, f"{id_} {turn}")
+            world.at(2.95 + 4.0 * turn, users.submit, api.JobRegisterRequest(job=job))
     for at, name in ((0.1, "one"), (0.45, "two"), (0.6, ""), (0.7, "one")):
         world.at(at * cluster.plan.virtual_s, attach, name)
     return (_REFUSED, _WAITED)
@@ -59,11 +65,18 @@ class QuotaRules:
                 )
             most = spec.limits[0].region_limit
             for dimension, limit in (("cpu", most.cpu), ("memory", most.memory_mb)):
-                is_over = used.get(dimension, 0) > max(limit, before.get(dimension, 0))
+                # a replacement counts beside the allocation that stops for it
+                growth = used.get(dimension, 0) - before.get(dimension, 0) - _replaced(changes, dimension)
+                is_over = used.get(dimension, 0) > limit + _replaced(changes, dimension) and growth > 0
                 if is_over and not isinstance(command, NamespaceUpsert):
                     self.world.violated(f"entry {changes.index}: quota {spec.name} is exceeded: {used}")
         if any(after is not None and after.quota_limit_reached for _, after in changes.evals):
             self.world.saw(_WAITED)
+
+
+def _replaced(changes, dimension):
+    stopped = (new for old, new in changes.allocs if old and new and new.next_allocation and not old.terminal)
+    return sum(charge_of(each.allocated_resources)[dimension] for each in stopped)
 
 
 def waiting_in_vain(state):

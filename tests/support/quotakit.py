@@ -32,7 +32,11 @@ def counted_usage(state, name="team"):
     """From the tasks of every allocation. Right for groups without lifecycle hooks."""
     used = Counter()
     for alloc in state.allocs():
-        is_wanted = alloc.desired_status == "run" and alloc.client_status in ("pending", "running", "unknown")
+        is_wanted = (alloc.desired_status == "run" or alloc.holds_quota) and alloc.client_status in (
+            "pending",
+            "running",
+            "unknown",
+        )
         if not is_wanted or state.scopes.namespace(alloc.namespace).quota != name:
             continue
         for task in alloc.allocated_resources.tasks.values():

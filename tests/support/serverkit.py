@@ -127,6 +127,19 @@ class Kit:
     async def run_and_settle(self, job: Job) -> Any:
         return await self.settled((await self.run(job)).eval_id)
 
+    async def end_stopped(self) -> None:
+        """The nodes report the end of all that was asked to stop."""
+        for alloc in list(self.server.context.state.allocs()):
+            if alloc.server_terminal and not alloc.client_terminal:
+                await self.report(self.nodes[alloc.node_id], alloc, ClientStatus.COMPLETE)
+
+    async def purge(self, job_id: str, namespace: str = "default") -> None:
+        """Stop a job, let its tasks end, and purge it."""
+        request = api.JobDeregisterRequest(id=job_id, namespace=namespace)
+        await self.settled((await self.call(api.JOB_DEREGISTER, request)).eval_id)
+        await self.end_stopped()
+        await self.call(api.JOB_DEREGISTER, msgspec.structs.replace(request, purge=True))
+
     def allocs(self, job_id: str) -> list[Allocation]:
         return list(self.server.context.state.allocs_by_job("default", job_id))
 

@@ -85,7 +85,8 @@ def stop(
         session.call(JOB_DEREGISTER, purge=True, **wish)
     elif purge:
         session.console.warn(
-            f'job "{stub.id}" is not purged, because it still runs; try again when it has stopped'
+            f'job "{stub.id}" is not purged, because it still runs; try again when it has stopped, or kill its '
+            "tasks with `-purge -detach -no-shutdown-delay`"
         )
     return verdict.exit_code
 

@@ -54,6 +54,8 @@ log = logging.getLogger("encamp.node")
 _DIRTY_S = 1.0
 #: the most driver messages in the queue. Further ones are dropped, since they are only information.
 _NOTES_MAX = 256
+#: the phases in which a task can get signals and run commands.
+_ALIVE = (Phase.RUNNING, Phase.DELAYING, Phase.STOPPING, Phase.RESTARTING)
 
 
 class AllocRunner:
@@ -305,7 +307,7 @@ class AllocRunner:
                 task=task,
             )
         runner = self._task_runners.get(task)
-        if runner is None or core.record.phase not in (Phase.RUNNING, Phase.DELAYING):
+        if runner is None or core.record.phase not in _ALIVE:
             raise Conflict(f"task {task!r} of allocation {self.alloc_id} is not running")
         return runner, runner.id_of(core.record.attempt)
 
@@ -323,7 +325,7 @@ class AllocRunner:
 
     async def signal(self, task: str, signal: str, reason: str) -> None:
         """Send a signal to one running task, or to all. Raises NotFound, Conflict, InvalidInput."""
-        names = [task] if task else [n for n, c in self.core.tasks.items() if c.record.phase == Phase.RUNNING]
+        names = [task] if task else [n for n, c in self.core.tasks.items() if c.record.phase in _ALIVE]
         if not names:
             raise Conflict(f"no task of allocation {self.alloc_id} is running")
         for name in names:

@@ -35,6 +35,8 @@ class GroupDecision(msgspec.Struct):
     stops: list[Stop] = []
     #: destructive updates in index order.
     destructive: list[Replace] = []
+    #: the next ones, which wait only because the fresh placements count against max_parallel.
+    spare: list[Replace] = []
     #: lost, migrated and rescheduled work.
     replacements: list[Replace] = []
     #: numbers of fresh placements.

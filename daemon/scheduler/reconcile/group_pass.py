@@ -256,14 +256,17 @@ class GroupPass(GroupFacts):
     def _roll(self, destructive: list[Allocation]) -> None:
         """Begin as many destructive updates as the deployment permits."""
         deployment, decision = self.deployment, self.decision
-        budget = 0
+        budget = spare = 0
         if deployment.open:
             budget = deployment.budget(self.sets.untainted, self.job.job.job_modify_index, len(destructive))
             if deployment.strategy is not None:
                 # allocations that a drain moves are also missing for a while
-                budget = max(0, budget - len(decision.replacements) - len(decision.fresh))
-        for alloc in destructive[:budget]:
-            decision.destructive.append(Replace(alloc.index, alloc, tied=True, description=UPDATED))
+                budget = max(0, budget - len(decision.replacements))
+                spare = min(budget, len(decision.fresh))
+        updates = [Replace(each.index, each, tied=True, description=UPDATED) for each in destructive[:budget]]
+        budget -= spare
+        decision.destructive.extend(updates[:budget])
+        decision.spare = updates[budget:]
         decision.waiting = max(0, len(destructive) - budget)
         decision.ignored += decision.waiting
 

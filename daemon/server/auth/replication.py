@@ -3,6 +3,10 @@
 Theory: the leader of every other region keeps one blocking query open there. An answer has the keys of all shared rows,
 and the rows that have changed since the last complete pass. The leader writes the differences with the usual commands,
 so their rules hold: a namespace that is in use here stays until it is not. Requests never wait for any of this.
+
+A region that was founded again is empty until its backup is restored, and copying that would delete everything here. So
+the leader remembers the cluster that it copies from. It follows another one only if that continues an earlier state, or
+if an operator agrees.
 """
 
 from __future__ import annotations
@@ -18,10 +22,11 @@ from msgspec.structs import replace
 from daemon.api import catalog as api
 from daemon.model.acl import AclRole, ParsedPolicy, Token, as_kind
 from daemon.model.base import NS_PER_S, decode, encode
-from daemon.model.errors import Conflict, InvalidInput
+from daemon.model.errors import Conflict, InvalidInput, Unavailable
 from daemon.model.login import AuthMethod, BindingRule
 from daemon.model.quota import QuotaSpec
 from daemon.model.scopes import Namespace, NodePool
+from daemon.model.server import AuthorityRecord
 from daemon.rpc.dispatch import Call
 from daemon.server.auth.methods import MethodStore
 from daemon.server.auth.tokens import TokenStore
@@ -29,6 +34,7 @@ from daemon.server.context import ServerContext
 from daemon.server.controller import Controller
 from daemon.server.routing.to_region import RegionRouter
 from daemon.state import commands as c
+from daemon.state.commands.base import LEAP
 from daemon.state.state import State
 
 log = logging.getLogger("encamp.replication")
@@ -109,7 +115,12 @@ def read_shared(state: State, tables: dict[str, Shared], after_index: int) -> ap
             key: encode(shared.sent(row)) for key, row in rows.items() if row.modify_index > after_index
         }
         found[name] = api.SharedTable(keys=tuple(rows), changed=changed)
-    return api.SharedResponse(index=max(1, *map(state.table_index, TOPICS)), tables=found)
+    return api.SharedResponse(
+        index=max(1, *map(state.table_index, TOPICS)),
+        tables=found,
+        cluster_id=state.cluster_id,
+        is_continued=state.index >= LEAP,
+    )
 
 
 class Replication(Controller):
@@ -126,6 +137,8 @@ class Replication(Controller):
         #: indexes of the authoritative region: of its last answer, and of the last one whose rows were all written.
         self._seen = self._copied = 0
         self._refused: set[str] = set()
+        #: as the state's record, while an older server cannot store that.
+        self._authority: AuthorityRecord | None = None
 
     def reset(self) -> None:
         """A restored backup may have older copies."""
@@ -139,8 +152,10 @@ class Replication(Controller):
         region = self._regions.authoritative
         state_since = self._context.state.restored_index
         answer = await self._regions.call(region, api.REGION_SHARED, request, timeout_s=WAIT_S + 15)
-        if answer.index < self._seen or state_since != self._context.state.restored_index:
-            # that region was founded again, or this one was restored
+        await self._check_authority(region, answer)
+        is_partial = request.after_index > self._copied
+        if is_partial or answer.index < self._seen or state_since != self._context.state.restored_index:
+            # one of the two regions has another state than the question assumed
             self.reset()
             return 0
         known = [
@@ -166,10 +181,34 @@ class Replication(Controller):
         self._copied = answer.index if is_complete else self._copied
         return 0
 
+    async def _check_authority(self, region: str, answer: api.SharedResponse) -> None:
+        """Remember who has answered. Raises: Conflict, when that is a new and empty cluster; Unavailable."""
+        state = self._context.state
+        found = AuthorityRecord(
+            region=region, cluster_id=answer.cluster_id or self._regions.cluster_id(region)
+        )
+        if not found.cluster_id:
+            raise Unavailable(f"region {region!r} has not told its cluster id yet")
+        can_store = state.feature_level >= c.AuthoritySet.since
+        known = state.table("copied_from").get("") or self._authority
+        if known is not None and known != found:
+            self.reset()
+            if known.region == region and not (answer.is_continued or answer.index >= LEAP):
+                raise Conflict(
+                    f"region {region!r} is now the new cluster {found.cluster_id} instead of {known.cluster_id}; "
+                    "restore its backup, or replace the copies here with its objects by running "
+                    f"`encamp region accept-authority -region {self._context.region}`"
+                )
+        if can_store and found != state.table("copied_from").get(""):
+            await self._context.propose(c.AuthoritySet(time_ns=self._context.clock.now_ns(), authority=found))
+        self._authority = None if can_store else found
+
     async def _delete(self, known: list[tuple[str, Shared, api.SharedTable]], refused: set[str]) -> None:
         for name, shared, theirs in reversed(known):
             gone = _rows(self._context.state, name, shared).keys() - set(theirs.keys)
             await _write_all(shared.delete, sorted(gone), refused)
+            if deleted := sorted(key for key in gone if key not in self._context.state.table(name)):
+                log.info("deleted from %s, as in the authoritative region: %s", name, ", ".join(deleted))
 
 
 async def _write_all(write: Callable[[Any], Awaitable[object]], values: list[Any], refused: set[str]) -> None:

@@ -47,6 +47,9 @@ from daemon.state.job_versions import same_spec
 SOURCE_BYTES_MAX = 1_000_000
 _COMMIT_MAX = 80
 
+#: the longest time that the response to a purge waits for the job's tasks.
+PURGE_WAIT_S = 5.0
+
 
 class JobEndpoints:
     """Handlers of Job.*."""
@@ -278,12 +281,21 @@ class JobEndpoints:
                 no_shutdown_delay=request.no_shutdown_delay,
             )
         )
+        if request.purge:
+            await self._await_purge(job.key, min(PURGE_WAIT_S, call.timeout_s / 2))
         return api.EvalIdResponse(
             index=changes.index,
             eval_id=evaluation.id if evaluation is not None else "",
             eval_create_index=changes.index if evaluation is not None else 0,
             job_modify_index=changes.result_as(JobRegistered).job_modify_index,
         )
+
+    async def _await_purge(self, key: tuple[str, str], limit_s: float) -> None:
+        """Callers expect the job to be gone after the response, and most tasks end within moments."""
+        context = self._context
+        until_s = context.clock.mono_s() + limit_s
+        while key in context.state.table("purges") and (left_s := until_s - context.clock.mono_s()) > 0:
+            await context.waiters.wait(("jobs",), left_s)
 
     @handles(api.JOB_EVALUATE)
     async def evaluate(self, request: api.JobEvaluateRequest, call: Call) -> api.EvalIdResponse:

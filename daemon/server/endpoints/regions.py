@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.api.access import Caller, Role
-from daemon.model.errors import NotFound, PermissionDenied
+from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
 from daemon.rpc.dispatch import Call, Dispatcher, handles
 from daemon.server.auth.keyring import Keyring
 from daemon.server.auth.replication import TOPICS, read_shared, shared_tables
@@ -14,6 +14,7 @@ from daemon.server.auth.tokens import TokenStore
 from daemon.server.context import ServerContext
 from daemon.server.queries import blocking
 from daemon.server.routing.to_region import RegionRouter
+from daemon.state.commands import AuthoritySet
 
 
 class RegionEndpoints:
@@ -39,6 +40,16 @@ class RegionEndpoints:
         return api.RegionListResponse(
             index=self._context.state.index, region=self._regions.own, regions=self._regions.counted()
         )
+
+    @handles(api.REGION_ACCEPT)
+    async def accept_authority(self, request: api.Write, call: Call) -> api.Empty:
+        """Copy from the authoritative region, whichever cluster it is now."""
+        if self._regions.authoritative in ("", self._regions.own):
+            raise InvalidInput(
+                f"region {self._regions.own!r} copies from no other region; name one that does with -region"
+            )
+        changes = await self._context.propose(AuthoritySet(time_ns=self._context.clock.now_ns()))
+        return api.Empty(index=changes.index)
 
     @handles(api.REGION_ASK)
     async def ask(self, request: api.RegionRequest, call: Call) -> api.RegionResponse:

@@ -44,7 +44,14 @@ DEFAULT = "global"
 class RegionRouter:
     """Owned by the server. The dispatcher asks it about each request."""
 
-    def __init__(self, own: str, wan: GossipPool | None, peers: Peers, new_id: Callable[[], str]) -> None:
+    def __init__(
+        self,
+        own: str,
+        wan: GossipPool | None,
+        peers: Peers,
+        new_id: Callable[[], str],
+        is_federated: bool = False,
+    ) -> None:
         """`wan`: the pool of all regions; None: this server knows no other region."""
         self.own = own
         self._wan = wan
@@ -55,6 +62,8 @@ class RegionRouter:
         #: the region in which shared objects are written, and which requests write them; "": each region has its own.
         self.authoritative = ""
         self.is_shared_write: Callable[[Any, Call], bool] = lambda request, call: False
+        #: whether the configuration names servers of other regions.
+        self.is_federated = is_federated
 
     # ---- reading ----
 
@@ -66,6 +75,11 @@ class RegionRouter:
     def others(self) -> list[str]:
         """The names of the other regions."""
         return sorted({each.region for each in self.servers()})
+
+    def cluster_id(self, region: str) -> str:
+        """The cluster of the region's server that has answered last, as far as gossip knows it."""
+        last = self._last_used.get(region)
+        return next((each.cluster_id for each in self.servers() if each.record.id == last), "")
 
     def counted(self) -> tuple[api.Region, ...]:
         """All regions with the numbers of their servers. This server is one of them; those that have left are not."""
@@ -114,6 +128,12 @@ class RegionRouter:
         if asked == DEFAULT:
             # the default of job files and of other programs, and so no region in particular
             return ""
+        if asked == self.authoritative or (self.is_federated and not known):
+            raise Unavailable(
+                f"this server has not reached region {asked!r} since its start; check the name, the link, and "
+                "`retry_join_wan`",
+                retry_after_s=1,
+            )
         raise NotFound(
             f"there is no region {asked!r}; this server knows: {', '.join(sorted([self.own, *known]))}. "
             "`encamp server join -wan ADDRESS` joins regions",
@@ -187,10 +207,15 @@ class RegionRouter:
         here = [each for each in self.servers() if each.region == region and each.is_here]
         clusters = {each.cluster_id: each.record for each in here if each.cluster_id}
         if len(clusters) > 1:
+            # gossip needs minutes to see that a cluster is gone, but an address belongs to one server only
+            addresses = Counter(each.record.rpc_address for each in here)
+            if reused := [each for each in here if addresses[each.record.rpc_address] > 1]:
+                return reused
             found = " and ".join(f"{server.name} ({server.rpc_address})" for server in clusters.values())
             raise Conflict(
-                f"two clusters are named region {region!r}, with the servers {found}: change `region` in the "
-                "configuration of one of them, and restart its servers one by one"
+                f"two clusters are named region {region!r}, with the servers {found}. If one has replaced the "
+                "other, remove the old servers with `encamp server force-leave -wan`; otherwise change `region` in "
+                "the configuration of one of them, and restart its servers one by one"
             )
         last_used = self._last_used.get(region, "")
         return sorted(

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from daemon.model.alloc import Allocation, AllocHealth, DesiredTransition
 from daemon.model.enums import ClientStatus, EvalStatus
 from daemon.state.apply.draft import Draft, applies
-from daemon.state.commands import AllocClientUpdate, AllocTransition, ClientUpdate
+from daemon.state.commands import AllocClientUpdate, AllocTransition, ClientUpdate, JobsPurge
 
 
 @applies(AllocClientUpdate)
@@ -84,6 +84,10 @@ def apply_transition(draft: Draft, command: AllocTransition) -> None:
             modify_index=draft.index,
             modify_time_ns=draft.time_ns,
         )
+        is_stopping = before.server_terminal and not before.client_terminal
+        if asked.no_shutdown_delay and is_stopping and draft.tables.feature_level >= JobsPurge.since:
+            # no plan will follow that tells its node
+            after = replace(after, alloc_modify_index=draft.index)
         draft.put_alloc(before, after)
     for evaluation in command.evaluations:
         draft.put_eval(evaluation)

@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from daemon.model.errors import Conflict, InvalidInput
 from daemon.state.apply.draft import Draft, applies
+from daemon.state.commands import AuthoritySet
 from daemon.state.commands.cluster import (
     AutopilotConfigSet,
     ClusterInit,
@@ -91,3 +92,12 @@ def apply_autopilot(draft: Draft, command: AutopilotConfigSet) -> None:
 @applies(Noop)
 def apply_noop(draft: Draft, command: Noop) -> None:
     """Only the index changes."""
+
+
+@applies(AuthoritySet)
+def apply_authority(draft: Draft, command: AuthoritySet) -> None:
+    """Remember or forget whom this region copies from."""
+    if command.authority is None:
+        draft.remove(draft.tables.copied_from, "")
+    else:
+        draft.put(draft.tables.copied_from, command.authority)

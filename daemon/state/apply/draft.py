@@ -194,7 +194,7 @@ class Draft(PlainDraft):
             self._deployment_counts.changed_row(before, after, may_end=self._may_end(after))
         if before.terminal != after.terminal or before.job_version != after.job_version:
             self.touch(key)
-        elif before.allocated_resources is after.allocated_resources:
+        elif before.allocated_resources is after.allocated_resources and not after.holds_quota:
             return
         if self.quotas is not None:
             self._charge(before, -1)
@@ -202,7 +202,7 @@ class Draft(PlainDraft):
 
     def _charge(self, alloc: Allocation, sign: int) -> None:
         """Add an allocation to the usage of its namespace's quota, or remove it."""
-        if self.quotas is not None and not alloc.terminal:
+        if self.quotas is not None and alloc.counts_in_quota:
             self.quotas.count(alloc.namespace, alloc.allocated_resources, sign)
 
     def _may_end(self, alloc: Allocation) -> bool:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from daemon.model.alloc import Allocation
 from daemon.model.deployment import is_to_retry
 from daemon.model.enums import EvalStatus, JobStatus
 from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound
@@ -15,7 +14,7 @@ from daemon.state.allocs.table import JobKey
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.apply.launches import plan_launches
 from daemon.state.changes import JobRegistered
-from daemon.state.commands import JobDeregister, JobRegister, NamespaceDelete
+from daemon.state.commands import JobDeregister, JobRegister, JobsPurge, NamespaceDelete
 from daemon.state.job_versions import as_launched, same_spec
 from daemon.state.scopes import Scopes
 
@@ -96,12 +95,12 @@ def apply_deregister(draft: Draft, command: JobDeregister) -> None:
         )
         return
     _cancel_rollout(draft, key, "the job was stopped")
-    if command.no_shutdown_delay and not command.purge:
-        _hurry(draft, key)
-    if command.purge:
+    if command.purge and not _must_stop_first(draft, stored, command):
         purge_job(draft, stored)
         _finish(draft, stored, True, command.evaluation)
         return
+    if command.no_shutdown_delay:
+        _hurry(draft, key)
     job = stored
     if not stored.stop:
         job = replace(
@@ -121,7 +120,25 @@ def apply_deregister(draft: Draft, command: JobDeregister) -> None:
         for evaluation in draft.tables.evals_of_job(key):
             if evaluation.status == EvalStatus.PENDING and evaluation.wait_until_ns > draft.time_ns:
                 draft.end_eval(evaluation, EvalStatus.CANCELED, "the job was stopped")
+    if command.purge:
+        draft.put(draft.tables.purges, key)
     _finish(draft, job, not stored.stop, command.evaluation)
+
+
+def _must_stop_first(draft: Draft, job: Job, command: JobDeregister) -> bool:
+    """A node kills the tasks of a purged job at once. That is the way out if a stopped job's tasks never end."""
+    if draft.tables.feature_level < JobsPurge.since or (job.stop and command.no_shutdown_delay):
+        return False
+    return any(not alloc.client_terminal for alloc in draft.tables.allocs.by_job(job.key, brief=True))
+
+
+@applies(JobsPurge)
+def apply_jobs_purge(draft: Draft, command: JobsPurge) -> None:
+    """Finish purges that have waited for the end of the tasks."""
+    for key in command.jobs:
+        job = draft.tables.jobs.get(key)
+        if job is not None and key in draft.tables.purges:
+            purge_job(draft, job)
 
 
 def purge_job(draft: Draft, job: Job) -> None:
@@ -136,6 +153,7 @@ def purge_job(draft: Draft, job: Job) -> None:
     for deployment in draft.tables.deployments.of_job(job.key):
         draft.remove_deployment(deployment)
     draft.remove(draft.tables.rollouts, job.key)
+    draft.remove(draft.tables.purges, job.key)
     draft.remove_job(job)
 
 
@@ -182,7 +200,7 @@ def changed_kind(stored: Job, job: Job) -> InvalidInput | None:
         if had != has:
             return InvalidInput(
                 f"job {job.id}: {what} cannot change from {had} to {has}; "
-                "purge the job first or choose another id",
+                "purge the job and wait until it is gone, or choose another id",
                 job_id=job.id,
             )
     return None
@@ -192,6 +210,7 @@ def _new_version(draft: Draft, stored: Job | None, job: Job) -> None:
     if stored is not None:
         old = draft.tables.old_versions.get(job.key) or ()
         draft.tables.old_versions.put(job.key, (stored, *old))
+        draft.remove(draft.tables.purges, job.key)
     draft.put_job(job)
 
 
@@ -207,7 +226,11 @@ def _finish(draft: Draft, job: Job, changed: bool, evaluation: Evaluation | None
 
 
 def _hurry(draft: Draft, key: JobKey) -> None:
-    waiting: list[Allocation] = [a for a in draft.tables.allocs.by_job(key) if not a.terminal]
+    # older servers leave alone what was asked to stop already
+    is_late = draft.tables.feature_level >= JobsPurge.since
+    waiting = [
+        a for a in draft.tables.allocs.by_job(key) if not (a.client_terminal if is_late else a.terminal)
+    ]
     for alloc in waiting:
         transition = replace(alloc.desired_transition, no_shutdown_delay=True)
         draft.put_alloc(

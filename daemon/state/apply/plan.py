@@ -27,6 +27,7 @@ from daemon.state.apply.volumes import claim_volumes, refused
 from daemon.state.changes import PlanApplied, PlansApplied
 from daemon.state.commands import CSIUpdate, PlanApply, PlansApply
 from daemon.state.commands.nodes import NodeRestart
+from daemon.state.quotas import counts_stops
 
 
 class _Pass:
@@ -47,6 +48,7 @@ class _Pass:
         self.full = True
         #: the cluster has ever had a CSI volume.
         self.has_csi = "csi" in draft.tables.table_indexes and draft.tables.feature_level >= CSIUpdate.since
+        self.quotas_count_stops = draft.quotas is not None and counts_stops(draft.tables)
         self.quota: QuotaGate | None = None
         if draft.quotas is not None and (command.blocks or command.allocs or command.in_place):
             budget = draft.quotas.budget(command.namespace)
@@ -309,6 +311,7 @@ def _stop(run: _Pass, stop: AllocStop) -> None:
         client_description=stop.desired_description if status else before.client_description,
         followup_eval_id=stop.followup_eval_id or before.followup_eval_id,
         away_since_ns=draft.time_ns if status == ClientStatus.LOST else before.away_since_ns,
+        holds_quota=before.holds_quota if wanted else run.quotas_count_stops,
         preempted_by_allocation=stop.replaced_by if names_successor else before.preempted_by_allocation,
         modify_index=draft.index,
         modify_time_ns=draft.time_ns,

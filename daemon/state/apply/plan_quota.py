@@ -36,7 +36,7 @@ class QuotaGate:
             if stop.replaced_by:
                 self.replaced[stop.replaced_by] = alloc
             else:
-                budget.stop(alloc)
+                budget.stop(alloc, is_lost=stop.client_status is not None)
 
     def admit(
         self, resources: AllocatedResources, count: int = 1, instead_of: Allocation | None = None

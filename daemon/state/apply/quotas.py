@@ -79,5 +79,5 @@ def _count_all(draft: Draft, namespace: str, sign: int) -> None:
         if block.namespace == namespace:
             draft.quotas.count(namespace, block.allocated_resources, sign * block.count)
     for alloc in allocs:
-        if alloc.namespace == namespace and not alloc.terminal:
+        if alloc.namespace == namespace and alloc.counts_in_quota:
             draft.quotas.count(namespace, alloc.allocated_resources, sign)

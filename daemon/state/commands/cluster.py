@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from typing import ClassVar
+
 from daemon.model.autopilot import AutopilotConfig
-from daemon.model.server import ServerRecord
+from daemon.model.server import AuthorityRecord, ServerRecord
 from daemon.state.commands.base import LEAP, Command
 
 
@@ -81,3 +83,11 @@ class Collect(Command, frozen=True, kw_only=True):
     jobs: tuple[tuple[str, str], ...] = ()
     nodes: tuple[str, ...] = ()
     deployments: tuple[str, ...] = ()
+
+
+class AuthoritySet(Command, frozen=True, kw_only=True):
+    """Remember the cluster of the authoritative region. None: accept whichever cluster responds next."""
+
+    since: ClassVar[int] = 4
+
+    authority: AuthorityRecord | None = None

@@ -25,7 +25,10 @@ class JobRegister(Command, frozen=True, kw_only=True):
 
 
 class JobDeregister(Command, frozen=True, kw_only=True):
-    """Stop a job (a new version with stop=true), or purge it with all that belongs to it."""
+    """Stop a job (a new version with stop=true), or purge it with all that belongs to it.
+
+    From the level of `JobsPurge` on, a job whose tasks still run is only stopped and marked for that command.
+    """
 
     newer: ClassVar[dict[str, int]] = {**Command.newer, "submitted_by": SUBMITTER_SINCE}
 
@@ -35,6 +38,14 @@ class JobDeregister(Command, frozen=True, kw_only=True):
     purge: bool = False
     evaluation: Evaluation | None = None
     no_shutdown_delay: bool = False
+
+
+class JobsPurge(Command, frozen=True, kw_only=True):
+    """Purge these jobs, unless they were submitted again since their purge was requested."""
+
+    since: ClassVar[int] = 4
+
+    jobs: tuple[tuple[str, str], ...]
 
 
 class PeriodicLaunch(Command, frozen=True, kw_only=True):

@@ -38,7 +38,7 @@ _TEXTS: list[tuple[tuple[str, tuple[str, ...]], str, str]] = [
     (_TWINS, "if write.number <= known.former_number:", "if False:"),
     (_TWINS, "write.writer == known.duplicate and now_s - known.heard_s > takeover_after_s(interval_s)", "False"),
     (_CLIENT_STOP, "(0.0 if self._heard.is_set() else self._before_s)", "0.0"),
-    (_HEARTBEAT, "now_s - self._credit_s + beat_interval_s(len(self) + 1) - BEAT_S", "now_s - self._credit_s"),
+    (_HEARTBEAT, "now_s - self._credit_s + extra_s", "now_s - self._credit_s"),
     (_GROWTH, "self._seen.pop(node_id, None)", "self._seen = {k: v for k, v in self._seen.items() if k != node_id}"),
     (_ARRIVALS, "len(self._nodes) - self._counted >= CROWD_MIN", "len(self._nodes) >= CROWD_MIN"),
     (_ARRIVALS, "self._expected_s = now_s", "pass"),

@@ -73,7 +73,7 @@ _TEXTS: list[tuple[tuple[str, tuple[str, ...]], str, str]] = [
     (_CLASSIFY, "alloc.client_status == ClientStatus.RUNNING and wait_ns > 0", "wait_ns > 0"),
     (_CLASSIFY, "return Fate.RECONNECTING if was_away else", "return"),
     (_CLASSIFY, "batch and (drained or did_its_work(alloc))", "batch and did_its_work(alloc)"),
-    (_UPDATES, "budget - len(decision.replacements) - len(", "budget - len("),
+    (_UPDATES, "max(0, budget - len(decision.replacements))", "budget"),
     (_ENDS, "if is_over or now_ns", "if now_ns"),
     (_ENDS, " and not (cut_off and said.isdisjoint(_WITH_THE_REST))", ""),
     (_ENDS, "alloc.client_status == ClientStatus.COMPLETE and bool", "bool"),

@@ -191,6 +191,7 @@ Quota.ListQuotaSpecs                self:read                    operator reader
 Quota.ListQuotaUsages               self:read                    operator reader
 Quota.UpsertQuotaSpec               quota:write                  operator
 Raft.Snapshot                       -
+Region.AcceptAuthority              cluster:manage               operator
 Region.Ask                          -
 Region.List                         status:read                  operator reader http
 Region.ReadShared                   -

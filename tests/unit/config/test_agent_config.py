@@ -12,11 +12,13 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from daemon.agent.roles import server_config
 from daemon.config.load import ConfigErrors, load_config
 from daemon.config.nomad_keys import SUPPORT
 from daemon.config.ranges import parse_ranges
 from daemon.config.settings import AgentConfig, HostNetwork, HostVolume, Reserved, Settings
 from daemon.config.tables import AGENT, CLIENT
+from daemon.server.config import Liveness
 from tests import ROOT
 
 MINIMAL = 'data_dir = "/var/lib/x"\nserver { enabled = true }\n'
@@ -79,6 +81,10 @@ server {
   batch_eval_gc_threshold = "4m"
   deployment_gc_threshold = "5m"
   node_gc_threshold       = "6m"
+  min_heartbeat_ttl       = "10s"
+  heartbeat_grace         = "20s"
+  failover_heartbeat_ttl  = "5m"
+  node_restart_grace      = "3m"
   jobs_read_all_variables = true
   snapshot {
     directory = "/srv/backups"
@@ -265,6 +271,16 @@ def test_defaults_outside_dev(tmp_path: Path) -> None:
     assert config.server.job_gc_threshold_s == 4 * 3600
     assert config.plugins == {}
     assert not config.client.enabled
+
+
+def test_the_heartbeat_settings_reach_the_server_with_a_lower_limit(tmp_path: Path) -> None:
+    liveness = server_config(load(FULL, tmp_path=tmp_path), tmp_path).liveness
+    assert liveness == Liveness(beat_s=10, grace_s=20, failover_s=300, restart_grace_s=180)
+    assert server_config(AgentConfig(), tmp_path).liveness == Liveness()
+    hasty = load(FULL.replace('= "20s"', '= "0s"'), tmp_path=tmp_path)
+    assert server_config(hasty, tmp_path).liveness.grace_s == 1 and "heartbeat_grace is raised" in str(
+        hasty.warnings
+    )
 
 
 def test_every_setting_is_read(tmp_path: Path) -> None:

@@ -233,8 +233,7 @@ async def test_stopping_an_allocation_replaces_it(kit: Kit) -> None:
 async def test_purge_forgets_all_of_a_job(kit: Kit) -> None:
     node = await kit.node()
     await kit.run_and_settle(make_job())
-    stopped = await kit.call(api.JOB_DEREGISTER, api.JobDeregisterRequest(id="web", purge=True))
-    assert stopped.eval_id
+    await kit.purge("web")
     query = api.NodeAllocsRequest(node_id=node.id, secret_id=node.secret_id)
     assert (await kit.call(api.NODE_ALLOCS, query)).allocs == {}
     assert kit.allocs("web") == []

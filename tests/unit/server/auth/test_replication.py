@@ -13,6 +13,7 @@ from daemon.state.commands import NamespaceDelete, NamespaceUpsert
 from tests.support.aclkit import add_node, ask, everything_in, new_token, populate, put_policy, token_for
 from tests.support.clusterkit import Network, until
 from tests.support.serverkit import make_job
+from tests.unit.server.test_backups import restore, save
 
 
 @pytest.fixture
@@ -97,3 +98,32 @@ async def test_regions_that_name_each_other_do_not_pass_a_write_back_and_forth(n
     home, _ = await regions(network, "west", "home")
     with pytest.raises(Conflict, match="disagree about authoritative_region"):
         await put_policy(home, "p", everything_in("x"))
+
+
+@pytest.mark.parametrize("remedy", ["restore", "consent"])
+@pytest.mark.parametrize("restarts", [False, True])
+async def test_an_authoritative_region_that_was_founded_again_deletes_nothing(
+    network, caplog, remedy, restarts
+):
+    caplog.set_level("INFO")
+    home, west = await regions(network)
+    await home.server.propose(NamespaceUpsert(time_ns=1, namespace=Namespace(name="shop")))
+    await until("the copy", lambda: west.log.state.scopes.namespace("shop"))
+    backup = await save(home)
+    await home.server.close()
+    home = await network.in_region("home", "home", acl=home.config.acl)
+    if restarts:
+        await west.restart()
+        network.join(west)
+    await asyncio.sleep(4 * WAIT_S)
+    assert west.log.state.scopes.namespace("shop") and "region accept-authority -region west" in caplog.text
+    if remedy == "restore":
+        await restore(home, backup)
+    else:
+        await west.call(api.REGION_ACCEPT, api.Write())
+    await put_policy(home, "later", everything_in("x"))
+    await until("what came later", lambda: west.log.state.acl.policies.get("later"), 2 * WAIT_S)
+    assert bool(west.log.state.scopes.namespace("shop")) == (remedy == "restore")
+    assert ("deleted from namespaces, as in the authoritative region: shop" in caplog.text) == (
+        remedy == "consent"
+    )

@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
-from daemon.model.enums import EvalStatus
+from daemon.model.enums import ClientStatus, EvalStatus
 from daemon.model.resources import Resources
 from daemon.server.config import AclConfig
 from daemon.state.state import State
@@ -87,6 +87,14 @@ async def test_two_jobs_race_for_the_last_of_a_quota_while_the_leader_changes(ne
     await until("the first server", lambda: first.server.context.state.index == state.index)
     cut_off_after(second, lambda changes: changes.quota_room)
     await second.call(api.JOB_DEREGISTER, api.JobDeregisterRequest(id="base"))
+    await until("the stop", lambda: not live(second, "base"))
+    ended = tuple(
+        replace(each, client_status=ClientStatus.COMPLETE) for each in state.allocs_by_job("default", "base")
+    )
+    await second.call(
+        api.NODE_UPDATE_ALLOC,
+        api.NodeUpdateAllocRequest(node_id=node.id, secret_id=node.secret_id, updates=ended),
+    )
     await until("the loss of the leader", lambda: second.is_cut)
     third = await network.leader()
     await until("the waiting job", lambda: live(third, waiting.job_id) == 2)

@@ -178,6 +178,8 @@ async def test_a_namespace_is_deleted_only_when_it_is_empty(kit):
         with pytest.raises(Conflict, match=f"it has {what}"):
             await do(kit, api.NAMESPACE_DELETE, name="web")
         await do(kit, operation, namespace="web", **fields)
+        await kit.end_stopped()
+        await kit.until("the purge", lambda: not kit.server.context.state.job("web", "web"))
     await do(kit, api.NAMESPACE_DELETE, name="web")
     for operation in (api.SERVICE_LIST, api.VARIABLE_LIST):
         with pytest.raises(NotFound, match="no namespace 'web'"):

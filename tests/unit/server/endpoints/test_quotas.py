@@ -93,6 +93,8 @@ async def test_a_waiting_job_starts_when_there_is_room(kit, how):
     assert not kit.live("web")
     if how in ("stop", "purge"):
         await kit.call(api.JOB_DEREGISTER, api.JobDeregisterRequest(id="first", purge=how == "purge"))
+        await at_rest(kit)
+        await kit.end_stopped()
     elif how == "end":
         await kit.report(*kit.nodes.values(), *kit.live("first"), ClientStatus.COMPLETE)
     elif how == "raise":
@@ -133,6 +135,7 @@ async def test_a_rolling_update_passes_above_the_limit_unless_it_grows(kit):
     await put_quota(kit, memory_mb=150)
     await kit.run_and_settle(sized(count=2, group=update, env={"V": "1"}))
     assert [each.job_version for each in kit.live("web")] == [1, 1] and not blocked(kit)
+    await kit.end_stopped()
     await put_quota(kit, memory_mb=250)
     await kit.run_and_settle(sized(count=2, group=update, memory_mb=150))
     await at_rest(kit)
@@ -146,7 +149,9 @@ async def test_the_room_of_a_group_that_shrinks_goes_to_the_one_that_grows(kit):
     [group] = sized().task_groups
     for first, second in ((1, 2), (3, 0)):
         groups = (replace(group, name="a", count=first), replace(group, name="b", count=second))
-        assert (await kit.run_and_settle(replace(sized(), task_groups=groups))).placed
+        await kit.run_and_settle(replace(sized(), task_groups=groups))
+        await kit.end_stopped()
+        await at_rest(kit)
     assert [each.task_group for each in kit.live("web")] == ["a"] * 3
 
 
@@ -301,3 +306,49 @@ async def test_a_token_reads_the_quotas_of_its_namespaces_and_no_other_names():
         await ask(kit, api.QUOTA_DELETE, writer, name="team")
     assert "secret" not in str(refused.value)
     await kit.close()
+
+
+async def test_a_stopped_allocation_counts_until_it_has_ended(kit):
+    await limited(kit, memory_mb=100)
+    [node] = kit.nodes.values()
+    await kit.run_and_settle(sized())
+    [first] = kit.live("web")
+    # neither another group of the job nor another job gets its room
+    await kit.run_and_settle(sized(group={"name": "renamed"}))
+    await kit.run_and_settle(sized("other"))
+    await at_rest(kit)
+    assert stored_usage(kit.server.context.state)["memory"] == 100 and not kit.live("web") + kit.live("other")
+    await kit.report(node, first, ClientStatus.COMPLETE)
+    await kit.until("the placement", lambda: kit.live("web") + kit.live("other"))
+    await at_rest(kit)
+
+
+async def test_updates_cannot_leave_more_and_more_allocations_behind(kit):
+    await limited(kit, memory_mb=100)
+    [node] = kit.nodes.values()
+    for version in "123":
+        await kit.run_and_settle(sized(env={"V": version}, group={"update": UpdateStrategy(max_parallel=0)}))
+        await kit.report(node, kit.live("web")[0], ClientStatus.RUNNING)
+    await at_rest(kit)
+    assert stored_usage(kit.server.context.state)["memory"] == 200 and kit.live("web")[0].job_version == 1
+    await kit.report(node, next(each for each in kit.allocs("web") if each.terminal), ClientStatus.COMPLETE)
+    await kit.until("the last update", lambda: kit.live("web")[0].job_version == 2)
+
+
+@pytest.mark.parametrize("memory_mb", [200, None], ids=["full quota", "full node"])
+async def test_an_update_proceeds_although_a_higher_count_finds_no_room(kit, memory_mb):
+    await limited(kit, memory_mb=memory_mb or 10_000)
+    [node] = kit.nodes.values()
+    shape = {"group": {"update": UpdateStrategy(max_parallel=1)}, "cpu": 100 if memory_mb else 2000}
+    await kit.run_and_settle(sized(count=2, **shape))
+    await kit.run_and_settle(sized(count=3, env={"V": "2"}, **shape))
+    for updated in (1, 2):
+        await kit.until(
+            "the next one",
+            lambda updated=updated: sum(each.job_version for each in kit.live("web")) == updated,
+        )
+        for each in kit.allocs("web"):
+            await kit.report(
+                node, each, ClientStatus.COMPLETE if each.terminal else ClientStatus.RUNNING, healthy=True
+            )
+    assert len(kit.live("web")) == 2

@@ -89,6 +89,8 @@ async def test_keys_and_the_index_select_events(kit, monkeypatch):
     assert (first["Type"], first["Key"], first["Index"]) == ("JobRegistered", "web", index)
     assert later == await heard(http, f"topic=Job&index={index + 1}") and "JobRegistered" not in types(later)
     assert not await heard(http, "topic=Job&namespace=other")
+    await kit.settled((await http.delete("/v1/job/web"))["EvalID"])
+    await kit.end_stopped()
     async with watching(http, f"topic=*:web&index={10**9}") as stream:
         assert stream.lines == [b"{}\n"]
         await http.delete("/v1/job/web?purge=true")

@@ -278,7 +278,7 @@ async def test_the_same_token_gives_the_same_child(timed: Kit) -> None:
     child = one.dispatched_job_id
     await timed.call(api.JOB_DEREGISTER, api.JobDeregisterRequest(id=child))
     assert (await dispatch(timed, idempotency_token="once")).dispatched_job_id == child
-    await timed.call(api.JOB_DEREGISTER, api.JobDeregisterRequest(id=child, purge=True))
+    await timed.purge(child)
     assert (await dispatch(timed, idempotency_token="once")).dispatched_job_id != child
 
 

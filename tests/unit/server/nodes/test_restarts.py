@@ -14,8 +14,9 @@ from daemon.model.errors import Unavailable
 from daemon.model.node import DriverInfo
 from daemon.model.plan import AllocStop
 from daemon.model.policies import SECOND, Constraint, DisconnectStrategy
-from daemon.rpc.timeouts import START_MAX_S
+from daemon.rpc.timeouts import BEAT_S, START_MAX_S
 from daemon.server.config import Liveness, ServerConfig
+from daemon.server.nodes.controller import INTERVAL_S
 from daemon.state.commands import PlanApply
 from tests.support.quotakit import attach, put_quota
 from tests.support.serverkit import Kit, make_job
@@ -45,8 +46,8 @@ class Site(Kit):
         await self.call(api.NODE_HEARTBEAT, beat)
 
     async def passes(self, seconds):
-        for _ in range(seconds):
-            await asyncio.sleep(1)
+        for _ in range(2 * seconds):
+            await asyncio.sleep(INTERVAL_S)
             for node in self.nodes.values():
                 if node.id not in self.silent:
                     await self.beat(node)
@@ -133,7 +134,7 @@ async def test_an_agent_that_never_finishes_its_start_is_given_up(site):
     began_s = monotonic()
     while site.status == NodeStatus.READY:
         await site.says(STARTING)
-        await asyncio.sleep(5)
+        await asyncio.sleep(BEAT_S)
     assert START_MAX_S < monotonic() - began_s < START_MAX_S + 30
     await site.says(STARTING)
     assert site.status == NodeStatus.DOWN

@@ -288,8 +288,13 @@ async def test_each_write_gets_its_first_answer_when_it_comes_twice() -> None:
         asked = await requests(kit) | await requests_of_teams(kit) | await requests_of_csi(kit)
         methods_ = {name: method for name, method in api.OPERATIONS.items() if method.kind is Kind.WRITE}
         methods_ = {name: method for name, method in methods_.items() if method.served_by == "server"}
-        # a sign of life is written only when the node was away; a backup comes in parts that know each other
-        assert set(asked) == set(methods_) - {"Node.UpdateStatus", "Operator.SnapshotRestore"}
+        # a sign of life is written only when the node was away; a backup comes in parts that know each other;
+        # only a region that copies from another accepts its authority
+        assert set(asked) == set(methods_) - {
+            "Node.UpdateStatus",
+            "Operator.SnapshotRestore",
+            "Region.AcceptAuthority",
+        }
         state = kit.server.context.state
         for number, (name, request) in enumerate(asked.items()):
             request = replace(request, write_id=WriteId(writer=f"{number:02d}", number=1))

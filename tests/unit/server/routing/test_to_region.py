@@ -127,6 +127,21 @@ async def test_two_clusters_of_one_name_are_not_mixed_up(network: Network) -> No
         await network.hosts["g1"].call(api.JOB_LIST, api.JobListRequest(region="west"))
 
 
+async def test_a_new_server_at_the_address_of_an_old_cluster_is_asked(network: Network) -> None:
+    here = network.hosts["g1"]
+    [new] = here.server.regions.servers()
+    old = new._replace(cluster_id="lost", record=replace(new.record, id="old"))
+    here.server.regions._wan = SimpleNamespace(others=(old, new))
+    await here.call(api.JOB_LIST, api.JobListRequest(region="west"))
+
+
+async def test_a_region_that_was_not_reached_yet_is_not_said_not_to_exist(network: Network) -> None:
+    here = network.hosts["g1"]
+    here.server.regions._wan, here.server.regions.is_federated = SimpleNamespace(others=()), True
+    with pytest.raises(Unavailable, match="has not reached region 'west'"):
+        await here.call(api.JOB_LIST, api.JobListRequest(region="west"))
+
+
 async def test_members_of_all_regions_are_listed(network: Network) -> None:
     here = network.hosts["g1"]
     own = await here.call(api.SERVER_MEMBERS, api.MembersRequest())

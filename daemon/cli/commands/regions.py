@@ -1,8 +1,8 @@
-"""`encamp region list`."""
+"""`encamp region list` and `region accept-authority`."""
 
 from __future__ import annotations
 
-from daemon.api.regions import REGION_LIST
+from daemon.api.regions import REGION_ACCEPT, REGION_LIST
 from daemon.cli.framework import command, json_option
 from daemon.cli.session import Session
 from daemon.cli.text import Cell, table
@@ -28,3 +28,15 @@ def list_(session: Session, as_json: bool) -> None:
         for each in answer.regions
     ]
     session.console.lines(table(["Name", "Servers", "Local"], rows, color=session.console.color))
+
+
+@command("accept-authority", example="encamp region accept-authority -region west")
+@with_session
+def accept_authority(session: Session) -> None:
+    """Let a region copy from an authoritative region that was founded again without its backup.
+
+    This deletes the region's namespaces, node pools, quotas, ACL objects and global tokens that the new cluster does
+    not have. It is not needed after a restore.
+    """
+    session.call(REGION_ACCEPT)
+    session.console.line("This region now copies from the authoritative region's present cluster")
