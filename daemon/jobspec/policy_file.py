@@ -92,6 +92,5 @@ def _words(kind: str, block: Fields, reader: Reader) -> tuple[str, ...]:
                     f"{word[:140]!r} is not a {what} of {kind}", reader.places[*block.path, key], advice
                 )
     words = [*shorthands.get(policy or "", ()), *words]
-    return tuple(
-        dict.fromkeys([*words, *(IMPLIED_MARK + each for word in words for each in IMPLIED.get(word, ()))])
-    )
+    implied = (each for word in words for each in IMPLIED.get(word, ()))
+    return tuple(dict.fromkeys([*(IMPLIED_MARK + each for each in implied if each not in words), *words]))

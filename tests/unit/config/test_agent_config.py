@@ -86,6 +86,7 @@ server {
   failover_heartbeat_ttl  = "5m"
   node_restart_grace      = "3m"
   jobs_read_all_variables = true
+  job_max_priority = 80
   snapshot {
     directory = "/srv/backups"
     interval  = "2h"
