@@ -205,6 +205,9 @@ def _checks(
             # any other port of the node is somebody else's
             probe = replace(probe, keeps_port=True)
             on_node = _host_ip(tested, node), tested.value if tested is not None else 0
+            if not (inside or probe.network or check.address_mode == "driver"):
+                # a label may have been expanded or mapped to a number
+                probe = replace(probe, host=on_node[0], port=on_node[1])
         # checks without a name of their own share one
         duplicates = sum(check.name == other.name for other in service.checks[:at])
         checks.append(

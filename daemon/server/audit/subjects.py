@@ -93,6 +93,7 @@ NAMED = {
     "Operator.TransferLeadershipToPeer": "id",
     "Operator.Recover": "| confirmed",
     "Operator.SnapshotRestore": "",
+    "Region.AcceptAuthority": "region",
     "System.GarbageCollect": "",
 }
 # fmt: on

@@ -84,3 +84,10 @@ def test_a_rule_for_its_namespace_is_enough_for_a_team(agent):
     ):
         assert run(line)
     run("job stop -yes -purge web")
+
+
+def test_deleting_a_policy_names_the_roles_that_still_list_it(agent):
+    agent.run("acl", "policy", "apply", "nodes", "-", stdin='node { policy = "read" }')
+    agent.run("acl", "role", "create", "-name", "ops", "-policy", "nodes")
+    assert "still list it: role ops" in agent.run("acl", "policy", "delete", "nodes").stderr
+    agent.run("acl", "role", "update", "-description", "Operators", "ops")

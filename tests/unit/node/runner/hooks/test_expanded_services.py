@@ -93,6 +93,12 @@ def test_a_port_number_of_a_restricted_job_is_not_one_of_the_node():
     assert own.instance.address != "10.0.0.1" and proxy.instance.port == 8080
 
 
+def test_a_label_that_becomes_a_number_leads_no_check_of_a_restricted_job_to_that_port():
+    found, _ = placed_with(restricted=True, port_label="http", **checked(port_label="2${NOMAD_ALLOC_INDEX}"))
+    [registration] = registrations_of(found, NodeView(facts=FACTS), {})
+    assert registration.checks[0].probe.port == 0
+
+
 @pytest.mark.parametrize("is_of_group", [True, False])
 async def test_a_name_that_is_not_valid_fails_the_start(tmp_path, is_of_group):
     services = {"services": (Service(name="s${NOMAD_META_a}"),)}
