@@ -2,7 +2,8 @@
 
 Theory: one loop handles the inputs in order. It passes all queued inputs to the core, stores the record, and only then
 executes the effects and reports to the servers. If the record cannot be stored (the disk is full), no new task starts:
-its launch fails with a message. Stopping and removing tasks continues, because repeating that does no harm.
+its launch waits. Stopping and removing tasks continues, because repeating that does no harm. After an internal error
+the runner resumes from its record, as it does after a restart of the agent.
 """
 
 from __future__ import annotations
@@ -17,6 +18,7 @@ from daemon.model.alloc import Allocation
 from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound
 from daemon.model.service import ServiceInstance
 from daemon.model.task_paths import CHROOT_DRIVERS
+from daemon.model.tasks import EventType
 from daemon.node.disk.layout import AllocLayout
 from daemon.node.disk.prepare import explain
 from daemon.node.drivers.remote import RemoteDriver
@@ -29,7 +31,6 @@ from daemon.node.runner.effects import (
     AwaitPredecessor,
     CancelTimer,
     Effect,
-    Launch,
     Prepare,
     SetTimer,
     TaskEffect,
@@ -47,6 +48,7 @@ from daemon.node.runner.taskconfig import Placed
 from daemon.node.runner.timers import Timers
 from daemon.node.services.checks import Checks
 from plugins.driver import DriverError
+from plugins.loops import keep_running
 
 log = logging.getLogger("encamp.node")
 
@@ -70,17 +72,8 @@ class AllocRunner:
         self._restored = record is not None
         self._inputs: deque[i.AllocInput | Placed] = deque()
         self._woken = asyncio.Event()
-        self._scope = Scope(f"alloc {placed.alloc.id[:8]}")
-        self._task_runners: dict[str, TaskRunner] = {}
         self._timers = Timers(self._timer)
-        self._setup = AllocSetupHook(self.layout, deps, self.post)
-        self._services = ServiceHook(
-            self.core,
-            deps,
-            self.post,
-            self._driver_of,
-            lambda task, argv: self._task_runners[task].expanded(argv),
-        )
+        self._make_parts()
         self._reported: tuple[Allocation, tuple[ServiceInstance, ...] | None] | None = None
         #: the last state that was written to the agent's log. For a restored allocation, an earlier agent has logged
         #: it.
@@ -94,6 +87,23 @@ class AllocRunner:
         if self.core.record.phase == AllocPhase.DONE:
             self.done.set()
         self._stop_requested = placed.alloc.server_terminal
+
+    def _make_parts(self) -> None:
+        self._scope = Scope(f"alloc {self.alloc_id[:8]}", on_failure=self._part_failed)
+        self._failure: BaseException | None = None
+        self._task_runners: dict[str, TaskRunner] = {}
+        self._setup = AllocSetupHook(self.layout, self._deps, self.post)
+        self._services = ServiceHook(
+            self.core,
+            self._deps,
+            self.post,
+            self._driver_of,
+            lambda task, argv: self._task_runners[task].expanded(argv),
+        )
+
+    def _part_failed(self, _name: str, error: BaseException) -> None:
+        self._failure = error
+        self._woken.set()
 
     @property
     def alloc_id(self) -> str:
@@ -142,6 +152,22 @@ class AllocRunner:
 
     async def run(self) -> None:
         """Run until the allocation is done. If cancelled, it leaves its tasks running."""
+        await keep_running("allocation", self._run, of=self.alloc_id, on_failure=self._reset)
+
+    def _reset(self, error: Exception) -> None:
+        """Drop the answers to effects, which `Resume` repeats, and keep what the servers and users have asked for."""
+        asked = (each for each in self._inputs if isinstance(each, Placed | i.Stop | i.RestartTasks))
+        self._inputs = deque((self.placed, *asked))
+        self._restored = True
+        self._make_parts()
+        text = (
+            f"Internal error ({type(error).__name__}); see the agent's log. The agent reattaches to the task"
+        )
+        note = i.Note(event=task_events.note(EventType.TASK_SETUP, self._deps.now_ns(), text))
+        for name in self.core.tasks:
+            self.post(i.ForTask(task=name, input=note))
+
+    async def _run(self) -> None:
         try:
             if self.done.is_set():
                 # an older agent may have left the directory open to other users
@@ -176,6 +202,8 @@ class AllocRunner:
         except TimeoutError:
             pass  # retry to store the record
         self._woken.clear()
+        if self._failure is not None:
+            raise self._failure
         effects: list[Effect] = []
         before = self.core.record
         while self._inputs:
@@ -186,7 +214,7 @@ class AllocRunner:
             else:
                 effects += self.core.step(input, self._deps.now_ns())
         if self._whole or self._dirty or self.core.record is not before:
-            effects = await self._store(effects)
+            await self._store()
         for effect in effects:
             await self._do(effect)
         self._report()
@@ -206,29 +234,22 @@ class AllocRunner:
             effects += self.core.step(stop, self._deps.now_ns())
         return effects
 
-    async def _store(self, effects: list[Effect]) -> list[Effect]:
-        """Store the record. Returns the effects that may be executed."""
+    async def _store(self) -> None:
+        """Store the record, and tell the tasks whether they may start."""
+        problem = ""
         try:
             if self._whole:
                 await self._deps.store.put_alloc(self.placed.alloc, self.placed.job, self.core.record)
             else:
                 await self._deps.store.put_record(self.alloc_id, self.core.record)
             self._dirty = self._whole = False
-            return effects
         except (sqlite3.Error, EncampError) as error:
             if not self._dirty:
                 log.error("allocation %s: its state cannot be stored: %s", self.alloc_id, error)
             self._dirty = True
-            message = (
-                f"The node's local state cannot be written ({error}); free space on the agent's data disk"
-            )
-        allowed: list[Effect] = []
-        for effect in effects:
-            if isinstance(effect, Launch):
-                self._task_runners[effect.task].refuse(effect, message)
-            else:
-                allowed.append(effect)
-        return allowed
+            problem = f"The node's local state cannot be written ({error})"
+        for runner in self._task_runners.values():
+            runner.context.unstored = problem
 
     # effects
 

@@ -12,7 +12,10 @@ import asyncio
 import logging
 import time
 from collections.abc import Iterable
+from contextlib import suppress
 from typing import Any
+
+from msgspec.structs import replace
 
 from daemon.aio.retry import backoff_s
 from daemon.aio.scope import Scope
@@ -36,6 +39,8 @@ _RETRY_MAX_S = 15.0
 _MISSED_NS = 1_000_000_000
 #: the most effects in the queue. The core never has more than a few in progress.
 _QUEUE_MAX = 64
+#: how long a start waits for disk space. Then it fails, so that the allocation can move to another node.
+SPACE_WAIT_S = 60.0
 
 
 class TaskRunner:
@@ -55,18 +60,17 @@ class TaskRunner:
         self._stderr_start: Place | None = None
         #: the attempt whose launch has been answered.
         self._answered = 0
+        #: the last attempt that was called off.
+        self._aborted = 0
         scope.spawn(self._work(), f"{context.name}/effects")
 
     def do(self, effect: TaskEffect) -> None:
         """Execute this effect after all earlier ones."""
-        if isinstance(effect, Abort) and self._launch is not None:
-            self._launch.cancel()
+        if isinstance(effect, Abort):
+            self._aborted = effect.attempt
+            if self._launch is not None:
+                self._launch.cancel()
         self._queue.put_nowait(effect)
-
-    def refuse(self, effect: Launch, why: str) -> None:
-        """Answer a launch with a failure, without trying it. An Abort that follows then needs no answer."""
-        self._answered = effect.attempt
-        self._post(self._failed(effect.attempt, why, recoverable=True, setup=True))
 
     def driver(self) -> RemoteDriver:
         """The task's driver, whatever its health. Raises DriverError when the node does not have it (any more)."""
@@ -100,6 +104,8 @@ class TaskRunner:
         while True:
             effect = await self._queue.get()
             match effect:
+                case Launch() if effect.attempt == self._aborted:
+                    pass  # called off while it was still in the queue
                 case Launch():
                     self._launch = self._scope.spawn(self._start(effect), f"{self._name}/launch")
                     await asyncio.wait([self._launch])
@@ -130,6 +136,13 @@ class TaskRunner:
             # a bug in the driver or in encamp must not leave the task waiting for ever
             log.exception("start of task %s failed", self.id_of(attempt))
             answer = self._failed(attempt, f"unexpected {type(error).__name__}: {error}")
+        if (
+            isinstance(answer, i.LaunchFailed)
+            and not answer.recoverable
+            and await self.context.lack_of_space()
+        ):
+            # whatever the driver has made of the error, it may pass
+            answer = replace(answer, recoverable=True)
         self._answered = attempt
         if isinstance(answer, i.Launched):
             self._wait_for_end(attempt)
@@ -137,6 +150,15 @@ class TaskRunner:
         self._post(answer)
 
     async def _try_start(self, attempt: int) -> i.Launched | i.LaunchFailed:
+        # before the first attempt, the allocation's directories have just been written
+        if attempt > 1 or self.context.unstored:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(SPACE_WAIT_S):
+                    await self.context.wait_for_space("the start")
+            if why := self.context.unstored:
+                return self._failed(
+                    attempt, f"{why}; free space on the agent's data disk", recoverable=True, setup=True
+                )
         placed = self.context.placed()
         try:
             driver = self._deps.drivers.get(placed.task(self._name).driver)

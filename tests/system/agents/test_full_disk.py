@@ -1,17 +1,19 @@
-"""A full state disk under a real agent: writes are refused in words, reads go on, nothing acknowledged is lost."""
+"""Full disks under a real agent: a server refuses writes and serves reads, and a node keeps its tasks running."""
 
 from __future__ import annotations
 
 import os
+import signal
 from collections.abc import Iterator
 from pathlib import Path
 
+import psutil
 import pytest
 
 from tests.support.agent_fixtures import BOTH_ROLES, WITH_RAW_EXEC, AgentFactory
 from tests.support.disks import Disk, disk
 from tests.support.harness import Agent, wait_for
-from tests.support.jobs import service
+from tests.support.jobs import pid_of, service, with_pid
 
 pytestmark = [
     pytest.mark.root,
@@ -54,3 +56,66 @@ def test_a_full_disk_refuses_writes_and_serves_reads(make_agent: AgentFactory, s
         "the same allocations", lambda: {a["ID"] for a in agent.running("before")} == kept, detail=agent.tail
     )
     agent.run("job", "stop", "-yes", "before")
+
+
+@pytest.fixture
+def node_disk(tmp_path: Path) -> Iterator[Disk]:
+    """A disk of 128 MB for the node's state and its allocations, but not for the server."""
+    data = tmp_path / "agent" / "data"
+    with disk(data, 128) as made:
+        (tmp_path / "server").mkdir(mode=0o700)
+        (data / "server").symlink_to(tmp_path / "server")
+        yield made
+
+
+@pytest.mark.timeout(300)
+def test_tasks_end_start_and_change_on_a_full_disk(node_disk: Disk, make_agent: AgentFactory) -> None:
+    agent: Agent = make_agent(BOTH_ROLES + WITH_RAW_EXEC, dev=False).start()
+    sleeps = with_pid("exec sleep 300")
+    small = "ephemeral_disk { size = 12 }\n"
+    once = 'restart {\n attempts = 1\n delay = "100ms"\n}'
+    # the file is in memory, so that only the restart depends on the disk
+    template = """template {
+      data = "{{ with nomadVar \\"nomad/jobs/changes\\" }}{{ .word }}{{ end }}"
+      destination = "secrets/word"
+      splay = "0s"
+    }"""
+    agent.run("var", "put", "nomad/jobs/changes", "word=old")
+    jobs = {"stays": "", "ends": once, "changes": template, "stops": ""}
+    for name, task in jobs.items():
+        agent.run("job", "run", agent.job(service(name, args=sleeps, group=small, task=task)))
+    pids = {name: pid_of(agent, name) for name in jobs}
+    ids = {name: agent.running(name)[0]["ID"] for name in jobs}
+
+    def told(name: str) -> str:
+        return str(agent.json("alloc", "status", "-json", ids[name])["TaskStates"])
+
+    node_disk.fill()
+    os.kill(pids["ends"], signal.SIGKILL)
+    agent.run("var", "put", "-force", "nomad/jobs/changes", "word=new")
+    wait_for("the end to be noticed", lambda: not psutil.pid_exists(pids["ends"]), detail=agent.tail)
+    for name in ("ends", "changes"):
+        wait_for(
+            f"{name} to wait",
+            lambda name=name: "waits for free space" in told(name),
+            60,
+            detail=lambda name=name: told(name),
+        )
+    again = 'reschedule {\n delay = "5s"\n delay_function = "constant"\n unlimited = true\n}'
+    agent.run("job", "run", "-detach", agent.job(service("starts", args=sleeps, group=small + again)))
+    agent.run("job", "stop", "-yes", "stops")
+    wait_for("the stop", lambda: not psutil.pid_exists(pids["stops"]), detail=agent.tail)
+    assert psutil.pid_exists(pids["stays"]) and psutil.pid_exists(pids["changes"])
+
+    node_disk.free()
+    for name in ("ends", "changes"):
+        wait_for(
+            f"{name} to restart", lambda name=name: told(name).count("'Started'") == 2, 60, detail=agent.tail
+        )
+    wait_for("the new job", lambda: agent.running("starts"), 90, detail=agent.tail)
+    agent.kill()
+    agent.start()
+    for name in ("stays", "ends", "changes"):
+        assert [each["ID"] for each in agent.running(name)] == [ids[name]]
+    assert pid_of(agent, "stays") == pids["stays"] and psutil.pid_exists(pids["stays"])
+    assert "internal error" not in agent.tail()

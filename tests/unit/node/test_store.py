@@ -19,6 +19,7 @@ from daemon.model.tasks import EventType
 from daemon.node.client_stop import passed_s
 from daemon.node.config import GcLimits
 from daemon.node.gc import DiskUse, Ended, collectable, reason
+from daemon.node.runner import task_runner
 from daemon.node.runner.alloc_runner import AllocRunner
 from daemon.node.runner.inputs import Prepared
 from daemon.node.runner.records import AllocPhase, AllocRecord
@@ -375,3 +376,36 @@ async def test_a_row_that_a_full_disk_refused_is_written_later(data_dir, monkeyp
             await until(lambda: len(refused) > 3)
         await until(lambda: not store._unwritten)
         assert await store.load_vault_versions() == {"default": "2"}
+
+
+async def test_a_start_waits_for_the_record_and_then_fails(data_dir, monkeypatch):
+    async def put_record(*_):
+        raise sqlite3.OperationalError("database or disk is full")
+
+    monkeypatch.setattr(task_runner, "SPACE_WAIT_S", 0.05)
+    monkeypatch.setattr(NodeStore, "put_record", put_record)
+    server = Server()
+    async with running(data_dir, server):
+        failed = await server.status(
+            server.place(make_job(restart_policy=RestartPolicy(attempts=0))), "failed"
+        )
+        assert not failed.task_states["web"].started_at_ns and "cannot be written" in str(failed.task_states)
+        monkeypatch.undo()
+
+
+@pytest.mark.parametrize(("owner", "method"), [(AllocRunner, "_store"), (task_runner.TaskRunner, "_stop")])
+async def test_a_runner_goes_on_after_an_internal_error(data_dir, monkeypatch, owner, method):
+    real = getattr(owner, method)
+
+    async def fail_once(*_):
+        monkeypatch.setattr(owner, method, real)
+        raise KeyError("unforeseen")
+
+    server = Server()
+    async with running(data_dir, server):
+        alloc_id = server.place(JOB)
+        await server.status(alloc_id, ClientStatus.RUNNING)
+        monkeypatch.setattr(owner, method, fail_once)
+        server.stop(alloc_id)
+        ended = await server.status(alloc_id, ClientStatus.COMPLETE)
+        assert "Internal error (KeyError)" in str(ended.task_states["web"].events)

@@ -44,7 +44,7 @@ class AllocSetupHook:
 
     def wait(self, placed: Placed) -> None:
         """Wait for them in the background, then post `PredecessorDone`."""
-        self._waiting.spawn(self._wait(placed), placed.alloc.id)
+        self._waiting.keep("predecessor", lambda: self._wait(placed), placed.alloc.id)
 
     async def _wait(self, placed: Placed) -> None:
         def report(message: str) -> None:
