@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from daemon.dependencies.reverts import was_done_before
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus, JobStatus, JobType
 from daemon.model.job import Job, TaskGroup
@@ -33,6 +34,8 @@ def unmet(
     """None if the condition holds. `allocs`: the group's. `is_own`: the group that waits is of the same job."""
     if not group.count:
         return None if is_own else Unmet("its count is 0")
+    if was_done_before(state, job, group):
+        return None
     if job.ends(group):
         lack = _incomplete(state, job, group, allocs)
         if lack is None or lack.is_final or condition == "complete":

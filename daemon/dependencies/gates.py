@@ -8,6 +8,7 @@ from functools import partial
 from typing import NamedTuple
 
 from daemon.dependencies.conditions import Unmet, unmet
+from daemon.dependencies.reverts import was_done_before
 from daemon.jobspec.duration import format_duration
 from daemon.jobspec.rules.dependencies import Vertex, targets
 from daemon.model.alloc import Allocation
@@ -65,6 +66,8 @@ class Gates:
     def _gate(self, job: Job, group: TaskGroup) -> Gate | None:
         mine = [each for each in self._of_group(job, group) if each.job_version == job.version]
         since_ns = max((job.submit_time_ns, *(each.create_time_ns for each in mine)))
+        if was_done_before(self._state, job, group):
+            return None
         found = [
             self._timed(gate, each, since_ns)
             for each in job.dependencies(group)
@@ -90,7 +93,9 @@ class Gates:
         if not found:
             what = f'group "{dependency.group}" of job' if self._find(dependency.job) else "job"
             yield Gate((f'{what} "{dependency.job}" does not exist',))
-        for other, group in found:
+        # a job is up without its optional groups
+        wanted = [each for each in found if each[1].count]
+        for other, group in found if dependency.group or not wanted else wanted:
             condition = dependency.condition or ("complete" if other.ends(group) else "healthy")
             # the work was complete when this version began; running it again must not keep replacements waiting
             if condition == "complete" and has_begun and other.id != job.id:

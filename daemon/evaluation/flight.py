@@ -10,7 +10,8 @@ from daemon.model.base import NS_PER_S
 from daemon.model.enums import EvalStatus, Trigger
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
-from daemon.model.plan import Plan
+from daemon.model.plan import EvalInput, Plan
+from daemon.scheduler.reconcile.classify import node_lost
 
 #: attempts in a row without progress, by scheduler type.
 ATTEMPTS_MAX = {"service": 5, "batch": 2, "system": 5, "sysbatch": 2}
@@ -38,6 +39,13 @@ class Flight(msgspec.Struct):
         before = len(self.seeing)
         self.seeing.update(node_ids)
         return len(self.seeing) > before
+
+
+def presumed_lost(item: EvalInput) -> tuple[str, ...]:
+    """The allocations in the scheduler's input that the return of their nodes may revive."""
+    absent = {node.id for node in item.nodes if node.silent or node_lost(node)}
+    shown = item.allocs if absent else ()
+    return tuple(each.id for each in shown if each.node_id in absent and each.is_lost_without_replacement)
 
 
 def may_retry(flight: Flight, progress: bool) -> bool:

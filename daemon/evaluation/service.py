@@ -23,11 +23,12 @@ from msgspec.structs import replace
 from daemon.aio.scope import Scope
 from daemon.aio.signal import Signal
 from daemon.dependencies.gates import holds
+from daemon.dependencies.reverts import without_repeats
 from daemon.evaluation.blocked import BlockedEvals
 from daemon.evaluation.broker import Broker
 from daemon.evaluation.commits import Commits, Propose, nodes_of
 from daemon.evaluation.dry_runs import DryRuns
-from daemon.evaluation.flight import Flight, canceled, given_up
+from daemon.evaluation.flight import Flight, canceled, given_up, presumed_lost
 from daemon.evaluation.messages import Result
 from daemon.evaluation.pool import Pool
 from daemon.evaluation.run_queue import RunQueue
@@ -40,7 +41,6 @@ from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
 from daemon.model.node import Node
 from daemon.model.plan import Attempt, EvalInput
-from daemon.scheduler.reconcile.classify import node_lost
 from daemon.scheduler.reconcile.run_limits import limited
 from daemon.state.changes import Changes
 from daemon.state.commands.nodes import NodeRestart
@@ -323,13 +323,11 @@ class EvaluationService:
             )
         )
         if self._state.feature_level >= NodeRestart.since:
-            absent = {node.id for node in item.nodes if node.silent or node_lost(node)}
-            shown = item.allocs if absent else ()
-            flight.presumed_lost = tuple(
-                each.id for each in shown if each.node_id in absent and each.is_lost_without_replacement
-            )
+            flight.presumed_lost = presumed_lost(item)
         if item.job is not None and item.job.has_dependencies:
             item = replace(item, holds=holds(self._state, item.job, now_ns))
+        if item.job is not None and (job := without_repeats(self._state, item.job)) is not item.job:
+            item = replace(item, job=job)
         return seeing(self._state, item, sorted(flight.seeing)) if flight.seeing else item
 
     async def dry_run(self, item: EvalInput) -> Attempt:

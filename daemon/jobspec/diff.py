@@ -299,7 +299,11 @@ class _Walker:
             left = {getattr(each, key): each for each in old}
             right = {getattr(each, key): each for each in new}
             names = sorted(left.keys() | right.keys())
-            return [each for one in names for each in self.object(name, left.get(one), right.get(one))]
+            return [
+                _naming(each, key, one)
+                for one in names
+                for each in self.object(name, left.get(one), right.get(one))
+            ]
         gone = [each for each in old if each not in new]
         come = [each for each in new if each not in old]
         pairs = [(each, None) for each in gone] + [(None, each) for each in come]
@@ -317,6 +321,14 @@ class _Walker:
             same = [_text(each) for each in new if each in old]
             fields += [FieldDiff(type="None", name=name, old=each, new=each) for each in same]
         return [ObjectDiff(type=_type(old or None, new or None, True), name=name, fields=tuple(fields))]
+
+
+def _naming(diff: ObjectDiff, key: str, value: str) -> ObjectDiff:
+    """An edited block with its unchanged name, which says which one of several it is."""
+    name = FieldDiff(type="None", name=wire_name(key), old=value, new=value)
+    if diff.type != "Edited" or not value or name in diff.fields:
+        return diff
+    return msgspec.structs.replace(diff, fields=(name, *diff.fields))
 
 
 @cache

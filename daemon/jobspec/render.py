@@ -110,7 +110,7 @@ class _Printer:
     ) -> list[str]:
         """The fields, aligned in a column, then the objects."""
         lines: list[str] = []
-        shown = [field for field in fields if self.shown(field.type)]
+        shown = [field for field in fields if self.shown(field.type) or field.name in ("Name", "Label")]
         width = max((len(field.name) for field in shown), default=0)
         for field in shown:
             name = self.escape(field.name) + ":" + " " * (width - len(field.name))

@@ -55,7 +55,7 @@ def identity(namespace: str, service: str) -> str:
 def parts(text: str, namespace: str = "default") -> tuple[str, str]:
     """The namespace and the service in `[NAMESPACE/]SERVICE`."""
     given, _, service = text.rpartition("/")
-    return given or namespace, service
+    return given or namespace or "default", service
 
 
 def spiffe_id(trust_domain: str, region: str, namespace: str, service: str) -> str:

@@ -1,6 +1,7 @@
 """Rollout: one region's part in the deployment of a multiregion job. Pure."""
 
 from enum import StrEnum
+from typing import ClassVar
 
 from msgspec.structs import replace
 
@@ -21,13 +22,32 @@ class Phase(StrEnum):
     FAILED = "failed"
 
 
+class General(Wire, frozen=True, kw_only=True):
+    """What a multiregion job says itself, where its regions may say something else."""
+
+    datacenters: tuple[str, ...] = ()
+    node_pool: str = ""
+    meta: dict[str, str] = {}
+    #: the groups whose count is 0.
+    unsized: tuple[str, ...] = ()
+
+    @classmethod
+    def of(cls, job: Job) -> "General":
+        """From a job as it was submitted."""
+        unsized = tuple(each.name for each in job.task_groups if not each.count)
+        return cls(datacenters=job.datacenters, node_pool=job.node_pool, meta=job.meta, unsized=unsized)
+
+
 class Rollout(Wire, frozen=True, kw_only=True):
     """The latest submission of a multiregion job. It has the same `id` in all regions."""
+
+    newer: ClassVar[dict[str, int]] = {"general": 4}
 
     id: str
     namespace: str
     job_id: str
     multiregion: Multiregion
+    general: General | None = None
     phase: Phase = Phase.PENDING
     #: what it waits for, or why it has failed.
     description: str = ""
@@ -69,4 +89,25 @@ def for_region(job: Job, region: str) -> Job:
         node_pool=own.node_pool or job.node_pool,
         meta=job.meta | own.meta,
         task_groups=tuple(replace(each, count=each.count or own.count or 0) for each in job.task_groups),
+    )
+
+
+def for_all_regions(job: Job, last: Rollout | None) -> Job:
+    """The reverse of `for_region`, for a job that was read from one region: without the values that are that region's."""
+    own = next((each for each in last.multiregion.regions if each.name == job.region), None) if last else None
+    if last is None or last.general is None or own is None:
+        return job
+    general = last.general
+    meta = {key: value for key, value in job.meta.items() if own.meta.get(key) != value}
+    meta |= {key: general.meta[key] for key in job.meta.keys() - meta.keys() if key in general.meta}
+    return replace(
+        job,
+        region="global",
+        datacenters=general.datacenters if job.datacenters == own.datacenters else job.datacenters,
+        node_pool=general.node_pool if job.node_pool == own.node_pool else job.node_pool,
+        meta=dict(sorted(meta.items())),
+        task_groups=tuple(
+            replace(each, count=0) if each.name in general.unsized and each.count == own.count else each
+            for each in job.task_groups
+        ),
     )

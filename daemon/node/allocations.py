@@ -13,6 +13,7 @@ from daemon.model.enums import ClientStatus
 from daemon.model.errors import EncampError, NotFound
 from daemon.model.job import Job
 from daemon.model.volume import DynamicVolume
+from daemon.node import ordering
 from daemon.node.collector import Collector
 from daemon.node.handover import Handover
 from daemon.node.report import Reporter
@@ -47,6 +48,8 @@ class Allocations:
         self._collector = collector
         self._scope = Scope("runners", on_failure=self._runner_failed)
         self._is_ending = False
+        #: stops that wait for the allocations that depend on theirs.
+        self._stops: dict[str, Placed] = {}
 
     def restore(self, known: Sequence[Stored]) -> None:
         """Take over the allocations of the local state. They do nothing until `resume`."""
@@ -59,7 +62,12 @@ class Allocations:
     def resume(self) -> None:
         """Let the restored allocations go on."""
         for runner in self.runners.values():
-            self._scope.spawn(self._run(runner), runner.alloc_id)
+            self._scope.spawn(self._resume(runner, self.deps.now_ns()), runner.alloc_id)
+
+    async def _resume(self, runner: AllocRunner, now_ns: int) -> None:
+        if self.deps.rebooted and (others := ordering.siblings(runner, self.runners.values())):
+            await ordering.await_dependencies(runner, others, now_ns)
+        await self._run(runner)
 
     def _add(self, placed: Placed, record: AllocRecord | None) -> AllocRunner:
         runner = AllocRunner(placed, self.deps, record)
@@ -83,7 +91,7 @@ class Allocations:
         """Events that must be set before the allocation may start."""
         alloc = placed.alloc
         living = [runner for runner in self.runners.values() if not runner.done.is_set()]
-        ids = followed(alloc, ((runner.placed.alloc, runner.is_leaving) for runner in living))
+        ids = followed(alloc, ((each.placed.alloc, each.is_leaving or each.alloc_id in self._stops) for each in living))
         here = [self.runners[alloc_id].done for alloc_id in ids]
         return here + self.handover.wait_events(alloc.id, placed.group.stop_limit_ns / NS_PER_S)
 
@@ -142,11 +150,28 @@ class Allocations:
         if runner.done.is_set():
             runner.placed = placed
             runner.report_again()
+        elif self._must_stop_in_order(runner, alloc):
+            if alloc.id not in self._stops:
+                self._scope.spawn(self._stop_in_order(runner), f"stop of {alloc.id}")
+            self._stops[alloc.id] = placed
         else:
+            self._stops.pop(alloc.id, None)
             runner.post(placed)
             if not alloc.server_terminal:
                 # it may have been revived or restored, and then the servers lack its status and its services
                 runner.report_again()
+
+    def _must_stop_in_order(self, runner: AllocRunner, alloc: Allocation) -> bool:
+        if not alloc.server_terminal or alloc.client_terminal or alloc.desired_transition.no_shutdown_delay:
+            return False
+        return not runner.is_leaving and bool(ordering.siblings(runner, self.runners.values()))
+
+    async def _stop_in_order(self, runner: AllocRunner) -> None:
+        """This task begins after the other changes of the same response were handled."""
+        others = ordering.siblings(runner, self.runners.values())
+        await ordering.await_dependents(runner, others, lambda each: each.is_leaving or each.alloc_id in self._stops)
+        if (placed := self._stops.pop(runner.alloc_id, None)) is not None:
+            runner.post(placed)
 
     async def vanished(self, alloc_ids: list[str]) -> None:
         """End and remove allocations that the servers do not know any more."""

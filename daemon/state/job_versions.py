@@ -29,11 +29,12 @@ def as_launched(stored: Job | None, spec: Job) -> Job:
     )
 
 
-def trimmed_versions(old: tuple[Job, ...], in_use: dict[int, int]) -> tuple[Job, ...]:
+def trimmed_versions(old: tuple[Job, ...], in_use: dict[int, int], *, keeps_revert: bool = False) -> tuple[Job, ...]:
     """The old versions to keep. `old`: newest first, without the latest.
 
     These are the newest ones, the newest stable one, and each one that an allocation still refers to. Versions with a
-    tag are kept, too, and do not count towards the limit.
+    tag are kept, too, and do not count towards the limit. `keeps_revert`: so is the newest revert with a group that
+    runs once, which says that this group need not run again.
     """
     if len(old) < VERSIONS_KEPT:
         return old
@@ -42,7 +43,8 @@ def trimmed_versions(old: tuple[Job, ...], in_use: dict[int, int]) -> tuple[Job,
     stable = next((job.version for job in old if job.stable), None)
     if stable in plain and stable not in plain[:room]:
         room -= 1
-    kept = {*plain[:room], stable}
+    reverts = (job.version for job in old if job.reverts_to >= 0 and any(each.once for each in job.task_groups))
+    kept = {*plain[:room], stable, next(reverts, None) if keeps_revert else None}
     return tuple(
         job for job in old if job.version in kept or job.version in in_use or job.version_tag is not None
     )

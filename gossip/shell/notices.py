@@ -13,7 +13,6 @@ _LEVELS = {
     "buried": logging.WARNING,
     "conflict": logging.ERROR,
     "udp_blocked": logging.WARNING,
-    "late": logging.WARNING,
     "paused": logging.WARNING,
 }
 
@@ -43,4 +42,9 @@ class Notices:
             if len(self._told) >= limits.CONDITIONS_TOLD_MAX:
                 del self._told[next(iter(self._told))]
             self._told[key] = (now, 0)
+        if notice.member == self._name and notice.kind in ("late", "paused"):
+            log.log(
+                _LEVELS.get(notice.kind, logging.INFO), "%s; if this recurs, the machine is overloaded", text
+            )
+            return
         log.log(_LEVELS.get(notice.kind, logging.INFO), "%s: %s %s: %s", self._name, *key, text)

@@ -133,7 +133,8 @@ def _check_policies(job: Job, group: TaskGroup, report: Report) -> None:
     if group.update is not None:
         inner = report.below("update")
         check_update(group.update, job.type, inner)
-        if job.type is JobType.SERVICE and group.update.max_parallel > max(group.count, 1):
+        is_sized = bool(group.count) or job.multiregion is None
+        if job.type is JobType.SERVICE and is_sized and group.update.max_parallel > max(group.count, 1):
             message = f"max_parallel ({group.update.max_parallel}) is more than the count of {group.count}"
             inner.warn("max_parallel", message, "all allocations of the group are updated at once")
 

@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 import msgspec
 
+from daemon.dependencies.reverts import without_repeats
 from daemon.fleet.view import eval_input
 from daemon.model.deployment import Deployment, is_to_retry
 from daemon.model.enums import Trigger
@@ -48,7 +49,7 @@ class DryRunner:
             limited(
                 msgspec.structs.replace(
                     item,
-                    job=future,
+                    job=without_repeats(state, future),
                     old_jobs=old_jobs,
                     deployment=_submitted(item.deployment, before, future),
                 )

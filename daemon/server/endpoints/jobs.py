@@ -138,7 +138,8 @@ class JobEndpoints:
 
     def _regional(self, request: api.JobRequest) -> Job:
         """The submitted job for this region, with defaults filled in."""
-        job, namespace = request.job, request.namespace
+        job = request.job if request.job.multiregion is None else self.rollouts.as_written(request)
+        namespace = request.namespace
         if namespace and namespace != job.namespace:
             job = replace(job, namespace=namespace)
         if job.multiregion is not None:

@@ -16,7 +16,7 @@ from daemon.model.deployment import Deployment, DeploymentChange
 from daemon.model.enums import DeploymentStatus
 from daemon.model.errors import Conflict, EncampError, InvalidInput, PermissionDenied, rebuild
 from daemon.model.job import Job, JobSource
-from daemon.model.rollout import Phase, Rollout
+from daemon.model.rollout import General, Phase, Rollout, for_all_regions
 from daemon.model.write import WriteId
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.context import ServerContext
@@ -46,6 +46,15 @@ class RolloutEndpoints:
         row: Rollout | None = self._context.state.table("rollouts").get((namespace_of(namespace), job_id))
         return row
 
+    def as_written(self, request: api.JobRequest) -> Job:
+        """The job of a request. If it may have been read from a region, then without that region's values."""
+        source = getattr(request, "submission", None)
+        if (source is not None and source.format != "json") or getattr(request, "only_diff", False):
+            return request.job
+        return for_all_regions(
+            request.job, self._row(request.namespace or request.job.namespace, request.job.id)
+        )
+
     async def _in(self, region: str, operation: Operation[Any, A], request: Any, call: Call) -> A:
         """Make a request in another region, or in this one, as the caller. Errors name the region."""
         write_id = request.write_id if operation is api.ROLLOUT_STAGE else None
@@ -70,7 +79,8 @@ class RolloutEndpoints:
             raise InvalidInput("-check-index cannot be used with multiregion: each region has its own index")
         if not request.job.multiregion.regions:
             raise InvalidInput("a multiregion block needs at least one region")
-        names, stage = request.job.multiregion.names, api.RolloutStageRequest(**asdict(request))
+        names = request.job.multiregion.names
+        stage = api.RolloutStageRequest(**asdict(request) | {"job": self.as_written(request)})
         known = {self._context.region, *self._regions().others()}
         if unknown := [name for name in names if name not in known]:
             raise InvalidInput(
@@ -108,6 +118,9 @@ class RolloutEndpoints:
                 namespace=job.namespace,
                 job_id=job.id,
                 multiregion=block,
+                general=General.of(request.job)
+                if self._context.state.feature_level >= Rollout.newer["general"]
+                else None,
                 job=job,
                 source=source,
                 submit_time_ns=job.submit_time_ns,

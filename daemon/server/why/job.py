@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from daemon.api.jobs import GroupWhy, JobWhyResponse
 from daemon.api.output import without_output
+from daemon.dependencies.reverts import without_repeats
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus, DesiredStatus, EvalStatus, JobHealth, JobStatus, JobType
 from daemon.model.evaluation import Evaluation
@@ -76,7 +77,7 @@ def why(
     allocs = [each if quotes else without_output(each) for each in state.allocs_by_job(*job.key)]
     due = replaced_later(state, job, evals, allocs, now_ns)
     groups = []
-    for group in job.task_groups:
+    for group in without_repeats(state, job).task_groups:
         found = with_deployment(state, job, _group(job, group, evals, allocs, due), allocs, now_ns)
         found = with_held(state, job, _with_nodes(state, job, found, allocs), allocs)
         if not job.stop:

@@ -222,7 +222,7 @@ def test_a_front_end_reaches_its_database_whatever_happens(tmp_path):
         proxies(far.place)[0].send_signal(signal.SIGKILL)
         stored = table(far)
         encamp("intention", "create", "shop/web", "my-db")
-        encamp("intention", "create", "-deny", "web", "my-db")
+        assert "default/web => default/my-db" in encamp("intention", "create", "-deny", "web", "my-db")
         hear(f"two {SECRET}", "foreign")
         hear("ConnectionResetError")
         assert encamp("intention", "check", "web", "my-db", expected=2).startswith("Denied, by the intention")

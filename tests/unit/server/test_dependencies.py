@@ -208,3 +208,44 @@ def test_a_wrong_block_is_refused(block, words):
     )
     assert result.job is None and words in str(result.diagnostics[0]), result.diagnostics
     assert result.diagnostics[0].range.line >= 6
+
+
+async def test_a_revert_does_not_run_the_old_migration_again(site):
+    def version(mark):
+        update = UpdateStrategy(auto_revert=True, progress_deadline_ns=0)
+        return job(
+            "s",
+            group("migrate", once=True, mark=mark, update=update),
+            group("web", "migrate", mark=mark, update=update),
+        )
+
+    def migrations():
+        return [each for each in site.allocs("s") if each.task_group == "migrate"]
+
+    for mark in "12":
+        await site.submit(version(mark))
+        await site.say("s", "migrate", ClientStatus.COMPLETE, healthy=True)
+        await site.say("s", "web", healthy=mark == "1")
+    assert site.state.job("default", "s").reverts_to == 0
+    await site.say("s", "web", healthy=True)
+    assert site.state.latest_deployment("default", "s").status == DeploymentStatus.SUCCESSFUL
+    # also when so many versions follow that the revert is old
+    for count in range(2, 12):
+        await site.call(api.JOB_SCALE, api.JobScaleRequest(job_id="s", group="web", count=count))
+        await site.rest()
+        await site.say("s", "web", healthy=True)
+    assert (
+        len(site.of("s", "web")) == 11 and len(migrations()) == 2 and "migrate" not in await site.lines("s")
+    )
+    for mark in "31":
+        await site.submit(version(mark))
+        await site.say("s", "migrate", ClientStatus.COMPLETE, healthy=True)
+    assert len(migrations()) == 4
+
+
+async def test_a_dependency_on_a_job_skips_its_groups_without_allocations(site):
+    await site.submit(job("a", group("main"), group("optional", count=0)))
+    await site.submit(job("whole", group("g", Dependency(job="a", condition="started"))))
+    await site.submit(job("named", group("g", Dependency(job="a", group="optional"))))
+    await site.say("a", "main")
+    assert site.live("whole") and "its count is 0" in await site.lines("named")

@@ -46,7 +46,8 @@ class ServiceHook:
         self._core = core
         self._deps = deps
         self._post = post
-        self.checks = Checks(core.record.checks)
+        # what passed before a reboot says nothing about the tasks that start after it
+        self.checks = Checks({} if deps.rebooted else core.record.checks)
         self._placed: Placed | None = None
         self._rendered: Mapping[str, Mapping[str, str]] = {}
         self._registrations: tuple[Registration, ...] = ()

@@ -39,3 +39,10 @@ def test_what_was_told_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     for number in range(100):
         notices.tell(Notice("udp_blocked", f"n{number}", ""), 0.0)
     assert len(notices._told) == 10
+
+
+def test_only_a_long_pause_is_a_warning_and_it_names_no_ids(caplog: pytest.LogCaptureFixture) -> None:
+    caplog.set_level(logging.WARNING)
+    for kind in ("late", "paused"):
+        Notices("id").tell(Notice(kind, "id", kind), 0.0)
+    assert told(caplog) == ["paused; if this recurs, the machine is overloaded"]

@@ -1,11 +1,15 @@
 """A job in three regions: order, failures, rights, and regions that cannot be reached."""
 
 import asyncio
+import re
 
 import pytest
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
+from daemon.jobspec.render import render_diff
+from daemon.jobspec.validate import validate_job
+from daemon.model.defaults import canonicalize
 from daemon.model.errors import Conflict, InvalidInput, PermissionDenied, Unavailable
 from daemon.model.multiregion import Multiregion, MultiregionRegion, MultiregionStrategy
 from daemon.model.policies import UpdateStrategy
@@ -275,3 +279,35 @@ async def test_each_region_judges_the_submitter(regions):
     with pytest.raises(PermissionDenied, match="needs a global token"):
         await ask(regions.a, api.JOB_DEREGISTER, local, id="web", global_=True)
     assert not any(host.log.state.job(*KEY).stop for host in regions.hosts.values())
+
+
+async def test_a_job_that_is_read_and_submitted_again_changes_no_region(regions):
+    written = regions.job(max_parallel=0)
+    first, *others = written.multiregion.regions
+    first = replace(first, datacenters=("dc1", "own"), meta={"where": "a", "only": "here", "both": "own"})
+    written = replace(
+        written, meta={"both": "general"}, multiregion=replace(written.multiregion, regions=(first, *others))
+    )
+    await regions.a.call(api.JOB_REGISTER, api.JobRegisterRequest(job=written))
+
+    async def jobs():
+        await asyncio.sleep(3 * POLL_S)
+        return [host.log.state.job(*KEY) for host in regions.hosts.values()]
+
+    before = await jobs()
+    assert (
+        await regions.b.call(api.JOB_PLAN, api.JobPlanRequest(job=before[0], region="b", diff=True))
+    ).diff.type == "None"
+    await regions.a.call(api.JOB_REGISTER, api.JobRegisterRequest(job=before[0]))
+    assert [each.version for each in await jobs()] == [0, 0, 0]
+    edited = replace(
+        written, multiregion=replace(written.multiregion, regions=(replace(first, count=7), *others))
+    )
+    plan = await regions.a.call(api.JOB_PLAN, api.JobPlanRequest(job=edited, diff=True))
+    assert re.search(r'Name: +"a"\n.*Count: "1" => "7"', render_diff(plan.diff))
+
+
+def test_a_count_that_the_regions_give_is_not_compared_with_max_parallel():
+    assert not [
+        each for each in validate_job(canonicalize(Regions((None,) * 3).job())) if "max_parallel" in str(each)
+    ]

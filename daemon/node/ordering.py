@@ -1,0 +1,83 @@
+"""Keeps the order of a job's `depends_on` among its allocations on this node, where no scheduler is involved.
+
+Theory: after a reboot, an allocation resumes when those that it depends on are ready again. When several are stopped
+together, each waits for those that depend on it. Both waits have a limit, so a broken one only delays the others.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+
+from daemon.model.base import NS_PER_S
+from daemon.model.job import Job, TaskGroup
+from daemon.node.runner.alloc_runner import AllocRunner
+from daemon.node.runner.health import well_since_ns
+
+#: a database may need long to recover from a power cut.
+RESUME_MAX_S = 300.0
+_POLL_S = 0.2
+
+
+def needs(job: Job, group: TaskGroup) -> dict[str, str]:
+    """The job's groups that one of them needs, also through others, each with its condition. Pure."""
+    found: dict[str, str] = {}
+    pending = [group]
+    while pending:
+        for each in job.dependencies(pending.pop()):
+            other = job.group(each.group) if each.job in ("", job.id) else None
+            if other is not None and other.name not in found:
+                found[other.name] = each.condition or "healthy"
+                pending.append(other)
+    return {name: condition for name, condition in found.items() if name != group.name}
+
+
+def siblings(runner: AllocRunner, runners: Iterable[AllocRunner]) -> list[AllocRunner]:
+    """The other allocations of its job that have not ended; none if the job has no order to keep."""
+    job = runner.placed.job
+    of_job = (each for each in runners if each.placed.job.key == job.key) if job.has_dependencies else ()
+    return [each for each in of_job if each is not runner and not each.done.is_set()]
+
+
+async def await_dependencies(runner: AllocRunner, others: list[AllocRunner], boot_ns: int) -> None:
+    """After a reboot: wait until each group that it needs has a ready allocation, if that group has any here."""
+    job = runner.placed.job
+
+    def is_met(name: str, condition: str) -> bool:
+        here = [each for each in others if each.placed.group.name == name and not job.ends(each.placed.group)]
+        here = [each for each in here if not each.is_leaving]
+        return not here or any(_is_ready(each, condition, boot_ns) for each in here)
+
+    wanted = needs(job, runner.placed.group).items()
+    await _until(lambda: runner.is_leaving or all(is_met(*each) for each in wanted), RESUME_MAX_S)
+
+
+def _is_ready(runner: AllocRunner, condition: str, boot_ns: int) -> bool:
+    # the record says that the tasks run, until the runner finds out that they are gone
+    if (well_since_ns(runner.core.tasks.values()) or 0) < boot_ns:
+        return False
+    if condition == "started" or not runner.placed.group.has_checks:
+        return True
+    return bool(runner.checks.statuses) and not runner.checks.why_not()
+
+
+async def await_dependents(
+    runner: AllocRunner, others: list[AllocRunner], is_leaving: Callable[[AllocRunner], bool]
+) -> None:
+    """Before a stop: wait for the end of the allocations that need this one and are stopped, too."""
+    name = runner.placed.group.name
+    first = [
+        each for each in others if is_leaving(each) and name in needs(each.placed.job, each.placed.group)
+    ]
+    limit_s = (
+        sum({each.placed.group.name: each.placed.group.stop_limit_ns for each in first}.values()) / NS_PER_S
+    )
+    await _until(lambda: all(each.done.is_set() for each in first), limit_s)
+
+
+async def _until(holds: Callable[[], bool], limit_s: float) -> None:
+    with suppress(TimeoutError):
+        async with asyncio.timeout(limit_s):
+            while not holds():  # noqa: ASYNC110 - rare and short, so runners need no event for each change
+                await asyncio.sleep(_POLL_S)
