@@ -17,7 +17,7 @@ from daemon.api.acl import POLICY_SELF
 from daemon.api.agent import STATUS_LEADER
 from daemon.api.base import Query
 from daemon.http import guard
-from daemon.http.bodies import BODY_BYTES_MAX, json_response, read_body
+from daemon.http.bodies import json_of, json_response, read_body
 from daemon.http.errors import HttpError, http_error, one_line
 from daemon.http.exchange import Exchange
 from daemon.http.listing import in_turns, listed
@@ -25,7 +25,6 @@ from daemon.http.route import PARAMETER, Router
 from daemon.http.routes import all_routes
 from daemon.http.web_page import is_page, page_response
 from daemon.model.errors import EncampError, InvalidInput, PermissionDenied
-from daemon.nomad_json.read import read_json
 from daemon.nomad_json.write import to_nomad
 from daemon.rpc.client import Client
 
@@ -72,8 +71,7 @@ class Api:
         try:
             await self._admit(exchange)
             if isinstance(connection, Request) and route.method != "GET" and not route.is_raw:
-                text = await read_body(connection, BODY_BYTES_MAX)
-                exchange.body = read_json(text) if text.strip() else None
+                exchange.body = json_of(await read_body(exchange))
             value = await (route.handler or translate)(exchange)
         except EncampError as error:
             raise http_error(error, PARAMETER.sub(lambda found: path[found[1]], route.missing)) from error
@@ -83,8 +81,8 @@ class Api:
             value = await in_turns(value, lambda each: msgspec.Raw(msgspec.json.encode(to_nomad(each))))
         response = value if isinstance(value, Response) else json_response(exchange, value)
         response.headers.update(exchange.headers)
-        if exchange.warnings:
-            response.headers["X-Encamp-Warnings"] = one_line("; ".join(exchange.warnings))
+        if warnings := exchange.all_warnings():
+            response.headers["X-Encamp-Warnings"] = one_line("; ".join(warnings))
         return response
 
     async def _admit(self, exchange: Exchange) -> None:

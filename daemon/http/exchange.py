@@ -12,11 +12,13 @@ import msgspec
 from starlette.requests import HTTPConnection
 from starlette.types import Receive
 
-from daemon.api.access import Principal
+from daemon.api.access import Entry, Principal
+from daemon.api.acl import ACL_CHECK, CheckRequest
 from daemon.api.base import Answer, Query, Request, Write
 from daemon.api.operation import Operation
 from daemon.http import parameters
 from daemon.http.errors import HttpError
+from daemon.http.noted import NotedBody, NotedQuery
 from daemon.http.route import Route
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import Unavailable
@@ -45,6 +47,9 @@ _CLIENT_OPTIONS = (
     "headers",
     "policyoverride",
 )
+#: clients send these with every request.
+_ANYWHERE = ("region", "namespace", "stale", "pretty")
+_IGNORED_MAX = 20
 
 
 class Exchange:
@@ -65,14 +70,41 @@ class Exchange:
         #: a Request, or a WebSocket.
         self.connection: Any = connection
         self.path = path
-        self.query = connection.query_params
+        self.query = NotedQuery(connection.query_params)
+        self.query.read |= {*_ANYWHERE, route.flag}
         self.token = parameters.token_of(connection.headers)
         #: the value of the JSON body; None if it is empty.
         self.body: Any = None
         #: about the request; they are sent with the answer.
         self.warnings: list[str] = []
         self.headers: dict[str, str] = {}
+        #: `check_caller` has passed: the request may be costly.
+        self.is_checked = False
         self._receive = receive
+        self._warnings_of_servers: list[str] = []
+
+    def all_warnings(self) -> list[str]:
+        """When the handler has ended: its warnings, those of the servers, and what it has not read of the request."""
+        unread = self.body.unread() if isinstance(self.body, NotedBody) else []
+        fields = [_unknown_field(key) for key in unread if key.lower() not in _CLIENT_OPTIONS]
+        ignored = [f"the parameter {name[:64]} has no effect on this route" for name in self.query.unread()]
+        return [*self.warnings, *self._warnings_of_servers, *(*fields, *ignored)[:_IGNORED_MAX]]
+
+    async def check_caller(self, region: str = "") -> None:
+        """Before costly work: raises PermissionDenied, unless the caller may call the route's operation at all."""
+        operation = self.route.operation
+        # a basic route answers callers who may not ask this
+        if operation is not None and self.caller.entry is not Entry.BASIC:
+            asked = CheckRequest(
+                operation=operation.name,
+                enforce=True,
+                region=region or self.query.get("region", ""),
+                allow_stale=self.route.method == "GET" and self.flag("stale"),
+                token=self.token,
+                on_behalf_of=self.caller,
+            )
+            await self.call(ACL_CHECK, asked)
+        self.is_checked = True
 
     def flag(self, name: str, *, default: bool = False) -> bool:
         """A query parameter that is true or false. Raises: HttpError."""
@@ -114,10 +146,11 @@ class Exchange:
                 if name := by_key.get(key.lower(), ""):
                     found[name] = from_nomad(value, fields[name][1], self.warnings, key)
                 elif value and key.lower() not in _CLIENT_OPTIONS:
-                    self.warnings.append(f"the unknown field {key[:64]} was ignored")
+                    self.warnings.append(_unknown_field(key))
         for name, (_, kind) in fields.items():
-            if name in self.query and kind in _FROM_QUERY:
-                found[name] = _FROM_QUERY[kind](self, name)
+            # a field that is named like a keyword of Python ends in an underscore
+            if kind in _FROM_QUERY and name not in self.path and name.rstrip("_") in self.query:
+                found[name] = _FROM_QUERY[kind](self, name.rstrip("_"))
         for name, value in self.path.items():
             outer, _, inner = name.partition(".")
             if inner and outer in found and getattr(found[outer], inner) != value:
@@ -128,7 +161,7 @@ class Exchange:
         """A request with these fields, the common parameters, the token and the client's address."""
         kind: Any = operation.request
         if issubclass(kind, Request):
-            common = parameters.common(self.query, is_read=issubclass(kind, Query))
+            common = parameters.common(self.connection.query_params, is_read=issubclass(kind, Query))
             fields = {
                 **common,
                 **fields,
@@ -153,6 +186,9 @@ class Exchange:
     async def ask(self, operation: Operation[Any, A], /, **fields: Any) -> A:
         """Call the agent; see `request`. The answer sets the index headers."""
         answer = await self.call(operation, self.request(operation, **fields))
+        if issubclass(operation.request, Query):
+            self.query.read |= {"index", "wait"}
+        self._warnings_of_servers += getattr(answer, "warnings", ())
         if isinstance(answer, Answer):
             self.headers = parameters.index_headers(answer, is_read=not operation.is_write)
         return answer
@@ -185,6 +221,10 @@ class Exchange:
     async def _gone(self) -> None:
         while (await self._receive())["type"] != "http.disconnect":
             pass
+
+
+def _unknown_field(key: str) -> str:
+    return f"the unknown field {key[:64]} was ignored"
 
 
 _FROM_QUERY: dict[Any, Callable[[Exchange, str], Any]] = {

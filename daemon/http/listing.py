@@ -43,6 +43,10 @@ async def listed(
     """
     text, size = exchange.query.get("filter", ""), exchange.number("per_page")
     is_reversed = exchange.flag("reverse")
+    exchange.query.read.add("prefix")
+    if "matches" in text:
+        # compiling regular expressions is costly
+        await exchange.check_caller()
     if "oldest_first" in operation.request.__struct_fields__:
         fields["oldest_first"] = fields.get("oldest_first", True) != is_reversed
         is_reversed = False

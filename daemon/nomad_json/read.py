@@ -62,9 +62,7 @@ def member(value: Any, key: str) -> Any:
         return None
     lower = key.lower()
     return (
-        value[key]
-        if key in value
-        else next((each for name, each in value.items() if name.lower() == lower), None)
+        value[key] if key in value else next((value[name] for name in value if name.lower() == lower), None)
     )
 
 

@@ -33,12 +33,14 @@ from daemon.api.access import (
     refuse,
     refuse_closed,
 )
+from daemon.api.acl import ACL_CHECK, CheckRequest
 from daemon.api.base import Request
 from daemon.api.catalog import OPERATIONS
 from daemon.api.operation import Operation
 from daemon.api.rights import Rights, needed
 from daemon.model.base import decode, encode
 from daemon.model.errors import Conflict, InvalidInput, NotFound
+from daemon.rpc.large import LARGE_BYTES, question
 from daemon.rpc.stream import Stream, splice
 from daemon.rpc.timeouts import ANSWER_S
 
@@ -236,6 +238,11 @@ class Dispatcher:
             may_be_http = peer.role in PASSES_HTTP and isinstance(operation.needs, Capable)
             if acl is None and not may_be_http:
                 admit(name, operation.needs, peer.role)
+            if len(body) > LARGE_BYTES and (asked := self._question(operation, body, peer)) is not None:
+                # the server that refuses the question records that
+                is_ours = False
+                await self.call(ACL_CHECK.name, encode(asked), peer, timeout_s)
+                is_ours = True
             request = decode(body, operation.request)
             call.caller = authenticate(peer, request)
             acl = self._judge(request, call, peer, acl)
@@ -251,6 +258,20 @@ class Dispatcher:
         if self.audit is not None:
             self.audit.end(request, call, None, answer)
         return answer
+
+    def _question(self, operation: Operation[Any, Any], body: bytes, peer: Caller) -> CheckRequest | None:
+        """What the servers must allow before a large request is decoded; None if the peer's role is enough."""
+        if peer.role in (Role.LOCAL, Role.SERVER):
+            return None
+        if not isinstance(operation.needs, Capable) and peer.role is not Role.STRANGER:
+            admit(operation.name, operation.needs, peer.role)
+            return None
+        asked = question(operation, body)
+        is_http = authenticate(peer, asked).role is Role.HTTP
+        if is_http or (self.acl is not None and (asked.token or peer.role is Role.GUEST)):
+            return asked
+        admit(operation.name, operation.needs, peer.role)
+        return None
 
     def _judge(self, request: Any, call: Call, peer: Caller, acl: Acl | None) -> Acl | None:
         """The ACLs, if they decide about the request once it is routed; otherwise the role is checked now."""

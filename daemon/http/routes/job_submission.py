@@ -16,13 +16,12 @@ from daemon.http.route import route
 from daemon.http.routes.jobs import registered
 from daemon.jobspec.parse import parse_job
 from daemon.model.errors import Conflict, InvalidInput
-from daemon.model.job import Job
 from daemon.nomad_json.job_input import knows_own_fields, read_job
 from daemon.nomad_json.parsed_job import parsed_json
 from daemon.nomad_json.read import member
 from daemon.nomad_json.write import time_text, to_nomad
 
-#: job files that are parsed at once; others wait.
+#: job files and large jobs that are parsed at once; others wait.
 _PARSING = asyncio.Semaphore(2)
 
 
@@ -48,7 +47,7 @@ async def parse(exchange: Exchange) -> dict[str, Any]:
 async def validate(exchange: Exchange) -> dict[str, Any]:
     """Check a job as registering it would. The status is 200 for an invalid job, too."""
     try:
-        answer = await exchange.ask(api.JOB_VALIDATE, **_submitted(exchange, needs_id=False))
+        answer = await exchange.ask(api.JOB_VALIDATE, **await _submitted(exchange, needs_id=False))
         problems, warnings = answer.validation_errors, answer.warnings
     except InvalidInput as error:
         problems, warnings = error.details.get("problems", [error.message]), ()
@@ -56,7 +55,7 @@ async def validate(exchange: Exchange) -> dict[str, Any]:
         "DriverConfigValidated": True,
         "ValidationErrors": problems or None,
         "Error": _listed(problems, "error"),
-        "Warnings": _listed(warnings, "warning"),
+        "Warnings": _listed([*exchange.warnings, *warnings], "warning"),
     }
 
 
@@ -64,7 +63,7 @@ async def validate(exchange: Exchange) -> dict[str, Any]:
 async def plan(exchange: Exchange) -> dict[str, Any]:
     """What registering a job would change, and what the scheduler would do."""
     with _as_nomad():
-        fields = _submitted(exchange, exchange.path["job.id"], "Job ID does not match")
+        fields = await _submitted(exchange, exchange.path["job.id"], "Job ID does not match")
         answer = await exchange.ask(api.JOB_PLAN, **fields, diff=bool(exchange.member("Diff", bool)))
     failed = {
         name: to_nomad(metric) | {"NodePool": answer.node_pool}
@@ -88,12 +87,12 @@ async def plan(exchange: Exchange) -> dict[str, Any]:
 async def register(exchange: Exchange) -> dict[str, Any]:
     """Create or change a job."""
     with _as_nomad():
-        fields = _submitted(exchange, exchange.path.get("job.id", ""), "Job ID does not match name")
+        fields = await _submitted(exchange, exchange.path.get("job.id", ""), "Job ID does not match name")
         answer = await exchange.ask(api.JOB_REGISTER, **exchange.given("Job") | fields)
     return registered(answer) | {"Warnings": _listed([*exchange.warnings, *answer.warnings], "warning")}
 
 
-def _submitted(
+async def _submitted(
     exchange: Exchange, id_: str = "", mismatch: str = "", *, needs_id: bool = True
 ) -> dict[str, Any]:
     """The fields of a request with the body's job. The query overrides the body, and that overrides the job."""
@@ -104,7 +103,12 @@ def _submitted(
         raise HttpError(400, "Job ID hasn't been provided")
     if id_ and member(data, "ID") != id_:
         raise HttpError(400, mismatch)
-    job: Job = read_job(data, exchange.warnings)
+    if exchange.is_checked:
+        # a large job takes seconds
+        async with _PARSING:
+            job = await asyncio.to_thread(read_job, data, exchange.warnings)
+    else:
+        job = read_job(data, exchange.warnings)
     region = exchange.query.get("region") or exchange.member("Region", str) or job.region
     return {
         "job": replace(job, region=region or "global"),

@@ -14,13 +14,14 @@ from starlette.websockets import WebSocketDisconnect
 
 from daemon.aio.scope import Scope
 from daemon.api.access import Caller, Capable, Role, admit
-from daemon.api.catalog import OPERATIONS
+from daemon.api.catalog import ACL_CHECK, OPERATIONS
 from daemon.http.exchange import Exchange
 from daemon.http.route import route
 from daemon.model.base import decode, encode
 from daemon.model.errors import NotFound, Unavailable
 from daemon.rpc.dispatch import Dispatcher
 from daemon.rpc.frames import MESSAGE_BYTES_MAX, RPC_ROUTE, Header, join_frame, split_frame
+from daemon.rpc.large import LARGE_BYTES, question
 from daemon.rpc.peer import Peer
 from daemon.rpc.stream import Stream, splice
 from daemon.rpc.timeouts import ANSWER_S
@@ -48,9 +49,12 @@ class Forwarder(Dispatcher):
             admit(name, operation.needs, Role.HTTP)
         if self._calls >= CALLS_MAX:
             raise Unavailable(f"a connection over HTTP has at most {CALLS_MAX} calls at once")
-        request = replace(decode(body, operation.request), on_behalf_of=self._exchange.caller)
         self._calls += 1
         try:
+            if len(body) > LARGE_BYTES:
+                asked = replace(question(operation, body), on_behalf_of=self._exchange.caller)
+                await self._exchange.call(ACL_CHECK, asked)
+            request = replace(decode(body, operation.request), on_behalf_of=self._exchange.caller)
             if stream is None:
                 return await client.call_raw(name, encode(request), timeout_s=min(timeout_s, ANSWER_S))
             async with client.stream(operation, request) as remote:

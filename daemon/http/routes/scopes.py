@@ -54,8 +54,7 @@ async def put_namespace(exchange: Exchange) -> Response:
     """Create or replace a namespace. Without `Restricted`, that setting stays."""
     spec, keeps = _spec(exchange, Namespace), member(exchange.body, "Restricted") is None
     with refusals_as(500):
-        answer = await exchange.ask(api.NAMESPACE_PUT, spec=spec, keeps_restricted=keeps)
-    exchange.warnings += answer.warnings
+        await exchange.ask(api.NAMESPACE_PUT, spec=spec, keeps_restricted=keeps)
     return Response()
 
 

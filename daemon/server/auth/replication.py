@@ -96,6 +96,8 @@ def is_shared_write(state: State, request: Any, call: Call) -> bool:
     if isinstance(request, api.LoginRequest | api.AuthUrlRequest | api.CompleteAuthRequest):
         method = state.acl.auth_methods.get(request.auth_method_name)
         return method is not None and method.is_global
+    if call.operation is api.ACL_CHECK and request.enforce:
+        return api.OPERATIONS.get(request.operation, call.operation).is_shared
     return call.operation.is_shared
 
 

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from daemon.aio.threads import in_thread
 from daemon.api import catalog as api
-from daemon.api.access import Capable
+from daemon.api.access import Capable, refuse
 from daemon.api.rights import needed, variable_name
 from daemon.model.acl import AclRole, Link, ParsedPolicy, Policy, PolicyStub, as_kind, check_name, check_text
 from daemon.model.capabilities import ALL, KIND_OF, KINDS
@@ -172,6 +172,9 @@ class PolicyEndpoints(Endpoints):
         """Whether the caller may call an operation or has a capability, and by which rule."""
         verdicts = []
         for asked, capability in _capabilities(request.operation):
+            if request.enforce and not call.rights.has_somewhere(capability):
+                why = f"it needs {needed(capability, '*')}, which {self._context.who(call)} lacks"
+                refuse(asked, why, capability=capability)
             kind = KIND_OF.get(capability, "")
             namespace = namespace_of(request.namespace)
             name = {
