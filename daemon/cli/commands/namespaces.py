@@ -133,7 +133,7 @@ def inspect(session: Session, name: str) -> None:
 @_name_argument
 @with_session
 def delete(session: Session, name: str) -> None:
-    """Delete a namespace that has no jobs, allocations, variables or volumes."""
+    """Delete a namespace with its ended jobs. It must have no other jobs, and no variables or volumes."""
     session.call(NAMESPACE_DELETE, name=name)
     session.console.line(f'Deleted namespace "{name}".')
 

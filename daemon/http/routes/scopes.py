@@ -44,7 +44,10 @@ async def _delete(exchange: Exchange) -> Response:
 serve(api.NAMESPACE_LIST, summary="The namespaces in which the caller has some right.", answer="namespaces")
 serve(api.NAMESPACE_GET, summary="One namespace.", answer="namespace", missing=_NO_NAMESPACE)
 serve(
-    api.NAMESPACE_DELETE, summary="Delete an empty namespace.", handler=_delete, missing="namespace not found"
+    api.NAMESPACE_DELETE,
+    summary="Delete a namespace with its ended jobs.",
+    handler=_delete,
+    missing="namespace not found",
 )
 
 

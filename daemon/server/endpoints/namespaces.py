@@ -54,7 +54,7 @@ class NamespaceEndpoints(Endpoints):
 
     @handles(api.NAMESPACE_DELETE)
     async def delete(self, request: api.NameWrite, call: Call) -> api.Empty:
-        """Delete an empty namespace. Raises: NotFound, Conflict, InvalidInput."""
+        """Delete a namespace with its ended jobs. Raises: NotFound, Conflict, InvalidInput."""
         command = NamespaceDelete(time_ns=self._context.clock.now_ns(), name=self._find(request.name).name)
         return api.Empty(index=(await self._context.propose(command)).index)
 

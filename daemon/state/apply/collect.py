@@ -7,6 +7,7 @@ An id that no longer exists is not an error.
 from __future__ import annotations
 
 from daemon.model.enums import ClientStatus, JobStatus, NodeStatus
+from daemon.model.job import Job
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.apply.jobs import purge_job
 from daemon.state.commands import Collect
@@ -56,7 +57,12 @@ def _collect_job(draft: Draft, key: tuple[str, str]) -> None:
     if any(version.version_tag for version in (job, *(draft.tables.old_versions.get(key) or ()))):
         draft.drop(f"{key[0]}/{key[1]}", "a version of the job has a tag, which keeps it")
         return
-    evals = draft.tables.evals_of_job(key)
+    purge_with_evaluations(draft, job)
+
+
+def purge_with_evaluations(draft: Draft, job: Job) -> None:
+    """Remove a job that has ended, and leave nothing of it."""
+    evals = draft.tables.evals_of_job(job.key)
     purge_job(draft, job)
     for evaluation in evals:
         draft.remove_eval(evaluation)

@@ -6,8 +6,10 @@ from msgspec.structs import replace
 
 from daemon.model.enums import JobStatus
 from daemon.model.errors import Conflict, EncampError, InvalidInput
+from daemon.model.job import Job
 from daemon.model.scheduler_config import ALGORITHMS, QUARANTINE_MODES, QuarantineConfig
 from daemon.model.scopes import BUILT_IN_POOLS, DEFAULT
+from daemon.state.apply.collect import purge_with_evaluations
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.apply.intentions import forget_intentions
 from daemon.state.apply.nodes import lock_out
@@ -21,6 +23,8 @@ from daemon.state.commands import (
     SchedulerConfigSet,
 )
 from daemon.state.scopes import Scopes
+
+_TAKES_ENDED_JOBS_SINCE = 4
 
 
 @applies(SchedulerConfigSet)
@@ -55,7 +59,7 @@ def apply_namespace(draft: Draft, command: NamespaceUpsert) -> None:
 
 @applies(NamespaceDelete)
 def apply_namespace_delete(draft: Draft, command: NamespaceDelete) -> None:
-    """Remove a namespace that nothing is in. Whoever gets the name next would inherit what was left."""
+    """Remove a namespace with its ended jobs, if nothing else is in it. The next one of that name would inherit it."""
     name, tables = command.name, draft.tables
     if name == DEFAULT:
         # programs match on these words, and on "non-terminal jobs"
@@ -64,10 +68,13 @@ def apply_namespace_delete(draft: Draft, command: NamespaceDelete) -> None:
         )
         return
     jobs = [job for job in tables.jobs.values() if job.namespace == name]
+    ended = sorted((job for job in jobs if job.status == JobStatus.DEAD), key=lambda job: job.id)
+    takes_ended = tables.feature_level >= _TAKES_ENDED_JOBS_SINCE
+    stopping = [job.id for job in ended if takes_ended and _has_tasks(draft, job)]
     contents = {
         "non-terminal jobs": [job.id for job in jobs if job.status != JobStatus.DEAD],
-        "ended jobs": [job.id for job in jobs if job.status == JobStatus.DEAD],
-        "allocations of jobs": [] if jobs else tables.allocs.job_ids_in(name),
+        "ended jobs": [] if takes_ended else [job.id for job in ended],
+        "allocations of jobs": stopping if jobs else tables.allocs.job_ids_in(name),
         "variables": [each.path for each in tables.variables.values() if each.namespace == name],
         "volumes": [each.name for each in tables.volumes.values() if each.namespace == name],
         "CSI volumes": [each.id for each in tables.csi_volumes.values() if each.namespace == name],
@@ -82,12 +89,18 @@ def apply_namespace_delete(draft: Draft, command: NamespaceDelete) -> None:
             reason="namespace_has_allocs" if contents["allocations of jobs"] else "",
         )
     elif draft.remove(draft.tables.namespaces, name):
+        for job in ended:
+            purge_with_evaluations(draft, job)
         forget_namespace(draft, name)
         forget_intentions(draft, name)
         for key in sorted(each.key for each in tables.rollouts.values() if each.namespace == name):
             draft.remove(tables.rollouts, key)
     else:
         draft.drop(name, "there is no such namespace")
+
+
+def _has_tasks(draft: Draft, job: Job) -> bool:
+    return any(not alloc.client_terminal for alloc in draft.tables.allocs.by_job(job.key, brief=True))
 
 
 @applies(NodePoolUpsert)
