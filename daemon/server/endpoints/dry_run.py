@@ -13,7 +13,8 @@ from daemon.model.enums import Trigger
 from daemon.model.job import Job
 from daemon.model.plan import Attempt
 from daemon.scheduler.reconcile.run_limits import limited
-from daemon.server.context import ServerContext
+from daemon.server.context import ServerContext, is_parent
+from daemon.server.launches.periodic import fresh
 from daemon.server.leader import Leader
 from daemon.server.why.job import explained
 from daemon.state.job_versions import as_launched, same_spec
@@ -27,8 +28,14 @@ class DryRunner:
         self._leader = leader
 
     async def run(self, job: Job) -> tuple[Attempt, dict[str, tuple[str, ...]]]:
-        """The attempt that would follow the registration of `job`, and plain words for what would not fit."""
+        """The attempt that would follow the registration of `job`, and plain words for what would not fit.
+
+        For a periodic or parameterized job, it is the attempt of one launch.
+        """
         state = self._context.state
+        if is_parent(job):
+            launch = fresh(job, f"{job.id}/launch-{self._context.ids.new()[:8]}", job.submit_time_ns)
+            job = msgspec.structs.replace(launch, periodic=None, parameterized_job=None)
         before = state.job(job.namespace, job.id)
         future = _registered(job, before, state.index + 1)
         evaluation = msgspec.structs.replace(

@@ -15,12 +15,10 @@ from daemon.jobspec.rules.dependencies import cycle, cycle_text
 from daemon.jobspec.rules.problem import Problem
 from daemon.jobspec.validate import JOB_COUNT_MAX, PRIORITY_MAX, SoundJobs, validate_job
 from daemon.model.alloc import DesiredTransition
-from daemon.model.annotation import GroupAnnotation
 from daemon.model.defaults import canonicalize
 from daemon.model.enums import Trigger
 from daemon.model.errors import InvalidInput, NotFound
 from daemon.model.job import SUBMITTER_SINCE, Job, JobSource, TaskGroup
-from daemon.model.metrics import AllocMetric
 from daemon.model.rollout import for_region
 from daemon.model.round_trip import spelled_as, with_own_fields, without_nomad_only
 from daemon.model.vault import VaultSettings
@@ -229,15 +227,14 @@ class JobEndpoints:
             return api.JobPlanResponse(
                 index=state.index, diff=diff, job_modify_index=before.job_modify_index if before else 0
             )
-        annotations: dict[str, GroupAnnotation] = {}
-        failed: dict[str, AllocMetric] = {}
-        explanations: dict[str, tuple[str, ...]] = {}
         # with thousands of groups this takes seconds, and the event loop of a leader must not block for so long
         comparing = asyncio.ensure_future(in_thread(diff_jobs, before, job)) if request.diff else None
         try:
-            if not is_parent(job):  # a parent places nothing itself
-                attempt, explanations = await self._dry_runner.run(job)
-                annotations, failed = attempt.plan.annotations, attempt.evaluation.failed_tg_allocs
+            attempt, explanations = await self._dry_runner.run(job)
+            failed = attempt.evaluation.failed_tg_allocs
+            # a launch is no change, if the job is launched like this already
+            is_known = is_parent(job) and before is not None and same_spec(before, job)
+            annotations = {} if is_known else attempt.plan.annotations
             diff = annotate(await comparing, annotations) if comparing is not None else None
         finally:
             if comparing is not None:
