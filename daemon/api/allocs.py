@@ -66,6 +66,8 @@ class AllocStopRequest(Write, frozen=True, kw_only=True):
 
     id: str
     no_shutdown_delay: bool = False
+    #: of a batch job: the replacement counts as an attempt of its `reschedule` block, and there is none without one.
+    reschedule: bool = False
 
 
 class AllocRestartRequest(Write, frozen=True, kw_only=True):

@@ -62,7 +62,11 @@ async def allocation(exchange: Exchange) -> dict[str, Any]:
     return alloc_json(answer.allocation, answer.job)
 
 
-serve(ALLOC_STOP, summary="Stop an allocation; the scheduler replaces it.", missing="allocation not found")
+serve(
+    ALLOC_STOP,
+    summary="Stop an allocation; the scheduler replaces it. With `reschedule`, a batch job needs an attempt for that.",
+    missing="allocation not found",
+)
 
 
 @route(EVAL_LIST)

@@ -22,6 +22,7 @@ from daemon.scheduler.reconcile.names import NameIndex
 from daemon.scheduler.reconcile.once import without_outdated
 from daemon.scheduler.reconcile.reconnect import settle
 from daemon.scheduler.reconcile.stop_reasons import (
+    ASKED,
     MIGRATING,
     NODE_LOST,
     NOT_NEEDED,
@@ -202,6 +203,10 @@ class GroupPass(GroupFacts):
             decision.migrated += 1
             if alloc.desired_transition.migrate_disable_placement:
                 decision.stops.append(Stop(alloc, MIGRATING))
+            elif self.job.batch and alloc.desired_transition.reschedule:
+                decision.replacements.append(
+                    Replace(alloc.index, alloc, tied=True, reschedule=True, description=ASKED)
+                )
             elif node is not None and (node.draining or node.ready):
                 # not urgent: it stops when there is room for its replacement
                 decision.replacements.append(Replace(alloc.index, alloc, tied=True, description=MIGRATING))

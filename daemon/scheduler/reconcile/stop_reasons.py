@@ -13,6 +13,6 @@ UPDATED = "it is replaced because of an update of the job"
 TAKEN_OVER = "a promoted canary has replaced it"
 NOT_PROMOTED = "it is a canary of a deployment that has ended without promotion"
 CANARY_MOVED = "it is a canary on a draining node; a new canary replaces it"
+ASKED = "a stop was requested"
 #: only for system jobs.
 NOT_TARGETED = "the job does not target this node any more"
-ASKED = "a stop was requested"

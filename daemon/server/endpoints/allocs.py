@@ -9,9 +9,11 @@ import msgspec
 
 from daemon.api import catalog as api
 from daemon.model.alloc import Allocation, DesiredTransition
-from daemon.model.enums import Trigger
+from daemon.model.enums import JobType, Trigger
 from daemon.model.errors import NotFound
+from daemon.model.job import Job
 from daemon.rpc.dispatch import Call, handles
+from daemon.scheduler.reconcile.reschedule import due_at_ns
 from daemon.server.endpoints.base import Endpoints
 from daemon.server.queries import blocking, check_namespace, find, in_list, listed, page
 from daemon.state.allocs.newest import Found, Wanted, index_of_key
@@ -87,18 +89,27 @@ class AllocEndpoints(Endpoints):
             )
         evaluation = self._context.evaluation(job, Trigger.ALLOC_STOP)
         is_known = self._context.state.feature_level >= DesiredTransition.newer["by_user"]
+        now_ns = self._context.clock.now_ns()
+        by_policy = request.reschedule and job.type == JobType.BATCH
+        transition = DesiredTransition(
+            migrate=True,
+            reschedule=by_policy,
+            migrate_disable_placement=by_policy and not _has_attempt(job, alloc, now_ns),
+            no_shutdown_delay=request.no_shutdown_delay,
+            by_user=is_known,
+        )
         changes = await self._context.propose(
-            AllocTransition(
-                time_ns=self._context.clock.now_ns(),
-                transitions={
-                    alloc.id: DesiredTransition(
-                        migrate=True, no_shutdown_delay=request.no_shutdown_delay, by_user=is_known
-                    )
-                },
-                evaluations=(evaluation,),
-            )
+            AllocTransition(time_ns=now_ns, transitions={alloc.id: transition}, evaluations=(evaluation,))
         )
         return api.EvalIdResponse(index=changes.index, eval_id=evaluation.id, eval_create_index=changes.index)
+
+
+def _has_attempt(job: Job, alloc: Allocation, now_ns: int) -> bool:
+    """Whether the allocation would be replaced, if it failed now."""
+    group = job.group(alloc.task_group)
+    failed = msgspec.structs.replace(alloc, modify_time_ns=now_ns, task_states={})
+    policy = group.reschedule_policy if group is not None else None
+    return policy is not None and due_at_ns(failed, policy) is not None
 
 
 def _wanted(request: api.AllocListRequest, call: Call) -> Wanted:
