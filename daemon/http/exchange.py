@@ -82,6 +82,7 @@ class Exchange:
         self.is_checked = False
         self._receive = receive
         self._warnings_of_servers: list[str] = []
+        self._given: dict[str, Any] = {}
 
     def all_warnings(self) -> list[str]:
         """When the handler has ended: its warnings, those of the servers, and what it has not read of the request."""
@@ -155,11 +156,17 @@ class Exchange:
             outer, _, inner = name.partition(".")
             if inner and outer in found and getattr(found[outer], inner) != value:
                 raise HttpError(400, f"the {inner} in the body does not match the one in the path")
+        self._given = found
         return found | {name: value for name, value in self.path.items() if name in fields}
 
     def request(self, operation: Operation[Q, Any], /, **fields: Any) -> Q:
         """A request with these fields, the common parameters, the token and the client's address."""
         kind: Any = operation.request
+        if operation is self.route.operation:
+            # the route or its path decides about some fields
+            replaced = (name for name, value in self._given.items() if fields.get(name, value) != value)
+            self.warnings += (f"the field {own_fields(kind)[name][0]} was ignored" for name in replaced)
+            self._given = {}
         if issubclass(kind, Request):
             common = parameters.common(self.connection.query_params, is_read=issubclass(kind, Query))
             fields = {
@@ -185,8 +192,15 @@ class Exchange:
 
     async def ask(self, operation: Operation[Any, A], /, **fields: Any) -> A:
         """Call the agent; see `request`. The answer sets the index headers."""
-        answer = await self.call(operation, self.request(operation, **fields))
-        if issubclass(operation.request, Query):
+        request, loop = self.request(operation, **fields), asyncio.get_running_loop()
+        began_s = loop.time()
+        answer = await self.call(operation, request)
+        # some operations never wait, and a client that repeats such a request at once must learn why
+        if isinstance(request, Query) and (
+            not request.min_query_index
+            or getattr(answer, "index", 0) > request.min_query_index
+            or loop.time() - began_s >= min(1.0, _wait_s(request) / 2)
+        ):
             self.query.read |= {"index", "wait"}
         self._warnings_of_servers += getattr(answer, "warnings", ())
         if isinstance(answer, Answer):
@@ -202,8 +216,9 @@ class Exchange:
         """Send a request to the agent. One that waits for a change is cancelled when the client goes."""
         if not (isinstance(request, Query) and request.min_query_index):
             return await self.client.call(operation, request, timeout_s=CALL_S)
-        wait_s = min(request.max_query_time_ns or _WAIT_MAX_NS, _WAIT_MAX_NS) / NS_PER_S
-        asking = asyncio.ensure_future(self.client.call(operation, request, timeout_s=CALL_S + wait_s))
+        asking = asyncio.ensure_future(
+            self.client.call(operation, request, timeout_s=CALL_S + _wait_s(request))
+        )
         leaving = asyncio.ensure_future(self._gone())
         try:
             await asyncio.wait([asking, leaving], return_when=asyncio.FIRST_COMPLETED)
@@ -221,6 +236,10 @@ class Exchange:
     async def _gone(self) -> None:
         while (await self._receive())["type"] != "http.disconnect":
             pass
+
+
+def _wait_s(request: Query) -> float:
+    return min(request.max_query_time_ns or _WAIT_MAX_NS, _WAIT_MAX_NS) / NS_PER_S
 
 
 def _unknown_field(key: str) -> str:

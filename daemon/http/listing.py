@@ -43,7 +43,9 @@ async def listed(
     """
     text, size = exchange.query.get("filter", ""), exchange.number("per_page")
     is_reversed = exchange.flag("reverse")
-    exchange.query.read.add("prefix")
+    # the servers do not select among the instances of a service, job or allocation
+    if field != "instances":
+        exchange.query.read.add("prefix")
     if "matches" in text:
         # compiling regular expressions is costly
         await exchange.check_caller()
