@@ -26,6 +26,7 @@ from plugins.hosts.calls import LOAD_S, Description, DriverFacts
 from plugins.hosts.deadline import EXTENDED_MAX
 from plugins.hosts.process import PluginProcess
 from plugins.hosts.schema import ANYTHING
+from plugins.loops import keep_running
 from plugins.private import private_directory
 
 T = TypeVar("T")
@@ -170,7 +171,9 @@ class Hosts:
         process = PluginProcess(name, value, self._logger.getChild(name), answers.handle)
 
         async def own() -> None:
-            self._owners.append(asyncio.create_task(process.run(), name=f"plugin {name}"))
+            self._owners.append(
+                asyncio.create_task(keep_running("plugin", process.run, of=name), name=f"plugin {name}")
+            )
 
         self.wait_for(own(), _STOP_S)
         return HostedPlugin(self, process, answers, self._read(name))

@@ -22,6 +22,7 @@ import msgspec
 
 from plugins import openfiles
 from plugins.common import DriverError
+from plugins.loops import keep_running
 from plugins.supervisor import launch, protocol
 from plugins.supervisor.kernel import read_stat
 from plugins.supervisor.link import Failure, Link, LinkLost, error_of
@@ -104,7 +105,9 @@ class Keeper:
 
     def go_on(self) -> None:
         """Keep the connection from now on: reconnect, or start another supervisor, whenever it is lost."""
-        self._main = asyncio.create_task(self._keep(), name=f"supervisor-keeper {self.directory}")
+        self._main = asyncio.create_task(
+            keep_running("supervisor", self._keep), name=f"supervisor-keeper {self.directory}"
+        )
 
     async def rest(self) -> None:
         """Stop keeping the connection: do nothing when it is lost."""
@@ -197,12 +200,7 @@ class Keeper:
         while True:
             link = self.link
             assert link is not None
-            was_idle = False
-            try:
-                was_idle = await self._serve(link)
-            except Exception:
-                # without this task, all callers would wait for ever; so a defect only ends the connection
-                self.logger.exception("internal error while watching the supervisor of %s", self.directory)
+            was_idle = await self._serve(link)
             link.close()
             self.ready.clear()
             if was_idle:
