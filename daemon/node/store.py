@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import os
 import queue
 import sqlite3
 import threading
@@ -47,6 +48,7 @@ CREATE TABLE IF NOT EXISTS csi_mounts (id TEXT PRIMARY KEY, data BLOB NOT NULL, 
 """
 _WRITES_MAX = 10_000
 _RETRY_S = 1.0
+_RESERVE_BYTES = 256 << 10
 
 Statement = tuple[str, tuple[Any, ...]]
 T = TypeVar("T")
@@ -104,7 +106,7 @@ class NodeStore:
         self._path.parent.mkdir(parents=True, exist_ok=True)
         private_database(self._path)
         try:
-            connection = self._connect()
+            connection = self._connect_with_reserve()
         except sqlite3.DatabaseError as error:
             if is_disk_full(error, self._path.parent, opening=True):
                 raise Unavailable(
@@ -119,6 +121,18 @@ class NodeStore:
             ) from error
         self._thread = threading.Thread(target=self._write_all, args=(connection,), name="encamp-node-store")
         self._thread.start()
+
+    def _connect_with_reserve(self) -> sqlite3.Connection:
+        """Opening needs some space, which a file keeps free: an agent that cannot start would lose its tasks."""
+        reserve = self._path.with_name("reserve")
+        try:
+            connection = self._connect()
+        except sqlite3.DatabaseError:
+            reserve.unlink(missing_ok=True)
+            connection = self._connect()
+        with suppress(OSError), open(os.open(reserve, os.O_WRONLY | os.O_CREAT, 0o600), "wb") as file:
+            os.posix_fallocate(file.fileno(), 0, _RESERVE_BYTES)
+        return connection
 
     def _connect(self) -> sqlite3.Connection:
         connection = self._file()
@@ -140,7 +154,9 @@ class NodeStore:
 
     def _file(self) -> sqlite3.Connection:
         """A new connection to the file."""
-        return sqlite3.connect(self._path, isolation_level=None, check_same_thread=False)
+        # unix-excl keeps the WAL's index on the heap. In a mapped file, a full disk would kill the agent with SIGBUS
+        uri = f"{self._path.absolute().as_uri()}?vfs=unix-excl"
+        return sqlite3.connect(uri, uri=True, isolation_level=None, check_same_thread=False)
 
     async def load(self) -> list[Stored]:
         """All allocations, oldest first. Raises Unavailable when a row is damaged."""

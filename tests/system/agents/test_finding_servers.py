@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 import sqlite3
 from contextlib import closing
 from pathlib import Path
@@ -23,7 +24,13 @@ def test_the_servers_that_are_left_are_found(tmp_path: Path) -> None:
     file.write_text(text.replace(others, ""))
 
     def known() -> bool:
-        with closing(sqlite3.connect(node.place / "data" / "client" / "state.db")) as connection:
+        # a copy, because the agent holds the only lock
+        copy = node.place / "copy"
+        shutil.rmtree(copy, ignore_errors=True)
+        copy.mkdir()
+        for file in node.place.glob("data/client/state.db*"):
+            shutil.copy(file, copy)
+        with closing(sqlite3.connect(copy / "state.db")) as connection:
             rows = connection.execute("SELECT data FROM servers").fetchall()
         return bool(rows) and all(each.address.encode() in rows[0][0] for each in cluster.servers.values())
 

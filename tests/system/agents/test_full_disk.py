@@ -119,3 +119,9 @@ def test_tasks_end_start_and_change_on_a_full_disk(node_disk: Disk, make_agent: 
         assert [each["ID"] for each in agent.running(name)] == [ids[name]]
     assert pid_of(agent, "stays") == pids["stays"] and psutil.pid_exists(pids["stays"])
     assert "internal error" not in agent.tail()
+
+    agent.stop()
+    node_disk.fill()
+    agent.start()
+    os.kill(pids["stays"], signal.SIGKILL)
+    wait_for("the new agent to report the end", lambda: "Signal: 9" in told("stays"), 60, detail=agent.tail)
