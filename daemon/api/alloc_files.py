@@ -67,6 +67,8 @@ class LogsRequest(Query, frozen=True, kw_only=True):
     lines: int | None = None
     #: skip most of what was written before this time.
     since_ns: int = 0
+    #: resume in this rotated file: with `offset`, the place that a frame has named. Older nodes ignore it.
+    file: str = ""
 
 
 class ExecRequest(Query, frozen=True, kw_only=True):

@@ -64,13 +64,17 @@ async def stream(exchange: Exchange) -> Response:
 
 @route(FS_LOGS, missing=UNKNOWN_ALLOCATION)
 async def logs(exchange: Exchange) -> Response:
-    """The stdout or stderr (`type`) of a `task`, in frames or `plain`. Only in encamp: `timed` adds `Times`."""
+    """The stdout or stderr (`type`) of a `task`, in frames or `plain`. Only in encamp: `timed` and `file`."""
     task, kind = exchange.query.get("task"), exchange.query.get("type")
     if not task:
         raise HttpError(400, "must provide task name")
     if kind not in ("stdout", "stderr"):
         raise HttpError(400, "must provide log type (stdout/stderr)")
     fields = {"task": task, "type": kind, "follow": exchange.flag("follow"), **_start(exchange)}
+    if file := exchange.query.get("file"):
+        if fields["origin"] != "start":
+            raise HttpError(400, "with file, the offset counts from the start of that file")
+        fields["file"] = file
     return await _sent(exchange, FS_LOGS, exchange.flag("plain"), timed=exchange.flag("timed"), **fields)
 
 

@@ -80,6 +80,23 @@ class LogReader:
                 return
             at = max(0, at - size)
 
+    def resume(self, file: str, offset: int) -> bool:
+        """Move to the place that a frame has named. False: that file is gone, and the next one is read.
+
+        Raises: InvalidInput.
+        """
+        match = self._pattern.match(file.removeprefix("alloc/logs/"))
+        if match is None or offset < 0:
+            raise InvalidInput(
+                f"file and offset must be those of a frame, such as alloc/logs/{self._prefix}.0"
+            )
+        index = int(match.group(1)[:18])
+        if not self._open(index):
+            self._index = index - 1
+            return False
+        self._at = min(offset, os.fstat(self._fd).st_size)
+        return True
+
     def seek_lines(self, count: int) -> None:
         """Move to the beginning of the last lines. It looks at TAIL_BYTES_MAX at most."""
         left, is_end = TAIL_BYTES_MAX, True
@@ -187,7 +204,10 @@ async def stream_logs(
 ) -> None:
     """Send the log. With `follow`, the stream ends when `ended()` is true and all data is sent."""
     try:
-        if request.lines is not None:
+        is_kept = True
+        if request.file:
+            is_kept = await in_thread(reader.resume, request.file, request.offset)
+        elif request.lines is not None:
             await in_thread(reader.seek_lines, max(0, request.lines))
         else:
             await in_thread(reader.seek, request.offset, request.origin)
@@ -195,6 +215,8 @@ async def stream_logs(
             await in_thread(reader.skip_to, request.since_ns)
         if request.framed:
             await stream.send(b"")
+            if not is_kept:
+                await stream.send(encode(FileFrame(file=request.file, file_event="file deleted")))
         is_idle = False
         while True:
             is_over = ended()

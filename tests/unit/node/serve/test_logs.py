@@ -10,7 +10,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from daemon.api.alloc_files import LogsRequest
+from daemon.api.alloc_files import FileFrame, LogsRequest
+from daemon.model.base import decode
 from daemon.model.errors import InvalidInput
 from daemon.node.runner.last_lines import readable
 from daemon.node.serve.files import stream_file
@@ -162,3 +163,18 @@ async def test_a_followed_file_that_is_truncated_begins_anew(tmp_path):
     await until(lambda: stream.data == b"long textnew")
     over.set()
     await asyncio.wait_for(following, 5)
+
+
+async def test_a_log_is_resumed_at_the_place_of_a_frame_after_a_rotation(tmp_path):
+    async def resumed(number):
+        stream, sent = MemoryStream(), []
+        stream.send = lambda data: asyncio.sleep(0, sent.append(data))
+        request = LogsRequest(id="a", task="t", file=f"alloc/logs/web.stdout.{number}", offset=2, framed=True)
+        await stream_logs(LogReader(tmp_path, "web", "stdout"), stream, request, lambda: True)
+        return [frame.data or frame.file_event for frame in (decode(each, FileFrame) for each in sent[1:])]
+
+    write(tmp_path, b"abc", b"def", b"ghi", first=4)
+    assert await resumed(5) == [b"f", b"ghi"]
+    assert await resumed(2) == ["file deleted", b"abc", b"def", b"ghi"]
+    with pytest.raises(InvalidInput, match="those of a frame"):
+        await resumed("0/../../secret")
