@@ -11,7 +11,7 @@ from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
 from daemon.model.login import AuthMethodStub, BindingRule
 from daemon.model.node import Node
-from daemon.model.scopes import NodePool
+from daemon.model.scopes import Namespace, NodePool
 from daemon.model.service import ServiceInstance
 from daemon.model.variable import VariableStub
 from daemon.model.volume import DynamicVolume
@@ -24,6 +24,7 @@ PAYLOADS: dict[str, tuple[str, type[Wire]]] = {
     "Allocation": ("Allocation", Allocation),
     "Service": ("Service", ServiceInstance),
     "Node": ("Node", Node),
+    "Namespace": ("Namespace", Namespace),
     "NodePool": ("NodePool", NodePool),
     "HostVolume": ("Volume", DynamicVolume),
     "Variable": ("Metadata", VariableStub),

@@ -1,7 +1,7 @@
 """The event stream.
 
 Theory: a stream outlasts the server that it was opened to. This process subscribes again where it left off, and sends
-heartbeats meanwhile. The stream ends when the client has lost the right to it, or would miss events.
+heartbeats meanwhile. If the client has lost the right to the stream, or would miss events, a last line says so.
 """
 
 from __future__ import annotations
@@ -55,6 +55,7 @@ class _Subscription:
         self._topics = topics
         self._index = exchange.number("index")
         self._has_begun = False
+        self._is_of_services = {topic.partition(":")[0] for topic in topics} == {"Service"}
 
     async def lines(self) -> Chunks:
         while True:
@@ -66,6 +67,8 @@ class _Subscription:
                 if not self._has_begun:
                     raise
                 if isinstance(error, PermissionDenied | Conflict | InvalidInput):
+                    # Nomad's clients take a line without events for a heartbeat
+                    yield msgspec.json.encode({"Error": error.message}) + b"\n"
                     return
                 yield HEARTBEAT
             await asyncio.sleep(AGAIN_S)
@@ -79,7 +82,7 @@ class _Subscription:
         except TimeoutError:
             raise DeadlineExceeded(f"the server has sent nothing for {SILENCE_S:g} s") from None
         except NotFound:
-            if {topic.partition(":")[0] for topic in self._topics} != {"Service"}:
+            if not self._is_of_services:
                 raise
             yield self._line(await self._services_changed())
 
@@ -95,5 +98,9 @@ class _Subscription:
         )
 
     def _line(self, batch: EventBatch) -> bytes:
+        if not (self._has_begun or batch.events) and 0 < self._index < batch.next_index:
+            self._exchange.warnings.append(
+                f"the events before index {batch.next_index} are no longer kept: read the state again"
+            )
         self._index, self._has_begun = batch.next_index, True
         return msgspec.json.encode(batch_json(batch)) + b"\n"

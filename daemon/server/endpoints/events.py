@@ -162,6 +162,9 @@ class _Reader:
 
     def _may_see(self, capability: str, found: Found) -> bool:
         rights = self._call.rights
+        if capability == "self:read":
+            # as in the list of namespaces
+            return rights.has_any(found.key)
         if capability == "list-variables":
             return rights.has_variable(capability, found.namespace, found.key, found.make().jobs)
         return rights.has(capability, found.key if capability == "read-node-pool" else found.namespace)

@@ -176,6 +176,7 @@ TOPICS = {
     "Allocation": Topic("read-job", _allocations),
     "Service": Topic("read-services", _services),
     "Node": Topic("node:read", _nodes),
+    "Namespace": Topic("self:read", _plain("Namespace", "namespaces", "name")),
     "NodePool": Topic("read-node-pool", _plain("NodePool", "node_pools", "name")),
     "HostVolume": Topic(
         "host-volume-read",

@@ -126,7 +126,15 @@ class LeaderRouter:
             return answer
 
     async def _route_stream(self, request: Any, call: Call) -> bytes | None:
-        if call.operation.kind is Kind.LOCAL_READ or _may_be_stale(call.operation, request):
+        # only the leader can tell an index that the cluster has not reached from one that this server still lacks
+        is_ahead = (
+            call.operation is api.EVENT_SUBSCRIBE
+            and not request.is_resumed
+            and request.index - 1 > self._log.state.index
+        )
+        if not is_ahead and (
+            call.operation.kind is Kind.LOCAL_READ or _may_be_stale(call.operation, request)
+        ):
             return None
         if self._log.is_leader:
             return await self._as_leader(call.operation, request)

@@ -24,6 +24,7 @@ V = TypeVar("V")
 #: the tables whose rows are in `Changes.pairs`, besides services.
 _WITH_EVENTS = frozenset(
     [
+        "namespaces",
         "node_pools",
         "volumes",
         "variables",

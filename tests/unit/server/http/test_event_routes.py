@@ -9,10 +9,11 @@ from daemon.api import catalog as api
 from daemon.api.access import Role
 from daemon.model.enums import ClientStatus
 from daemon.model.errors import NotFound, Unavailable
-from daemon.model.scopes import NodePool
+from daemon.model.scopes import Namespace, NodePool
 from daemon.model.service import Health, Service
 from daemon.server.events.catalog import TOPICS
 from tests.support.aclkit import add_node, everything_in, new_token, populate, put_policy, token_for
+from tests.support.clusterkit import MemoryWire, Network, until
 from tests.support.httpkit import HttpKit
 from tests.support.serverkit import cancelled, make_job
 from tests.support.servicekit import instance, new_node, offer
@@ -150,7 +151,11 @@ async def test_a_stream_goes_on_after_a_failover_and_ends_if_it_would_miss_event
         for name in "cde":
             await kit.run(make_job(name))
         way.error = None
-        assert not await stream.news() and stream.task.done()
+        await asyncio.wait([stream.task], timeout=5)
+        assert stream.task.done() and "no longer kept" in json.loads(stream.lines[-2])["Error"]
+    for index, has_gap in ((1, True), (kit.server.context.state.index, False)):
+        answer = await HttpKit(kit).send("HEAD", f"/v1/event/stream?index={index}")
+        assert ("no longer kept" in answer.headers.get("x-encamp-warnings", "")) == has_gap
     async with watching(HttpKit(kit), "topic=Job&index=1") as stream:
         await kit.run(make_job("f"))
         assert (await stream.news())[-1]["Key"] == "f", "an index that is too old means the oldest event"
@@ -190,3 +195,35 @@ async def test_a_proxy_without_a_token_hears_of_every_change_and_of_nothing_else
             "the loss of the node", lambda: not list(kit.server.context.state.services.names()), 600
         )
         assert types(await stream.news()) == ["ServiceDeregistration"]
+
+
+async def test_a_server_that_lags_sends_no_event_from_before_the_index(monkeypatch):
+    network = Network()
+    hosts = await network.three()
+    leader = await network.leader()
+    follower = next(each for each in hosts if each is not leader)
+    await until("the feature level", lambda: follower.log.state.feature_level > 2)
+    with monkeypatch.context() as lagging:
+        lagging.setattr(
+            MemoryWire,
+            "send",
+            lambda wire, to, message, send=MemoryWire.send: to == follower.id or send(wire, to, message),
+        )
+        seen = await leader.call(api.JOB_REGISTER, api.JobRegisterRequest(job=make_job("old")))
+        assert follower.log.state.index < seen.index
+        async with watching(HttpKit(follower), f"topic=Job&index={leader.log.state.index + 1}") as stream:
+            lagging.undo()
+            await leader.call(api.JOB_REGISTER, api.JobRegisterRequest(job=make_job("new")))
+            await until("the follower", lambda: follower.log.state.job("default", "new"))
+            assert registered(await stream.news()) == ["new"]
+    await network.close()
+
+
+async def test_a_team_sees_the_events_of_its_namespace_only(guarded):
+    token = (await token_for(guarded, "team", everything_in("ours"))).secret_id
+    async with watching(HttpKit(guarded, Role.HTTP), "topic=Namespace", token) as stream:
+        for name in ("ours", "theirs"):
+            await guarded.call(api.NAMESPACE_PUT, api.NamespacePutRequest(spec=Namespace(name=name)))
+            await guarded.call(api.NAMESPACE_DELETE, api.NameWrite(name=name))
+        found = [(each["Type"], each["Payload"]["Namespace"]["Name"]) for each in await stream.news()]
+    assert found == [("NamespaceUpserted", "ours"), ("NamespaceDeleted", "ours")]
