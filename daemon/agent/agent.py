@@ -119,7 +119,9 @@ class Agent:
         self._take_data_dir()
         self._keys = load_keys(self.config, self.data_dir)
         self._dispatcher.add(
-            AgentEndpoints(self._describe, self._telemetry.gather, self._monitor, self._http.page_url)
+            AgentEndpoints(
+                self._describe, self._telemetry.gather, self._monitor, self._http.page_url, self._http.urls
+            )
         )
         if self.config.server.enabled:
             await self._start_server()

@@ -28,9 +28,11 @@ class AgentEndpoints:
         gather: Callable[[], Coroutine[Any, Any, list[api.Figure]]],
         monitor: MonitorHandler,
         http_url: Callable[[], str] = str,
+        api_urls: Callable[[], tuple[str, ...]] = tuple,
     ) -> None:
         self._describe = describe
         self._http_url = http_url
+        self._api_urls = api_urls
         self._gather = gather
         self._monitor = monitor
 
@@ -50,6 +52,7 @@ class AgentEndpoints:
             has_leader=has_leader,
             node_id=found.node_id,
             http_url=self._http_url(),
+            api_urls=self._api_urls(),
         )
 
     @handles(api.AGENT_METRICS)

@@ -24,7 +24,7 @@ from daemon.api.access import Role
 from daemon.config.http import sent_headers
 from daemon.config.settings import AgentConfig, TlsSettings
 from daemon.model.errors import Unavailable
-from daemon.rpc.address import Address
+from daemon.rpc.address import Address, host_port
 from daemon.rpc.dispatch import Dispatcher
 from daemon.rpc.transport.listener import Listener
 from plugins.python_command import python_command
@@ -34,6 +34,7 @@ log = logging.getLogger("encamp.http")
 #: time until another process may start after one has ended by itself, and for the end of one.
 _AGAIN_S = 5.0
 _END_S = 5.0
+_LOOPBACK = "127.0.0.1"
 
 
 class HttpListener:
@@ -50,6 +51,7 @@ class HttpListener:
         self._scope = Scope("http", on_failure=self._failed)
         #: port of the API; 0: it is not served.
         self.port = 0
+        self._addresses: list[str] = []
         self.channel = Channel(self._wake)
         self._tls = config.tls
         self._is_waiting = False
@@ -58,9 +60,12 @@ class HttpListener:
 
     def page_url(self) -> str:
         """Where the web page is served; "" if it is not."""
-        address, scheme = self._config.http_address, "https" if self._tls.http else "http"
-        host = f"[{address}]" if ":" in address else address
-        return f"{scheme}://{host}:{self.port}" if self.port and self._config.http.serves_ui else ""
+        return next(iter(self.urls()), "") if self._config.http.serves_ui else ""
+
+    def urls(self) -> tuple[str, ...]:
+        """Where the API is served: at its address, and perhaps on loopback."""
+        scheme = "https" if self._tls.http else "http"
+        return tuple(f"{scheme}://{host_port(address, self.port)}" for address in self._addresses)
 
     def open(self, dispatcher: Dispatcher, data_dir: Path) -> None:
         """Listen for HTTP requests.
@@ -71,15 +76,19 @@ class HttpListener:
         self._rpc_path = socket_path(data_dir, WellKnownName(Path()).path, "http.sock")
         http, metrics, port = self._config.http, self._config.telemetry, self._config.ports.http
         address, scheme = self._config.http_address, "https" if self._tls.http else "http"
-        if http.enabled:
+        wanted = (
+            [address, _LOOPBACK] if http.loopback and address not in (_LOOPBACK, "0.0.0.0") else [address]
+        )
+        for each in wanted if http.enabled else ():
             try:
-                self.port = self._listen(address, port)
-                log.info("HTTP is answered at %s://%s:%d", scheme, address, self.port)
+                self.port = self._listen(each, self.port or port)
+                self._addresses.append(each)
+                log.info("HTTP is answered at %s://%s:%d", scheme, each, self.port)
             except OSError as error:
-                why = f"{address}:{port}: {error.strerror}"
+                why = f"{each}:{port}: {error.strerror}"
                 log.info("HTTP is not answered: %s; another agent may use it: set ports.http", why)
         if metrics.prometheus_metrics:
-            shared = self.port and address in (metrics.address, "0.0.0.0")
+            shared = not {metrics.address, "0.0.0.0"}.isdisjoint(self._addresses)
             try:
                 at = self.port if shared else self._listen(metrics.address, port)
             except OSError as error:
@@ -154,6 +163,9 @@ class HttpListener:
                 address=config.http_address,
                 networks=config.http.networks,
                 serves_metrics=config.telemetry.prometheus_metrics,
+                metrics_need_token=config.telemetry.require_token,
+                metrics_as_json=config.telemetry.default_to_json,
+                has_loopback=config.http.loopback,
                 serves_ui=config.http.serves_ui,
                 hosts=tuple(map(str.lower, config.http.hosts)),
                 origins=tuple(map(str.lower, config.http.origins)),

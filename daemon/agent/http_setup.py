@@ -25,7 +25,11 @@ class HttpSetup(msgspec.Struct, frozen=True, kw_only=True):
     address: str
     #: networks from which requests may come, besides this machine.
     networks: tuple[str, ...] = ()
+    #: the API is served at 127.0.0.1 as well.
+    has_loopback: bool = False
     serves_metrics: bool = False
+    metrics_need_token: bool = False
+    metrics_as_json: bool = False
     serves_ui: bool = True
     #: these three are as in `HttpSettings`; names are in lower case.
     hosts: tuple[str, ...] = ()

@@ -74,11 +74,13 @@ class AgentStacksResponse(Answer, frozen=True, kw_only=True):
 class AgentHealthResponse(Answer, frozen=True, kw_only=True):
     """The roles of the agent that answers, and whether its server knows a leader."""
 
-    newer: ClassVar[dict[str, int]] = {"node_id": 3, "http_url": 3}
+    newer: ClassVar[dict[str, int]] = {"node_id": 3, "http_url": 3, "api_urls": 4}
 
     node_id: str = ""
     #: where it serves the web page; "" if it does not.
     http_url: str = ""
+    #: where it serves the HTTP API; a second one is on loopback.
+    api_urls: tuple[str, ...] = ()
     server: bool = False
     client: bool = False
     has_leader: bool = False

@@ -15,7 +15,7 @@ from daemon.api.operation import Operation
 from daemon.cli.console import Console
 from daemon.cli.settings import Settings
 from daemon.model.base import NS_PER_S, to_json
-from daemon.model.errors import NotFound, PermissionDenied, Unavailable
+from daemon.model.errors import UNKNOWN_METHOD, NotFound, PermissionDenied, Unavailable
 from daemon.rpc.address import Address
 
 Q = TypeVar("Q")
@@ -107,7 +107,7 @@ class Session:
                 with self.console.patience(f"the agent to answer {method.name}", asked_s):
                     return self._aged(self._connection.call(method, request, timeout_s=timeout_s))
             except NotFound as error:
-                if error.message.startswith("no such RPC method"):
+                if error.message.startswith(UNKNOWN_METHOD):
                     raise Unavailable(
                         f"a server does not support this command yet; {self._upgrade_advice()}"
                     ) from None
@@ -145,15 +145,12 @@ class Session:
     def _upgrade_advice(self) -> str:
         """Names the servers of the oldest version."""
         from daemon.api.autopilot import SERVER_MEMBERS
+        from daemon.model.server import upgrade_advice
 
         servers = self._connection.call(
             SERVER_MEMBERS, self._request(SERVER_MEMBERS, {}), timeout_s=CALL_S
         ).servers
-        oldest = min((each.version for each in servers), key=_version_key, default="")
-        named = ", ".join(each.name or each.id for each in servers if each.version == oldest)
-        if not named:
-            return "finish the upgrade of all servers first"
-        return f"finish the upgrade of server {named} (version {oldest or 'unknown'}) first"
+        return upgrade_advice(servers)
 
     def stream(self, method: Operation[Any, Any], **fields: Any) -> StreamPort:
         """Open a stream, to be used as a context manager."""
@@ -204,7 +201,3 @@ class Session:
         fields.setdefault("token", self.settings.token)
         fields.setdefault("region", self.settings.region)
         return method.request(**fields)
-
-
-def _version_key(version: str) -> list[int]:
-    return [int(part) for part in version.split(".") if part.isdecimal()]

@@ -29,7 +29,6 @@ from daemon.config.settings import (
     Reserved,
     ServerSettings,
     SnapshotSettings,
-    TelemetrySettings,
 )
 from daemon.config.tables import (
     ACL,
@@ -43,6 +42,7 @@ from daemon.config.tables import (
     SNAPSHOT,
     TELEMETRY,
 )
+from daemon.config.telemetry import TelemetrySettings
 from daemon.config.vault import vault_settings
 from daemon.jobspec.body import wrap
 from daemon.jobspec.diagnostics import Diagnostic, error, nearest

@@ -24,6 +24,8 @@ HTTP = block("http", "The HTTP API.",
         "`open`: everything, without a token. Set it on all servers; that of a node has no effect."),
     Key("address", "string", "`bind_addr` if that is loopback, else 127.0.0.1",
         "The IP address to listen on, at `ports.http`."),
+    Key("loopback", "bool", "`false`",
+        "Listen on 127.0.0.1 as well as on `address`. Every local user and task can then send requests."),
     Key("networks", "strings", "none",
         'The networks whose requests are answered, such as `["10.0.0.0/8"]`. Required for an address other than '
         "loopback."),
@@ -169,6 +171,10 @@ def http_warnings(config: AgentConfig) -> list[str]:
             "http.networks allows, is an operator; `acl { enabled = true }` requires tokens instead"
             if config.server.enabled
             else "http.access has no effect on a node: the setting of the servers decides"
+        )
+    if config.telemetry.require_token and config.server.enabled and not config.acl.enabled:
+        found.append(
+            "telemetry.require_token needs `acl { enabled = true }`: without ACLs, http.access decides"
         )
     if sent_headers(config.http).keys() != config.http.response_headers.keys():
         found.append(

@@ -9,6 +9,7 @@ from typing import Any
 
 import msgspec
 
+from daemon.config.telemetry import TelemetrySettings
 from daemon.model.consul import ConsulSettings
 from daemon.model.vault import VaultSettings
 
@@ -300,6 +301,8 @@ class HttpSettings(Settings, frozen=True, kw_only=True):
     access: str = "basic"
     #: IP address to listen on, at `ports.http`. Default: bind_addr if that is of this machine only, else 127.0.0.1.
     address: str = ""
+    #: listen on 127.0.0.1 as well.
+    loopback: bool = False
     #: networks from which requests are answered, such as `10.0.0.0/8`; this machine may always ask.
     networks: tuple[str, ...] = ()
     #: host names under which requests without TLS or a token are answered.
@@ -328,17 +331,6 @@ class TlsSettings(Settings, frozen=True, kw_only=True):
     tls_min_version: str = "tls12"
     #: IANA names, separated by commas; empty: all that are supported.
     tls_cipher_suites: str = ""
-
-
-class TelemetrySettings(Settings, frozen=True, kw_only=True):
-    """Metrics for Prometheus."""
-
-    #: serve them at `http://ADDRESS:PORT/v1/metrics`; the port is `ports.http`.
-    prometheus_metrics: bool = False
-    #: IP address to serve them at. There is no authentication: whoever reaches it can read them.
-    address: str = "127.0.0.1"
-    #: include cpu, memory and restarts of each task.
-    publish_allocation_metrics: bool = True
 
 
 class AgentConfig(Settings, frozen=True, kw_only=True):

@@ -181,7 +181,10 @@ ACL = block("acl", "Access control with tokens and policies. Only servers use it
 )
 TELEMETRY = block("telemetry", "Metrics for Prometheus.",
     Key("prometheus_metrics", "bool", "`false`", "Serve metrics at `/v1/metrics` on `ports.http`."),
-    Key("address", "string", '`"127.0.0.1"`', "The IP address to serve them at. There is no authentication."),
+    Key("address", "string", '`"127.0.0.1"`', "The IP address to serve them at."),
+    Key("require_token", "bool", "`false`", 'Serve them only for an ACL token with `agent { policy = "read" }`.'),
+    Key("default_to_json", "bool", "`false`",
+        "Answer with Nomad's JSON unless the request asks for text, as Prometheus does. Nomad's clients need this."),
     Key("publish_allocation_metrics", "bool", "`true`", "Include the CPU time, memory and restarts of each task."),
 )
 PLUGIN = block("plugin", "The settings of the driver or device plugin that the label names.",

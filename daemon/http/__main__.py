@@ -91,6 +91,13 @@ class Listeners:
             self._limits.sweep(self._state.connections)
 
 
+class _Server(uvicorn.Server):
+    async def shutdown(self, sockets: list[socket.socket] | None = None) -> None:
+        """Let the requests end by themselves: uvicorn would cancel them, answer 500, and log a traceback for each."""
+        self.config.app.stop()  # type: ignore[union-attr]
+        await super().shutdown(sockets)
+
+
 async def serve(setup: HttpSetup) -> None:
     """Answer requests until the agent ends."""
     client = Client(Address("ipc", setup.agent))
@@ -108,12 +115,14 @@ async def serve(setup: HttpSetup) -> None:
         log_level="error",
         access_log=False,
         server_header=False,
-        timeout_graceful_shutdown=1,
+        timeout_graceful_shutdown=3,
     )
     # as in the agent: a long list would otherwise start dozens of collections, and some of all that is loaded
     gc.freeze()
     gc.set_threshold(10_000, 10, 10)
-    server = uvicorn.Server(config)
+    # a stream is left incomplete on purpose when its source is lost, so that the client notices
+    logging.getLogger("uvicorn.error").addFilter(lambda record: "without completing" not in str(record.msg))
+    server = _Server(config)
     listeners = Listeners(server, [socket.socket(fileno=number) for number in setup.sockets])
     serving = asyncio.ensure_future(server.serve([]))
     try:

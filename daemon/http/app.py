@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
 from typing import Any, get_origin
 
 import msgspec
 from msgspec.structs import replace
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import PlainTextResponse, Response
-from starlette.types import Receive, Scope, Send
+from starlette.types import Message, Receive, Scope, Send
 from starlette.websockets import WebSocket
 
 from daemon.agent.http_setup import HttpSetup
@@ -18,7 +19,7 @@ from daemon.api.agent import STATUS_LEADER
 from daemon.api.base import Query
 from daemon.http import guard
 from daemon.http.bodies import json_of, json_response, read_body
-from daemon.http.errors import HttpError, http_error, one_line
+from daemon.http.errors import OUTCOME_UNKNOWN, HttpError, http_error, one_line
 from daemon.http.exchange import Exchange
 from daemon.http.listing import in_turns, listed
 from daemon.http.route import PARAMETER, Router
@@ -30,6 +31,8 @@ from daemon.rpc.client import Client
 
 #: a longer list is written in turns with other requests.
 _LONG = 1000
+#: the time that requests get when the agent stops.
+LAST_S = 0.5
 
 
 class Api:
@@ -39,9 +42,40 @@ class Api:
         self._setup = setup
         self._client = client
         self._router = Router(all_routes())
+        #: the requests in progress, and the time at which all must end.
+        self._running: set[asyncio.Timeout] = set()
+        self._end_s: float | None = None
+
+    def stop(self) -> None:
+        """End all requests after a moment, in which most of them finish by themselves."""
+        self._end_s = asyncio.get_running_loop().time() + LAST_S
+        for limit in self._running:
+            limit.reschedule(self._end_s)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Answer one request."""
+        has_begun = False
+
+        async def noting(message: Message) -> None:
+            nonlocal has_begun
+            has_begun = True
+            await send(message)
+
+        limit = asyncio.timeout_at(self._end_s)
+        try:
+            async with limit:
+                self._running.add(limit)
+                await self._serve(scope, receive, noting)
+        except TimeoutError:
+            if not limit.expired():
+                raise
+            if not has_begun:
+                text = f"the agent is stopping; {OUTCOME_UNKNOWN}"
+                await PlainTextResponse(text, 503, {"Retry-After": "1"})(scope, receive, send)
+        finally:
+            self._running.discard(limit)
+
+    async def _serve(self, scope: Scope, receive: Receive, send: Send) -> None:
         is_http = scope["type"] == "http"
         connection = Request(scope, receive) if is_http else WebSocket(scope, receive, send)
         try:
@@ -66,10 +100,19 @@ class Api:
         method = connection.scope.get("method", "WEBSOCKET")
         route, path = self._router.find(method, connection.scope["path"], connection.query_params)
         exchange = Exchange(
-            self._client, route, connection, path, receive, guard.principal(self._setup, connection, route)
+            self._setup,
+            self._client,
+            route,
+            connection,
+            path,
+            receive,
+            guard.principal(self._setup, connection, route),
         )
         try:
             await self._admit(exchange)
+            if guard.is_public(exchange.caller, route):
+                # a token must not get less than no token
+                exchange.token = ""
             if isinstance(connection, Request) and route.method != "GET" and not route.is_raw:
                 exchange.body = json_of(await read_body(exchange))
             value = await (route.handler or translate)(exchange)

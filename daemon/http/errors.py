@@ -9,10 +9,19 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound, PermissionDenied
+from daemon.model.errors import (
+    UNKNOWN_METHOD,
+    Conflict,
+    EncampError,
+    InvalidInput,
+    NotFound,
+    PermissionDenied,
+)
+from daemon.model.server import ServerHealth, upgrade_advice
 
 #: the text of the routes that a node answers.
 UNKNOWN_ALLOCATION = 'Unknown allocation "{id}"'
+OUTCOME_UNKNOWN = "a change may or may not have taken effect: repeat the request"
 _STATUS = {"not_found": 404, "denied": 403, "invalid": 400, "conflict": 409}
 #: `reason` of an error -> Nomad's status and text. The text may use the other details, and `{message}`.
 _REASONS = {
@@ -62,11 +71,20 @@ def http_error(error: EncampError, missing: str = "") -> HttpError:
     """What a client gets for an error. `missing`: Nomad's text for an object that does not exist."""
     if known := _REASONS.get(error.details.get("reason", "")):
         return HttpError(known[0], known[1].format(message=error.message, **error.details), error.message)
+    if error.message.startswith(UNKNOWN_METHOD):
+        return not_upgraded()
+    if error.details.get("lost"):
+        return HttpError(503, f"{error.message}; {OUTCOME_UNKNOWN}")
     if isinstance(error, PermissionDenied):
         return HttpError(403, "Permission denied", error.message)
     if isinstance(error, NotFound) and missing:
         return HttpError(404, missing, error.message)
     return HttpError(_STATUS.get(error.code, 500), error.message)
+
+
+def not_upgraded(servers: tuple[ServerHealth, ...] = ()) -> HttpError:
+    """For an operation that a server does not know. Clients would take status 404 for a deletion."""
+    return HttpError(501, f"a server does not support this request yet; {upgrade_advice(servers)}")
 
 
 @contextmanager

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from contextlib import AbstractAsyncContextManager
+from contextlib import AbstractAsyncContextManager, suppress
 from functools import cache
 from typing import Any, TypeVar
 
@@ -12,16 +12,19 @@ import msgspec
 from starlette.requests import HTTPConnection
 from starlette.types import Receive
 
+from daemon.agent.http_setup import HttpSetup
 from daemon.api.access import Entry, Principal
 from daemon.api.acl import ACL_CHECK, CheckRequest
+from daemon.api.autopilot import SERVER_MEMBERS
 from daemon.api.base import Answer, Query, Request, Write
 from daemon.api.operation import Operation
 from daemon.http import parameters
-from daemon.http.errors import HttpError
+from daemon.http.errors import HttpError, not_upgraded
 from daemon.http.noted import NotedBody, NotedQuery
 from daemon.http.route import Route
 from daemon.model.base import NS_PER_S
-from daemon.model.errors import Unavailable
+from daemon.model.errors import UNKNOWN_METHOD, EncampError, NotFound, Unavailable
+from daemon.model.server import ServerHealth
 from daemon.nomad_json.read import from_nomad, member
 from daemon.nomad_json.write import keys_of
 from daemon.rpc.client import Client
@@ -57,6 +60,7 @@ class Exchange:
 
     def __init__(
         self,
+        setup: HttpSetup,
         client: Client,
         route: Route,
         connection: HTTPConnection,
@@ -64,6 +68,7 @@ class Exchange:
         receive: Receive,
         caller: Principal,
     ) -> None:
+        self.setup = setup
         self.caller = caller
         self.client = client
         self.route = route
@@ -213,7 +218,20 @@ class Exchange:
         return await self.call(operation, self.request(operation, **plain | fields))
 
     async def call(self, operation: Operation[Q, A], request: Q) -> A:
-        """Send a request to the agent. One that waits for a change is cancelled when the client goes."""
+        """Send a request to the agent. Raises: EncampError, in which NotFound is about an object; HttpError."""
+        try:
+            return await self._call(operation, request)
+        except NotFound as error:
+            if not error.message.startswith(UNKNOWN_METHOD):
+                raise
+        servers: tuple[ServerHealth, ...] = ()
+        with suppress(EncampError):
+            members = self.request(SERVER_MEMBERS, min_query_index=0)
+            servers = (await self._call(SERVER_MEMBERS, members)).servers
+        raise not_upgraded(servers)
+
+    async def _call(self, operation: Operation[Q, A], request: Q) -> A:
+        """A request that waits for a change is cancelled when the client goes."""
         if not (isinstance(request, Query) and request.min_query_index):
             return await self.client.call(operation, request, timeout_s=CALL_S)
         asking = asyncio.ensure_future(

@@ -5,17 +5,18 @@ from __future__ import annotations
 from starlette.requests import HTTPConnection
 
 from daemon.agent.http_setup import HttpSetup, host_name, is_plain_host
-from daemon.api.access import Entry, Principal, Role, is_loopback
+from daemon.api.access import PUBLIC, Entry, Principal, Role, is_loopback
 from daemon.http.errors import HttpError
 from daemon.http.parameters import token_of
 from daemon.http.route import PARAMETER, Route
+from daemon.model.capabilities import OF_EVERY_TOKEN
 
 METRICS = "/v1/metrics"
 #: these documents are public, and a reverse proxy is the usual way to offer them over TLS.
 _PUBLIC = "/.well-known/"
-#: the routes that answer GET in every cluster, besides the events of services.
+#: the routes that answer GET in every cluster, besides the events of services and the metrics.
 _BASIC = frozenset(
-    {METRICS, "/v1/services", "/v1/service/{}", "/v1/status/leader", "/v1/agent/health"}
+    {"/v1/services", "/v1/service/{}", "/v1/status/leader", "/v1/agent/health"}
     | {"/.well-known/jwks.json", "/.well-known/openid-configuration"}
 )
 _NOT_ALLOWED = "is not allowed: http.networks in the agent's configuration lists the allowed networks"
@@ -52,11 +53,12 @@ def check(setup: HttpSetup, request: HTTPConnection) -> None:
 def _refusal(setup: HttpSetup, request: HTTPConnection) -> str:
     here, path = (request.scope.get("server") or ("", 0))[0], request.scope["path"]
     if path == METRICS:
-        # whoever reaches the address of the metrics may read them
+        # the metrics have an address of their own, and no list of networks
         return "" if setup.serves_metrics else "the agent's configuration does not enable metrics"
     if _is_from_task(request):
         return ""
-    if here != setup.address and setup.address not in ("0.0.0.0", "::"):
+    is_served = here == setup.address or (setup.has_loopback and here == "127.0.0.1")
+    if not is_served and setup.address not in ("0.0.0.0", "::"):
         return "only metrics are served at this address"
     client, behind = _addresses(request)
     if not setup.may_ask(client):
@@ -96,6 +98,8 @@ def principal(setup: HttpSetup, request: HTTPConnection, route: Route) -> Princi
         return Principal(Role.HTTP, address="task API", entry=Entry.TASK)
     if route.path == "/v1/event/stream":
         is_basic = {each.partition(":")[0] for each in request.query_params.getlist("topic")} == {"Service"}
+    elif route.path == METRICS:
+        is_basic = not setup.metrics_need_token
     else:
         is_basic = PARAMETER.sub("{}", route.path) in _BASIC
     client, behind = _addresses(request)
@@ -106,6 +110,12 @@ def principal(setup: HttpSetup, request: HTTPConnection, route: Route) -> Princi
         entry=Entry.BASIC if is_basic and route.method == "GET" else Entry.FULL,
         is_unencrypted=not (is_local or _has_tls(request) or setup.behind_tls_proxy),
     )
+
+
+def is_public(caller: Principal, route: Route) -> bool:
+    """Whether anybody may ask this without a token, although a token would need a policy for it."""
+    needs = route.operation.needs if route.operation is not None else None
+    return caller.entry is Entry.BASIC and getattr(needs, "capability", "") in PUBLIC - OF_EVERY_TOKEN
 
 
 def _addresses(request: HTTPConnection) -> tuple[str, str]:

@@ -9,6 +9,9 @@ from __future__ import annotations
 
 from typing import Any, ClassVar
 
+#: begins the message of NotFound for an operation that an agent does not know. Released agents send no other sign.
+UNKNOWN_METHOD = "no such RPC method"
+
 
 class EncampError(Exception):
     """Base class of all errors that callers of encamp should handle."""

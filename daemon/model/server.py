@@ -61,3 +61,16 @@ class AuthorityRecord(Wire, frozen=True, kw_only=True):
 
     region: str
     cluster_id: str
+
+
+def upgrade_advice(servers: tuple[ServerHealth, ...]) -> str:
+    """Names the servers of the oldest version."""
+    oldest = min((each.version for each in servers), key=_version_key, default="")
+    named = ", ".join(each.name or each.id for each in servers if each.version == oldest)
+    if not named:
+        return "finish the upgrade of all servers first"
+    return f"finish the upgrade of server {named} (version {oldest or 'unknown'}) first"
+
+
+def _version_key(version: str) -> list[int]:
+    return [int(part) for part in version.split(".") if part.isdecimal()]

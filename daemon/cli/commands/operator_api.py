@@ -5,14 +5,18 @@ from __future__ import annotations
 import http.client
 import os
 import sys
-from contextlib import closing
+from contextlib import closing, suppress
 from urllib.parse import parse_qsl, urlencode, urlsplit
 
 import click
 
+from daemon.api.agent import AGENT_HEALTH
+from daemon.cli import connect
 from daemon.cli.console import Console
 from daemon.cli.framework import command, option, settings_of
-from daemon.model.errors import InvalidInput, Unavailable
+from daemon.cli.http_url import reachable
+from daemon.cli.settings import Settings
+from daemon.model.errors import EncampError, InvalidInput, Unavailable
 from daemon.rpc.over_http import tls_context
 
 #: longer than a blocking query waits.
@@ -28,13 +32,15 @@ SILENCE_S = 330
 def api(path: str, method: str, headers: tuple[str, ...]) -> None:
     """Send a request to the HTTP API with your token, region and namespace, and print the answer.
 
-    It asks http://127.0.0.1:4646, unless the address is an http:// or https:// one. The exit code is 1 for an error.
+    Unless the address is an http:// or https:// one, the agent says where its API is. The exit code is 1 for an error.
     """
     settings = settings_of(click.get_current_context())
     settings.merge_environment(os.environ)
-    address = settings.address or "http://127.0.0.1:4646"
-    if not address.startswith(("http://", "https://")) or not path.startswith("/"):
-        raise InvalidInput("give a path such as /v1/jobs, and an http:// or https:// address with -address")
+    if not path.startswith("/"):
+        raise InvalidInput("give a path such as /v1/jobs")
+    address = (
+        settings.address if settings.address.startswith(("http://", "https://")) else _of_agent(settings)
+    )
     scope = {"region": settings.region, "namespace": settings.namespace}
     sent = {"X-Nomad-Token": settings.token} if settings.token else {}
     sent |= {name.strip(): value.strip() for name, _, value in (each.partition(":") for each in headers)}
@@ -59,6 +65,26 @@ def api(path: str, method: str, headers: tuple[str, ...]) -> None:
         raise
     except (OSError, ValueError, http.client.HTTPException) as error:
         raise Unavailable(f"the request to {address} has failed: {type(error).__name__}") from error
+
+
+def _of_agent(settings: Settings) -> str:
+    """Raises: EncampError, if the agent at an address that was given does not say where its API is."""
+    try:
+        with connect.session(settings) as session:
+            urls = session.call(AGENT_HEALTH).api_urls
+        if not urls:
+            raise Unavailable(
+                "the agent serves no HTTP API, or is too old to say where; use `-address http://HOST:PORT`"
+            )
+    except EncampError:
+        if settings.address:
+            raise
+        # the user may lack access to the agent's socket
+        return "http://127.0.0.1:4646"
+    # loopback needs no TLS for a token
+    with suppress(Unavailable):
+        return reachable(urls[-1], settings.address)
+    return reachable(urls[0], settings.address)
 
 
 def _print(answer: http.client.HTTPResponse) -> None:

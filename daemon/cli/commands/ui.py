@@ -3,20 +3,19 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from urllib.parse import quote, urlencode, urlsplit
+from urllib.parse import quote, urlencode
 
 import click
 
-from daemon.api.access import is_loopback
 from daemon.api.acl import ONE_TIME_CREATE
 from daemon.api.agent import AGENT_HEALTH
 from daemon.cli import complete, resolve
 from daemon.cli.framework import command, option
+from daemon.cli.http_url import reachable
 from daemon.cli.oidc_callback import open_browser
 from daemon.cli.session import Session
 from daemon.cli.with_session import with_session
 from daemon.model.errors import InvalidInput, NotFound, PermissionDenied, Unavailable
-from daemon.rpc.address import host_port, parse_address
 
 
 @command("ui", example="encamp ui\nencamp ui web\nencamp ui -show-url 4f1c9a02")
@@ -47,22 +46,13 @@ def ui(session: Session, name: str, show_url: bool, _authenticate: bool) -> None
 
 def _of_agent(session: Session) -> str:
     """Where this machine reaches the HTTP API of the agent. Raises: Unavailable."""
-    url = urlsplit(session.call(AGENT_HEALTH).http_url)
-    if not url.hostname:
+    url = session.call(AGENT_HEALTH).http_url
+    if not url:
         raise Unavailable(
             "the agent serves no web page: it is too old, has `enabled = false` in its `ui` or `http` block, or "
             "could not open ports.http; its log says which"
         )
-    address = parse_address(session.settings.address or "127.0.0.1")
-    host = (urlsplit(f"//{address.target}").hostname if address.transport == "tcp" else "") or "127.0.0.1"
-    if url.hostname in ("0.0.0.0", "::"):
-        return f"{url.scheme}://{host_port(host, url.port or 0)}"
-    if is_loopback(url.hostname) and not (is_loopback(host) or host == "localhost"):
-        raise Unavailable(
-            f"the agent at {host} serves HTTP only to its own machine: set http.address and http.networks in its "
-            "configuration, or name another way to it with `-address https://HOST:PORT`"
-        )
-    return url.geturl()
+    return reachable(url, session.settings.address)
 
 
 def _view(session: Session, name: str) -> str:

@@ -52,7 +52,9 @@ async def health(exchange: Exchange) -> Response:
 @route(api.AGENT_METRICS)
 async def metrics(exchange: Exchange) -> Response | dict[str, Any]:
     """The agent's metrics as Prometheus text; `format=prometheus` adds Nomad's names; `format=json` is Nomad's JSON."""
-    wants_json = "application/json" in exchange.connection.headers.get("accept", "")
+    accepted = exchange.connection.headers.get("accept", "")
+    wants_text = "text/plain" in accepted or "openmetrics" in accepted
+    wants_json = "application/json" in accepted or (exchange.setup.metrics_as_json and not wants_text)
     form = exchange.query.get("format") or ("json" if wants_json else "")
     answer = await exchange.look_up(api.AGENT_METRICS)
     figures = [*answer.figures, *(under_nomad_names(answer.figures) if form else ())]

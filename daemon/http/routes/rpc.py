@@ -15,10 +15,10 @@ from starlette.websockets import WebSocketDisconnect
 from daemon.aio.scope import Scope
 from daemon.api.access import Caller, Capable, Role, admit
 from daemon.api.catalog import ACL_CHECK, OPERATIONS
-from daemon.http.exchange import Exchange
+from daemon.http.exchange import CALL_S, Exchange
 from daemon.http.route import route
 from daemon.model.base import decode, encode
-from daemon.model.errors import NotFound, Unavailable
+from daemon.model.errors import UNKNOWN_METHOD, NotFound, Unavailable
 from daemon.rpc.dispatch import Dispatcher
 from daemon.rpc.frames import MESSAGE_BYTES_MAX, RPC_ROUTE, Header, join_frame, split_frame
 from daemon.rpc.large import LARGE_BYTES, question
@@ -44,7 +44,7 @@ class Forwarder(Dispatcher):
         """The agent's answer."""
         operation, client = OPERATIONS.get(name), self._exchange.client
         if operation is None:
-            raise NotFound(f"no such RPC method: {name[:80]!r}; the caller may be newer than this agent")
+            raise NotFound(f"{UNKNOWN_METHOD}: {name[:80]!r}; the caller may be newer than this agent")
         if not isinstance(operation.needs, Capable):
             admit(name, operation.needs, Role.HTTP)
         if self._calls >= CALLS_MAX:
@@ -53,7 +53,7 @@ class Forwarder(Dispatcher):
         try:
             if len(body) > LARGE_BYTES:
                 asked = replace(question(operation, body), on_behalf_of=self._exchange.caller)
-                await self._exchange.call(ACL_CHECK, asked)
+                await client.call(ACL_CHECK, asked, timeout_s=CALL_S)
             request = replace(decode(body, operation.request), on_behalf_of=self._exchange.caller)
             if stream is None:
                 return await client.call_raw(name, encode(request), timeout_s=min(timeout_s, ANSWER_S))

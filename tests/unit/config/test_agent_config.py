@@ -168,6 +168,7 @@ http {
   hosts    = ["encamp.example"]
   origins  = ["https://example.com"]
   behind_tls_proxy = true
+  loopback = true
 }
 http_api_response_headers {
   X-Team = "a"
@@ -201,6 +202,8 @@ telemetry {
   prometheus_metrics         = true
   address                    = "10.0.0.5"
   publish_allocation_metrics = false
+  require_token = true
+  default_to_json = true
 }
 plugin "docker" {
   config {

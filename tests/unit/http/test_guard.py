@@ -3,11 +3,13 @@
 import pytest
 from msgspec.structs import replace
 
+from daemon.agent.endpoints import AgentEndpoints
 from daemon.agent.http_setup import HttpSetup
 from daemon.api.access import Role
+from daemon.api.catalog import ALLOC_LIST, JOB_SUMMARY, NAMESPACE_LIST, OPERATIONS
 from daemon.http.connections import OF_TASK_MAX, Limits
 from daemon.server.config import ServerConfig
-from tests.support.aclkit import WITH_ACLS, new_token
+from tests.support.aclkit import WITH_ACLS, everything_in, new_token, token_for
 from tests.support.httpkit import HttpKit
 from tests.support.serverkit import Kit, make_job
 
@@ -131,3 +133,35 @@ def test_only_a_client_that_reads_nothing_loses_its_connection():
         limits.sweep([idle, slow, stalled])
         slow.unsent -= 1
     assert [each.is_closed for each in (idle, slow, stalled)] == [False, False, True]
+
+
+@pytest.mark.parametrize("kit", ["acl"], indirect=True)
+async def test_a_token_gets_no_less_than_none_and_metrics_can_require_one(kit):
+    async def figures():
+        return []
+
+    kit.dispatcher.add(AgentEndpoints(None, figures, None))
+    team = (await token_for(kit, "team", everything_in("default"))).secret_id
+    monitor = (await token_for(kit, "monitor", 'agent { policy = "read" }')).secret_id
+    for path in ("/v1/metrics", "/.well-known/jwks.json"):
+        await http(kit, serves_metrics=True).get(path, token=team)
+    strict = http(kit, serves_metrics=True, metrics_need_token=True, metrics_as_json=True)
+    statuses = [(await strict.send("GET", "/v1/metrics", token=each)).status for each in ("", team, monitor)]
+    assert statuses == [403, 403, 200]
+    assert (await strict.get("/v1/metrics", token=monitor))["Gauges"] == []
+    assert await strict.get("/v1/metrics", token=monitor, headers={"accept": "text/plain;q=0.5,*/*"}) is None
+
+
+@pytest.mark.parametrize("kit", ["open"], indirect=True)
+async def test_loopback_answers_beside_another_address_only_if_that_is_set(kit):
+    assert (await http(kit, address="10.0.0.5").send("GET", "/v1/jobs")).status == 403
+    await http(kit, address="10.0.0.5", has_loopback=True).get("/v1/jobs")
+
+
+@pytest.mark.parametrize("kit", ["open"], indirect=True)
+async def test_a_request_that_a_server_does_not_know_is_not_taken_for_a_missing_object(kit, monkeypatch):
+    for operation in (JOB_SUMMARY, NAMESPACE_LIST, ALLOC_LIST):
+        monkeypatch.delitem(OPERATIONS, operation.name)
+    for path in ("/v1/job/web/summary", "/v1/namespaces", "/v1/job/web/allocations"):
+        status, text = await http(kit).refusal("GET", path)
+        assert status == 501 and "finish the upgrade of " in text, path

@@ -10,7 +10,8 @@ import os
 import signal
 import socket
 import time
-from contextlib import closing
+from contextlib import closing, nullcontext
+from types import SimpleNamespace
 
 import jwt
 import pytest
@@ -24,7 +25,10 @@ from daemon.agent.http_setup import HttpSetup, is_plain_host
 from daemon.agent.logs import MonitorHandler
 from daemon.agent.metrics import gather
 from daemon.api import catalog as api
-from daemon.config.settings import AgentConfig, HttpSettings, Ports, TelemetrySettings
+from daemon.cli import connect
+from daemon.cli.commands.operator_api import _of_agent
+from daemon.config.settings import AgentConfig, HttpSettings, Ports
+from daemon.config.telemetry import TelemetrySettings
 from daemon.http.connections import Connection, Limits
 from daemon.model.errors import PermissionDenied
 from daemon.model.service import Health, Service
@@ -287,3 +291,37 @@ async def test_the_socket_of_the_http_process_has_only_the_rights_of_its_routes(
                 await client.call(operation, request)
     finally:
         await client.close()
+
+
+async def test_an_agent_that_stops_answers_waiting_requests_and_logs_nothing(site, capfd):
+    with (
+        closing(http.client.HTTPConnection("127.0.0.1", site.door.port, timeout=30)) as query,
+        closing(http.client.HTTPConnection("127.0.0.1", site.door.port, timeout=30)) as stream,
+    ):
+        query.request("GET", "/v1/services?index=999999")
+        stream.request("GET", "/v1/event/stream?topic=Service")
+        assert (await asyncio.to_thread(stream.getresponse)).status == 200
+        await site.door.close()
+        answer = query.getresponse()
+        assert answer.status == 503 and b"the agent is stopping" in answer.read()
+    assert "ERROR" not in capfd.readouterr().err
+
+
+async def test_the_api_listens_on_loopback_as_well_if_that_is_set(site, tmp_path):
+    door = HttpListener(
+        AgentConfig(ports=Ports(http=0), http=HttpSettings(address="127.0.0.2", loopback=True))
+    )
+    (tmp_path / "2").mkdir()
+    door.open(site.kit.dispatcher, tmp_path / "2")
+    try:
+        assert door.urls() == (f"http://127.0.0.2:{door.port}", f"http://127.0.0.1:{door.port}")
+        assert await Site(site.kit, door).read("/v1/services") == []
+    finally:
+        await door.close()
+
+
+def test_operator_api_asks_the_agent_where_its_api_is(monkeypatch):
+    health = api.AgentHealthResponse(api_urls=("http://10.0.0.5:1", "http://127.0.0.1:1"))
+    monkeypatch.setattr(connect, "session", lambda _: nullcontext(SimpleNamespace(call=lambda _: health)))
+    assert _of_agent(SimpleNamespace(address="")) == "http://127.0.0.1:1"
+    assert _of_agent(SimpleNamespace(address="10.0.0.5")) == "http://10.0.0.5:1"

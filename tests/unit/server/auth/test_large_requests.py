@@ -86,12 +86,12 @@ async def test_no_operation_decodes_a_large_request_without_the_right(kit, monke
         assert len(body) < LARGE_BYTES, f"a {kind.__name__} was decoded"
         return real(body, kind)
 
-    async def call(operation, request):
+    async def call(operation, request, timeout_s):
         await kit.dispatcher.call(operation.name, encode(request), Caller(Role.HTTP))
 
     monkeypatch.setattr(dispatch, "decode", decode)
     monkeypatch.setattr(rpc, "decode", decode)
-    websocket = rpc.Forwarder(SimpleNamespace(client=None, caller=OVER_HTTP, call=call))
+    websocket = rpc.Forwarder(SimpleNamespace(client=SimpleNamespace(call=call), caller=OVER_HTTP))
     ways = [(kit.dispatcher, each) for each in (GUEST, Caller(Role.HTTP), Caller(Role.STRANGER))]
     for token in ("", kit.useless):
         body = msgspec.msgpack.encode({"Token": token, "OnBehalfOf": OVER_HTTP, "Padding": PADDING})
