@@ -117,6 +117,7 @@ async def test_each_topic_needs_its_right_and_none_has_a_secret(guarded):
         "Service",
         "HostVolume",
         "Variable",
+        "Namespace",
         "NodePool",
     }
     assert {each["Topic"] for each in everything} == of_team | {"Node", "ACLToken", "ACLPolicy"}
