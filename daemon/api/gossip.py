@@ -10,6 +10,8 @@ class ServerJoinRequest(Write, frozen=True, kw_only=True):
 
     addresses: tuple[str, ...]
     wan: bool = False
+    #: a server that turns out to be of another region is joined as with `wan`.
+    any_region: bool = False
 
 
 class ServerJoinResponse(Answer, frozen=True, kw_only=True):

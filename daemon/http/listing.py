@@ -32,6 +32,8 @@ _TURN_S = 0.002
 _TURN_ITEMS = 200
 #: the first of these fields that an item has identifies it within its namespace.
 _IDENTITIES = ("path", "accessor_id", "id", "service_name", "name")
+#: lists that the servers send whole, whatever the prefix.
+_WITHOUT_PREFIX = ("instances", "peers")
 
 
 async def listed(
@@ -43,8 +45,7 @@ async def listed(
     """
     text, size = exchange.query.get("filter", ""), exchange.number("per_page")
     is_reversed = exchange.flag("reverse")
-    # the servers do not select among the instances of a service, job or allocation
-    if field != "instances":
+    if field not in _WITHOUT_PREFIX:
         exchange.query.read.add("prefix")
     if "matches" in text:
         # compiling regular expressions is costly

@@ -4,6 +4,9 @@ from msgspec.structs import replace
 
 from daemon.model.base import Wire
 
+#: shown for a server without a key file, which opens no RPC port. To Nomad's clients, no address means no leader.
+UNOPENED_ADDRESS = "127.0.0.1:4647"
+
 
 class ServerRecord(Wire, frozen=True, kw_only=True):
     """One server. Its id belongs to its data directory: after the disk was wiped, it is a new server."""

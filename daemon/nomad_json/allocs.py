@@ -42,6 +42,9 @@ def alloc_stub(alloc: Allocation, *, resources: bool = False, task_states: bool 
         ("Metrics", "NetworkStatus") if resources else ("Metrics", "NetworkStatus", "AllocatedResources")
     ):
         del found[key]
+    if resources:
+        # only the job has them, and a list does not load it
+        found["AllocatedResources"]["TaskLifecycles"] = None
     return found if task_states else found | {"TaskStates": None}
 
 

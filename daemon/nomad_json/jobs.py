@@ -45,6 +45,16 @@ def _job(job: Job, found: dict[str, Any]) -> None:
             shown["Scaling"]["Target"] = {"Namespace": job.namespace, "Job": job.id, "Group": group.name}
             if job.create_index:
                 shown["Scaling"]["ID"] = policy_id(HORIZONTAL, shown["Scaling"]["Target"])
+        for task in shown["Tasks"] or ():
+            for policy in task["ScalingPolicies"] or ():
+                policy["Target"] = {
+                    "Namespace": job.namespace,
+                    "Job": job.id,
+                    "Group": group.name,
+                    "Task": task["Name"],
+                }
+                if job.create_index:
+                    policy["ID"] = policy_id(policy["Type"], policy["Target"])
 
 
 def _group(_: TaskGroup, found: dict[str, Any]) -> None:

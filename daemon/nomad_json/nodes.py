@@ -32,6 +32,12 @@ from daemon.nomad_json.write import ZERO_TIME, time_text, to_nomad
 HTTP_ADDR = "127.0.0.1:0"
 
 
+class DynamicHostVolume(HostVolume, frozen=True, kw_only=True):
+    """A dynamic volume among the host volumes of its node."""
+
+    id: str
+
+
 def _ranges(numbers: tuple[int, ...]) -> str:
     """As in the configuration: "22,80-90"."""
     runs: list[list[int]] = []

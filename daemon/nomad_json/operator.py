@@ -8,7 +8,7 @@ from daemon.config.keys import split
 from daemon.model.autopilot import AutopilotConfig
 from daemon.model.key import EnrolledKey
 from daemon.model.scheduler_config import PreemptionConfig, SchedulerConfig
-from daemon.model.server import ServerHealth
+from daemon.model.server import UNOPENED_ADDRESS, ServerHealth
 from daemon.model.variable import RootKey
 from daemon.nomad_json.shapes import shape
 from daemon.nomad_json.write import ZERO_TIME, duration_text, time_text
@@ -36,9 +36,13 @@ shape(
 shape(EnrolledKey, times=("enrolled_at_ns", "revoked_at_ns"))
 
 
+def _address(server: ServerHealth) -> str:
+    return server.address if server.address and "/" not in server.address else UNOPENED_ADDRESS
+
+
 def member_json(server: ServerHealth, region: str) -> dict[str, Any]:
     """A server as a member of the gossip. Its address is that of its RPC, by which servers of encamp are joined."""
-    host, port = split(server.address) if "/" not in server.address else ("", "")
+    host, port = split(_address(server))
     region = server.region or region
     tags = {
         "role": "nomad",
@@ -62,7 +66,7 @@ def peer_json(server: ServerHealth) -> dict[str, Any]:
     return {
         "ID": server.id,
         "Node": server.name,
-        "Address": server.address,
+        "Address": _address(server),
         "Leader": server.leader,
         "Voter": server.voter,
         "RaftProtocol": "3",
@@ -74,7 +78,7 @@ def health_json(server: ServerHealth) -> dict[str, Any]:
     return {
         "ID": server.id,
         "Name": server.name,
-        "Address": server.address,
+        "Address": _address(server),
         "SerfStatus": server.gossip or server.status,
         "Version": server.version,
         "Leader": server.leader,

@@ -77,7 +77,7 @@ def _unset(kind: str, fields: Fields | None, found: dict[str, Any], with_default
     for key, (name, inner, _) in names.blocks.items():
         written = fields.blocks.get(name, []) if fields is not None else []
         if not with_defaults and key in _MERGED.get(kind, ()):
-            keys = BLOCKS[inner].attributes
+            keys = {**BLOCKS[inner].attributes, **({"Stagger": "stagger"} if inner == "update" else {})}
             found[key] = {each: written[0].values.get(keys[each]) for each in keys} if written else None
         elif not with_defaults and key == "Resources" and not written:
             found[key] = None

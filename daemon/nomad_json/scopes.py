@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from daemon.model.base import NS_PER_S
 from daemon.model.quota import QuotaLimit, QuotaResources, QuotaSpec, QuotaUsage
-from daemon.model.scopes import BUILT_IN_POOLS, Namespace, NodePool, PoolLimits
+from daemon.model.scopes import BUILT_IN_POOLS, DEFAULT, Namespace, NodePool, PoolLimits
 from daemon.nomad_json.shapes import shape
 
 #: Nomad's default. encamp's nodes have keys, which do not expire.
@@ -22,6 +22,8 @@ def _hash_and_indexes(spec: Namespace | NodePool, found: dict[str, Any]) -> None
     content = msgspec.json.encode(replace(spec, create_index=0, modify_index=0), order="sorted")
     is_fixed = isinstance(spec, NodePool) and spec.name in BUILT_IN_POOLS
     found["Hash"] = None if is_fixed else base64.b64encode(hashlib.sha256(content).digest()).decode()
+    if isinstance(spec, Namespace) and spec.name == DEFAULT and not spec.create_index:
+        found["Description"] = "Default shared namespace"
     # the built-in ones are not stored, and exist from the first entry on
     found["CreateIndex"], found["ModifyIndex"] = spec.create_index or 1, spec.modify_index or 1
 

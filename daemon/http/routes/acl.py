@@ -12,6 +12,7 @@ from daemon.http.listing import listed
 from daemon.http.route import route, serve
 from daemon.jobspec.duration import parse_duration
 from daemon.model.acl import AclRole, Token
+from daemon.model.errors import NotFound
 from daemon.model.login import AuthMethod, BindingRule
 from daemon.nomad_json.acl import rules_json
 from daemon.nomad_json.read import member
@@ -30,7 +31,6 @@ serve(acl.POLICY_LIST, summary="The policies that the token may read.", answer="
 serve(acl.POLICY_PUT, summary="Create or replace a policy.", body="policy", answer=None)
 serve(acl.POLICY_DELETE, summary="Delete a policy.", answer=None, missing=_NO_POLICY)
 serve(acl.ROLE_LIST, summary="The roles that the token may read.", answer="roles")
-serve(acl.ROLE_PUT, summary="Create a role.", body="role", answer="role")
 serve(acl.ROLE_GET, summary="A role.", answer="role", missing=_NO_ROLE)
 serve(acl.ROLE_GET_BY_NAME, summary="A role by its name.", answer="role", missing=_NO_ROLE)
 serve(acl.ROLE_DELETE, summary="Delete a role.", answer=None, missing=_NO_ROLE)
@@ -109,11 +109,19 @@ async def own_policies(exchange: Exchange) -> list[Any]:
     return found
 
 
+@route(acl.ROLE_PUT, body="role")
 @route(acl.ROLE_PUT, "PUT /v1/acl/role/{role.id}", body="role")
-async def update_role(exchange: Exchange) -> AclRole:
-    """Replace a role."""
-    _merge(exchange, {"ID": exchange.path["role.id"]})
-    return (await exchange.ask(acl.ROLE_PUT, **exchange.given())).role
+async def put_role(exchange: Exchange) -> AclRole:
+    """Create a role, or replace the one with this id."""
+    if exchange.path:
+        _merge(exchange, {"ID": exchange.path["role.id"]})
+    try:
+        return (await exchange.ask(acl.ROLE_PUT, **exchange.given())).role
+    except NotFound as error:
+        if "policy" in error.details:
+            # clients would take 404 for a missing role
+            raise HttpError(400, error.message) from error
+        raise
 
 
 @route(

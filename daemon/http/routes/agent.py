@@ -182,9 +182,11 @@ async def members(exchange: Exchange) -> dict[str, Any]:
 
 @route(api.SERVER_JOIN)
 async def join(exchange: Exchange) -> dict[str, Any]:
-    """Join the servers at each `address`, which is that of their RPC; with `wan`, those of other regions."""
+    """Join the servers at each `address`, which is that of their RPC. They may be of other regions."""
     addresses = tuple(exchange.query.getlist("address"))
-    answer = await exchange.ask(api.SERVER_JOIN, addresses=addresses, wan=exchange.flag("wan"))
+    answer = await exchange.ask(
+        api.SERVER_JOIN, addresses=addresses, wan=exchange.flag("wan"), any_region=True
+    )
     failed = "; ".join(f"{address}: {why}" for address, why in answer.failures.items())
     return {"num_joined": len(answer.joined), "error": "" if answer.joined else failed, "warning": failed}
 

@@ -5,20 +5,39 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
+from msgspec.structs import replace
+
 from daemon.api import catalog as api
 from daemon.api.operation import Operation
 from daemon.http.errors import HttpError, refusals_as
 from daemon.http.exchange import Exchange
 from daemon.http.listing import listed
-from daemon.http.route import route, serve
+from daemon.http.route import route
 from daemon.model.errors import NotFound
+from daemon.model.node import HostVolume, Node
+from daemon.model.volume import READY
 from daemon.nomad_json.allocs import alloc_json
-from daemon.nomad_json.nodes import host_stats_json, stub_json
+from daemon.nomad_json.nodes import DynamicHostVolume, host_stats_json, stub_json
 
 _MISSING = "node not found"
 _UNKNOWN = "Unknown node"
 
-serve(api.NODE_GET, summary="One node.", answer="node", missing=_MISSING)
+
+@route(api.NODE_GET, missing=_MISSING)
+async def one_node(exchange: Exchange) -> Node:
+    """One node. Its `HostVolumes` include the dynamic ones that the caller may read."""
+    answer = await exchange.ask(api.NODE_GET, **exchange.path)
+    if not answer.volumes:
+        return answer.node
+    found: dict[str, HostVolume] = {}
+    token = ""
+    while True:
+        page = await exchange.look_up(api.VOLUME_LIST, namespace="*", next_token=token)
+        for each in page.volumes:
+            if each.node_id == answer.node.id and each.state == READY:
+                found[each.name] = DynamicHostVolume(name=each.name, path=each.host_path, id=each.id)
+        if not (token := page.next_token):
+            return replace(answer.node, host_volumes=found | answer.node.host_volumes)
 
 
 @route(api.NODE_LIST)

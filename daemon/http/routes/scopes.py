@@ -34,6 +34,16 @@ def _spec(exchange: Exchange, kind: type[Spec]) -> Spec:
     return spec
 
 
+def _is_default_cluster(key: str, value: Any) -> bool:
+    """Whether a member of a namespace only chooses the one Vault or Consul cluster that jobs use anyway."""
+    return (
+        key.lower() in ("vaultconfiguration", "consulconfiguration")
+        and isinstance(value, dict)
+        and {name.lower(): each for name, each in value.items() if each not in (None, "")}
+        == {"default": "default"}
+    )
+
+
 async def _delete(exchange: Exchange) -> Response:
     assert exchange.route.operation is not None
     with refusals_as(500):
@@ -55,6 +65,9 @@ serve(
 @route(api.NAMESPACE_PUT, "PUT /v1/namespace")
 async def put_namespace(exchange: Exchange) -> Response:
     """Create or replace a namespace. Without `Restricted`, that setting stays."""
+    exchange.body = {
+        key: each for key, each in exchange.require_body().items() if not _is_default_cluster(key, each)
+    }
     spec, keeps = _spec(exchange, Namespace), member(exchange.body, "Restricted") is None
     with refusals_as(500):
         await exchange.ask(api.NAMESPACE_PUT, spec=spec, keeps_restricted=keeps)

@@ -20,9 +20,9 @@ async def stats(exchange: Exchange) -> dict[str, Any]:
 
 @route(ALLOC_CHECKS, missing=UNKNOWN_ALLOCATION)
 @route(ALLOC_CHECKS, "GET /v1/allocation/{id}/checks", missing=UNKNOWN_ALLOCATION)
-async def checks(exchange: Exchange) -> dict[str, CheckResult]:
+async def checks(exchange: Exchange) -> dict[str, CheckResult] | None:
     """The latest results of the checks of an allocation, by their ids."""
-    return (await exchange.look_up(ALLOC_CHECKS, **exchange.path)).checks
+    return (await exchange.look_up(ALLOC_CHECKS, **exchange.path)).checks or None
 
 
 @route(ALLOC_RESTART, missing=UNKNOWN_ALLOCATION)

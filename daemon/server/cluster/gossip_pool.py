@@ -52,6 +52,9 @@ _WORDS = {
     EventKind.LEFT: "has left",
 }
 
+#: begins the reason why a server was not joined, if it can be joined to the pool of all regions.
+IN_OTHER_REGION = "it is in region"
+
 
 class GossipPool:
     """Owned by the server. `run` is its task; without it, the pool is empty."""
@@ -234,7 +237,7 @@ class GossipPool:
                 return "it does not gossip (yet): it may run an older version"
             if not self._is_wide and status.region not in ("", self._region):
                 return (
-                    f"it is in region {status.region!r}, but this server is in {self._region!r}: `-wan` and "
+                    f"{IN_OTHER_REGION} {status.region!r}, but this server is in {self._region!r}: `-wan` and "
                     "`retry_join_wan` join regions"
                 )
             await self._gossip.join([address])

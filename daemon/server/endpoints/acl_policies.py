@@ -80,7 +80,9 @@ class PolicyEndpoints(Endpoints):
         found = next((each for each in self._policies(call) if each.name == name), None)
         if found is None:
             call.require("cluster:manage")
-            raise NotFound(f"ACL policy not found: {name!r}; `encamp acl policy list` lists them")
+            raise NotFound(
+                f"ACL policy not found: {name!r}; `encamp acl policy list` lists them", policy=name
+            )
         return found
 
     def _page(self, policies: Iterable[ParsedPolicy], request: api.Query) -> api.PolicyListResponse:

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from daemon.api import catalog as api
 from daemon.model.base import to_json
 from daemon.model.errors import Unavailable
+from daemon.model.server import UNOPENED_ADDRESS
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.context import ServerContext
 from daemon.server.events.buffer import ChangeBuffer
@@ -37,6 +38,8 @@ class SystemEndpoints:
     async def leader(self, request: api.Query, call: Call) -> api.LeaderResponse:
         """The leader's address, and those of its peers."""
         state, leader = self._context.state, self._leader_address()
+        if not leader and self._context.is_leader():
+            leader = UNOPENED_ADDRESS
         # a server that is alone has no record
         peers = {leader.removeprefix("tcp://"), *(each.rpc_address for each in state.servers())}
         return api.LeaderResponse(index=state.index, leader=leader, peers=tuple(sorted(filter(None, peers))))

@@ -1,0 +1,82 @@
+"""Details of responses on which Nomad's tools rely."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from daemon.api import catalog as api
+from daemon.model.scaling import TaskScaling
+from daemon.server.cluster.gossip_pool import IN_OTHER_REGION
+from daemon.server.endpoints.gossip import GossipEndpoints
+from tests.support.aclkit import WITH_ACLS, add_node, populate
+from tests.support.httpkit import HttpKit
+from tests.support.serverkit import Kit, make_job
+
+
+@pytest.fixture
+async def kit():
+    kit = await Kit(WITH_ACLS).start()
+    kit.http = HttpKit(kit)
+    yield kit
+    await kit.close()
+
+
+async def test_a_leader_without_an_rpc_port_has_an_address(kit):
+    leader = await kit.http.get("/v1/status/leader")
+    [member] = (await kit.http.get("/v1/agent/members"))["Members"]
+    assert member["Port"] and await kit.http.get("/v1/status/peers") == [leader]
+    assert leader == f"{member['Addr']}:{member['Port']}"
+
+
+async def test_a_join_federates_a_server_of_another_region(kit):
+    async def own_region(addresses):
+        return {"near:1": "", "far:1": f"{IN_OTHER_REGION} 'eu'", "down:1": "no answer"}
+
+    async def all_regions(addresses):
+        return dict.fromkeys(addresses, "")
+
+    pools = GossipEndpoints(SimpleNamespace(join=own_region), SimpleNamespace(join=all_regions))
+    kit.dispatcher._handlers[api.SERVER_JOIN.name] = pools.join
+    answer = await kit.http.put("/v1/agent/join?address=near:1&address=far:1&address=down:1")
+    assert (answer["num_joined"], answer["warning"]) == (2, "down:1: no answer")
+    assert (await kit.call(api.SERVER_JOIN, api.ServerJoinRequest(addresses=("far:1",)))).joined == (
+        "near:1",
+    )
+
+
+async def test_a_node_lists_its_dynamic_volumes(kit):
+    node = await add_node(kit)
+    await populate(kit, node, "ours")
+    volumes = (await kit.http.get(f"/v1/node/{node.id}"))["HostVolumes"]
+    assert volumes == {"ours": {"Name": "ours", "ID": "volume-ours", "Path": "", "ReadOnly": False}}
+    [stub] = await kit.http.get("/v1/allocations?namespace=*&resources=true")
+    assert "TaskLifecycles" in stub["AllocatedResources"]
+
+
+async def test_a_namespace_may_choose_the_default_vault_and_consul_only(kit):
+    default = {"Default": "default", "Allowed": None, "Denied": None}
+    await kit.http.put("/v1/namespace/a", {"VaultConfiguration": default, "ConsulConfiguration": default})
+    for other in ({"Default": "other"}, default | {"Denied": ["x"]}, default | {"Allowed": []}):
+        assert (await kit.http.send("PUT", "/v1/namespace/a", {"VaultConfiguration": other})).status == 400
+
+
+async def test_small_details(kit):
+    http = kit.http
+    assert (await http.get("/v1/namespace/default"))["Description"] == "Default shared namespace"
+    for method in ("GET", "DELETE"):
+        assert await http.refusal(method, "/v1/node/pool/a%2Fb") == (404, "node pool not found")
+    assert (await http.send("PUT", "/v1/acl/role", {"Name": "r", "Policies": [{"Name": "no"}]})).status == 400
+    text = 'job "a" {\n update { max_parallel = 1 }\n group "g" {\n task "t" { driver = "mock_driver" }\n}\n}'
+    assert (await http.put("/v1/jobs/parse", {"JobHCL": text}))["Update"]["Stagger"] is None
+
+
+async def test_the_scaling_policy_of_a_task_names_its_target_and_can_be_sent_back(kit):
+    await kit.run(make_job(task={"scaling_policies": (TaskScaling(type="vertical_cpu", max=500),)}))
+    job = await kit.http.get("/v1/job/web")
+    [shown], [listed] = (
+        job["TaskGroups"][0]["Tasks"][0]["ScalingPolicies"],
+        await kit.http.get("/v1/scaling/policies"),
+    )
+    assert (shown["ID"], shown["Target"]) == (listed["ID"], listed["Target"])
+    await kit.http.put("/v1/jobs", {"Job": job})
+    assert (await kit.http.get("/v1/job/web"))["Version"] == 0
