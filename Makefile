@@ -15,7 +15,7 @@ INSTALL := $(BIN)/python -m pip install --quiet --disable-pip-version-check --no
 PLUGINS := --disable-plugin-autoload -p asyncio -p xdist -p randomly -p timeout -p hypothesispytest
 PYTEST = $(BIN)/python -m pytest $(PLUGINS) -q -n $(JOBS) --dist loadgroup -rsfE
 
-.PHONY: help demo cluster test test-system test-interop test-guest test-pythons long check sim soak bench docs browser pictures screens format clean
+.PHONY: help demo cluster test test-system test-interop test-lowest test-guest test-pythons long check sim soak bench docs browser pictures screens format clean
 
 help:  ## what can be made
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /  make \1\t/'
@@ -61,6 +61,13 @@ browser: $(VENV)/.test  ## Chromium and Playwright, for the tests, the benchmark
 test-interop: $(VENV)/.test $(if $(SHORT),,browser)  ## against other people's programs, which micromamba installs; SHORT=1: the selection for CI
 	@contrib/dev/interop-tools "$(CACHE)/interop" $(if $(SHORT),,vault=2 redis-server nomad=1 consul=1 docker-compose -- python-nomad ansible schemathesis)
 	@ENCAMP_TEST_CACHE="$(CACHE)" $(BIN)/python -m pytest -q -rsfE $(if $(SHORT),-m "not long") tests/interop
+
+test-lowest: $(VENV)/.base  ## the demo and some tests with the lowest allowed version of every dependency
+	@$(PYTHON) -m venv --clear build/lowest
+	@$(BIN)/python contrib/dev/lowest-versions > build/lowest/constraints.txt
+	@build/lowest/$(subst $(VENV)/,,$(INSTALL)) -c build/lowest/constraints.txt -e '.[test]'
+	@build/lowest/bin/python contrib/demo/demo.py > /dev/null
+	@build/lowest/bin/python -m pytest $(PLUGINS) -q -rsfE -m "not long" tests/unit/cli/test_command_line.py tests/unit/http/test_over_http.py tests/unit/http/test_http_api.py
 
 test-guest: $(VENV)/.dev  ## the service on Debian 13 with cgroup v2, under QEMU; needs root on Debian
 	@contrib/dev/guest-tree "$(CACHE)/guest/tree"
