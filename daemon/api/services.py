@@ -37,6 +37,8 @@ class ServiceGetResponse(Answer, frozen=True, kw_only=True):
     """Instances in the order of their ids; none when the service is unknown."""
 
     instances: tuple[ServiceInstance, ...] = ()
+    #: node id -> its name.
+    node_names: dict[str, str] = {}
 
 
 class ServiceDeleteRequest(Write, frozen=True, kw_only=True):

@@ -29,7 +29,9 @@ class Console:
     """Both outputs of one command. Each write looks the streams up again, so that tests can replace them."""
 
     def __init__(self, color: bool | None = None) -> None:
-        self.color = wants_color(color, os.environ, _is_terminal(sys.stdout))
+        #: a person reads the results, and no script.
+        self.is_terminal = _is_terminal(sys.stdout)
+        self.color = wants_color(color, os.environ, self.is_terminal)
         self.color_err = wants_color(color, os.environ, _is_terminal(sys.stderr))
         #: send progress to stderr, because stdout carries JSON.
         self.progress_to_stderr = False

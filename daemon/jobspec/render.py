@@ -35,6 +35,8 @@ DURATIONS = frozenset(
         "Timeout",
     }
 )
+#: fields that no key of a job file sets.
+_INTERNAL = ("NomadOnly", "FromImage")
 
 
 def render_diff(diff: JobDiff, *, verbose: bool = False, color: bool = False, brief: bool = False) -> str:
@@ -62,6 +64,12 @@ class _Printer:
     def shown(self, kind: str) -> bool:
         """Whether a part with this type of change is printed."""
         return self.verbose or kind != "None"
+
+    def is_listed(self, field: FieldDiff) -> bool:
+        """Whether a field is printed. A name says which block has changed; a new block has many empty defaults."""
+        if field.type in self.named_only and field.name.isalpha() and field.name[0].isupper():
+            return field.name not in _INTERNAL and (field.old or field.new) not in ("false", "0")
+        return self.shown(field.type) or field.name in ("Name", "Label")
 
     def escape(self, text: str) -> str:
         """A name or a value of the job, so that it is read neither as markup nor as a command for the terminal."""
@@ -110,7 +118,7 @@ class _Printer:
     ) -> list[str]:
         """The fields, aligned in a column, then the objects."""
         lines: list[str] = []
-        shown = [field for field in fields if self.shown(field.type) or field.name in ("Name", "Label")]
+        shown = [field for field in fields if self.is_listed(field)]
         width = max((len(field.name) for field in shown), default=0)
         for field in shown:
             name = self.escape(field.name) + ":" + " " * (width - len(field.name))

@@ -50,6 +50,11 @@ class Address(msgspec.Struct, frozen=True):
     def need_keys(self) -> None:
         """Raises InvalidInput unless the address may be used without encryption."""
         if not self.is_private:
+            if self.target.endswith(":4646"):
+                raise InvalidInput(
+                    f"4646 is the port of the HTTP API: write https://{self.target} or http://{self.target}, or use "
+                    "the RPC port 4647 with a key file"
+                )
             raise InvalidInput(
                 f"{self} is not a local address, and remote connections need keys: specify a key file "
                 "(`key_file` in an agent's configuration, -key-file or ENCAMP_KEY_FILE for commands); `encamp "

@@ -11,6 +11,7 @@ from urllib.parse import parse_qsl, quote, urlencode, urlsplit
 
 import pytest
 
+from contrib.cluster.local import LocalCluster
 from tests.support import loginkit
 from tests.support.agent_fixtures import BOTH_ROLES
 from tests.support.browser import chromium
@@ -442,3 +443,22 @@ def test_a_cluster_without_access_names_the_settings(make_agent, page):
     page.goto(make_agent(BOTH_ROLES, dev=False).start().run("ui", "-show-url").stdout.strip())
     shows(page, "acl { enabled = true }")
     shows(page, 'http { access = "open" }')
+
+
+def test_the_overview_says_that_a_server_has_failed(tmp_path, page):
+    cluster = LocalCluster(tmp_path / "cluster", nodes=0)
+    cluster.write()
+    cluster.write = lambda: None
+    for member in cluster.members.values():
+        with (member.place / "agent.hcl").open("a") as config:
+            config.write('\nhttp {\n access = "open"\n}\n')
+    try:
+        cluster.start()
+        url = wait_for("the agent", lambda: cluster.run("ui", "-show-url").stdout.strip(), 60)
+        page.goto(url)
+        shows(page, "3 servers · led by")
+        cluster.servers["server3"].kill()
+        shows(page, "2 of 3 servers alive")
+        shows(page, "one more failure loses the quorum")
+    finally:
+        cluster.stop()

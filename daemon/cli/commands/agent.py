@@ -184,6 +184,15 @@ def start(config: AgentConfig, read_again: Callable[[], AgentConfig]) -> int:
     return run(config, read_again)
 
 
+def _web_ui(config: AgentConfig) -> str:
+    from daemon.rpc.address import host_port
+
+    if not (config.http.enabled and config.http.serves_ui):
+        return "off"
+    url = f"{'https' if config.tls.http else 'http'}://{host_port(config.http_address, config.ports.http)}/ui"
+    return url if config.ports.http else "on a free port; `encamp ui` finds it"
+
+
 def banner(config: AgentConfig, files: Sequence[str], *, color: bool = False) -> list[str]:
     """A summary of the configuration, printed before the start."""
     from encamp import __version__
@@ -195,6 +204,7 @@ def banner(config: AgentConfig, files: Sequence[str], *, color: bool = False) ->
         ("Server", str(config.server.enabled).lower()),
         ("Node", str(config.client.enabled).lower()),
         ("RPC", f"{config.listens_on('rpc')}:{config.ports.rpc}" if config.serves_tcp else "ipc socket only"),
+        ("Web UI", _web_ui(config)),
         ("Data", config.data_dir or "temporary"),
         ("Log Level", config.log.level),
         ("Files", ", ".join(files)),

@@ -65,6 +65,8 @@ def status(session: Session, evaluation: str, monitor: bool, verbose: bool, as_j
         "Related Evaluations", view.related_table(answer.related, verbose=verbose, color=console.color)
     )
     placed = session.call(ALLOC_LIST, eval=eval_id, namespace=each.namespace).allocations
-    rows = alloc_table(placed, time.time_ns(), verbose=verbose, color=console.color)
+    rows = alloc_table(
+        placed, time.time_ns(), by_name=console.is_terminal, verbose=verbose, color=console.color
+    )
     console.section("Placed Allocations", rows)
     return 0

@@ -32,5 +32,7 @@ def allocs(session: Session, job: str, all_: bool, verbose: bool, as_json: bool)
     if as_json:
         console.json(to_json(rows, indent=2))
         return
-    table = view.alloc_table(rows, time.time_ns(), verbose=verbose, color=console.color)
+    table = view.alloc_table(
+        rows, time.time_ns(), by_name=console.is_terminal, verbose=verbose, color=console.color
+    )
     console.lines(table or ["No allocations placed"])

@@ -6,6 +6,7 @@ from typing import Any
 
 import click
 
+from daemon.api.deployments import JOB_DEPLOYMENTS
 from daemon.api.jobs import JOB_GET, JOB_SOURCE, JOB_VERSIONS
 from daemon.cli import complete, resolve
 from daemon.cli.framework import command, json_option, option
@@ -14,6 +15,7 @@ from daemon.cli.text import clean, iso, pairs
 from daemon.cli.with_session import with_session
 from daemon.jobspec.difftypes import JobDiff
 from daemon.model.base import to_json
+from daemon.model.enums import DeploymentStatus
 from daemon.model.errors import NotFound
 from daemon.model.job import Job
 
@@ -72,10 +74,21 @@ def history(
     if as_json or full:
         session.console.json(to_json([each for _, each in listed], indent=2))
         return
+    deployments = session.call(JOB_DEPLOYMENTS, id=stub.id, namespace=stub.namespace).deployments
+    latest = {each.job_version: each for each in sorted(deployments, key=lambda each: each.create_index)}
+    failures = {
+        number: each.status_description
+        for number, each in latest.items()
+        if each.status == DeploymentStatus.FAILED
+    }
     for number, (at, each) in enumerate(listed):
         if number:
             session.console.line()
         items = [("Version", str(each.version)), ("Stable", str(each.stable).lower())]
+        if each.reverts_to >= 0:
+            items.append(("Reverts To", f"version {each.reverts_to}"))
+        if each.version in failures:
+            items.append(("Deployment", f"failed: {failures[each.version]}"))
         items.append(("Submit Date", iso(each.submit_time_ns)))
         if each.submitted_by:
             items.append(("Submitted By", each.submitted_by))

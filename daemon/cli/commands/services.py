@@ -41,7 +41,8 @@ def list_(session: Session, as_json: bool) -> None:
 @with_session
 def info(session: Session, service: str, verbose: bool, as_json: bool) -> None:
     """Show all instances of a service: where each can be reached, and whether its checks pass."""
-    found = session.call(SERVICE_GET, name=service, namespace=session.namespace).instances
+    answer = session.call(SERVICE_GET, name=service, namespace=session.namespace)
+    found = answer.instances
     if not found:
         known = session.call(SERVICE_LIST, prefix=service[:1], namespace=session.namespace).services
         names = ", ".join(each.service_name for each in known[:5])
@@ -52,7 +53,7 @@ def info(session: Session, service: str, verbose: bool, as_json: bool) -> None:
     elif verbose:
         session.console.lines(view.whole(found, color=session.console.color))
     else:
-        session.console.lines(view.instances(found, color=session.console.color))
+        session.console.lines(view.instances(found, answer.node_names, color=session.console.color))
 
 
 @command("delete", example="encamp service delete web _nomad-task-8a1f...")

@@ -7,7 +7,7 @@ from urllib.parse import quote, urlencode
 
 import click
 
-from daemon.api.acl import ONE_TIME_CREATE
+from daemon.api.acl import ONE_TIME_CREATE, POLICY_LIST
 from daemon.api.agent import AGENT_HEALTH
 from daemon.cli import complete, resolve
 from daemon.cli.framework import command, option
@@ -71,6 +71,13 @@ def _view(session: Session, name: str) -> str:
 
 def _one_time_token(session: Session) -> str:
     if not session.settings.token:
+        with suppress(InvalidInput, PermissionDenied, NotFound):
+            # only a cluster with ACLs has policies
+            session.call(POLICY_LIST)
+            session.console.warn(
+                "the URL does not sign you in, because a browser can use neither a key nor the agent's socket; "
+                "set ENCAMP_TOKEN to a token from `encamp acl token create`"
+            )
         return ""
     try:
         return session.call(ONE_TIME_CREATE).one_time_secret_id

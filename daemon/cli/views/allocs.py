@@ -153,7 +153,7 @@ def _task_times(state: TaskState, color: bool, zone: tzinfo | None) -> list[str]
 def events(listed: tuple[TaskEvent, ...], *, color: bool = False, zone: tzinfo | None = None) -> list[str]:
     """Events of a task, newest first."""
     rows: list[list[Cell]] = []
-    for event in sorted(listed, key=lambda event: -event.time_ns):
+    for event in sorted(listed, key=lambda event: event.time_ns)[::-1]:
         first, *rest = event_text(event).splitlines() or [""]
         rows.append([iso(event.time_ns, zone), event.type, first])
         rows += [[" ", " ", line] for line in rest if line]

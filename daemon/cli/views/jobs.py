@@ -111,11 +111,13 @@ def alloc_table(
     verbose: bool = False,
     color: bool = False,
     by_node: bool = False,
+    by_name: bool = False,
 ) -> list[str]:
-    """Allocations of a job (or of a node, with `by_node`), in the given order."""
+    """Allocations of a job (or of a node, with `by_node`), in the given order. `by_name`: nodes are named."""
+    by_name = by_name and not verbose
     header = [
         "ID",
-        "Job" if by_node else "Node ID",
+        "Job" if by_node else "Node" if by_name else "Node ID",
         "Task Group",
         "Version",
         "Desired",
@@ -129,7 +131,7 @@ def alloc_table(
     for alloc in allocs:
         row: list[Cell] = [
             short(alloc.id, verbose),
-            alloc.job_id if by_node else short(alloc.node_id, verbose),
+            alloc.job_id if by_node else (by_name and alloc.node_name) or short(alloc.node_id, verbose),
             alloc.task_group,
             str(alloc.job_version),
             str(alloc.desired_status),

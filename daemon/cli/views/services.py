@@ -37,7 +37,7 @@ def _counts(counts: Mapping[str, int]) -> str:
     return ", ".join(words)
 
 
-def instances(rows: Sequence[ServiceInstance], *, color: bool) -> list[str]:
+def instances(rows: Sequence[ServiceInstance], node_names: Mapping[str, str], *, color: bool) -> list[str]:
     """The table of `service info`."""
     cells: list[list[Cell]] = [
         [
@@ -47,10 +47,11 @@ def instances(rows: Sequence[ServiceInstance], *, color: bool) -> list[str]:
             _tags(row.tags),
             short(row.node_id, False),
             short(row.alloc_id, False),
+            node_names.get(row.node_id, ""),
         ]
         for row in rows
     ]
-    return table(["Job ID", "Address", "Health", "Tags", "Node ID", "Alloc ID"], cells, color=color)
+    return table(["Job ID", "Address", "Health", "Tags", "Node ID", "Alloc ID", "Node"], cells, color=color)
 
 
 def address(row: ServiceInstance) -> str:

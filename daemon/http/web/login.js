@@ -81,7 +81,7 @@ export async function signIn(page) {
     methods.map((each) => button(`Sign in with ${each.Name}`, () => beginLogin(each.Name).catch(failed), { kind: "primary" })),
     field("Token", h("input.mono", { type: "password", name: "secret", required: true, autocomplete: "off" })),
     h("button", { class: !methods.length && "primary" }, "Sign in"),
-    h("p.muted", "Paste the secret ID of an ACL token, or run ", h("code.whole", "encamp ui"), " to sign in with the token of your terminal."))));
+    h("p.muted", "Paste the secret ID of an ACL token, or run ", h("code.whole", "encamp ui"), " in a terminal that has your token in ENCAMP_TOKEN."))));
 }
 
 export function account(page) {

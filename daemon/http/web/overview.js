@@ -8,6 +8,20 @@ import { to } from "./page.js";
 import { ago, badge, card, empty, heading, link, mono, muted, stacked, table } from "./widgets.js";
 
 const ROWS = 8;
+// a server without gossip has the status "unknown"
+const failedOf = (servers) => servers.filter((each) => !["alive", "unknown"].includes(each.Status)).length;
+
+function aliveOf(servers) {
+  const failed = failedOf(servers);
+  return `${failed ? `${servers.length - failed} of ` : ""}${plural(servers.length, "server")}${failed ? " alive" : ""}`;
+}
+
+function quorumBadge(servers) {
+  const failed = failedOf(servers);
+  const spare = Math.floor((servers.length - 1) / 2) - failed;
+  return failed > 0 && badge("degraded", spare > 0 ? `${plural(failed, "server")} not responding` : "one more failure loses the quorum");
+}
+
 /** The servers pace streams, but not single requests, and these search whole tables. */
 const SHARE = 0.03;
 
@@ -47,8 +61,8 @@ export async function overview(page) {
     const news = (each) => h("li", { class: tone(each.Status) }, h("span", each.Text), ago(each.Time));
     return [
       heading("Overview", {
-        status: !leader && badge("failed", "no leader"),
-        note: [`Region ${jobs.Region} · `, link(to.page("servers"), plural(servers.length, "server")), leader && ` · led by ${leader}`],
+        status: leader ? quorumBadge(servers) : badge("failed", "no leader"),
+        note: [`Region ${jobs.Region} · `, link(to.page("servers"), aliveOf(servers)), leader && ` · led by ${leader}`],
         actions: h("a.button.primary", { href: to.page("jobs/run") }, "Run a job"),
       }),
       h(".tiles",

@@ -65,7 +65,10 @@ class ServiceEndpoints(Endpoints):
             if choose is not None:
                 taken = chosen(taken, *choose)
             index = max(state.services.index(namespace, name), 1)
-            return api.ServiceGetResponse(index=index, instances=tuple(taken), next_token=token)
+            names = {node.id: node.name for each in taken if (node := state.node(each.node_id)) is not None}
+            return api.ServiceGetResponse(
+                index=index, instances=tuple(taken), node_names=names, next_token=token
+            )
 
         return await blocking(self._context, request, read, ("services", (namespace, name)))
 

@@ -146,6 +146,9 @@ def alloc_row(alloc: Allocation, state: State, now_ns: int) -> Row:
         else alloc.client_status.value
     )
     health = alloc.deployment_status.healthy if alloc.deployment_status is not None else None
+    # the verdict of a deployment says nothing about an allocation that has ended or cannot be reached
+    if health and alloc.client_status != ClientStatus.RUNNING:
+        health = None
     return (
         alloc.id,
         alloc.name,

@@ -60,7 +60,7 @@ def test_a_failure_before_the_start_is_reported_when_it_first_occurs(kind):
     line = f'Task "t" of allocation "{ALLOC[:8]}" could not start: a:1:4: no key. Restart within policy'
     assert texts(watch.step([after(1)])) == [line, "    {{ x }}", "       ^"]
     assert texts(watch.step([after(2)])) == [line]
-    source, caret = allocs.events(after(1).task_states["t"].events)[2:4]
+    source, caret = allocs.events(after(1).task_states["t"].events)[3:5]
     assert caret.index("^") == source.index("x")
 
 

@@ -474,7 +474,14 @@ def test_restart_says_what_does_not_come_back(agent: ScriptedAgent, encamp: Enca
 def test_inspect_and_history(agent: ScriptedAgent, encamp: Encamp) -> None:
     agent.on(api.JOB_LIST, api.JobListResponse(jobs=(make_stub(),)))
     agent.on(api.JOB_GET, api.JobResponse(job=make_job(version=1)))
-    agent.on(api.JOB_VERSIONS, api.JobVersionsResponse(versions=(make_job(version=1), make_job())))
+    agent.on(
+        api.JOB_VERSIONS, api.JobVersionsResponse(versions=(make_job(version=1), make_job(reverts_to=0)))
+    )
+    failed = Deployment(
+        id="d", job_id="web", job_version=0, status=DeploymentStatus.FAILED, status_description="why"
+    )
+    agent.on(api.JOB_DEPLOYMENTS, api.DeploymentListResponse(deployments=(failed,)))
+    assert "Reverts To  = version 0\nDeployment  = failed: why" in encamp("history", "web").out
     agent.on(api.JOB_SOURCE, api.JobSourceResponse(submission=JobSource(source='job "web" {}')))
     assert json.loads(encamp("inspect", "web").out)["Job"]["Version"] == 1
     assert json.loads(encamp("inspect", "-version", "0", "web").out)["Job"]["Version"] == 0

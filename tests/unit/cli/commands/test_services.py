@@ -41,7 +41,9 @@ def with_web(agent: ScriptedAgent) -> ScriptedAgent:
     )
     agent.on(
         api.SERVICE_GET,
-        lambda request: api.ServiceGetResponse(instances=(INSTANCE,) if request.name == "web" else ()),
+        lambda request: api.ServiceGetResponse(
+            instances=(INSTANCE,) if request.name == "web" else (), node_names={INSTANCE.node_id: "rack-1"}
+        ),
     )
     return agent
 
@@ -58,7 +60,7 @@ def test_all_services_are_listed_with_the_tags_of_their_instances(
 
 def test_an_unhealthy_instance_is_shown_with_its_address(with_web: ScriptedAgent, encamp: Encamp) -> None:
     row = encamp("service", "info", "web").out.splitlines()[1]
-    assert row.split() == ["shop", "[fd00::1]:8080", "unhealthy", "[a,b]", NODE[:8], ALLOC[:8]]
+    assert row.split() == ["shop", "[fd00::1]:8080", "unhealthy", "[a,b]", NODE[:8], ALLOC[:8], "rack-1"]
     assert "ID           = one" in encamp("service", "info", "-verbose", "web").out
 
 

@@ -183,3 +183,14 @@ async def test_a_search_finds_the_older_rows_of_a_job(kit, monkeypatch, table, s
         assert set(column(await seen.look(table=table, search=search), "job")) == {"old"}
         newest = await seen.look(table=table, search="^c$")
         assert len({row[0] for row in newest.rows}) == len(newest.rows) > 0
+
+
+async def test_a_lost_allocation_is_not_shown_as_healthy(kit):
+    node = await kit.node()
+    await kit.run_and_settle(make_job())
+    await kit.report(node, kit.live("web")[0], ClientStatus.RUNNING, healthy=True)
+    async with screen(kit) as watched:
+        assert column(await watched.look(table="allocs"), "health") == ["healthy"]
+        assert column(await watched.until(lambda frame: column(frame, "status") == ["lost"]), "health") == [
+            ""
+        ]
