@@ -55,7 +55,7 @@ async def validate(exchange: Exchange) -> dict[str, Any]:
         "DriverConfigValidated": True,
         "ValidationErrors": problems or None,
         "Error": _listed(problems, "error"),
-        "Warnings": _listed([*exchange.warnings, *warnings], "warning"),
+        "Warnings": _listed(warnings, "warning"),
     }
 
 
