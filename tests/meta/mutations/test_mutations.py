@@ -22,6 +22,7 @@ from tests.meta.mutations import (
     on_demand,
     quotas,
     reconciling,
+    requests,
     scheduling,
     serving,
     streams,
@@ -53,6 +54,7 @@ ALL = [
     *applications.MUTATIONS,
     *csi.MUTATIONS,
     *on_demand.MUTATIONS,
+    *requests.MUTATIONS,
 ]
 QUICK = ALL[3::50]
 
