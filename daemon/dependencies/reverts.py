@@ -32,4 +32,7 @@ def without_repeats(state: State, job: Job) -> Job:
     done = {group.name for group in job.task_groups if group.once and was_done_before(state, job, group)}
     if not done:
         return job
-    return replace(job, task_groups=tuple(replace(each, count=0) if each.name in done else each for each in job.task_groups))
+    return replace(
+        job,
+        task_groups=tuple(replace(each, count=0) if each.name in done else each for each in job.task_groups),
+    )

@@ -93,7 +93,7 @@ def for_region(job: Job, region: str) -> Job:
 
 
 def for_all_regions(job: Job, last: Rollout | None) -> Job:
-    """The reverse of `for_region`, for a job that was read from one region: without the values that are that region's."""
+    """The reverse of `for_region`: a job that was read from one region, without that region's own values."""
     own = next((each for each in last.multiregion.regions if each.name == job.region), None) if last else None
     if last is None or last.general is None or own is None:
         return job

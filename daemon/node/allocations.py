@@ -91,7 +91,9 @@ class Allocations:
         """Events that must be set before the allocation may start."""
         alloc = placed.alloc
         living = [runner for runner in self.runners.values() if not runner.done.is_set()]
-        ids = followed(alloc, ((each.placed.alloc, each.is_leaving or each.alloc_id in self._stops) for each in living))
+        ids = followed(
+            alloc, ((each.placed.alloc, each.is_leaving or each.alloc_id in self._stops) for each in living)
+        )
         here = [self.runners[alloc_id].done for alloc_id in ids]
         return here + self.handover.wait_events(alloc.id, placed.group.stop_limit_ns / NS_PER_S)
 
@@ -169,7 +171,9 @@ class Allocations:
     async def _stop_in_order(self, runner: AllocRunner) -> None:
         """This task begins after the other changes of the same response were handled."""
         others = ordering.siblings(runner, self.runners.values())
-        await ordering.await_dependents(runner, others, lambda each: each.is_leaving or each.alloc_id in self._stops)
+        await ordering.await_dependents(
+            runner, others, lambda each: each.is_leaving or each.alloc_id in self._stops
+        )
         if (placed := self._stops.pop(runner.alloc_id, None)) is not None:
             runner.post(placed)
 

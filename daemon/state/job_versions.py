@@ -29,7 +29,9 @@ def as_launched(stored: Job | None, spec: Job) -> Job:
     )
 
 
-def trimmed_versions(old: tuple[Job, ...], in_use: dict[int, int], *, keeps_revert: bool = False) -> tuple[Job, ...]:
+def trimmed_versions(
+    old: tuple[Job, ...], in_use: dict[int, int], *, keeps_revert: bool = False
+) -> tuple[Job, ...]:
     """The old versions to keep. `old`: newest first, without the latest.
 
     These are the newest ones, the newest stable one, and each one that an allocation still refers to. Versions with a
@@ -43,7 +45,9 @@ def trimmed_versions(old: tuple[Job, ...], in_use: dict[int, int], *, keeps_reve
     stable = next((job.version for job in old if job.stable), None)
     if stable in plain and stable not in plain[:room]:
         room -= 1
-    reverts = (job.version for job in old if job.reverts_to >= 0 and any(each.once for each in job.task_groups))
+    reverts = (
+        job.version for job in old if job.reverts_to >= 0 and any(each.once for each in job.task_groups)
+    )
     kept = {*plain[:room], stable, next(reverts, None) if keeps_revert else None}
     return tuple(
         job for job in old if job.version in kept or job.version in in_use or job.version_tag is not None

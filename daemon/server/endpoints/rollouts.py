@@ -80,7 +80,7 @@ class RolloutEndpoints:
         if not request.job.multiregion.regions:
             raise InvalidInput("a multiregion block needs at least one region")
         names = request.job.multiregion.names
-        stage = api.RolloutStageRequest(**asdict(request) | {"job": self.as_written(request)})
+        stage = replace(api.RolloutStageRequest(**asdict(request)), job=self.as_written(request))
         known = {self._context.region, *self._regions().others()}
         if unknown := [name for name in names if name not in known]:
             raise InvalidInput(

@@ -292,7 +292,9 @@ class Draft(PlainDraft):
         old = tables.old_versions.get(key)
         if old is None:
             return
-        kept = trimmed_versions(old, counts.versions if counts else {}, keeps_revert=tables.feature_level >= 4)
+        kept = trimmed_versions(
+            old, counts.versions if counts else {}, keeps_revert=tables.feature_level >= 4
+        )
         if len(kept) != len(old):
             tables.old_versions.put(key, kept)
             sources = tables.sources.get(key)

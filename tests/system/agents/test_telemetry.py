@@ -57,8 +57,9 @@ def metrics(agent: Agent) -> set[str]:
 
 
 def test_all_metrics_of_the_table_are_there(agent: Agent) -> None:
-    # those of the mesh exist only while a sidecar runs; test_mesh.py reads them
-    assert metrics(agent) == {name for name in METRICS if not name.startswith("encamp_connect_")}
+    # those of the mesh exist only while a sidecar runs (see test_mesh.py), and a loop's failures once it has failed
+    absent = ("encamp_connect_", "encamp_node_loop_failures_total")
+    assert metrics(agent) == {name for name in METRICS if not name.startswith(absent)}
 
 
 def test_prometheus_reads_them(agent: Agent) -> None:
