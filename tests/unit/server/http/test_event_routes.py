@@ -13,7 +13,7 @@ from daemon.model.scopes import Namespace, NodePool
 from daemon.model.service import Health, Service
 from daemon.server.events.catalog import TOPICS
 from tests.support.aclkit import add_node, everything_in, new_token, populate, put_policy, token_for
-from tests.support.clusterkit import MemoryWire, Network, until
+from tests.support.clusterkit import Network, until
 from tests.support.httpkit import HttpKit
 from tests.support.serverkit import cancelled, make_job
 from tests.support.servicekit import instance, new_node, offer
@@ -198,25 +198,20 @@ async def test_a_proxy_without_a_token_hears_of_every_change_and_of_nothing_else
         assert types(await stream.news()) == ["ServiceDeregistration"]
 
 
-async def test_a_server_that_lags_sends_no_event_from_before_the_index(monkeypatch):
+async def test_a_server_that_lags_sends_no_event_from_before_the_index():
     network = Network()
     hosts = await network.three()
     leader = await network.leader()
     follower = next(each for each in hosts if each is not leader)
     await until("the feature level", lambda: follower.log.state.feature_level > 2)
-    with monkeypatch.context() as lagging:
-        lagging.setattr(
-            MemoryWire,
-            "send",
-            lambda wire, to, message, send=MemoryWire.send: to == follower.id or send(wire, to, message),
-        )
-        seen = await leader.call(api.JOB_REGISTER, api.JobRegisterRequest(job=make_job("old")))
+    network.cut.add((leader.name, follower.name))
+    seen = await leader.call(api.JOB_REGISTER, api.JobRegisterRequest(job=make_job("old")))
+    async with watching(HttpKit(follower), f"topic=Job&index={leader.log.state.index + 1}") as stream:
         assert follower.log.state.index < seen.index
-        async with watching(HttpKit(follower), f"topic=Job&index={leader.log.state.index + 1}") as stream:
-            lagging.undo()
-            await leader.call(api.JOB_REGISTER, api.JobRegisterRequest(job=make_job("new")))
-            await until("the follower", lambda: follower.log.state.job("default", "new"))
-            assert registered(await stream.news()) == ["new"]
+        network.cut.clear()
+        await leader.call(api.JOB_REGISTER, api.JobRegisterRequest(job=make_job("new")))
+        await until("the follower", lambda: follower.log.state.job("default", "new"))
+        assert registered(await stream.news()) == ["new"]
     await network.close()
 
 
