@@ -43,8 +43,9 @@ def test_all_metrics_are_scraped_and_the_alerts_are_evaluated(agent, start, tmp_
     agent.run("job", "run", "-detach", agent.job(service("huge", memory=10_000_000)))
 
     def missing():
-        # those of the mesh exist only while a sidecar runs
-        expected = {name for name in METRICS if not name.startswith("encamp_connect_")}
+        # those of the mesh exist only while a sidecar runs, and a loop's failures once it has failed
+        absent = ("encamp_connect_", "encamp_node_loop_failures_total")
+        expected = {name for name in METRICS if not name.startswith(absent)}
         return expected - set(read(prometheus, "label/__name__/values"))
 
     wait_for("all metrics", lambda: not missing(), detail=lambda: f"{missing()}\n{prometheus.log()}")
