@@ -88,7 +88,7 @@ def _file(path: Path) -> Unread:
     reason = f"{path} may declare it, but is not read as such a file"
     # unlike `is_file`, this raises for a link without a target
     path.stat()
-    if path.suffix in _PROSE or path.name.endswith(".vars.hcl") or not path.is_file():
+    if path.suffix in _PROSE or not path.is_file():
         return Unread(reason, frozenset())
     with path.open("rb") as file:
         data = file.read(SIZE_MAX_BYTES)
@@ -96,6 +96,8 @@ def _file(path: Path) -> Unread:
         text = read_text(data)
     except NotText:
         text = data.decode("latin-1")
+    if path.name.endswith(".vars.hcl") and not _GROUP.search(text):
+        return Unread(reason, frozenset())
     stems = {path.name[:at] for at, char in enumerate(path.name + ".") if char == "."}
     jobs = {quoted or bare for quoted, bare in _JOB.findall(text)}
     names, is_hcl = set(_NAME.findall(text)), bool(_HCL.search(path.name))

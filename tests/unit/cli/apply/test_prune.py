@@ -144,6 +144,13 @@ def test_files_that_are_not_read_keep_only_what_they_may_declare(apply, regions,
     assert "submodule that is not checked out" in apply(folder, "-prune") and regions.job("web")
 
 
+def test_a_job_in_a_file_that_is_named_like_its_variables_stays(apply, regions, sets):
+    (sets[0] / "web.hcl").write_text(job_text("web"))
+    apply(sets[0])
+    (sets[0] / "web.hcl").rename(sets[0] / "web.vars.hcl")
+    assert 'job "web" is not pruned' in apply(sets[0], "-prune") and not regions.stopped
+
+
 @pytest.mark.parametrize("options", [(), ("-region=west",), ("-namespace=team",)])
 def test_the_last_set_that_declares_an_object_removes_it(apply, encamp, regions, sets, options):
     a, b = sets
