@@ -1,8 +1,9 @@
 """Finds the disk space under the data directory, where the allocations are.
 
-Theory: allocations can use the space that is free when the agent starts, not the size of the disk. The space is
-measured only once. A later measurement would not include the space that allocations use, and the scheduler subtracts
-that already. The client settings `disk_total_mb` and `disk_free_mb` override the measurement.
+Theory: allocations can use the space that is free when the agent starts, not the size of the disk. A later
+measurement does not include the space that allocations use, which the scheduler subtracts already. So it counts only
+if it is much higher, as after somebody has cleaned up a full disk. The client settings `disk_total_mb` and
+`disk_free_mb` override the measurement.
 """
 
 from __future__ import annotations
@@ -16,6 +17,8 @@ from plugins.fingerprint.base import Fingerprinter, NodeResources, ProbeContext,
 from plugins.fingerprint.files import override, text_of
 
 MIB: Final = 2**20
+#: a smaller growth is not reported, because each change of a node is a write to the cluster's state.
+_GROWTH_MIN: Final = 1.25
 _ESCAPES: Final = {"\\040": " ", "\\011": "\t", "\\012": "\n", "\\134": "\\"}
 
 
@@ -23,9 +26,11 @@ class StorageProbe(Fingerprinter):
     """unique.storage.volume, .bytestotal, .bytesfree."""
 
     name: ClassVar[str] = "storage"
+    period_s: ClassVar[float] = 60
 
     def __init__(self, statvfs: Callable[[Path], os.statvfs_result] = os.statvfs) -> None:
         self.statvfs = statvfs
+        self._free = 0
 
     def probe(self, context: ProbeContext) -> ProbeResult:
         """Measure the file system of the data directory. Raises OSError."""
@@ -34,16 +39,18 @@ class StorageProbe(Fingerprinter):
         free = override(context, "disk_free_mb") * MIB or min(total, found.f_bavail * found.f_frsize)
         if context.overrides.get("disk_total_mb") and not context.overrides.get("disk_free_mb"):
             free = total  # an operator who sets the total means the space for allocations
+        if free > self._free * _GROWTH_MIN:
+            self._free = free
         attributes = {
             "unique.storage.volume": volume_of(
                 str(context.data_dir.resolve()), text_of(context.proc / "self/mountinfo")
             ),
             "unique.storage.bytestotal": str(total),
-            "unique.storage.bytesfree": str(free),
+            "unique.storage.bytesfree": str(self._free),
         }
         return ProbeResult(
             attributes={key: value for key, value in attributes.items() if value},
-            resources=NodeResources(disk_mb=free // MIB),
+            resources=NodeResources(disk_mb=self._free // MIB),
         )
 
 

@@ -108,14 +108,16 @@ def _is_wanted(job: Job, alloc: Allocation, of_job: Iterable[Allocation]) -> boo
 
 
 def _has_room(draft: Draft, node: Node, alloc: Allocation) -> bool:
-    """True when it fits its node and its quota."""
+    """True when it fits its node and its quota.
+
+    Disk does not count: a restarted agent reports the space that is free, without what the allocation has written.
+    """
     others = [each for each in draft.tables.allocs.by_node(node.id) if not each.client_terminal]
     usages = [usage_of(each.allocated_resources) for each in (alloc, *others)]
     total, kept = node.node_resources, node.reserved
     if (
         sum(each.cpu for each in usages) > total.cpu_shares - kept.cpu_shares
         or sum(each.memory_mb for each in usages) > total.memory_mb - kept.memory_mb
-        or sum(each.disk_mb for each in usages) > total.disk_mb - kept.disk_mb
         or 0 < node.node_max_allocs < len(usages)
         or not _exclusive(alloc).isdisjoint(item for each in others for item in _exclusive(each))
     ):

@@ -73,6 +73,13 @@ def test_storage(tmp_path: Path, overrides: dict[str, int], total: int, free: in
     assert found.resources.disk_mb == free
 
 
+def test_the_capacity_grows_when_much_space_is_freed_and_never_shrinks(tmp_path: Path) -> None:
+    free, context = iter([0, 400, 420, 10, 600]), tree(tmp_path, {})
+    probe = StorageProbe(lambda _: SimpleNamespace(f_blocks=1000, f_frsize=2**20, f_bavail=next(free)))
+    assert [probe.probe(context).resources.disk_mb for _ in range(5)] == [0, 400, 400, 400, 600]
+    assert probe.period_s
+
+
 def test_the_volume_is_the_innermost_mount() -> None:
     mountinfo = (
         "22 1 254:0 / / rw shared:1 - ext4 /dev/vda1 rw\n"

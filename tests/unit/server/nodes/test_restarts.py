@@ -236,6 +236,14 @@ async def test_what_has_lost_its_place_stays_lost(site, change):
     assert site.state.alloc(alloc.id).client_status == ClientStatus.LOST
 
 
+async def test_a_node_that_returns_with_a_full_disk_keeps_its_tasks(site):
+    alloc = await site.running(make_job())
+    assert alloc.allocated_resources.shared.disk_mb
+    await site.loses(alloc)
+    await site.returns(node_resources=replace(site.first.node_resources, disk_mb=0))
+    assert [each.id for each in site.live("web")] == [alloc.id]
+
+
 async def test_what_its_node_has_stopped_stays_lost(site):
     itself = DisconnectStrategy(stop_on_client_after_ns=SECOND)
     fenced = await site.running(make_job("fenced", group={"disconnect": itself}))
