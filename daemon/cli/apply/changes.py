@@ -247,6 +247,7 @@ class Run:
                 self.session.console.warn("nothing was removed, because the set was applied again meanwhile")
             elif removed:
                 self.find_left_over()
+                self.left_over.keep_returned(self.folder)
                 for key in filter(self.left_over.kept.__contains__, removed):
                     self.session.console.warn(clean(f"the {key} is not pruned: {self.left_over.kept[key]}"))
                 self.record.notes["pruning"] = ""

@@ -8,7 +8,7 @@ object in each region, so a region that the folder still names is never touched.
 from __future__ import annotations
 
 from collections.abc import Collection
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from daemon.cli.apply import resources
 from daemon.cli.apply.folder import Folder
@@ -59,6 +59,15 @@ class LeftOver:
                 self.removable.append(key)
             if any(each.entries.get(key, Entry()).create_index in (0, index) for each in others.sets):
                 del entries[key]
+
+    def keep_returned(self, folder: Folder) -> None:
+        """Read the folder again, because somebody may have put a file back while the run waited for its jobs."""
+        declared, unread = replace(folder).survey(self.record.keep_lock)
+        for key in list(self.removable):
+            doubt = next((each.reason for each in unread if each.may_declare(key)), "")
+            if reason := "the folder declares it again" if key in declared else doubt:
+                self.kept[key] = reason
+                self.removable.remove(key)
 
     def _complete_record(self) -> None:
         """Learn the indexes that are unknown. Version 0.3 recorded only the first region of a multiregion job."""

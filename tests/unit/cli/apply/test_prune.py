@@ -214,6 +214,15 @@ def test_a_run_removes_nothing_that_a_later_one_has_declared_again(apply, region
     assert "applied again meanwhile" in apply(folder, "-prune") and not regions.stopped
 
 
+@pytest.mark.parametrize("name", ["back.hcl", "back.hcl.new"])
+def test_a_file_that_is_put_back_during_the_wait_keeps_its_job(apply, regions, sets, name):
+    folder = sets[0]
+    apply(folder)
+    (folder / "base.hcl").write_text(job_text("new"))
+    regions.meanwhile = lambda: (folder / name).write_text(job_text("base-a"))
+    assert 'job "base-a" is not pruned' in apply(folder, "-prune") and not regions.stopped
+
+
 def test_a_record_of_version_0_3_means_the_same(apply, encamp, regions, sets, tmp_path):
     files = {"named": 'region = "east"', "both": in_regions("west", "east"), "older": "", "twice": ""}
     for name, top in files.items():
