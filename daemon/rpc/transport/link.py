@@ -28,6 +28,9 @@ _POLL_MIN_S = 0.1
 #: a machine must accept the TCP connection in this time. The kernel would ask less and less often, and so find a
 #: machine that has just started only after many seconds.
 _TCP_CONNECT_MS = 4_000
+#: ZeroMQ must not reconnect, because its owner closes a lost link. But -1, which means "never", makes it discard what
+#: has arrived, even between two parts of a message, and then abort the process (zeromq/libzmq#2163 and #2756).
+_RECONNECT_MS = 86_400_000
 
 
 class Link:
@@ -43,6 +46,7 @@ class Link:
     ) -> None:
         self.address = address
         self._has_keys = credentials is not None
+        self._is_connected = False
         self._outgoing: list[bytes] = []
         loop = asyncio.get_running_loop()
         self._up: asyncio.Future[None] = loop.create_future()
@@ -51,7 +55,7 @@ class Link:
         self._socket = context.socket(zmq.DEALER)
         self._socket.setsockopt(zmq.LINGER, 200)
         self._socket.setsockopt(zmq.MAXMSGSIZE, MESSAGE_BYTES_MAX)
-        self._socket.setsockopt(zmq.RECONNECT_IVL, -1)
+        self._socket.setsockopt(zmq.RECONNECT_IVL, _RECONNECT_MS)
         self._socket.setsockopt(zmq.CONNECT_TIMEOUT, _TCP_CONNECT_MS)
         self._socket.setsockopt(zmq.HEARTBEAT_IVL, 2_000)
         # over TCP we measure the idle time ourselves (transport/idle_timeout.py)
@@ -96,6 +100,7 @@ class Link:
             self._watch_idle(handshake.read_value(parts))
             return
         error = handshake.failure(event, self.address, has_keys=self._has_keys)
+        self._is_connected = error is None
         if error is None:
             if not self._up.done():
                 self._up.set_result(None)
@@ -162,4 +167,4 @@ class Link:
             self._idle.close()
         self._socket.disable_monitor()
         self._monitor.close(0)
-        self._socket.close(200)
+        self._socket.close(200 if self._is_connected else 0)
