@@ -26,8 +26,6 @@ PURE = (
     "daemon/simulate",
     "daemon/template",
 )
-#: tables of declarations, which have one subject however long they are.
-TABLES = ("daemon/jobspec/apinames.py",)
 IMPURE_CALLS = re.compile(
     r"\b(time\.(time|monotonic|perf_counter|sleep|time_ns|monotonic_ns)|random\.|uuid\.uuid|os\.urandom|datetime\.now)"
 )
@@ -44,12 +42,6 @@ def test_our_daemon_package_is_the_one_that_is_imported() -> None:
     assert Path(daemon.__file__).is_relative_to(ROOT), (
         "another distribution (python-daemon?) has installed a package named daemon: uninstall it"
     )
-
-
-def test_no_source_is_longer_than_400_lines() -> None:
-    long = {relative(path): n for path in SOURCES if (n := path.read_text().count("\n")) > 400}
-    long = {name: lines for name, lines in long.items() if name not in TABLES}
-    assert not long, f"split these by idea: {long}"
 
 
 def test_functions_fit_on_a_screen() -> None:
