@@ -43,8 +43,8 @@ class Catalog:
             self._listed[alloc.id] = alloc.task_states, alloc.job_version, since
             if tasks is not None and version != alloc.job_version:
                 self.world.saw("a listed instance was updated in place")
-        elif since < self.world.died_with_full_disk.get(alloc.node_name, since):
-            # an agent that could not store the result of a check must run it again after a restart
+        elif since < self.world.lost_check_results.get(alloc.node_name, since):
+            # an agent must run a check again if it could not store the result, or if the tasks died with the machine
             return
         elif tasks == alloc.task_states and any(each.status == Health.PENDING for each in instances):
             self.world.violated(f"entry {index}: {alloc.name} was unlisted, and no check of it has failed")

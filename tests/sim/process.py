@@ -69,9 +69,9 @@ class Machine:
         process, self.process = self.process, None
         if process is not None:
             self.world.note(self.name, "dies")
-            if self.disk_is_full:
-                self.world.died_with_full_disk[self.name] = self.world.loop.time()
             process.die(silently=power_cut)
+        if power_cut or (process is not None and self.disk_is_full):
+            self.world.lost_check_results[self.name] = self.world.loop.time()
 
     def terminate(self):
         """Ask the process to end in its own way, as SIGTERM does."""

@@ -148,6 +148,8 @@ class RestartRules:
         self.world = world
         #: allocations of services that were revived, and that nobody has wanted stopped since.
         self._revived = set()
+        #: allocations that the servers have stopped, and those of them whose stop a restore has undone.
+        self._stopped, self._stop_undone = set(), set()
         #: how the ids of jobs begin whose allocations nothing may stop.
         self.kept = ()
 
@@ -156,6 +158,9 @@ class RestartRules:
         if changes.reset and state.restored_index == changes.index:
             self.world.saw(_RESTORED)
             self._revived.clear()
+            self._stop_undone = {
+                id_ for id_ in self._stopped if (alloc := state.alloc(id_)) and not alloc.terminal
+            }
         for before, after in changes.nodes:
             if before is not None and after is not None:
                 self._check_node(state, before, after, changes)
@@ -182,8 +187,11 @@ class RestartRules:
         lasts = after.job_id.startswith(("pinned", "pair", "system", "wide", "plain"))
         if before.terminal and not after.terminal:
             self.world.saw(_REVIVED)
-            self._revived.update([after.id] if lasts else [])
+            # the node may have carried out a stop that the backup does not know
+            if lasts and after.id not in self._stop_undone:
+                self._revived.add(after.id)
         elif after.server_terminal:
+            self._stopped.add(after.id)
             self._revived.discard(after.id)
         elif after.client_status == ClientStatus.COMPLETE and after.id in self._revived:
             self.world.violated(

@@ -33,8 +33,8 @@ class World:
         self.loop = VirtualLoop(self._on_error)
         self.story = [] if story else None
         self.violations = []
-        #: machine -> when its process last died while its disk was full.
-        self.died_with_full_disk = {}
+        #: machine -> when it last lost the results of its checks: its process died on a full disk, or its power failed.
+        self.lost_check_results = {}
         self._trace = hashlib.blake2b(digest_size=16)
         self._nobody = contextvars.Context()
         self.network = Network(self)
