@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus
-from daemon.scheduler.reconcile.classify import lost_after_ns
+from daemon.scheduler.reconcile.classify import lost_after_ns, node_lost
 from daemon.scheduler.reconcile.facts import GroupFacts
 
 
@@ -40,7 +40,7 @@ def set_apart(at: GroupFacts) -> Away:
         if alloc in sets.disconnecting or alloc.client_status == ClientStatus.UNKNOWN
     ]
     for alloc in waiting:
-        counted = not replaced or at.deployment.is_canary(alloc)
+        counted = not replaced or at.deployment.is_canary(alloc) or _is_about_to_report(at, alloc)
         if counted and alloc not in sets.untainted:
             sets.untainted.append(alloc)
         elif not counted:
@@ -50,6 +50,14 @@ def set_apart(at: GroupFacts) -> Away:
                 away.unreplaced.append(alloc)
     _hold_back(at, away)
     return away
+
+
+def _is_about_to_report(at: GroupFacts, alloc: Allocation) -> bool:
+    """True when an unknown allocation's node is back and nothing has replaced it: a replacement would run beside it."""
+    node = at.job.nodes.get(alloc.node_id)
+    if node is None or node.silent or node_lost(node) or alloc.next_allocation:
+        return False
+    return not any(each.name == alloc.name and each.id != alloc.id for each in at.sets.untainted)
 
 
 def _hold_back(at: GroupFacts, away: Away) -> None:

@@ -172,6 +172,16 @@ async def test_a_disconnect_block_does_not_wait_with_the_other_groups(site):
     ]
 
 
+async def test_an_unknown_allocation_is_not_replaced_between_the_return_of_its_node_and_the_report(site):
+    alloc = await site.running(make_job(group={"disconnect": DisconnectStrategy(lost_after_ns=600 * SECOND)}))
+    await site.says(STOPPING)
+    await site.passes(13)
+    await site.returns()
+    await site.report(site.first, alloc, ClientStatus.RUNNING)
+    await site.passes(2)
+    assert [(each.id, each.client_status) for each in site.allocs("web")] == [(alloc.id, "running")]
+
+
 async def test_a_system_job_outlasts_a_hanging_engine_and_an_update_during_a_restart(site):
     needs = (Constraint(l_target="${attr.driver.mock_driver.version}", operand="is_set"),)
     job = make_job(type=JobType.SYSTEM, constraints=needs)
