@@ -123,7 +123,7 @@ def _check_policies(job: Job, group: TaskGroup, report: Report) -> None:
             message = f"a {job.type} job cannot have a reschedule block: its allocations stay on their nodes"
             inner.error("", message, "remove it")
         else:
-            check_reschedule(group.reschedule_policy, inner)
+            check_reschedule(group.reschedule_policy, job.type, inner)
     if group.scaling is not None:
         _check_scaling(group, report.below("scaling"))
     if group.migrate is not None:

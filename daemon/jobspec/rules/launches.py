@@ -73,11 +73,17 @@ def _check_parameterized(config: ParameterizedConfig, report: Report) -> None:
 
 
 def _check_payload_file(job: Job, report: Report) -> None:
-    """Check that no task expects a payload if the job forbids payloads."""
+    """Check that the job can get a payload if a task expects one."""
     config = job.parameterized_job
     forbidden = config is not None and config.payload == "forbidden"
     for group in job.task_groups:
         for task in group.tasks:
-            if task.dispatch_payload is not None and forbidden:
-                inner = report.below(step("group", group.name), step("task", task.name))
-                inner.error("dispatch_payload", "the job forbids payloads, so this file stays empty")
+            if task.dispatch_payload is None:
+                continue
+            inner = report.below(step("group", group.name), step("task", task.name))
+            inner.need(
+                not forbidden, "dispatch_payload", "the job forbids payloads, so this file stays empty"
+            )
+            if config is None and not job.parent_id:
+                message = "dispatch_payload has no effect: the job is not parameterized"
+                inner.warn("dispatch_payload", message, "add a parameterized block to the job")

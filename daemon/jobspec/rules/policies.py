@@ -5,6 +5,7 @@ from __future__ import annotations
 from daemon.jobspec.diagnostics import nearest
 from daemon.jobspec.duration import format_duration
 from daemon.jobspec.rules.problem import Report
+from daemon.model.defaults import default_reschedule
 from daemon.model.enums import JobType
 from daemon.model.policies import (
     SECOND,
@@ -59,7 +60,7 @@ def delays(policy: ReschedulePolicy) -> list[int]:
     return result
 
 
-def check_reschedule(policy: ReschedulePolicy, report: Report) -> None:
+def check_reschedule(policy: ReschedulePolicy, job_type: JobType, report: Report) -> None:
     """Check a reschedule policy."""
     one_of(report, "delay_function", policy.delay_function, _FUNCTIONS)
     report.need(policy.attempts >= 0, "attempts", "attempts cannot be negative")
@@ -69,6 +70,13 @@ def check_reschedule(policy: ReschedulePolicy, report: Report) -> None:
         report.error("attempts", "attempts cannot be limited and unlimited at once", "add unlimited = false")
         return
     report.need(policy.delay_ns >= 5 * SECOND, "delay", "delay must be at least 5s")
+    default = default_reschedule(job_type) or ReschedulePolicy()
+    if policy.unlimited and policy.interval_ns not in (0, default.interval_ns):
+        message = "interval has no effect: the attempts are unlimited"
+        report.warn("interval", message, "set attempts and unlimited = false")
+    if policy.delay_function == "constant" and policy.max_delay_ns not in (0, default.max_delay_ns):
+        message = "max_delay has no effect: the delay is constant"
+        report.warn("max_delay", message, 'remove it, or set delay_function = "exponential"')
     if policy.delay_function != "constant":
         report.need(policy.max_delay_ns >= 5 * SECOND, "max_delay", "max_delay must be at least 5s")
         message = f"max_delay must be at least the delay of {format_duration(policy.delay_ns)}"

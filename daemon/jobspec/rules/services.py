@@ -62,6 +62,10 @@ def _check_services(group: TaskGroup, task: Task | None, report: Report) -> None
             message = f'the service "{service.name}" with port "{service.port_label}" is given twice'
             inner.error("", message, "give each its own name or port")
         check_service(group, task, service, inner)
+        for key, value in (("canary_tags", service.canary_tags), ("canary_meta", service.canary_meta)):
+            if value and not (group.update and group.update.canary):
+                message = f"{key} has no effect: the group has no canaries"
+                inner.warn(key, message, "set canary in the update block")
 
 
 def check_service(group: TaskGroup, task: Task | None, service: Service, report: Report) -> None:

@@ -31,7 +31,7 @@ from daemon.model.policies import (
 )
 from daemon.model.scaling import ScalingPolicy, TaskScaling
 
-_SUGAR = ("version", "semver", "regexp", "set_contains", "set_contains_all", "set_contains_any")
+SHORT_OPERATORS = ("version", "semver", "regexp", "set_contains", "set_contains_all", "set_contains_any")
 
 _UPDATE = {
     "max_parallel": "max_parallel",
@@ -108,7 +108,7 @@ def _comparison(fields: Fields, reader: Reader) -> dict[str, Any]:
     values = fields.values
     operand = values.get("operator", "=")
     left, right = values.get("attribute", ""), values.get("value", "")
-    short = [name for name in (*_SUGAR, "distinct_hosts", "distinct_property") if name in values]
+    short = [name for name in (*SHORT_OPERATORS, "distinct_hosts", "distinct_property") if name in values]
     for extra in short[1:] if "operator" not in values else short:
         summary = f'"{extra}" cannot be combined with another operator in the same block'
         reader.report(summary, reader.places[(*fields.path, extra)], "write two blocks")
@@ -116,7 +116,7 @@ def _comparison(fields: Fields, reader: Reader) -> dict[str, Any]:
     if short and "operator" not in values:
         operand = short[0]
         reader.places.setdefault((*fields.path, "value"), reader.places[(*fields.path, operand)])
-        if operand in _SUGAR:
+        if operand in SHORT_OPERATORS:
             right = values[operand]
         elif operand == "distinct_hosts":
             right = "true" if values[operand] else "false"
