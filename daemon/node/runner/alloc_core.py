@@ -109,7 +109,8 @@ class AllocCore:
             case i.Begin():
                 self._set(begun_ns=now_ns)
                 for task in self.tasks.values():
-                    task.step(i.Note(event=task_events.received(now_ns)), now_ns)
+                    cap_ns = task.spec.kill_timeout_ns if task.spec.is_kill_timeout_capped else None
+                    task.step(i.Note(event=task_events.received(now_ns, cap_ns)), now_ns)
                 return [AwaitPredecessor()] if input.waits else self._prepare()
             case i.Resume():
                 return self._resume(now_ns)

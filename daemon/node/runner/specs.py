@@ -44,6 +44,8 @@ class TaskSpec(msgspec.Struct, frozen=True, kw_only=True):
     #: "": the driver's default.
     kill_signal: str = ""
     kill_timeout_ns: int = 5_000_000_000
+    #: the job asks for a longer kill timeout than the node allows.
+    is_kill_timeout_capped: bool = False
     shutdown_delay_ns: int = 0
 
 
@@ -102,6 +104,7 @@ def task_spec(job: Job, group: TaskGroup, task: Task, *, max_kill_timeout_ns: in
         on_success=runs_for_ever(JobType.BATCH if group.once else job.type, role),
         kill_signal=task.kill_signal,
         kill_timeout_ns=min(task.kill_timeout_ns, max_kill_timeout_ns),
+        is_kill_timeout_capped=task.kill_timeout_ns > max_kill_timeout_ns,
         shutdown_delay_ns=task.shutdown_delay_ns,
     )
 

@@ -41,9 +41,14 @@ def duration(ns: int) -> str:
     return "".join(f"{count}{unit}" for count, unit in parts if count)
 
 
-def received(now_ns: int) -> TaskEvent:
-    """The node has received the task."""
-    return TaskEvent(type=EventType.RECEIVED, time_ns=now_ns, display_message="Task received by the node")
+def received(now_ns: int, kill_timeout_cap_ns: int | None = None) -> TaskEvent:
+    """The node has received the task. `kill_timeout_cap_ns` is the node's limit, if the task asks for more."""
+    text = "Task received by the node"
+    if kill_timeout_cap_ns is not None:
+        text += (
+            f". Its kill_timeout is reduced to {duration(kill_timeout_cap_ns)}, the node's max_kill_timeout"
+        )
+    return TaskEvent(type=EventType.RECEIVED, time_ns=now_ns, display_message=text)
 
 
 def setup(now_ns: int) -> TaskEvent:

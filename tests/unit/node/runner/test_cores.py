@@ -25,10 +25,11 @@ from daemon.node.runner.effects import (
     Timer,
 )
 from daemon.node.runner.records import AllocPhase, Phase, TaskRecord
-from daemon.node.runner.specs import AllocSpec, HealthSpec, Role, TaskSpec
+from daemon.node.runner.specs import AllocSpec, HealthSpec, Role, TaskSpec, task_spec
 from daemon.node.runner.status import client_status, client_update
 from daemon.node.runner.task_core import TaskCore
 from plugins.driver import ExitResult, TaskHandle
+from tests.support.nodekit import make_job, make_task
 
 ALLOC = Allocation(id="a" * 36, name="job.group[0]", job_id="job", task_group="group", node_id="n")
 
@@ -611,3 +612,12 @@ def test_an_end_that_the_agent_missed_has_its_own_time_and_no_code_that_nobody_k
     assert state.finished_at_ns == 300 * SECOND
     [end] = [event for event in state.events if event.type == EventType.TERMINATED]
     assert (end.time_ns, end.display_message) == (300 * SECOND, "exit status unknown")
+
+
+@pytest.mark.parametrize(("asked_s", "is_capped"), [(30, False), (300, True)])
+def test_the_first_event_says_when_the_node_reduces_the_kill_timeout(asked_s, is_capped):
+    job = make_job(task := make_task(kill_timeout_ns=asked_s * SECOND))
+    script = Script(task_spec(job, job.task_groups[0], task, max_kill_timeout_ns=30 * SECOND))
+    script.begin()
+    first = script.core.tasks[task.name].record.state.events[0]
+    assert ("kill_timeout is reduced to 30s" in first.display_message) == is_capped
