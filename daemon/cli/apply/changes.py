@@ -103,7 +103,7 @@ class Run:
 
     def find_left_over(self) -> None:
         """Fill `left_over`."""
-        self.left_over.find(self.folder, self._keys)
+        self.left_over.find(self.folder, self.declared)
 
     def _share(self) -> None:
         """An object that is new to this set may come from another one. Then both own it."""

@@ -37,7 +37,7 @@ def wait(
     until_s, console = time.monotonic() + limit_s, session.console
     said: dict[Key, str] = {each.key: JobHealth.HEALTHY for each in jobs if not each.is_written}
     while True:
-        health = look(session, jobs, entries)
+        health = current(session, jobs, entries)
         console.progress(
             clean(f"The {key} is {word}.") for key, word in health.items() if said.get(key) != word
         )
@@ -81,7 +81,7 @@ def _is_pending(session: Session, key: Key, eval_id: str) -> bool:
         return False
 
 
-def look(session: Session, jobs: Sequence[DeclaredJob], entries: Mapping[Key, Entry]) -> dict[Key, str]:
+def current(session: Session, jobs: Sequence[DeclaredJob], entries: Mapping[Key, Entry]) -> dict[Key, str]:
     """The health of each job. The record has that of a batch job that was garbage-collected."""
     for each in jobs:
         # until its evaluation has ended, a job has the health of its previous version

@@ -2,24 +2,26 @@
 
 Theory: only a deletion from the folder removes an object. It stays while a file that was not read, or another set, may
 declare it. Sets that declare one object all own it, and the last one that drops it removes it. A multiregion job is one
-object in each region, so a region that the folder still names is never touched.
+object in each region, so a region that the folder still names is never touched. What stays also keeps what it uses.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field, replace
+from typing import Any
 
 from daemon.cli.apply import resources
 from daemon.cli.apply.folder import Folder
 from daemon.cli.apply.others import Others
 from daemon.cli.apply.record import ADOPTED, Entry, Record
-from daemon.cli.apply.resources import KINDS, Key
+from daemon.cli.apply.resources import KINDS, Key, Resource
 from daemon.cli.following import rollout
 from daemon.cli.session import Session
 from daemon.cli.text import clean
 from daemon.model.errors import Conflict
 from daemon.model.rollout import Phase
+from daemon.model.variable import JOBS
 
 
 @dataclass
@@ -30,14 +32,19 @@ class LeftOver:
     record: Record
     #: in the order in which they are removed.
     removable: list[Key] = field(default_factory=list)
-    #: those that stay, each with the reason.
+    #: the objects that stay, each with the reason.
     kept: dict[Key, str] = field(default_factory=dict)
+    #: the modify index of each object when it was first found, which is when the plan was made.
+    planned: dict[Key, int] = field(default_factory=dict)
+    #: the objects as `find` has last read them.
+    _stored: dict[Key, Any] = field(default_factory=dict)
 
-    def find(self, folder: Folder, declared: Collection[Key]) -> None:
-        """Sort them. The record forgets those that are gone, or are not the set's to remove."""
-        self.removable, self.kept, entries = [], {}, self.record.entries
+    def find(self, folder: Folder, declared: Sequence[Resource]) -> None:
+        """Fill `removable` and `kept`. The record forgets objects that are gone, or are not the set's to remove."""
+        self.removable, self.kept, self._stored, entries = [], {}, {}, self.record.entries
         self._complete_record()
-        missing = [key for key in entries if key not in declared and key.kind not in folder.skipped]
+        keys = {key for each in declared for key in each.keys}
+        missing = [key for key in entries if key not in keys and key.kind not in folder.skipped]
         unread, own = folder.unread() if missing else [], {}
         for key in sorted(missing, key=lambda key: (-KINDS.index(key.kind), key)):
             self.record.keep_lock()
@@ -53,12 +60,39 @@ class LeftOver:
         others = Others(self.session, self.record)
         why = others.declaring(folder)
         for key, index in own.items():
-            if reason := why(key):
+            if reason := why(key) or self._change_since_plan(key):
                 self.kept[key] = reason
             else:
                 self.removable.append(key)
             if any(each.entries.get(key, Entry()).create_index in (0, index) for each in others.sets):
                 del entries[key]
+        self._keep_used({key: each.key for each in declared for key in each.uses})
+
+    def _change_since_plan(self, key: Key) -> str:
+        """The reason to keep an object that somebody has written since the plan; "" if nobody has."""
+        found = self._stored.get(key)
+        if found is None:
+            return ""
+        index = found.job_modify_index if key.kind == "job" else found.modify_index
+        # whoever stops a job does not want to keep it
+        if self.planned.setdefault(key, index) == index or (key.kind == "job" and found.stop):
+            return ""
+        return "it was changed after the plan was made; the next run with -prune removes it unless it is declared"
+
+    def _keep_used(self, users: dict[Key, Key]) -> None:
+        """Keep what is used by an object that stays. `users`: an object -> a declared object that uses it."""
+        # users come before what they use
+        for key in sorted(self._stored, key=lambda key: (-KINDS.index(key.kind), key)):
+            user = users.get(key)
+            if key.kind == "variable" and key.name.startswith(f"{JOBS}/"):
+                # the secrets of a Compose project
+                job = key._replace(kind="job", name=key.name.split("/")[2])
+                user = job if job in self.kept else None
+            if user is not None and key in self.removable:
+                self.removable.remove(key)
+                self.kept[key] = f"the {user} uses it"
+            if key in self.kept:
+                users = dict.fromkeys(resources.used_by(key, self._stored[key]), key) | users
 
     def keep_returned(self, folder: Folder) -> None:
         """Read the folder again, because somebody may have put a file back while the run waited for its jobs."""
@@ -68,6 +102,7 @@ class LeftOver:
             if reason := "the folder declares it again" if key in declared else doubt:
                 self.kept[key] = reason
                 self.removable.remove(key)
+        self._keep_used({})
 
     def _complete_record(self) -> None:
         """Learn the indexes that are unknown. Version 0.3 recorded only the first region of a multiregion job."""
@@ -89,6 +124,7 @@ class LeftOver:
         if index == ADOPTED:
             return None
         if (found := resources.stored(self.session, key)) is not None:
+            self._stored[key] = found
             return found.create_index if index in (0, found.create_index) else None
         if key.kind == "job" and not index:
             # a region registers a multiregion job only in its turn
@@ -97,7 +133,7 @@ class LeftOver:
         return None
 
     def remove(self, keys: Collection[Key]) -> None:
-        """Remove those of them that `find` has just found removable, under the record's lock. Raises: EncampError."""
+        """Remove these objects if `find` has found them removable. Needs the record's lock. Raises: EncampError."""
         try:
             for key in [each for each in self.removable if each in keys]:
                 self.record.keep_lock()

@@ -23,6 +23,7 @@ from daemon.model.enums import JobType
 from daemon.model.errors import NotFound
 from daemon.model.job import Job, JobSource
 from daemon.model.policies import Constraint
+from daemon.model.rollout import for_region
 from daemon.model.volume import MKDIR, USUAL_CAPABILITIES, DynamicVolume
 
 if TYPE_CHECKING:
@@ -75,6 +76,11 @@ class Resource(ABC):
         """All objects in the cluster that it stands for."""
         return (self.key,)
 
+    @property
+    def uses(self) -> set[Key]:
+        """The objects that must not be removed while it is declared."""
+        return used_by(self.key, None)
+
     @abstractmethod
     def compare(self, session: Session) -> Difference:
         """What the cluster lacks."""
@@ -117,6 +123,16 @@ def stored(session: Session, key: Key) -> Any:
         return None
 
 
+def used_by(key: Key, spec: Any) -> set[Key]:
+    """The namespace, node pool and quota without which an object cannot exist."""
+    names = {"namespace": key.namespace}
+    if key.kind == "job":
+        names["pool"] = spec.node_pool
+    elif key.kind == "namespace":
+        names |= {"pool": spec.default_pool, "quota": spec.quota}
+    return {Key(kind, "", "", name) for kind, name in names.items() if name}
+
+
 def remove(session: Session, key: Key) -> None:
     """Remove an object; a multiregion job only from the region of the key."""
     if key.kind == "job":
@@ -137,6 +153,11 @@ class Named(Resource):
     """A quota, node pool, namespace or policy."""
 
     spec: Any
+
+    @property
+    def uses(self) -> set[Key]:
+        """For a namespace, its quota and its default pool."""
+        return used_by(self.key, self.spec)
 
     def compare(self, session: Session) -> Difference:
         """Field by field."""
@@ -265,6 +286,13 @@ class DeclaredJob(Resource):
     def keys(self) -> tuple[Key, ...]:
         """One for each region."""
         return self.key, *self.elsewhere
+
+    @property
+    def uses(self) -> set[Key]:
+        """Its namespace, and its node pool in each region."""
+        regions = self.job.multiregion.names if self.job.multiregion else ()
+        parts = [for_region(self.job, name) for name in regions] or [self.job]
+        return {key for part in parts for key in used_by(self.key, part)}
 
     @property
     def needs(self) -> set[Key]:

@@ -10,7 +10,7 @@ from __future__ import annotations
 import tempfile
 import time
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NoReturn
 
@@ -19,7 +19,7 @@ from daemon.cli.apply import git, health
 from daemon.cli.apply.changes import Prune, Run
 from daemon.cli.apply.folder import Folder
 from daemon.cli.apply.record import SUBMITTED, Entry, Record
-from daemon.cli.apply.resources import Resource
+from daemon.cli.apply.resources import Key, Resource
 from daemon.cli.apply.sets import ApplySet, last_part
 from daemon.cli.console import Console
 from daemon.cli.session import Session
@@ -28,7 +28,7 @@ from daemon.cli.text import clean
 from daemon.model.enums import JobHealth
 from daemon.model.errors import EncampError
 
-#: of an error in the record.
+#: the most characters of an error that the record keeps.
 _ERROR_MAX = 2000
 
 
@@ -50,7 +50,9 @@ class Watch:
     _error: str = ""
     #: the folder of that commit, until all that waits for its jobs is done.
     _open: tuple[Folder, list[Resource]] | None = None
-    _waiting: str = ""
+    #: the modify indexes that its plan found for the objects to remove.
+    _planned: dict[Key, int] = field(default_factory=dict)
+    _warning: str = ""
 
     def run(self, interval_s: float) -> NoReturn:
         """Until the process is ended."""
@@ -76,12 +78,12 @@ class Watch:
             said = said.replace(f"{checkout}/", "")
             if self._open is not None and commit:
                 # an error in the record would have the commit applied again after a restart
-                self._tell(f"commit {commit[:12]} is applied, but not finished: {said}")
+                self._warn_once(f"commit {commit[:12]} is applied, but not finished: {said}")
             else:
                 self._report(f"commit {commit[:12]} was not applied: {said}" if commit else said)
 
     def _apply(self, checkout: Path, commit: str) -> None:
-        self._open = None
+        self._open, self._planned = None, {}
         with connect.session(self.settings, self.console, is_typed=False) as session:
             record, origin = Record(session, self.of.name), self.of.source.removesuffix(f" {self.path}")
             folder = Folder(
@@ -96,7 +98,7 @@ class Watch:
                 # after a restart, too, a commit is not applied twice
                 if record.notes.get("commit") != commit or record.notes.get("error"):
                     run = Run(session, record, folder, declared, self.prune)
-                    changes = run.plan()
+                    changes, self._planned = run.plan(), run.left_over.planned
                     self.console.progress([f"Commit {commit[:12]}:", *run.lines(changes)])
                     run.apply(changes)
                     record.notes |= {"commit": commit, "error": ""}
@@ -107,27 +109,31 @@ class Watch:
     def _finish(self, session: Session, folder: Folder, declared: list[Resource]) -> None:
         record = Record(session, self.of.name)
         run, mark = Run(session, record, folder, declared, self.prune), record.notes.get("pruning", "")
+        run.left_over.planned = self._planned
         is_running = any(record.entries.get(each.key, Entry()).outcome == SUBMITTED for each in run.jobs)
         if record.notes.get("commit") != folder.commit or not (mark or is_running):
             self._open = None
             return
-        found = health.look(session, run.jobs, record.entries)
+        found = health.current(session, run.jobs, record.entries)
         waited = health.unhealthy(found)
+        removed: list[Key] = []
         if mark and not waited:
             run.find_left_over()
+            # `finish` says why a planned removal does not happen
+            removed = [*run.to_remove, *(key for key in run.left_over.kept if key in self._planned)]
         elif mark:
-            self._tell(
+            self._warn_once(
                 f"nothing is removed until all jobs are healthy; the {waited[0]} is {found[waited[0]]}"
             )
-        run.finish(found, mark, run.to_remove)
+        run.finish(found, mark, removed)
         # a batch job is healthy while it runs
         if not waited and not any(each.digest and found[each.key] == JobHealth.HEALTHY for each in run.jobs):
             self._open = None
 
-    def _tell(self, text: str) -> None:
-        if text != self._waiting:
+    def _warn_once(self, text: str) -> None:
+        if text != self._warning:
             self.console.warn(clean(text))
-        self._waiting = text
+        self._warning = text
 
     def _report(self, error: str) -> None:
         if error == self._error:

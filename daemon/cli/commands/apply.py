@@ -146,7 +146,7 @@ def _finish(run: Run, mark: str, limit_s: float | None) -> int:
     """Wait for health, unless there is no limit, and prune. Returns the exit code."""
     session, entries = run.session, run.record.entries
     if limit_s is None:
-        code, found = 0, health.look(session, [each for each in run.jobs if each.digest], entries)
+        code, found = 0, health.current(session, [each for each in run.jobs if each.digest], entries)
     else:
         code, found = health.wait(session, run.jobs, entries, limit_s)
     if code and run.to_remove:

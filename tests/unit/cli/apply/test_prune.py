@@ -223,6 +223,51 @@ def test_a_file_that_is_put_back_during_the_wait_keeps_its_job(apply, regions, s
     assert 'job "base-a" is not pruned' in apply(folder, "-prune") and not regions.stopped
 
 
+@pytest.mark.parametrize("command", ["run", "stop"])
+def test_a_job_that_is_submitted_during_the_wait_stays_until_the_next_run(
+    apply, encamp, regions, sets, tmp_path, command
+):
+    folder = sets[0]
+    apply(folder)
+    (folder / "base.hcl").write_text(job_text("new"))
+    (tmp_path / "by-hand.hcl").write_text(job_text("base-a", "priority = 60"))
+
+    def meanwhile():
+        regions.meanwhile = lambda: None
+        target = str(tmp_path / "by-hand.hcl") if command == "run" else "base-a"
+        assert encamp("job", command, "-detach", target).code == 0
+
+    regions.meanwhile = meanwhile
+    said = apply(folder, "-prune")
+    if command == "run":
+        assert 'job "base-a" is not pruned: it was changed after the plan' in said and not regions.stopped
+        said = apply(folder, "-prune")
+    assert 'Removed the job "base-a"' in said
+
+
+def test_the_plan_keeps_what_declared_objects_use(apply, sets):
+    folder = sets[0]
+    files = {
+        "q.quota.hcl": 'name = "q"\nlimit {\nregion = "east"\nregion_limit { cpu = 1000 }\n}',
+        "p.pool.hcl": 'node_pool "p" {}',
+        "team.namespace.hcl": 'name = "team"\nquota = "q"',
+        "db.hcl": job_text("db", 'namespace = "team"\nnode_pool = "p"'),
+    }
+    for name, text in files.items():
+        (folder / name).write_text(text)
+    apply(folder, "-detach")
+    for name, kept in (
+        ("q.quota.hcl", 'quota "q" is not pruned: the namespace "team" uses it'),
+        ("p.pool.hcl", 'pool "p" is not pruned: the job "db" in namespace "team" uses it'),
+        ("team.namespace.hcl", 'namespace "team" is not pruned: the job "db" in namespace "team" uses it'),
+    ):
+        (folder / name).unlink()
+        said = apply(folder, "-prune", "-detach")
+        assert kept in said and "0 to remove" in said and "purge" not in said
+    (folder / "db.hcl").unlink()
+    assert "4 to remove" in apply(folder, "-prune", "-check", code=2)
+
+
 def test_a_record_of_version_0_3_means_the_same(apply, encamp, regions, sets, tmp_path):
     files = {"named": 'region = "east"', "both": in_regions("west", "east"), "older": "", "twice": ""}
     for name, top in files.items():

@@ -60,6 +60,18 @@ def test_a_later_poll_prunes_when_the_jobs_are_healthy_also_after_a_restart(repo
     assert 'Removed the job "old"' in repository.watcher()()
 
 
+def test_a_job_that_is_submitted_between_two_polls_stays(repository, regions, encamp, tmp_path):
+    poll = repository.watcher()
+    repository.commit({"a/web.hcl": job_text("old")})
+    poll()
+    repository.commit({"a/web.hcl": job_text("new")})
+    poll(), regions.sleep(20)
+    (tmp_path / "by-hand.hcl").write_text(job_text("old", "priority = 60"))
+    assert encamp("job", "run", "-detach", str(tmp_path / "by-hand.hcl")).code == 0
+    assert 'job "old" is not pruned: it was changed' in poll()
+    assert poll() == "" and not regions.stopped
+
+
 def test_a_file_moves_to_a_watcher_that_has_not_polled_yet(repository, regions):
     a, b = repository.watcher("a"), repository.watcher("b")
     repository.commit({"a/a.hcl": job_text("a"), "a/web.hcl": job_text("web"), "b/b.hcl": job_text("b")})
