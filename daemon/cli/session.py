@@ -15,7 +15,7 @@ from daemon.api.operation import Operation
 from daemon.cli.console import Console
 from daemon.cli.settings import Settings
 from daemon.model.base import NS_PER_S, to_json
-from daemon.model.errors import UNKNOWN_METHOD, NotFound, PermissionDenied, Unavailable
+from daemon.model.errors import UNKNOWN_METHOD, InvalidInput, NotFound, PermissionDenied, Unavailable
 from daemon.rpc.address import Address
 
 Q = TypeVar("Q")
@@ -110,6 +110,14 @@ class Session:
                 if error.message.startswith(UNKNOWN_METHOD):
                     raise Unavailable(
                         f"a server does not support this command yet; {self._upgrade_advice()}"
+                    ) from None
+                raise
+            except InvalidInput as error:
+                from daemon.model.variable import is_path_too_new
+
+                if is_path_too_new(error):
+                    raise Unavailable(
+                        f"a server does not support dots in variable paths yet; {self._upgrade_advice()}"
                     ) from None
                 raise
             except Unavailable as error:

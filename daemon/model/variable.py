@@ -12,7 +12,7 @@ from typing import ClassVar
 from msgspec.structs import asdict, replace
 
 from daemon.model.base import NS_PER_S, Strict, Wire
-from daemon.model.errors import InvalidInput
+from daemon.model.errors import EncampError, InvalidInput
 
 PATH_MAX = 128
 #: bytes of all keys and values together.
@@ -124,6 +124,17 @@ class RootKey(Strict, frozen=True, kw_only=True):
 def index_of(keys: Iterable[RootKey]) -> int:
     """Index of the last change of the root keys; 0: there are none yet."""
     return max((key.modify_index for key in keys), default=0)
+
+
+def is_path_too_new(error: EncampError) -> bool:
+    """Whether a server of version 0.2 has refused a path that is valid now. That version allowed no dots."""
+    if " is no path of a variable: " not in error.message:
+        return False
+    try:
+        check_path(str(error.details.get("path", "")))
+    except InvalidInput:
+        return False
+    return True
 
 
 def check_path(path: str) -> str:
