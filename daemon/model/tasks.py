@@ -45,6 +45,13 @@ class TaskState(Wire, frozen=True, kw_only=True):
         return self.state == TaskStateName.PENDING and self.restarts > 0
 
     @property
+    def policy_restarts(self) -> int:
+        """How often the restart policy has restarted the task. All restarts count when no event says otherwise."""
+        details = (each.details for each in reversed(self.events) if each.type == EventType.RESTARTING)
+        others = next(details, {}).get(OTHER_RESTARTS, "")
+        return self.restarts - (int(others) if others.isdecimal() else 0)
+
+    @property
     def restarting_until_ns(self) -> int:
         """Until when the task counts as restarting: while it waits for its next start, and for a while after it.
 
@@ -96,6 +103,8 @@ ENDED_AGENT = "ended_agent"
 STDERR = "stderr"
 #: detail of a signalled restart: a user or a changed template has asked for it, not a failing check.
 REQUESTED = "requested"
+#: detail of a restart: how many restarts so far were requested or followed a reboot.
+OTHER_RESTARTS = "other_restarts"
 
 
 class EventType:

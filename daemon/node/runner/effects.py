@@ -44,6 +44,8 @@ class Recover(TaskEffect, frozen=True, kw_only=True):
     ended."""
 
     handle: TaskHandle
+    #: as in `TaskRecord`.
+    stderr_start: tuple[int, int] | None = None
 
 
 class Abort(TaskEffect, frozen=True, kw_only=True):

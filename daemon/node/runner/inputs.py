@@ -28,6 +28,8 @@ class Launched(Input, frozen=True, kw_only=True):
 
     attempt: int
     handle: TaskHandle
+    #: as in `TaskRecord`.
+    stderr_start: tuple[int, int] | None = None
 
 
 class LaunchFailed(Input, frozen=True, kw_only=True):

@@ -76,6 +76,10 @@ class TaskRecord(Wire, frozen=True, kw_only=True):
     kill_why: str = ""
     #: a restart has stopped it, and it has not started since.
     is_anew: bool = False
+    #: how many of the restarts the restart policy had no part in: requested ones, and those after a reboot.
+    other_restarts: int = 0
+    #: file number and offset at which the attempt's standard error begins; None: at the start of the log.
+    stderr_start: tuple[int, int] | None = None
 
 
 class Round(Wire, frozen=True, kw_only=True):

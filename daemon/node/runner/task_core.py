@@ -95,7 +95,14 @@ class TaskCore:
             case Phase.RUNNING | Phase.DELAYING | Phase.STOPPING | Phase.RESTARTING:
                 if record.handle is None:
                     raise InvariantBroken("a running task has no handle", task=self.spec.name)
-                return [Recover(task=self.spec.name, attempt=record.attempt, handle=record.handle)]
+                return [
+                    Recover(
+                        task=self.spec.name,
+                        attempt=record.attempt,
+                        handle=record.handle,
+                        stderr_start=record.stderr_start,
+                    )
+                ]
             case Phase.ENDING:
                 return [self._destroy()]
             case Phase.BACKOFF:
@@ -173,7 +180,7 @@ class TaskCore:
 
     def _launched(self, input: i.Launched, now_ns: int) -> list[Effect]:
         aborting = self.record.phase == Phase.ABORTING
-        self._phase(Phase.RUNNING, handle=input.handle, is_anew=False)
+        self._phase(Phase.RUNNING, handle=input.handle, is_anew=False, stderr_start=input.stderr_start)
         self._event(task_events.started(now_ns))
         self._state(started_at_ns=now_ns)
         return self._begin_stop(now_ns) if aborting else []
@@ -210,8 +217,8 @@ class TaskCore:
 
     def _restarted(self, now_ns: int, why: str, after: After) -> list[Effect]:
         """Start again without asking the restart policy."""
-        self._event(task_events.restarting(now_ns, 0, why))
-        self._phase(Phase.ENDING, after=after, handle=None)
+        self._phase(Phase.ENDING, after=after, handle=None, other_restarts=self.record.other_restarts + 1)
+        self._event(task_events.restarting(now_ns, 0, why, self.record.other_restarts))
         self._state(restarts=self.record.state.restarts + 1, last_restart_ns=now_ns)
         return [self._destroy()]
 
@@ -266,7 +273,9 @@ class TaskCore:
 
     def _judged(self, verdict: Verdict, now_ns: int) -> None:
         if verdict.restart:
-            self._event(task_events.restarting(now_ns, verdict.delay_ns, verdict.reason))
+            self._event(
+                task_events.restarting(now_ns, verdict.delay_ns, verdict.reason, self.record.other_restarts)
+            )
             self._state(restarts=self.record.state.restarts + 1, last_restart_ns=now_ns)
             self._phase(
                 Phase.ENDING,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from daemon.model.base import NS_PER_S
-from daemon.model.tasks import ENDED_AGENT, REQUESTED, STDERR, EventType, TaskEvent, TaskState
+from daemon.model.tasks import ENDED_AGENT, OTHER_RESTARTS, REQUESTED, STDERR, EventType, TaskEvent, TaskState
 from plugins.driver import ExitResult
 
 #: events kept for each task.
@@ -115,14 +115,17 @@ def terminated(now_ns: int, result: ExitResult, stderr: str = "") -> TaskEvent:
     )
 
 
-def restarting(now_ns: int, delay_ns: int, reason: str) -> TaskEvent:
-    """The task will start again after a delay."""
+def restarting(now_ns: int, delay_ns: int, reason: str, other_restarts: int = 0) -> TaskEvent:
+    """The task will start again after a delay. `other_restarts`: as in `TaskRecord`."""
+    details = {"restart_reason": reason, "start_delay": str(delay_ns)}
+    if other_restarts:
+        details[OTHER_RESTARTS] = str(other_restarts)
     return TaskEvent(
         type=EventType.RESTARTING,
         time_ns=now_ns,
         message=reason,
         display_message=f"{reason}; starts again in {duration(delay_ns)}" if delay_ns else reason,
-        details={"restart_reason": reason, "start_delay": str(delay_ns)},
+        details=details,
     )
 
 

@@ -181,7 +181,8 @@ class TaskRunner:
             await asyncio.to_thread(last_lines.end, self._layout.root, self._name) if attempt > 1 else None
         )
         try:
-            return i.Launched(attempt=attempt, handle=await driver.start(config))
+            handle = await driver.start(config)
+            return i.Launched(attempt=attempt, handle=handle, stderr_start=self._stderr_start)
         except DriverError as error:
             ended = isinstance(error, EndedAgent)
             return self._failed(attempt, error.message, recoverable=error.recoverable, ended_agent=ended)
@@ -256,6 +257,7 @@ class TaskRunner:
     async def _recover(self, effect: Recover) -> None:
         attempt = effect.attempt
         self._answered = attempt
+        self._stderr_start = Place(*effect.stderr_start) if effect.stderr_start else None
         tries = 0
         while True:
             try:

@@ -38,7 +38,7 @@ def fail_fast_reason(
 def _used_up(alloc: Allocation, group: TaskGroup | None) -> str:
     """Name of a task that has; with the restart mode `delay`, a task counts as soon as it has to wait."""
     for name, state in sorted(alloc.task_states.items()):
-        if state.restarts and (state.failed or state.restarts > _failures_needed(name, group)):
+        if state.restarts and (state.failed or state.policy_restarts > _failures_needed(name, group)):
             return name
     return ""
 

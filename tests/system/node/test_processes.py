@@ -385,6 +385,27 @@ async def test_tasks_are_taken_back_when_the_supervisor_comes_late(data_dir, mon
         await agent.stop(kill_tasks=True)
 
 
+async def test_a_new_agent_does_not_quote_the_output_of_an_earlier_attempt(data_dir):
+    server, go = Server(), data_dir / "go"
+    first = "touch seen; echo of the first attempt >&2; exit 3"
+    second = f"until test -e {go}; do sleep 0.1; done; echo of the second attempt >&2; exit 4"
+    task = shell(f"if test -e seen; then {second}; else {first}; fi")
+    agent = make_agent(data_dir, server, raw_exec=True)
+    await agent.start()
+    try:
+        await agent.ready.wait()
+        alloc_id = server.place(make_job(task, type=JobType.BATCH))
+        await until(lambda: alloc_id in agent.runners)
+        core = agent.runners[alloc_id].core.tasks["web"]
+        await until(lambda: (core.record.phase, core.record.attempt) == ("running", 2))
+    finally:
+        await agent.stop(kill_tasks=False)
+        go.touch()
+    async with running(data_dir, server, raw_exec=True):
+        ended = await server.status(alloc_id, ClientStatus.FAILED)
+    assert ended.task_states["web"].last_stderr == ("of the second attempt",)
+
+
 async def test_a_failure_tells_what_its_last_attempt_wrote_last(data_dir):
     server = Server()
     async with running(data_dir, server, raw_exec=True):

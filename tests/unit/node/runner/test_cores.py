@@ -621,3 +621,18 @@ def test_the_first_event_says_when_the_node_reduces_the_kill_timeout(asked_s, is
     script.begin()
     first = script.core.tasks[task.name].record.state.events[0]
     assert ("kill_timeout is reduced to 30s" in first.display_message) == is_capped
+
+
+def test_a_requested_restart_is_not_counted_as_one_of_the_policy():
+    script = Script(TaskSpec(name="web", policy=RestartPolicy(attempts=9, delay_ns=SECOND)))
+    script.begin()
+    script.launched("web")
+    script.step(i.RestartTasks(task="web", reason="by hand"))
+    script.over("web", 1)
+    assert script.core.tasks["web"].record.state.policy_restarts == 0
+    for count in range(1, 6):
+        script.launched("web")
+        script.over("web", 1)
+        state = script.core.tasks["web"].record.state
+        assert (state.restarts, state.policy_restarts) == (count + 1, count)
+        script.task("web", i.RestartDue())
