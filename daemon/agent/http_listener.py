@@ -83,7 +83,7 @@ class HttpListener:
             try:
                 self.port = self._listen(each, self.port or port)
                 self._addresses.append(each)
-                log.info("HTTP is answered at %s://%s:%d", scheme, each, self.port)
+                log.info("HTTP API listening on %s://%s:%d", scheme, each, self.port)
             except OSError as error:
                 why = f"{each}:{port}: {error.strerror}"
                 log.info("HTTP is not answered: %s; another agent may use it: set ports.http", why)

@@ -66,7 +66,7 @@ class AllocStopRequest(Write, frozen=True, kw_only=True):
 
     id: str
     no_shutdown_delay: bool = False
-    #: of a batch job: the replacement counts as an attempt of its `reschedule` block, and there is none without one.
+    #: for a batch job: replace the allocation only if its `reschedule` block allows another attempt.
     reschedule: bool = False
 
 

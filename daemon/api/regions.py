@@ -75,7 +75,7 @@ class SharedResponse(Answer, frozen=True, kw_only=True):
     """By table name."""
 
     tables: dict[str, SharedTable] = {}
-    #: of the region that answers; "": its version does not say.
+    #: the cluster id of the responding region; empty if its version does not send one.
     cluster_id: str = ""
     #: its state comes from an earlier cluster, by a restore or a recovery.
     is_continued: bool = False

@@ -12,7 +12,7 @@ from daemon.jobspec.source import Range, Source
 
 #: for one project, since files can include each other many times.
 READS_MAX = 2000
-#: of the folders in a mounted one.
+#: how deeply folders may be nested in a mounted folder.
 _DEPTH_MAX = 32
 
 

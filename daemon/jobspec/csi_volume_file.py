@@ -90,7 +90,7 @@ def csi_volume(fields: Fields, reader: Reader, sizes: tuple[int, int], *, regist
 
 
 def _capabilities(blocks: list[Fields], reader: Reader) -> list[Fields]:
-    """Those of file systems. A capability only allows a use, so the others are no error while one remains."""
+    """The file-system capabilities. A block-device capability is an error only if no usable one remains."""
     modes = [each.values.get("attachment_mode", "file-system") for each in blocks]
     usable = [each for each, mode in zip(blocks, modes, strict=True) if mode == "file-system"]
     for at, mode in enumerate(modes):

@@ -9,7 +9,7 @@ from daemon.model.service import Health, ServiceInstance
 
 #: attribute of a node that serves Consul's names and API: the namespaces that it shows, separated by commas.
 NAMESPACES_ATTRIBUTE = "consul.namespaces"
-#: of Consul, for programs and job files that ask what they may use.
+#: the Consul version that is reported to programs and job files which check for features.
 CONSUL_VERSION = "1.8.0"
 #: the services that need the list of members.
 OF_MEMBERS = ("nomad", "nomad-client")

@@ -32,7 +32,7 @@ def agent(make_agent, request):
         f"telemetry {{\n  prometheus_metrics = true\n}}\nacl {{ enabled = {str(has_acls).lower()} }}"
     ).start()
     agent.token = agent.json("acl", "bootstrap", "-json")["SecretID"] if has_acls else ""
-    agent.http = re.findall(r"HTTP is answered at http://([\d.:]+)", agent.log.read_text())[-1]
+    agent.http = re.findall(r"HTTP API listening on http://([\d.:]+)", agent.log.read_text())[-1]
     return agent
 
 

@@ -122,7 +122,7 @@ def key_line(pem):
 
 def _of_consul(agent):
     """All that Consul's API tells about services and keys."""
-    url = re.findall(r"Consul's API is answered at (http://127[\d.:]+)", agent.log.read_text())[-1]
+    url = re.findall(r"Consul API listening on (http://127[\d.:]+)", agent.log.read_text())[-1]
 
     def get(path):
         try:

@@ -52,7 +52,7 @@ class Folder:
     environment: Mapping[str, str]
     #: the region of the set.
     home: str
-    #: the checkout that a watcher follows, outside of which no file is read; "": there is none.
+    #: the checkout that a watcher follows; no file outside it is read. Empty without -watch.
     root: str = ""
     #: the words of a set's source that stand for `root`.
     origin: str = ""
@@ -96,7 +96,7 @@ class Folder:
         return _ordered([each for key, (each, _) in found.items() if key == each.key])
 
     def unread(self) -> list[Unread]:
-        """What else the folder may declare, after it was read."""
+        """What the files that `read` has skipped may declare."""
         return list(search(self._passed, self.root))
 
     def of_set(self, source: str, region: str, namespace: str) -> Folder | None:
@@ -136,7 +136,7 @@ class Folder:
             yield from ((each, file) for each in found)
 
     def _files(self) -> Iterator[Path]:
-        """Hidden files and links to folders are left out."""
+        """The folder's files, without hidden files and links to folders."""
 
         def fail(error: OSError) -> None:
             raise InvalidInput(f"the folder {error.filename} cannot be read: {error.strerror}")
@@ -181,7 +181,7 @@ class Folder:
             )
 
     def _has_job(self, file: Path) -> bool:
-        """Also true for a job with mistakes, so that they are reported."""
+        """Whether the file contains a job. A job with errors counts, so that its errors are reported."""
         data = self._data(file)
         source, wrong = decode_text(data, str(file))
         text = data.decode("utf-8-sig", "replace") if wrong else source.text
@@ -271,7 +271,7 @@ class Folder:
 
 
 def _ordered(resources: list[Resource]) -> list[Resource]:
-    """By kind, and each job after those that it depends on."""
+    """Sort by kind, with each job after the jobs that it depends on."""
     jobs = {each.key: each for each in resources if isinstance(each, DeclaredJob)}
     first = {key: each.key for each in jobs.values() for key in each.keys}
     graph = {

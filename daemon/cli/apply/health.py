@@ -19,7 +19,7 @@ from daemon.cli.text import clean, many, span
 from daemon.model.enums import JobHealth
 from daemon.model.errors import NotFound, PermissionDenied
 
-#: of a batch job that was garbage-collected before any run saw its end, and of any other job that does not exist.
+#: the health of a batch job that was garbage-collected before any run saw it end, and of any other missing job.
 _FORGOTTEN, _GONE = "over, with an unknown result", "gone"
 _GOOD = (JobHealth.HEALTHY, JobHealth.COMPLETE, JobHealth.IDLE, JobHealth.ACTIVE, _FORGOTTEN)
 _BAD = (JobHealth.FAILED, JobHealth.REVERTED, JobHealth.STOPPED, _GONE)

@@ -119,7 +119,7 @@ class LeftOver:
                         entries[part] = Entry(there.create_index if there else 0)
 
     def _own_index(self, key: Key) -> int | None:
-        """The create index of the object; None: there is none that the set has created."""
+        """The create index of the object; None if it does not exist or the set has not created it."""
         index = self.record.entries[key].create_index
         if index == ADOPTED:
             return None

@@ -32,9 +32,9 @@ class Entry(NamedTuple):
 
     #: 0: the set creates it, or has done so without learning the index.
     create_index: int = ADOPTED
-    #: of a batch job that was submitted, so that it is not run again after its garbage collection.
+    #: the digest of a submitted batch job, so that it is not run again after its garbage collection.
     digest: str = ""
-    #: of that job: complete, failed or SUBMITTED.
+    #: the result of that job: complete, failed or SUBMITTED.
     outcome: str = JobHealth.COMPLETE
 
     def __str__(self) -> str:

@@ -273,7 +273,7 @@ class DeclaredJob(Resource):
 
     job: Job
     source: JobSource
-    #: of a multiregion job: its keys in the regions after the first.
+    #: the keys of a multiregion job in the regions after the first.
     elsewhere: tuple[Key, ...] = ()
     #: when it was compared: the index of the job in the cluster, and the keys for which there was no job.
     modify_index: int = 0

@@ -48,7 +48,7 @@ class ApiListener:
         self._sockets.append(listening)
         self._changed.notify()
         port = int(listening.getsockname()[1])
-        log.info("Consul's API is answered at http://%s:%d", address, port)
+        log.info("Consul API listening on http://%s:%d", address, port)
         return port
 
     def admit(self, containers: Containers) -> None:

@@ -37,11 +37,14 @@ class Aliases:
     def __init__(self, runners: Callable[[], Iterable[AllocRunner]], lookup: Lookup) -> None:
         self._runners = runners
         self._lookup = lookup
-        #: those of an earlier agent, which count instead; None: the runners know their networks.
+        #: the aliases that the previous agent saved, which are used until the runners know their networks.
         self.inherited: tuple[JobAliases, ...] | None = None
 
     def of_jobs(self, client: str = "") -> tuple[JobAliases, ...]:
-        """Of the job that has an allocation at this address; "": of all jobs. Jobs without aliases are left out."""
+        """The aliases of the job with an allocation at the address `client`, or of all jobs if it is empty.
+
+        Jobs without aliases are left out.
+        """
         if self.inherited is not None:
             return tuple(each for each in self.inherited if not client or client in each.clients)
         jobs: dict[tuple[str, str], dict[str, AllocRunner]] = defaultdict(dict)

@@ -45,7 +45,7 @@ class ConsulNames:
         return () if any(each.datacenter.lower() == place for each in members) else None
 
     async def node_at(self, address: str) -> str:
-        """The name of the node with this address; "": there is none."""
+        """The name of the node with this address; empty if no node has it."""
         members = by_name(await self._lookup.members(Expiry()) or ()).values()
         names = (
             f"{each.name}.node.{each.datacenter or self.agent.member.datacenter}.consul"

@@ -102,7 +102,7 @@ _OF_READS = ("path", "job_id", "id", "name", "auth_method_name")
 
 
 def field_of(value: Any, path: str) -> Any:
-    """The field at a path with dots; "" if there is none."""
+    """The field at a dotted path; "" if it does not exist."""
     for name in path.split("."):
         value = getattr(value, name, "")
     return value

@@ -71,7 +71,7 @@ def step(
 
 
 def _one_for_each(namespaces: Collection[str], blames: list[Blame]) -> list[Blame]:
-    """Of the jobs in each of these namespaces, only the one with the highest weight, which comes first."""
+    """Keep only the first job, which has the highest weight, in each of these namespaces."""
     first = {each.job[0]: each for each in reversed(blames) if each.job[0] in namespaces}
     return [each for each in blames if first.get(each.job[0], each) is each]
 

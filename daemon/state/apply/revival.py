@@ -26,7 +26,7 @@ from daemon.state.csi import CSITables
 
 
 def lost_with(node: Node, allocs: Iterable[Allocation]) -> list[Allocation]:
-    """Those of a node's allocations that only its present absence has stopped, and that have no successor."""
+    """The node's allocations that were stopped only by its current absence, and have no replacement."""
     if not node.absent_since_ns:
         return []
     return [

@@ -79,7 +79,7 @@ def encamp(directory):
     try:
         agent.start()
         yield (
-            int(re.findall(r"HTTP is answered at http://[\d.]+:(\d+)", agent.log.read_text())[-1]),
+            int(re.findall(r"HTTP API listening on http://[\d.]+:(\d+)", agent.log.read_text())[-1]),
             agent.process,
         )
     finally:

@@ -227,7 +227,7 @@ def test_a_proxy_follows_a_rolling_update_without_a_failed_request(agent: Agent)
     patient = [('shutdown_delay = "1s"', 'shutdown_delay = "3s"'), ('"8s"', '"40s"')]
     patient += [('grace = "3s"', 'grace = "30s"'), ('timeout  = "1s"', 'timeout  = "5s"')]
     assert run(agent, "4", count=3, but=patient) == 0
-    port = int(re.findall(r"HTTP is answered at http://127.0.0.1:(\d+)", agent.log.read_text())[-1])
+    port = int(re.findall(r"HTTP API listening on http://127.0.0.1:(\d+)", agent.log.read_text())[-1])
     with Proxy(port) as proxy:
         # the first request starts the process that answers HTTP
         wait_for("the old version", lambda: "4" in proxy.versions)
