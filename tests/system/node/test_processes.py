@@ -394,7 +394,8 @@ async def test_a_new_agent_does_not_quote_the_output_of_an_earlier_attempt(data_
     await agent.start()
     try:
         await agent.ready.wait()
-        alloc_id = server.place(make_job(task, type=JobType.BATCH))
+        once = RestartPolicy(attempts=1, delay_ns=0)
+        alloc_id = server.place(make_job(task, type=JobType.BATCH, restart_policy=once))
         await until(lambda: alloc_id in agent.runners)
         core = agent.runners[alloc_id].core.tasks["web"]
         await until(lambda: (core.record.phase, core.record.attempt) == ("running", 2))
