@@ -29,10 +29,12 @@ if TYPE_CHECKING:
 #: bytes that one stream may move before the others get their turn.
 _TURN_BYTES = 1024 * 1024
 #: seconds to wait after a failed write.
-_RETRY_S = 1.0
+RETRY_S = 1.0
 #: seconds for which a log that cannot be written may block its task, and seconds between two drops after that.
 PATIENCE_S = 5.0
 _DROP_S = 0.05
+#: errors of a write after the log's directory was removed.
+_REMOVED = (errno.ENOENT, errno.EBADF)
 
 
 def enlarge(fd: int) -> None:
@@ -74,7 +76,7 @@ class Pump:
         self.fd = fd
         self._sink = sink
         self._bucket = bucket
-        self._label = label
+        self.label = label
         self._on_end = on_end
         self._retry: Timer | None = None
         #: since when writes fail; None: the last one succeeded.
@@ -86,6 +88,14 @@ class Pump:
     def is_open(self) -> bool:
         """True until all output was moved and all writers have ended."""
         return self.fd >= 0
+
+    @property
+    def unwritten(self) -> int:
+        """Bytes that are in the pipe, or were dropped without a line in the log so far."""
+        return self._unread() + self._dropped
+
+    def _unread(self) -> int:
+        return int.from_bytes(fcntl.ioctl(self.fd, termios.FIONREAD, bytes(4)), sys.byteorder)
 
     def turn(self) -> None:
         """Move as many bytes as currently possible."""
@@ -117,24 +127,29 @@ class Pump:
 
     def _failed(self, error: OSError) -> None:
         if self._failing_s is None:
-            log(f"{self._label}: cannot write the log ({error}); retrying every {_RETRY_S:g} s")
+            log(f"{self.label}: cannot write the log ({error}); retrying every {RETRY_S:g} s")
             self._failing_s = time.monotonic()
-        if error.errno in (errno.ENOENT, errno.EBADF):
+        if error.errno in _REMOVED:
             # the log's directory was removed: the log cannot be read any more, and the task must not block because of
             # it
             self._sink.close()
             self._sink = NullFile()
         is_late = time.monotonic() - self._failing_s >= PATIENCE_S
-        self._pause(_DROP_S if is_late and self._drop_oldest() else _RETRY_S)
+        self._pause(_DROP_S if is_late and self._drop_oldest() else RETRY_S)
 
     def _drop_oldest(self) -> bool:
         """Make room in a pipe that is at least half full. True if it was."""
         size = fcntl.fcntl(self.fd, fcntl.F_GETPIPE_SZ)
-        unread = int.from_bytes(fcntl.ioctl(self.fd, termios.FIONREAD, bytes(4)), sys.byteorder)
+        unread = self._unread()
         if unread < size // 2:
             return False
         self._dropped += len(os.read(self.fd, unread - size // 4))
         return True
+
+    def drop_unread(self) -> None:
+        """Empty the pipe. The log later says how many bytes it had."""
+        if unread := self._unread():
+            self._dropped += len(os.read(self.fd, unread))
 
     def _note_dropped(self) -> None:
         """Raises: OSError."""
@@ -157,27 +172,31 @@ class Pump:
     def drain(self) -> bool:
         """Move everything that is in the pipe, without a rate limit, after the task has ended.
 
-        False: the output could not be written.
+        False: some output could not be written, and another call may succeed.
         """
         self._bucket.lift()
         while self.fd >= 0:
             try:
+                self._note_dropped()
                 if self._sink.splice_from(self.fd, _TURN_BYTES) == 0:
                     return True
             except BlockingIOError:
                 return True
             except OSError as error:
-                log(f"{self._label}: the last output could not be written ({error})")
-                return False
+                return error.errno in _REMOVED or not self.unwritten
         return True
 
-    def close(self) -> None:
-        """Close the pipe and the log. Idempotent."""
+    def detach(self) -> None:
+        """Leave the loop: from now on only `drain` moves bytes."""
         if self._retry is not None:
             self._retry.cancel()
             self._retry = None
+        self._loop.unwatch(self.fd)
+
+    def close(self) -> None:
+        """Close the pipe and the log. Idempotent."""
         if self.fd >= 0:
-            self._loop.unwatch(self.fd)
+            self.detach()
             os.close(self.fd)
             self.fd = -1
             self._sink.close()

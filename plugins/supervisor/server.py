@@ -1,8 +1,8 @@
 """The supervisor process: the tasks that it owns, and the operations that it offers to clients.
 
 Theory: it owns tasks, and knows nothing about jobs, drivers or policy. A client specifies exactly what to run, and
-makes all decisions that the supervisor need not make itself. The supervisor lives as long as it has tasks or clients,
-whatever happens to the agent. After IDLE_S without either, it ends by itself. While it is stopped by SIGSTOP,
+makes all decisions that the supervisor need not make itself. The supervisor lives as long as it has tasks, clients or
+unwritten output, whatever happens to the agent. After IDLE_S without any, it ends. While it is stopped by SIGSTOP,
 everything is only delayed: tasks continue to run, writers block when PIPE_BYTES are unread, and clients get an error at
 their deadline. When it continues, it drops requests whose deadline has passed. Operations: hello, list, start, signal,
 kill, wait, destroy, run, cancel, exited, upgrade, shutdown.
@@ -21,6 +21,7 @@ import time
 from plugins.cgroups import group
 from plugins.supervisor import protocol, spawn
 from plugins.supervisor.adopt import adopt, report, settle_lost
+from plugins.supervisor.backlog import Backlog
 from plugins.supervisor.connection import Connection
 from plugins.supervisor.kernel import read_stat, send_signal
 from plugins.supervisor.loop import Loop, Timer, log
@@ -57,6 +58,7 @@ class Supervisor:
         self.base = base
         self.records = Records(base)
         self.tasks: dict[str, Task] = {}
+        self.backlog = Backlog(self.loop)
         self._listener = listener
         self._on_upgrade = on_upgrade
         self._connections: list[Connection] = []
@@ -100,6 +102,7 @@ class Supervisor:
         self._on_child()
         self._check_idle()
         self.loop.run()
+        self.backlog.close()
         self.drop_clients()
         for task in self.tasks.values():
             if task.layout is not None:
@@ -108,7 +111,7 @@ class Supervisor:
     # -- lifecycle
 
     def _check_idle(self) -> None:
-        if self.tasks or self._connections:
+        if self.tasks or self._connections or self.backlog:
             self._idle_since_s = time.monotonic()
         elif time.monotonic() - self._idle_since_s >= IDLE_S:
             log("no tasks and no clients; leaving")
@@ -243,6 +246,8 @@ class Supervisor:
             return {**task.info(), "existing": True}
         self._waiting.setdefault(task_id, []).append(("start", connection, message["n"]))
         if task is None:
+            # the output of an earlier attempt belongs before that of this one
+            self.backlog.flush()
             record = {"id": task_id, "key": key, "spec": spec, "state": "starting"}
             task = self.tasks[task_id] = Task(self.loop, self.records, record, self._on_change)
             task.begin()
@@ -284,6 +289,11 @@ class Supervisor:
     def _drop(self, task: Task) -> None:
         """Forget a deleted task; after the last one, also remove the parent cgroups."""
         self.tasks.pop(task.id, None)
+        for pump in task.pumps:
+            if pump.is_open:
+                self.backlog.add(pump)
+        # the pumps refer to the task, and a cycle would keep it in memory until a full collection
+        task.pumps = []
         if not self.tasks and task.layout is not None:
             group.remove_parents(task.layout)
 
@@ -329,6 +339,7 @@ class Supervisor:
         if any(task.state in ("starting", "launching") for task in self.tasks.values()):
             raise Refused("busy", "a task is being started; try again")
         connection.send({"n": message["n"], "ok": {}})
+        self.backlog.close()
         self._on_upgrade()
         raise Refused("internal", "the new program could not be started; the old one keeps running")
 
@@ -336,6 +347,10 @@ class Supervisor:
         running = [task for task in self.tasks.values() if not task.is_over]
         if running and not message.get("force"):
             raise Refused("busy", f"{len(running)} tasks run here; stop them first, or force it")
+        if self.backlog and not message.get("force"):
+            raise Refused(
+                "busy", "the output of ended tasks is not written yet; free disk space, or force it"
+            )
         self._stopping = True
         for task in running:
             task.kill()

@@ -362,12 +362,13 @@ class Task:
             self.pidfd = -1
 
     def dispose(self) -> None:
-        """Remove everything that belongs to the task: pipes (emptied first), cgroups, record."""
+        """Remove everything that belongs to the task: pipes (emptied first), cgroups, record.
+
+        A pump whose output cannot be written now stays open, for the supervisor's backlog.
+        """
         for pump in self.pumps:
-            pump.drain()
-            pump.close()
-        # the pumps refer to this task, and a cycle would keep it in memory until a full collection
-        self.pumps = []
+            if pump.drain():
+                pump.close()
         self._cancel_save()
         self._close_pidfd()
         if self.layout is not None:

@@ -9,6 +9,7 @@ import subprocess
 
 import pytest
 
+from plugins.common import DriverError
 from plugins.kit import eventually
 from plugins.supervisor.types import key_of
 from tests.support.disks import disk
@@ -79,6 +80,25 @@ async def test_a_disk_that_stays_full_blocks_no_writer_and_hides_no_exit(tmp_pat
             assert b" bytes were dropped" in log_of(place, "w")
             record = place / "sup/tasks" / key_of("w") / "task.json"
             await eventually(lambda: '"exit_code":7' in record.read_text(), "the record")
+
+
+@pytest.mark.root
+@pytest.mark.parametrize("lines", [10_000, 1_000_000])
+async def test_the_output_of_a_task_that_is_deleted_on_a_full_disk_is_written_later(tmp_path, lines):
+    # only for the logs, because the removal of the task's record would free some space
+    with disk(tmp_path / "logs", 16) as small:
+        place, go = tmp_path, tmp_path / "go"
+        async with supervised(place) as client:
+            await client.start(spec_of(place, "w", f"until [ -e {go} ]; do sleep 0.05; done; seq {lines}"))
+            small.fill()
+            go.touch()
+            await asyncio.wait_for(client.wait("w"), 60)
+            await client.destroy("w")
+            with pytest.raises(DriverError, match="not written yet"):
+                await client.shutdown()
+            small.free()
+            await eventually(lambda: log_of(place, "w").endswith(b"\n%d\n" % lines), "the last output")
+            assert (b" bytes were dropped" in log_of(place, "w")) == (lines > 10_000)
 
 
 @pytest.mark.root
