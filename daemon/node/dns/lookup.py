@@ -1,8 +1,10 @@
 """Finds the instances of services for the name server.
 
 Theory: however many tasks ask for a service, the node asks its server once a second at most, and gets the instances
-only when they have changed. While no server answers, the cached answer is served, so that programs still find each
-other.
+only when they have changed. A query waits only briefly for that refresh, and not at all while no server answers: it
+gets the cached answer, so that programs still find each other, and the refresh continues in the background.
+
+Source: RFC 8767, with its client response timer and its failure recheck timer.
 """
 
 from __future__ import annotations
@@ -11,10 +13,11 @@ import asyncio
 import math
 from collections import OrderedDict
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 from msgspec.structs import replace
 
+from daemon.aio.scope import Scope
 from daemon.api.templates import NODE_SOURCES, Found, SourceKind, SourcesRequest, Want
 from daemon.model.consul import CatalogMember
 from daemon.model.errors import EncampError
@@ -25,6 +28,10 @@ from daemon.node.ports import ServerPort
 TTL_S = 1.0
 #: resolvers wait five seconds for us.
 _TIMEOUT_S = 2.0
+#: how long a query waits for a refresh before it gets the cached answer.
+_PATIENCE_S = 0.5
+#: for this long after a refresh was late or has failed, queries do not wait at all.
+_SILENT_S = 5.0
 NAMES_MAX = 4096
 
 
@@ -32,7 +39,7 @@ NAMES_MAX = 4096
 class _CacheEntry:
     found: Found | None = None
     expires_s: float = 0.0
-    lock: asyncio.Lock = field(default_factory=asyncio.Lock)
+    refresh: asyncio.Task[None] | None = None
 
 
 @dataclass(slots=True)
@@ -50,6 +57,8 @@ class Lookup:
         self._server = server
         #: an LRU cache by namespace and name; without a name, the members.
         self._cache: OrderedDict[tuple[str, str], _CacheEntry] = OrderedDict()
+        self._scope = Scope("lookups")
+        self._silent_until_s = 0.0
 
     async def instances(
         self, namespace: str, name: str, expiry: Expiry | None = None
@@ -84,21 +93,25 @@ class Lookup:
         if len(self._cache) > NAMES_MAX:
             self._cache.popitem(last=False)
         now_s = asyncio.get_running_loop().time
-        if entry.found is None or not entry.lock.locked():
-            async with entry.lock:
-                if now_s() >= entry.expires_s:
-                    entry.found = await self._fetch(namespace, name, entry.found)
-                    entry.expires_s = now_s() + TTL_S
+        if entry.refresh is None and now_s() >= entry.expires_s:
+            entry.refresh = refresh = self._scope.spawn(self._refresh(namespace, name, entry), name)
+            if entry.found is not None and now_s() >= self._silent_until_s:
+                await asyncio.wait([refresh], timeout=_PATIENCE_S)
+                if not refresh.done():
+                    self._silent_until_s = now_s() + _SILENT_S
+        if entry.found is None and entry.refresh is not None:
+            await asyncio.wait([entry.refresh])
         if expiry is not None:
             expiry.at_s = min(expiry.at_s, entry.expires_s)
         return entry.found
 
-    async def _fetch(self, namespace: str, name: str, last: Found | None) -> Found | None:
+    async def _refresh(self, namespace: str, name: str, entry: _CacheEntry) -> None:
+        now_s = asyncio.get_running_loop().time
         want = Want(
             kind=SourceKind.SERVICE if name else SourceKind.MEMBERS,
             name=name,
             namespace=namespace,
-            known_index=last.index if last else -1,
+            known_index=entry.found.index if entry.found else -1,
             any_case=True,
         )
         request = SourcesRequest(
@@ -106,6 +119,14 @@ class Lookup:
         )
         try:
             answer = await self._server.call(NODE_SOURCES, request, timeout_s=_TIMEOUT_S)
-        except EncampError:
-            return last  # the node's other loops log that the servers are unreachable
-        return answer.found[0] if answer.found else last
+        except EncampError:  # the node's other loops log that the servers are unreachable
+            self._silent_until_s = now_s() + _SILENT_S
+        else:
+            self._silent_until_s = 0.0
+            entry.found = answer.found[0] if answer.found else entry.found
+        finally:
+            entry.refresh, entry.expires_s = None, now_s() + TTL_S
+
+    async def close(self) -> None:
+        """End the refreshes that are in progress. Idempotent."""
+        await self._scope.close()

@@ -46,6 +46,8 @@ _FILES_PER_QUERY = 8
 _RETRY_S = 1.0
 #: timeout of one query over TCP, with its answer.
 _TCP_TIMEOUT_S = 15.0
+#: how long a responder that closes goes on answering the datagrams that it has read; longer than a lookup.
+_FINISH_S = 2.5
 _QUERY_MAX = 1232
 #: an answer with more instances takes so long that a thread builds it, in one order only.
 _QUICK_MAX = 80
@@ -78,7 +80,7 @@ class Listener:
 
 
 class Responder:
-    """The node's DNS server. Owned by the node agent."""
+    """The node's DNS server. Owned by the node agent; closes its `Lookup`."""
 
     def __init__(self, lookup: Lookup, aliases: Aliases | None = None) -> None:
         self._lookup = lookup
@@ -86,6 +88,7 @@ class Responder:
         self._upstream = Upstream()
         self._recent = RecentAnswers()
         self._scope = Scope("dns")
+        self._datagrams = Scope("dns datagrams")
         #: by address and port.
         self.listeners: dict[tuple[str, int], Listener] = {}
         #: set when a name of ours or an alias is asked for.
@@ -152,7 +155,7 @@ class Responder:
                 if answer := self._recent.answer(port, query, loop.time()):
                     _send(udp, answer, sender)
                 else:
-                    self._admit(sender[0], self._serve_datagram(udp, query, sender, port))
+                    self._admit(self._datagrams, sender[0], self._serve_datagram(udp, query, sender, port))
             await asyncio.sleep(0)
 
     async def _accept(self, listener: Listener) -> None:
@@ -169,18 +172,20 @@ class Responder:
 
     def _connected(self, connection: socket.socket, client: str, port: Port) -> None:
         is_known = ipaddress.IPv4Address(client) in port.clients
-        if is_known and (serving := self._admit(client, self._serve_stream(connection, client, port))):
+        if is_known and (
+            serving := self._admit(self._scope, client, self._serve_stream(connection, client, port))
+        ):
             serving.add_done_callback(lambda _: connection.close())
         else:
             connection.close()
 
-    def _admit(self, client: str, work: Coroutine[Any, Any, None]) -> asyncio.Task[None] | None:
+    def _admit(self, scope: Scope, client: str, work: Coroutine[Any, Any, None]) -> asyncio.Task[None] | None:
         most = min(_BUSY_MAX, files_for_others() // _FILES_PER_QUERY)
         if self._busy.total() >= most or self._busy[client] >= min(CLIENT_MAX, most // 2):
             work.close()
             return None
         self._busy[client] += 1
-        serving = self._scope.spawn(work, client)
+        serving = scope.spawn(work, client)
         serving.add_done_callback(lambda _: self._release(client))
         return serving
 
@@ -281,8 +286,16 @@ class Responder:
 
     async def close(self) -> None:
         """Stop listening. Idempotent."""
-        await self._scope.close()
-        await self.drop(lambda _: True)
+        try:
+            await self._scope.close()
+            # a client notices a closed connection at once, but a dropped datagram only after its timeout
+            with suppress(TimeoutError):
+                async with asyncio.timeout(_FINISH_S):
+                    await self._datagrams.drain()
+        finally:
+            await self._datagrams.close()
+            await self._lookup.close()
+            await self.drop(lambda _: True)
 
 
 def _send(udp: socket.socket, answer: bytes, client: tuple[str, int]) -> None:

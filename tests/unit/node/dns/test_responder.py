@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import ipaddress
 import socket
 from contextlib import ExitStack, closing
 
@@ -16,6 +17,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from daemon.api.templates import Found
 from daemon.node.dns import lookup, responder, upstream
 from daemon.node.dns.zone import INSTANCES_MAX, BadQuery, Question
 from daemon.node.identity import Identity
@@ -167,6 +169,53 @@ async def test_answers_follow_the_service_and_outlast_the_servers(data_dir, monk
         server.away = True
         assert await find("web.service.encamp") == ["10.0.0.9"]
         assert await find("other.service.encamp") == "SERVFAIL"
+
+
+class Slow(Knowing):
+    """A server that answers when the test says so."""
+
+    def __init__(self):
+        super().__init__()
+        self.is_asked, self.may_answer = asyncio.Event(), asyncio.Event()
+
+    async def call(self, method, request, *, timeout_s):
+        self.is_asked.set()
+        await self.may_answer.wait()
+        return await super().call(method, request, timeout_s=timeout_s)
+
+
+async def test_only_the_first_query_waits_for_a_silent_server(monkeypatch):
+    monkeypatch.setattr(lookup, "TTL_S", 0)
+    monkeypatch.setattr(lookup, "_SILENT_S", 3600)
+    server = Slow()
+    names = lookup.Lookup(Identity(node_id="n", secret_id="s"), server)
+    names.adopt((each, "web", Found(at=0, index=1, instances=WEB)) for each in ("a", "b"))
+    server.web = (instance("10.0.0.9"),)
+    async with asyncio.timeout(20):
+        assert await names.instances("a", "web") == WEB
+        monkeypatch.setattr(lookup, "_PATIENCE_S", 3600)
+        assert [await names.instances(each, "web") for each in "aba"] == 3 * [WEB]
+        server.may_answer.set()
+        await until(lambda: all(found.instances == server.web for _, _, found in names.known()))
+        server.version, server.web = 2, WEB
+        assert await names.instances("a", "web") == WEB, "queries wait again for a server that answers"
+    await names.close()
+
+
+async def test_a_query_that_was_read_is_answered_before_the_port_closes(monkeypatch):
+    monkeypatch.setattr(responder, "_FINISH_S", 30)
+    server = Slow()
+    names = responder.Responder(lookup.Lookup(Identity(node_id="n", secret_id="s"), server))
+    port = names.listen("127.0.53.1", 0, responder.Port(ipaddress.IPv4Network("127.0.0.0/8")), "")
+    query = dns.message.make_query("web.service.encamp", "A")
+    asking = asyncio.ensure_future(dns.asyncquery.udp(query, "127.0.53.1", 10, port))
+    await server.is_asked.wait()
+    [listener] = names.listeners.values()
+    closing_ = asyncio.ensure_future(names.close())
+    await until(lambda: all(each.done() for each in listener.loops))
+    server.may_answer.set()
+    assert told(await asking) == ["10.0.0.1"]
+    await closing_
 
 
 async def test_a_client_that_holds_connections_shuts_out_only_itself(data_dir, monkeypatch):
