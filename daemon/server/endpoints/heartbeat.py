@@ -60,6 +60,7 @@ class HeartbeatEndpoints:
             check_secret(self._context.state, node.id, node.secret_id)
         self._check_pool(node, before)
         self._record_heartbeat(node.id, request, call.caller)
+        self._leader().nodes.end_restart(node.id)
         now = self._context.clock.now_ns()
         new = before is None or before.status != NodeStatus.READY
         stored = msgspec.structs.replace(node, status=NodeStatus.READY, status_updated_at_ns=now)
@@ -175,10 +176,7 @@ class HeartbeatEndpoints:
             return
         nodes.heartbeats.beat(node.id, clock.mono_s())
         if node.restart is None and self._context.state.feature_level >= NodeRestart.since:
-            grace_ns = int(nodes.liveness.restart_grace_s * NS_PER_S) if is_stopping else 0
-            await self._context.propose(
-                NodeRestart(time_ns=clock.now_ns(), node_id=node.id, grace_ns=grace_ns)
-            )
+            await nodes.begin_restart(node.id, is_stopping=is_stopping)
 
 
 def _shape(node: Node) -> tuple[object, ...]:

@@ -9,8 +9,9 @@ from collections.abc import Callable, Iterable, Sequence
 
 from daemon.api.nodes import Departure
 from daemon.consensus.peer_status import PeerStatus
+from daemon.model.base import NS_PER_S
 from daemon.model.enums import NodeStatus
-from daemon.model.errors import EncampError
+from daemon.model.errors import EncampError, Unavailable
 from daemon.model.node import Node, NodeEvent
 from daemon.model.write import WriteId
 from daemon.rpc.timeouts import SILENT_S
@@ -55,6 +56,8 @@ class HeartbeatController(Controller):
         self._unverified: set[str] = set()
         #: silent nodes whose agents have time left to restart.
         self._excused: set[str] = set()
+        #: node -> end of the time for its restart, which the log could not take when the agent stopped.
+        self._unstored: dict[str, int] = {}
         #: the event loop's time at the end of the last pass.
         self._idle_since_s = math.inf
 
@@ -73,6 +76,7 @@ class HeartbeatController(Controller):
             if after is None and before is not None:
                 self.heartbeats.forget(before.id)
                 self._agents.forget(before.id)
+                self.end_restart(before.id)
 
     def is_current(self, node_id: str, write: WriteId | None, now_s: float) -> bool:
         """True when this agent is the node, see `DuplicateAgents`. If it is not, the real one must report all its work
@@ -88,6 +92,33 @@ class HeartbeatController(Controller):
         for departure in departures:
             if self._agents.is_last(departure.node_id, departure.last):
                 self.heartbeats.leave(departure.node_id, now_s)
+
+    async def begin_restart(self, node_id: str, *, is_stopping: bool) -> None:
+        """Store that a node's agent restarts. On a full disk, that is repeated before the node would be marked."""
+        now = self._context.clock.now_ns()
+        grace_ns = int(self.liveness.restart_grace_s * NS_PER_S) if is_stopping else 0
+        try:
+            await self._context.propose(NodeRestart(time_ns=now, node_id=node_id, grace_ns=grace_ns))
+        except Unavailable:
+            if not (is_stopping and self._context.is_leader()):
+                raise
+            self._unstored[node_id] = now + grace_ns
+
+    def end_restart(self, node_id: str) -> None:
+        """A node's agent has returned."""
+        self._unstored.pop(node_id, None)
+
+    async def _store_restarts(self, node_ids: list[str]) -> None:
+        """Store the time that these silent nodes have left for restarts of which the log does not know yet."""
+        for node_id in node_ids:
+            now = self._context.clock.now_ns()
+            if (left_ns := self._unstored.get(node_id, now) - now) > 0:
+                try:
+                    await self._context.propose(NodeRestart(time_ns=now, node_id=node_id, grace_ns=left_ns))
+                except EncampError:  # the log has reported the cause
+                    self.heartbeats.beat(node_id, self._context.clock.mono_s())
+                    continue
+            self._unstored.pop(node_id, None)
 
     def is_unverified(self, node_id: str) -> bool:
         """True when a node must register again, because its record did not come from the node."""
@@ -130,6 +161,7 @@ class HeartbeatController(Controller):
 
     async def _mark_silent(self, node_ids: list[str], reason: str) -> None:
         """Nodes that get the same status share one log entry, because a whole rack may fail at once."""
+        await self._store_restarts(node_ids)
         context = self._context
         now = context.clock.now_ns()
         found: dict[NodeStatus, list[Node]] = {}

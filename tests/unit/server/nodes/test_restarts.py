@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.api.nodes import STARTING, STOPPING
+from daemon.consensus.logstore import StoreFull
 from daemon.model.enums import ClientStatus, JobType, NodeStatus
 from daemon.model.errors import Unavailable
 from daemon.model.node import DriverInfo
@@ -80,6 +81,20 @@ async def site():
     site = await Site().begin()
     yield site
     await site.close()
+
+
+@pytest.mark.parametrize("full_s", [2, 30])
+async def test_a_full_disk_of_the_server_does_not_shorten_the_time_for_a_restart(site, monkeypatch, full_s):
+    await site.running(make_job())
+
+    def refuse(*_):
+        raise StoreFull("no space left")
+
+    with monkeypatch.context() as full:
+        full.setattr(site.server._log.membership.store, "append", refuse)
+        await site.says(STOPPING)
+        await site.passes(full_s)
+    assert 88 < full_s + await site.seconds_until_down() < 92
 
 
 async def test_a_stopped_agent_keeps_its_work_and_gets_no_more(site):
