@@ -1,4 +1,4 @@
-"""Distinguishes a full disk from a damaged one.
+"""Distinguishes a full disk from a damaged one, and keeps space for the writes without which an agent cannot start.
 
 Theory: SQLite detects a full disk, but reports an exceeded quota as an I/O error, as if the disk were damaged.
 """
@@ -9,12 +9,45 @@ import errno
 import os
 import sqlite3
 import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 #: errors of the kernel when the disk is full, or when a user has reached a quota.
 NO_SPACE = (errno.ENOSPC, errno.EDQUOT)
 _PROBE_BYTES = 4 << 20
 _FEW_BYTES = 128 << 10
+_RESERVE_BYTES = 256 << 10
+_BLOCK_BYTES = 4096
+
+
+class Reserve:
+    """A file that only occupies space, until a write needs that space. Blocking."""
+
+    def __init__(self, directory: Path) -> None:
+        self._path = directory / "reserve"
+        self._is_whole = False
+
+    def fill(self) -> None:
+        """Take as much of the space as is free."""
+        if self._is_whole:
+            return
+        with suppress(OSError), open(os.open(self._path, os.O_WRONLY | os.O_CREAT, 0o600), "wb") as file:
+            # block by block, because some file systems allocate all or nothing
+            for offset in range(os.fstat(file.fileno()).st_size, _RESERVE_BYTES, _BLOCK_BYTES):
+                os.posix_fallocate(file.fileno(), offset, _BLOCK_BYTES)
+            self._is_whole = True
+
+    @contextmanager
+    def released(self) -> Iterator[None]:
+        """Free the space for some writes, and take back what they have left."""
+        self._is_whole = False
+        with suppress(OSError):
+            os.truncate(self._path, 0)
+        try:
+            yield
+        finally:
+            self.fill()
 
 
 def is_disk_full(error: sqlite3.Error | OSError, directory: Path, *, opening: bool = False) -> bool:

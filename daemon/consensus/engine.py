@@ -276,7 +276,8 @@ class Engine:
             self._send(ready.messages_after_sync)
         if self.is_alone and self.core.role is not Role.LEADER:
             self.core.campaign()
-            is_news = True
+            # after a write has found the disk full, the core does not stand for a while
+            is_news = is_news or self.core.role is not Role.FOLLOWER
         if is_news:
             # without this condition, an idle server would schedule steps for ever
             self.kick()
@@ -284,7 +285,11 @@ class Engine:
     def on_full(self, first_index: int, error: StoreFull) -> None:
         """Refuse writes until there is space on the disk. Another server leads meanwhile, if possible."""
         if self.full is None:
-            _log.error("%s; writes are refused until there is space", error)
+            refused = (
+                "writes" if self.is_leading or not self.is_alone else "this server cannot lead, so requests"
+            )
+            _log.error("%s; %s are refused until there is space", error, refused)
+            self.changed.notify()
         self.full = error
         self.full_until_s = self._loop.time() + self._options.full_pause_s
         self.core.not_persisted(first_index)

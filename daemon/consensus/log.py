@@ -64,7 +64,7 @@ class Log:
         """Restore the state from a directory (None: memory only), and rejoin the cluster.
 
         Without a transport, this server is alone: a new one bootstraps a cluster, and it already leads when this
-        returns.
+        returns, unless its disk is too full for an election.
 
         Raises: StoreCorrupt, StoreFull, StoreBroken with the file and what to do.
         """
@@ -105,6 +105,11 @@ class Log:
     def fault(self) -> EncampError | None:
         """Why nothing can be written any more; None when there is no problem."""
         return self.membership.engine.fault if self.membership.engine is not None else None
+
+    @property
+    def full(self) -> EncampError | None:
+        """The error of the last write, if it found the disk full."""
+        return self.membership.engine.full if self.membership.engine is not None else None
 
     @property
     def is_leader(self) -> bool:
@@ -283,7 +288,7 @@ class Log:
             "applied_index": self.state.log_index,
             "first_index": self.membership.store.first_index,
             "queued": self.queued,
-            "is_full": engine is not None and engine.full is not None,
+            "is_full": self.full is not None,
             "fault": str(self.fault) if self.fault else "",
         }
 

@@ -189,7 +189,8 @@ class Membership:
         if engine.is_alone:
             core.campaign()
             engine.kick()
-            while not engine.is_leading and engine.fault is None:
+            # on a full disk, the server starts without a leader, so that it can tell its callers the reason
+            while not engine.is_leading and engine.fault is None and engine.full is None:
                 await self.changed.wait_past(self.changed.value)
             if engine.fault is not None:
                 raise engine.fault

@@ -4,6 +4,7 @@ Theory: each batch is one transaction. SQLite alone does not detect flipped bits
 its write-ahead log. Therefore every row has a checksum, rows must follow each other without a gap, and a `SyncedMark`
 stores the last acknowledged index. This class runs the checkpoints itself, because SQLite would ignore their errors.
 After a disk error, nothing is written any more. Only "no space" may be retried, because then nothing was written.
+A reserve keeps space for opening the store and for elections, so that a server can restart on a full disk.
 """
 
 from __future__ import annotations
@@ -36,7 +37,7 @@ from daemon.consensus.sqlite_schema import (
     write_meta,
 )
 from daemon.consensus.synced_mark import SyncedMark
-from plugins.disk_full import is_disk_full
+from plugins.disk_full import Reserve, is_disk_full
 from plugins.private import private_database, private_directory
 
 #: after about this many appended bytes, a checkpoint copies the write-ahead file into the database.
@@ -61,6 +62,7 @@ class SqliteStore:
         self._compacted_term = 0
         self._snapshots = SnapshotFiles(directory)
         self._mark = SyncedMark(directory / "log.synced")
+        self._reserve = Reserve(directory)
         self._connection: sqlite3.Connection | None = None
         self._unfolded_bytes = 0
         self._broken: StoreBroken | None = None
@@ -76,6 +78,14 @@ class SqliteStore:
         """Read and check all data; create what is missing in a new directory."""
         private_directory(self.directory)
         self._snapshots.sweep()
+        try:
+            self._open()
+        except StoreFull:
+            with self._reserve.released():
+                self._open()
+        self._reserve.fill()
+
+    def _open(self) -> None:
         is_new = not self.database.exists()
         try:
             private_database(self.database)
@@ -192,6 +202,23 @@ class SqliteStore:
         cluster_id: str = "",
     ) -> None:
         """Write everything in one transaction, which is synced when this returns."""
+        try:
+            self._append(entries, hard_state, truncate_from, cluster_id)
+        except StoreFull:
+            if not self._is_election(entries, hard_state):
+                raise
+            with self._reserve.released():
+                self._append(entries, hard_state, truncate_from, cluster_id)
+        self._reserve.fill()
+
+    def _is_election(self, entries: Sequence[Entry], hard_state: HardState | None) -> bool:
+        """Whether a batch has only a new term, a vote, or the entry with which a leader starts its term."""
+        is_news = bool(entries) or hard_state not in (None, self.hard_state)
+        return is_news and all(entry.kind is EntryKind.NOOP for entry in entries)
+
+    def _append(
+        self, entries: Sequence[Entry], hard_state: HardState | None, truncate_from: int, cluster_id: str
+    ) -> None:
         db = self._db()
         last = min(self.last_index, truncate_from - 1) if truncate_from else self.last_index
         if last < self.first_index - 1:

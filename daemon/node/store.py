@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import os
 import queue
 import sqlite3
 import threading
@@ -30,7 +29,7 @@ from daemon.model.errors import InvalidInput, Unavailable
 from daemon.model.job import Job
 from daemon.model.volume import DynamicVolume
 from daemon.node.runner.records import AllocRecord
-from plugins.disk_full import is_disk_full
+from plugins.disk_full import Reserve, is_disk_full
 from plugins.private import private_database
 
 log = logging.getLogger("encamp.node")
@@ -48,7 +47,6 @@ CREATE TABLE IF NOT EXISTS csi_mounts (id TEXT PRIMARY KEY, data BLOB NOT NULL, 
 """
 _WRITES_MAX = 10_000
 _RETRY_S = 1.0
-_RESERVE_BYTES = 256 << 10
 
 Statement = tuple[str, tuple[Any, ...]]
 T = TypeVar("T")
@@ -124,14 +122,13 @@ class NodeStore:
 
     def _connect_with_reserve(self) -> sqlite3.Connection:
         """Opening needs some space, which a file keeps free: an agent that cannot start would lose its tasks."""
-        reserve = self._path.with_name("reserve")
+        reserve = Reserve(self._path.parent)
         try:
             connection = self._connect()
         except sqlite3.DatabaseError:
-            reserve.unlink(missing_ok=True)
-            connection = self._connect()
-        with suppress(OSError), open(os.open(reserve, os.O_WRONLY | os.O_CREAT, 0o600), "wb") as file:
-            os.posix_fallocate(file.fileno(), 0, _RESERVE_BYTES)
+            with reserve.released():
+                connection = self._connect()
+        reserve.fill()
         return connection
 
     def _connect(self) -> sqlite3.Connection:

@@ -153,6 +153,9 @@ class LeaderRouter:
             # the leader makes the first key
             return self._log.is_leader
         has_leader = self._log.is_leader or self._log.last_contact_s < LOST_S
+        if self._log.full is not None and not self._log.leader:
+            # a server that could not be elected after its start has not applied the entries since its last snapshot
+            has_leader = False
         if has_leader and self.lagging.is_lagging and _must_be_current(operation):
             if caller.role is Role.NODE and not caller.is_forwarded:
                 self.lagging.refuse_once(caller.node_id)
@@ -277,6 +280,12 @@ class LeaderRouter:
             return Unavailable("no leader: this server has not joined a cluster yet", retry_after_s=1)
         if self._verdict():
             return Unavailable(f"no leader: {self._verdict()}", no_leader=True)
+        if log.full is not None:
+            return Unavailable(
+                f"no leader: this server cannot take part in an election: {log.full}",
+                retry_after_s=1,
+                no_leader=True,
+            )
         voters = log.core.config.voters
         return Unavailable(
             f"no leader: this server has had no contact with a leader for {log.last_contact_s:.0f} s; "

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import subprocess
+from contextlib import suppress
 
 import pytest
 
 from daemon.consensus.logstore import StoreFull
-from daemon.consensus.port import SnapshotMark
+from daemon.consensus.port import Entry, EntryKind, HardState, SnapshotMark
 from daemon.consensus.sqlite_store import SqliteStore
 from tests.support.logkit import entries, reopen
 
@@ -53,3 +54,26 @@ def test_a_first_start_on_a_full_disk_is_no_damage(tiny_disk):
         SqliteStore(tiny_disk / "log").open()
     ballast.unlink()
     assert reopen(tiny_disk / "log")[0] == 0
+
+
+@pytest.mark.root
+def test_the_reserve_pays_for_restarts_and_elections_only(tiny_disk):
+    store = SqliteStore(tiny_disk / "log")
+    store.open()
+    store.append(entries(1, 3))
+    for term in range(2, 7):
+        store.close()
+        with suppress(OSError), (tiny_disk / "ballast").open("ab", buffering=0) as ballast:
+            while ballast.write(bytes(4096)):
+                pass
+        store = SqliteStore(tiny_disk / "log")
+        store.open()
+        elected = HardState(term=term, vote="me")
+        store.append([Entry(index=store.last_index + 1, term=term, kind=EntryKind.NOOP, data=b"")], elected)
+        with pytest.raises(StoreFull):
+            store.append(entries(store.last_index + 1, 1, size=9000), elected)
+    assert (store.last_index, store.hard_state.term) == (8, 6)
+    store.close()
+    (tiny_disk / "ballast").unlink()
+    reopen(tiny_disk / "log")
+    assert (tiny_disk / "log" / "reserve").stat().st_size == 256 << 10

@@ -259,6 +259,28 @@ async def test_a_full_disk_refuses_writes_and_comes_back(opened, caplog):
     assert "accepts writes again" in caplog.text
 
 
+async def test_a_server_without_space_for_an_election_starts_rests_and_leads_later(
+    opened, monkeypatch, caplog
+):
+    store = Gate()
+    first = await opened(None, store=store)
+    await first.propose(register(0))
+    await first.close()
+    store.errors = [StoreFull("no space left for the log")] * 1000
+    async with asyncio.timeout(10):
+        log = await opened(None, store=store, options=LogOptions(tick_s=0.01))
+    assert not log.is_leader and "no space left" in str(log.full) and "cannot lead" in caplog.text
+    steps = []
+    take = log.core.take
+    monkeypatch.setattr(log.core, "take", lambda: steps.append(1) or take())
+    for _ in range(1000):
+        await asyncio.sleep(0)
+    assert len(steps) < 100
+    store.errors = []
+    await until(lambda: log.is_leader)
+    assert log.full is None and log.state.job("default", "job-0") is not None
+
+
 async def test_a_failed_disk_closes_the_log_for_good(opened):
     store = Gate()
     log = await opened(None, store=store)
