@@ -14,6 +14,7 @@ import os
 import time
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, ClassVar, Final
 
@@ -57,6 +58,7 @@ KILL_TIMEOUT_S: Final = 30.0
 #: how long stop tries to reach an engine that is down, in addition to the task's own timeout.
 REACH_TIMEOUT_S: Final = 10.0
 FINGERPRINT_TIMEOUT_S: Final = 4.5
+_ORPHAN_POLL_S: Final = 0.2
 WRITER_THREADS: Final = 4
 
 
@@ -99,6 +101,8 @@ class DockerDriver(Driver):
         self._tasks: dict[str, Tracked] = {}
         #: tasks whose containers are being created.
         self._starting: set[str] = set()
+        #: the tasks that `held` has listed last.
+        self._held: Sequence[str] = ()
         self._positions = context.data_dir / "positions"
         self._writers = ThreadPoolExecutor(WRITER_THREADS, thread_name_prefix="docker-logs")
         self._dangling = Dangling(
@@ -258,7 +262,8 @@ class DockerDriver(Driver):
         listed = await self.engine.call(
             lambda client: client.containers(all=with_ended, filters={"label": LABEL_TASK})
         )
-        return own_tasks(listed, self.context.node_id, self.context.alloc_dir)
+        self._held = own_tasks(listed, self.context.node_id, self.context.alloc_dir)
+        return self._held
 
     async def recover(self, handle: TaskHandle) -> None:
         """Find the container again. While the engine is down, the task counts as running."""
@@ -292,7 +297,10 @@ class DockerDriver(Driver):
     async def stop(self, task_id: str, signal: str, timeout_s: float) -> None:
         """Signal, wait, kill. An empty signal means the image's own stop signal."""
         tracked = self._tasks.get(task_id)
-        if tracked is None or tracked.ended is not None:
+        if tracked is None:
+            await self._stop_orphan(task_id, signal, timeout_s)
+            return
+        if tracked.ended is not None:
             return
         container = tracked.state.container_id
         signal = signal or await self._stop_signal(container)
@@ -307,6 +315,26 @@ class DockerDriver(Driver):
                 f"container {tracked.state.name} still runs {KILL_TIMEOUT_S:g} s after it was killed",
                 recoverable=True,
             )
+
+    async def _stop_orphan(self, task_id: str, signal: str, timeout_s: float) -> None:
+        """Stop a container that `held` has listed, and whose handle is lost."""
+        if task_id not in self._held or not (
+            container := await self.launcher.owned_id(container_name(task_id), task_id)
+        ):
+            return
+        try:
+            signal = signal or await self._stop_signal(container)
+            await self.engine.call(lambda client: client.kill(container, signal=signal))
+            with suppress(TimeoutError):
+                async with asyncio.timeout(timeout_s):
+                    while True:
+                        await asyncio.sleep(_ORPHAN_POLL_S)
+                        if not ((await self.engine.inspect(container)).get("State") or {}).get("Running"):
+                            return
+            await self.engine.call(lambda client: client.kill(container, signal="SIGKILL"))
+        except EngineError as error:
+            if error.status not in (404, 409):
+                raise
 
     async def _stop_signal(self, container: str) -> str:
         found = await self.engine.inspect(container)

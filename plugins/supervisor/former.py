@@ -19,6 +19,8 @@ from plugins.supervisor.loop import log
 
 #: seconds to wait for killed processes; one that hangs in the kernel must not prevent the start of the node.
 _KILL_S = 5.0
+#: seconds between SIGINT and SIGKILL. With `_KILL_S`, it is less than the agent waits for a new supervisor.
+_GRACE_S = 5.0
 _PAUSE_S = 0.02
 
 
@@ -31,6 +33,7 @@ def end_former(base: str) -> None:
     log(f"ending what was started for a data directory that was moved away from {base}")
     # stop it first, so that it cannot start or report anything while its tasks are killed
     _signal(former, signal.SIGSTOP)
+    _interrupt(former)
     until_s = time.monotonic() + _KILL_S
     while (tasks := _below(former)) and time.monotonic() < until_s:
         _signal(tasks, signal.SIGKILL)
@@ -49,6 +52,16 @@ def end_former(base: str) -> None:
         ]
         # only empty cgroups are removed
         group.remove({"version": machine.version, "dirs": dirs, "parents": [], "settings": []})
+
+
+def _interrupt(former: list[Stat]) -> None:
+    """Send SIGINT to the main processes of the tasks, and give them a short time to end."""
+    parents = {stat.pid for stat in former}
+    mains = [stat for stat in _below(former) if stat.ppid in parents]
+    _signal(mains, signal.SIGINT)
+    pids, until_s = {stat.pid for stat in mains}, time.monotonic() + _GRACE_S
+    while any(stat.pid in pids for stat in _below(former)) and time.monotonic() < until_s:
+        time.sleep(_PAUSE_S)
 
 
 def _is_former(pid: int, base: str) -> bool:

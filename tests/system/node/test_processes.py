@@ -281,17 +281,21 @@ async def test_a_task_that_ended_while_the_agent_was_away_ended_then(data_dir, m
 @pytest.mark.parametrize("lost", ["client/state.db", "client", "all"])
 async def test_what_runs_is_ended_when_the_nodes_state_was_lost(data_dir, lost):
     """Else the same work would run twice, and a stop would end one of the two."""
-    place = data_dir / "place"
+    place, notes = data_dir / "place", data_dir / "notes"
     marker = f"marker-{data_dir.name}-{os.getpid()}"
+    trap = f"sleep 0.2; echo $$ ends >> {notes}; exit 0"
+    script = f"trap '{trap}' INT; echo $$ runs >> {notes}; sleep 3000 & wait; : {marker}"
     server = Server()
     agent = make_agent(place, server, raw_exec=True)
     await agent.start()
     await agent.ready.wait()
-    alloc_id = server.place(make_job(shell(f"trap 'exit 0' INT; sleep 3000 & wait; : {marker}")))
+    alloc_id = server.place(make_job(shell(script)))
     await server.status(alloc_id, ClientStatus.RUNNING)
     agent.runners[alloc_id].restart("", all_tasks=False, reason="so that its number is not the first")
     await until(lambda: server.allocs[alloc_id].task_states["web"].restarts == 1)
     before = await until(lambda: len(found := processes_with(marker)) == 1 and found)
+    pid = before[0]
+    await until(lambda: notes.exists() and f"{pid} runs" in notes.read_text())
     await agent.stop(kill_tasks=False)
     if lost == "all":
         place.rename(data_dir / "away")
@@ -303,6 +307,7 @@ async def test_what_runs_is_ended_when_the_nodes_state_was_lost(data_dir, lost):
             lambda: agent.runners and agent.runners[alloc_id].core.tasks["web"].record.phase == "running"
         )
         await until(lambda: len(found := processes_with(marker)) == 1 and found != before)
+        assert notes.read_text().count(f"{pid} ends") == 1, "the old task got one signal, and time to end"
         server.stop(alloc_id)
         await until(lambda: agent.runners[alloc_id].done.is_set())
         assert processes_with(marker) == []

@@ -452,6 +452,24 @@ async def test_containers_without_an_owner_are_removed(
     assert [entry["Id"] for entry in left] == [handle.state["container_id"]]
 
 
+@pytest.mark.parametrize(("trap", "timeout_s", "code"), [("sleep 0.5; exit 7", END_S, 7), ("", 0.5, 137)])
+async def test_a_container_whose_handle_is_lost_gets_its_signal_and_time(
+    drivers: Drivers, make_task: MakeTask, client: Any, trap: str, timeout_s: float, code: int
+) -> None:
+    first, task = drivers.make(), make_task(f"trap '{trap}' TERM; echo ready; while :; do sleep 0.05; done")
+    container = (await first.start(task)).state["container_id"]
+    async with asyncio.timeout(END_S):
+        while b"ready" not in client.logs(container):
+            await asyncio.sleep(0.05)
+    await first.close()
+    second = drivers.make(gc={"dangling_containers": {"enabled": True}})
+    assert task.id in await second.held()
+    await second.stop(task.id, "", timeout_s)
+    assert client.wait(container, timeout=END_S)["StatusCode"] == code
+    await second.stop(task.id, "", timeout_s)
+    await second.destroy(task.id)
+
+
 async def test_a_container_that_is_being_made_has_an_owner(
     drivers: Drivers, make_task: MakeTask, monkeypatch: pytest.MonkeyPatch
 ) -> None:
