@@ -133,7 +133,7 @@ class Responder:
             self.serve(Listener(tcp, udp, how))
         if self.local is None and address.startswith("127."):
             self.local = address, port
-        log.info("DNS is answered at %s:%d", address, port)
+        log.info("DNS listening on %s:%d", address, port)
         return port
 
     def serve(self, listener: Listener) -> None:
@@ -217,7 +217,7 @@ class Responder:
     async def _answer(
         self, query: bytes, client: str, port: Port, *, is_stream: bool, depth: int = 0
     ) -> bytes:
-        """The answer; empty when there is none. `depth`: how many CNAME records have led to this query."""
+        """The response; empty if the query gets no response. `depth`: how many CNAME records have led to this query."""
         if not self._is_loaded:
             # the library needs a tenth of a second to load, and many nodes are never asked
             await asyncio.to_thread(importlib.import_module, "daemon.node.dns.zone")
