@@ -13,25 +13,28 @@ from daemon.model.base import NS_PER_S
 
 # fmt: off
 SINK = block("sink", "The file of the audit log. There is one sink, and its label is only a name.",
-    Key("type", "string", '`"file"`', "Only `file`."),
-    Key("format", "string", '`"json"`', "Only `json`."),
-    Key("path", "string", "`audit/audit.log` in `data_dir`", "The absolute path of the file."),
-    Key("delivery_guarantee", "string", '`"enforced"`',
+    Key("type", "Only `file`.", field="", default='`"file"`'),
+    Key("format", "Only `json`.", field="", default='`"json"`'),
+    Key("path", "The absolute path of the file.", default="`audit/audit.log` in `data_dir`"),
+    Key("delivery_guarantee",
         "With `enforced`, changes are refused while the file cannot be written; with `best-effort`, they are not."),
-    Key("mode", "string", '`"0600"`', "The permissions of the file."),
-    Key("rotate_bytes", "int", "`0`", "Rotate the file at this size; with 0, size does not matter."),
-    Key("rotate_duration", "duration", '`"24h"`', "Rotate the file at this age."),
-    Key("rotate_max_files", "int", "`0`", "How many rotated files are kept; 0 keeps all."),
+    Key("mode", "The permissions of the file."),
+    Key("rotate_bytes", "Rotate the file at this size; with 0, size does not matter."),
+    Key("rotate_duration", "Rotate the file at this age."),
+    Key("rotate_max_files", "How many rotated files are kept; 0 keeps all."),
+    struct=AuditSettings,
 )
 FILTER = block("filter", "Leaves out the lines that match all three lists. In their patterns, `*` matches any text.",
-    Key("type", "string", '`"HTTPEvent"`', "Only `HTTPEvent`."),
-    Key("endpoints", "strings", "required", 'HTTP routes, such as `"/v1/var/*"`.'),
-    Key("stages", "strings", "required", "`OperationComplete`, or `OperationReceived` for the start of a stream."),
-    Key("operations", "strings", "required", "HTTP methods such as `PUT`, or operations such as `Job.Dispatch`."),
+    Key("type", "Only `HTTPEvent`.", field="", default='`"HTTPEvent"`'),
+    Key("endpoints", 'HTTP routes, such as `"/v1/var/*"`.', default="required"),
+    Key("stages", "`OperationComplete`, or `OperationReceived` for the start of a stream.", default="required"),
+    Key("operations", "HTTP methods such as `PUT`, or operations such as `Job.Dispatch`.", default="required"),
+    struct=AuditFilter,
 )
 AUDIT = block("audit", "The audit log, which records changes and refusals. Only servers use it.",
-    Key("enabled", "bool", "`false`", "Write the audit log. Set it on all servers."),
-    Child("sink", SINK, many=True, labels=1), Child("filter", FILTER, many=True, labels=1),
+    Key("enabled", "Write the audit log. Set it on all servers."),
+    Child("sink", SINK, field="", many=True, labels=1), Child("filter", FILTER, field="", many=True, labels=1),
+    struct=AuditSettings,
 )
 # fmt: on
 

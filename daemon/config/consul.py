@@ -17,18 +17,20 @@ from daemon.jobspec.schema.reader import Reader
 from daemon.model.consul import ConsulSettings
 
 # fmt: off
-CONSUL = block("consul", "Consul's DNS names and HTTP API, answered from encamp's catalog; see `encamp help consul`. "
-    "The keys of Nomad's block of this name cause a warning.",
-    Key("serve", "bool", "false; `-dev`: true", "Answer `.consul` names and Consul's HTTP API on this node."),
-    Key("namespaces", "strings", '`["default"]`', "The namespaces whose services are shown."),
-    Key("http_port", "int", "`8500`", "The port of the API, for the node and its containers; 0 means any free port."),
-    Key("dns_port", "int", "`8600`", "The port for DNS queries, at the same addresses."),
-    Key("dns_address", "string", '`"127.0.0.86"`',
+CONSUL = block("consul",
+    "Consul's DNS names and HTTP API, answered from encamp's catalog; see `encamp help consul`. The keys of Nomad's "
+    "block of this name cause a warning.",
+    Key("serve", "Answer `.consul` names and Consul's HTTP API on this node.", default="false; `-dev`: true"),
+    Key("namespaces", "The namespaces whose services are shown."),
+    Key("http_port", "The port of the API, for the node and its containers; 0 means any free port."),
+    Key("dns_port", "The port for DNS queries, at the same addresses."),
+    Key("dns_address",
         "The loopback address at whose port 53 tasks in the host's network ask. With `\"\"`, the agent takes port 53 "
         "at no address, and only tasks in bridge groups get it as their name server."),
-    Key("public_kv_prefixes", "strings", "none",
-        "Paths of variables in the namespace `default` that the API shows as keys, without authentication. Set it "
-        "on all servers."),
+    Key("public_kv_prefixes",
+        "Paths of variables in the namespace `default` that the API shows as keys, without authentication. Set it on "
+        "all servers."),
+    struct=ConsulSettings,
 )
 # fmt: on
 _WHY = "encamp has its own service catalog, and finds servers by retry_join"

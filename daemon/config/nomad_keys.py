@@ -154,7 +154,6 @@ def _by_key(table: dict[str, str]) -> dict[tuple[str, str], str]:
 
 SUPPORT = Support(
     unsupported={_where(name): values for name, values in _UNSUPPORTED.items()},
-    values={},
     ignored=_by_key(_IGNORED),
     refused=_by_key(_REFUSED),
     silent={_where(name): value for name, value in _SILENT.items()},

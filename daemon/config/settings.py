@@ -3,8 +3,6 @@
 Durations are in seconds. In configuration files, the keys have no unit suffix (`gc_interval = "1m"`).
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import msgspec

@@ -1,7 +1,5 @@
 """The settings of the `telemetry` block. Pure."""
 
-from __future__ import annotations
-
 import msgspec
 
 

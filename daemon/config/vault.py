@@ -15,29 +15,32 @@ from daemon.model.vault import DefaultIdentity, VaultSettings
 # fmt: off
 DEFAULT_IDENTITY = block("default_identity",
     "The identity with which tasks log in, unless they have one named `vault_CLUSTER`. Only servers use it.",
-    Key("aud", "strings", '`["vault.io"]`', "The audiences of the token."),
-    Key("ttl", "duration", '`"1h"`', "The token's lifetime."),
-    Key("env", "bool", "`false`", "Also pass it to the task, as `NOMAD_TOKEN_vault_CLUSTER`."),
-    Key("file", "bool", "`false`", "Also write it to `secrets/nomad_vault_CLUSTER.jwt`."),
-    Child("extra_claims", None, doc=
-        "Further claims. Their values may contain `${job.id}`, `${job.namespace}`, `${group.name}`, `${task.name}`, "
-        "`${node.pool}` and the like."),
+    Key("aud", "The audiences of the token."),
+    Key("ttl", "The token's lifetime."),
+    Key("env", "Also pass it to the task, as `NOMAD_TOKEN_vault_CLUSTER`."),
+    Key("file", "Also write it to `secrets/nomad_vault_CLUSTER.jwt`."),
+    Child("extra_claims", None,
+        doc="Further claims. Their values may contain `${job.id}`, `${job.namespace}`, `${group.name}`, "
+        "`${task.name}`, `${node.pool}` and the like."),
+    struct=DefaultIdentity,
 )
 VAULT = block("vault",
-    "A real Vault or OpenBao for the tasks with a `vault` block; see `encamp help vault`. Set it on servers and nodes.",
-    Key("enabled", "bool", "`false`", "Use this Vault. Without any, such tasks read variables."),
-    Key("name", "string", '`"default"`', "The name by which jobs select it with `cluster`."),
-    Key("address", "string", "required on nodes", 'Its URL, such as `"https://vault.example.com:8200"`.'),
-    Key("jwt_auth_backend_path", "string", '`"jwt-nomad"`', "The mount of the auth method for logins."),
-    Key("create_from_role", "string", "Vault's default", "The role for jobs that name none."),
-    Key("namespace", "string", "none", "The namespace in Vault for jobs that name none."),
-    Key("ca_file", "string", "the machine's CAs", "A file with the CAs of Vault's certificate."),
-    Key("ca_path", "string", "none", "A directory of such files."),
-    Key("cert_file", "string", "none", "A client certificate for Vault."),
-    Key("key_file", "string", "none", "The key of that certificate."),
-    Key("tls_server_name", "string", "the host of `address`", "The name that Vault's certificate must have."),
-    Key("tls_skip_verify", "bool", "`false`", "Accept any certificate."),
+    "A real Vault or OpenBao for the tasks with a `vault` block; see `encamp help vault`. Set it on servers and "
+    "nodes.",
+    Key("enabled", "Use this Vault. Without any, such tasks read variables.", field="", kind="bool", default="`false`"),
+    Key("name", "The name by which jobs select it with `cluster`.", field="", default='`"default"`'),
+    Key("address", 'Its URL, such as `"https://vault.example.com:8200"`.', default="required on nodes"),
+    Key("jwt_auth_backend_path", "The mount of the auth method for logins."),
+    Key("create_from_role", "The role for jobs that name none.", default="Vault's default"),
+    Key("namespace", "The namespace in Vault for jobs that name none."),
+    Key("ca_file", "A file with the CAs of Vault's certificate.", default="the machine's CAs"),
+    Key("ca_path", "A directory of such files."),
+    Key("cert_file", "A client certificate for Vault."),
+    Key("key_file", "The key of that certificate."),
+    Key("tls_server_name", "The name that Vault's certificate must have.", default="the host of `address`"),
+    Key("tls_skip_verify", "Accept any certificate."),
     Child("default_identity", DEFAULT_IDENTITY),
+    struct=VaultSettings,
 )
 # fmt: on
 

@@ -11,13 +11,13 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from daemon.dependencies.reverts import was_done_before
+from daemon.jobspec.updates import is_destructive
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus, JobStatus, JobType
 from daemon.model.job import Job, TaskGroup
 from daemon.scheduler.reconcile.classify import did_its_work
 from daemon.scheduler.reconcile.once import without_outdated
 from daemon.scheduler.reconcile.run_limits import is_rescheduled
-from daemon.scheduler.reconcile.updates import is_destructive
 from daemon.state.state import State
 
 

@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from daemon.jobspec.updates import is_destructive
 from daemon.model.job import Job, TaskGroup
-from daemon.scheduler.reconcile.updates import is_destructive
 from daemon.state.state import State
 
 

@@ -9,13 +9,65 @@ job-file name and is refused there. Field names are not case-sensitive, as in Go
 from __future__ import annotations
 
 from functools import cache
-from typing import Any
+from typing import Any, get_origin
 
-from daemon.jobspec.apinames import BLOCKS, DROPPED, NEUTRAL, ApiBlock
+from daemon.jobspec import support
 from daemon.jobspec.body import Attribute, Block, Body, Value
 from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, error, nearest, warning
 from daemon.jobspec.implied import is_implied, is_proxy
+from daemon.jobspec.schema.blocks import BlockDef, Child, Key
+from daemon.jobspec.schema.tables import JOB, NETWORK, TASK_NETWORK
 from daemon.jobspec.source import Range
+from daemon.model.base import NS_PER_S, wire_name
+
+#: block -> fields that only Nomad's servers set; their values are ignored. So are the fields of a job without a key.
+_SET_BY_SERVERS = {
+    "job": "NomadTokenID",
+    "service": "Id Namespace",
+    "check": "Id",
+    "scaling": "ID Namespace Target CreateIndex ModifyIndex",
+}
+#: the JSON names of unsupported keys that do not follow from the key.
+_UNSUPPORTED_NAMES = {
+    ("resources", "secrets"): "SecretsMB",
+    ("resources", "disk"): "DiskMB",
+    ("task", "kind"): "Kind UsesConnect",
+    ("gateway service", "ca_file"): "CAFile",
+    ("gateway service", "sni"): "SNI",
+    ("volume_mount", "selinux_label"): "SELinuxLabel",
+    ("sidecar_service", "disable_default_tcp_check"): "DisableDefaultTCPCheck",
+}
+#: values that Nomad fills in, and that count as missing.
+_NEUTRAL = {
+    ("job", "ConsulNamespace"): "default",
+    ("update", "Stagger"): 30 * NS_PER_S,
+    ("port", "HostNetwork"): "default",
+}
+#: blocks that count as missing when all their fields are zero.
+_MAY_BE_ZERO = {
+    ("job", "Update"),
+    ("job", "UI"),
+    ("network", "DNS"),
+    ("network", "CNI"),
+    ("volume", "MountOptions"),
+}
+
+
+@cache
+def json_fields(definition: BlockDef) -> dict[str, Key | Child | str]:
+    """A block's fields in JSON: each with its member, with the name of an unsupported key, or "" if it is ignored."""
+    found: dict[str, Key | Child | str] = {}
+    if definition is JOB:
+        found |= {wire_name(field): "" for field in JOB.struct.__struct_fields__}
+    for block, key in (*support.UNSUPPORTED, *support.IGNORED):
+        if block == definition.name:
+            found |= dict.fromkeys(_UNSUPPORTED_NAMES.get((block, key), wire_name(key)).split(), key)
+    found |= dict.fromkeys(_SET_BY_SERVERS.get(definition.name, "").split(), "")
+    if definition.label:
+        found[wire_name(definition.label)] = ""
+    for member in definition.members:
+        found |= dict.fromkeys(reversed(member.json_names), member)
+    return found
 
 
 def is_api_job(value: Value) -> bool:
@@ -33,7 +85,7 @@ def body_of_api_job(value: Value, unknown: list[Diagnostic] | None = None) -> Bo
     if not isinstance(held.data, dict):
         raise DiagnosticError(error(f'"Job" must be an object, not {held.kind}', held.range))
     translator = _Translator(unknown)
-    body = translator.body("job", held)
+    body = translator.body(JOB, held)
     name = next((each for each in body.attributes if each.name == "id"), None)
     label = (str(name.value.data), name.value.range) if name else ("", place)
     if translator.found:
@@ -57,8 +109,8 @@ def _is_zero(plain: Any) -> bool:
 
 
 @cache
-def _by_lower_case(kind: str) -> dict[str, str]:
-    return {key.lower(): key for key in BLOCKS[kind].all_keys()}
+def _by_lower_case(definition: BlockDef) -> dict[str, str]:
+    return {key.lower(): key for key in json_fields(definition)}
 
 
 class _Translator:
@@ -66,64 +118,63 @@ class _Translator:
         self.found: list[Diagnostic] = []
         self._unknown = unknown
 
-    def body(self, kind: str, value: Value, skip: tuple[str, ...] = ()) -> Body:
-        """A JSON object as the body of a block. `kind`: the kind of the block."""
-        names, lower = BLOCKS[kind], _by_lower_case(kind)
+    def body(self, definition: BlockDef, value: Value) -> Body:
+        """A JSON object as the body of a block."""
+        fields, lower = json_fields(definition), _by_lower_case(definition)
         body = Body(value.range)
         for written, inner in value.data.items():
-            key = lower.get(written.lower(), written)
-            if inner.data is None or key in skip or key in DROPPED.get(kind, ()):
+            key, place = lower.get(written.lower(), written), value.keys[written]
+            member, where = fields.get(key), (definition.name, key)
+            if (
+                member == ""
+                or inner.data in (None, "", [], _NEUTRAL.get(where))
+                or (where in _MAY_BE_ZERO and _is_zero(inner.plain()))
+            ):
                 continue
-            if inner.data in ("", []) or (key in names.may_be_zero and _is_zero(inner.plain())):
-                continue
-            if key in names.unused:
-                said = _said(inner.plain())
-                if said and said != NEUTRAL.get((kind, key)):
-                    self.unused(names, key, value.keys[written], inner, body)
-            elif key in names.attributes:
-                name = names.attributes[key]
-                body.attributes.append(Attribute(name, value.keys[written], inner))
-            elif key in names.blocks:
-                self.inner(names, key, value.keys[written], inner, body)
+            if member is None:
+                self.unknown(definition, written, place, inner)
+            elif isinstance(member, str):
+                if _said(inner.plain()):
+                    self.unsupported(member, place, inner, body)
+            elif isinstance(member, Key) or member.block is None:
+                body.attributes.append(Attribute(member.name, place, inner))
+            elif get_origin(member.type) is dict:
+                self.named(member.name, member.block, place, inner, body)
             else:
-                self.unknown(kind, written, value.keys[written], inner)
+                # in JSON, the network of a task has the fields of a group's
+                block = NETWORK if member.block is TASK_NETWORK else member.block
+                self.inner(member.name, block, key, place, inner, body)
         return body
 
-    def unknown(self, kind: str, written: str, place: Range, value: Value) -> None:
+    def unknown(self, definition: BlockDef, written: str, place: Range, value: Value) -> None:
         """Report a field that neither encamp nor a known version of Nomad has."""
-        summary = f'a {kind.replace("_", " ")} has no field "{written}"'
+        summary = f'a {definition.name.replace("_", " ")} has no field "{written}"'
         if self._unknown is None:
             self.found.append(
-                error(summary, place, suggestion=nearest(written, _by_lower_case(kind).values()))
+                error(summary, place, suggestion=nearest(written, _by_lower_case(definition).values()))
             )
         elif _said(value.plain()):
             self._unknown.append(warning(f"{summary}; it was ignored", place))
 
     @staticmethod
-    def unused(names: ApiBlock, key: str, place: Range, value: Value, body: Body) -> None:
+    def unsupported(name: str, place: Range, value: Value, body: Body) -> None:
         """Pass an unsupported field to the schema, under its job-file name."""
-        name = names.unused[key]
         if isinstance(value.data, dict | list):
             body.blocks.append(Block(name, place, [], Body(value.range)))
         else:
             body.attributes.append(Attribute(name, place, value))
 
-    def inner(self, names: ApiBlock, key: str, place: Range, value: Value, body: Body) -> None:
-        """Create blocks from an object, from a list of objects, or from an object whose keys are labels."""
-        name, kind, label = names.blocks[key]
-        if kind == "free":
-            body.attributes.append(Attribute(name, place, value))
-            return
-        if label == "{}":
-            self.named(name, kind, place, value, body)
-            return
-        items = value.data if isinstance(value.data, list) else [value]
-        for item in items:
+    def inner(
+        self, name: str, definition: BlockDef, key: str, place: Range, value: Value, body: Body
+    ) -> None:
+        """Create blocks from an object, or from a list of objects."""
+        label = wire_name(definition.label)
+        for item in value.data if isinstance(value.data, list) else [value]:
             if not isinstance(item.data, dict):
                 self.found.append(error(f'"{key}" must contain objects, not {item.kind}', item.range))
                 continue
-            if (kind == "constraint" and is_implied(item.plain())) or (
-                kind == "task" and is_proxy(item.data)
+            if (name == "constraint" and is_implied(item.plain())) or (
+                name == "task" and is_proxy(item.data)
             ):
                 continue
             labels: list[tuple[str, Range]] = []
@@ -133,10 +184,9 @@ class _Translator:
                     self.found.append(error(f'"{label}" is missing in this {name}', item.range))
                     continue
                 labels.append((given.data, given.range))
-            inner = self.body(kind, item, (label,))
-            body.blocks.append(Block(name, place, labels, inner))
+            body.blocks.append(Block(name, place, labels, self.body(definition, item)))
 
-    def named(self, name: str, kind: str, place: Range, value: Value, body: Body) -> None:
+    def named(self, name: str, definition: BlockDef, place: Range, value: Value, body: Body) -> None:
         """Create blocks from an object whose keys are the labels."""
         if not isinstance(value.data, dict):
             self.found.append(
@@ -145,5 +195,6 @@ class _Translator:
             return
         for label, item in value.data.items():
             if isinstance(item.data, dict):
-                made = self.body(kind, item, ("Name",))
-                body.blocks.append(Block(name, place, [(label, value.keys[label])], made))
+                body.blocks.append(
+                    Block(name, place, [(label, value.keys[label])], self.body(definition, item))
+                )

@@ -36,8 +36,6 @@ VOLUME = BlockDef(
 )
 SUPPORT = Support(
     unsupported={("volume", "snapshot_id"): ("",), ("volume", "clone_id"): ("",)},
-    values={},
-    ignored={},
     refused={("volume", key): "write it in a capability block" for key in ("access_mode", "attachment_mode")},
 )
 

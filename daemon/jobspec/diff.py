@@ -15,58 +15,23 @@ from typing import Any
 import msgspec
 
 from daemon.jobspec.difftypes import FieldDiff, JobDiff, ObjectDiff, TaskDiff, TaskGroupDiff
+from daemon.jobspec.schema.tables import JOB
+from daemon.jobspec.updates import replaces_task
 from daemon.model.annotation import GroupAnnotation
 from daemon.model.base import encode, wire_name
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.resources import Network
 
-#: fields that servers set, or that identify the job.
-_JOB_SKIPPED = frozenset(
-    {
-        "id",
-        "task_groups",
-        "parent_id",
-        "dispatched",
-        "version",
-        "stable",
-        "status",
-        "status_description",
-        "status_time_ns",
-        "reverts_to",
-        "submit_time_ns",
-        "submitted_by",
-        "restricted",
-        "commit",
-        "create_index",
-        "modify_index",
-        "job_modify_index",
-        # merged into the groups and compared there.
-        "update",
-    }
-)
+#: the fields that only servers set are not compared, but for these, which change what runs.
+_COMPARED = {"stop", "payload", "dispatch_idempotency_token", "denied_host_volumes"}
+#: a job's `update` is merged into its groups, and is compared there.
+_JOB_SKIPPED = frozenset({*Job.__struct_fields__} - {*JOB.linked} - _COMPARED) | {
+    "id",
+    "task_groups",
+    "update",
+}
 #: size of the cache of block differences, while two jobs are compared.
 _REMEMBERED = 1024
-_SINGULAR = {
-    "constraints": "Constraint",
-    "affinities": "Affinity",
-    "spreads": "Spread",
-    "networks": "Network",
-    "volumes": "Volume",
-    "volume_mounts": "VolumeMount",
-    "devices": "Device",
-    "reserved_ports": "Static Port",
-    "dynamic_ports": "Dynamic Port",
-    "parameterized_job": "Parameterized",
-    "services": "Service",
-    "artifacts": "Artifact",
-    "templates": "Template",
-    "secrets": "Secret",
-    "actions": "Action",
-    "identities": "Identity",
-    "checks": "Check",
-    "scaling_policies": "Scaling",
-    "links": "Link",
-}
 
 _Content = tuple[list[FieldDiff], list[ObjectDiff]]
 
@@ -89,14 +54,15 @@ def diff_jobs(old: Job | None, new: Job | None, *, contextual: bool = False) -> 
     )
 
 
-def annotate(diff: JobDiff, annotations: Mapping[str, GroupAnnotation]) -> JobDiff:
-    """The diff, with what the scheduler would do: counts for each group, consequences for each task."""
+def annotate(diff: JobDiff, old: Job | None, new: Job, annotations: Mapping[str, GroupAnnotation]) -> JobDiff:
+    """The diff of two jobs, with what the scheduler would do: counts for each group, consequences for each task."""
     groups = []
     for group in diff.task_groups:
         found = annotations.get(group.name)
         updates = {} if found is None else {label: count for label, count in _labels(found) if count}
         tasks = tuple(
-            msgspec.structs.replace(task, annotations=_consequence(task, group)) for task in group.tasks
+            msgspec.structs.replace(task, annotations=_consequence(task, group, old, new))
+            for task in group.tasks
         )
         fields = tuple(
             msgspec.structs.replace(field, annotations=_count_consequence(field))
@@ -123,18 +89,13 @@ def _labels(found: GroupAnnotation) -> list[tuple[str, int]]:
     ]
 
 
-_IN_PLACE_FIELDS = frozenset({"KillTimeout", "KillSignal", "ShutdownDelay"})
-_IN_PLACE_OBJECTS = frozenset({"LogConfig", "RestartPolicy", "Constraint", "Affinity", "Service", "Scaling"})
-
-
-def _consequence(task: TaskDiff, group: TaskGroupDiff) -> tuple[str, ...]:
+def _consequence(task: TaskDiff, group: TaskGroupDiff, old: Job | None, new: Job) -> tuple[str, ...]:
     if task.type == "None":
         return ()
-    if group.type in ("Added", "Deleted") or task.type in ("Added", "Deleted"):
+    if old is None or group.type in ("Added", "Deleted") or task.type in ("Added", "Deleted"):
         return ("forces create",) if "Added" in (group.type, task.type) else ("forces destroy",)
-    in_place = all(f.name in _IN_PLACE_FIELDS for f in _changed(task.fields))
-    in_place = in_place and all(o.name in _IN_PLACE_OBJECTS for o in task.objects if o.type != "None")
-    return ("forces in-place update",) if in_place else ("forces create/destroy update",)
+    is_replaced = replaces_task(old, new, group.name, task.name)
+    return ("forces create/destroy update",) if is_replaced else ("forces in-place update",)
 
 
 def _count_consequence(field: FieldDiff) -> tuple[str, ...]:
@@ -220,7 +181,7 @@ class _Walker:
         after: dict[str, str] = {}
         objects: list[ObjectDiff] = []
         kind: type[msgspec.Struct] = type(new if new is not None else old)
-        for field, name in _names(kind):
+        for field, name, title in _names(kind):
             if field in skip:
                 continue
             left = getattr(old, field) if old is not None else None
@@ -229,7 +190,7 @@ class _Walker:
                 _flatten(name, left, before)
                 _flatten(name, right, after)
             else:
-                objects += self.objects(_SINGULAR.get(field, name), left, right)
+                objects += self.objects(title, left, right)
         return self.fields(before, after), sorted(objects, key=lambda each: each.name)
 
     def fields(self, before: dict[str, str], after: dict[str, str]) -> list[FieldDiff]:
@@ -332,9 +293,14 @@ def _naming(diff: ObjectDiff, key: str, value: str) -> ObjectDiff:
 
 
 @cache
-def _names(kind: type[msgspec.Struct]) -> tuple[tuple[str, str], ...]:
-    """The fields of a struct, each with its name on the wire."""
-    return tuple((field, wire_name(field)) for field in kind.__struct_fields__)
+def _names(kind: type[msgspec.Struct]) -> tuple[tuple[str, str, str], ...]:
+    """The fields of a struct, each with its name on the wire and its name as an object of the diff."""
+    titles = {
+        each.field: each.title for block in JOB.walk() if block.struct is kind for each in block.children
+    }
+    return tuple(
+        (field, wire_name(field), titles.get(field) or wire_name(field)) for field in kind.__struct_fields__
+    )
 
 
 def _by_name(old: Sequence[Any], new: Sequence[Any]) -> list[tuple[str, Any, Any]]:

@@ -17,8 +17,8 @@ from daemon.jobspec.document import find_job, read_job_document
 from daemon.jobspec.driverconfig import check_task_config
 from daemon.jobspec.read import Document, decode_text
 from daemon.jobspec.rules.problem import Path, Problem
-from daemon.jobspec.schema.build import build_job
 from daemon.jobspec.schema.ineffective import warn_about_ineffective_keys
+from daemon.jobspec.schema.job_builder import build_job
 from daemon.jobspec.schema.reader import Fields, Reader
 from daemon.jobspec.schema.tables import JOB
 from daemon.jobspec.source import Range
@@ -100,7 +100,7 @@ def _job_of(document: Document, check_config: ConfigCheck | None) -> tuple[Job |
     reader = Reader(api=document.is_api)
     fields = reader.block(JOB, block, ())
     job = canonicalize(build_job(fields, reader))
-    warn_about_ineffective_keys(fields, reader)
+    warn_about_ineffective_keys(JOB, fields, reader)
     for problem in validate_job(job, check_config=check_config):
         placed = place_problem(problem, reader)
         if placed is not None:

@@ -5,9 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from daemon.jobspec.body import Block
 from daemon.jobspec.diagnostics import nearest, ordered, render
-from daemon.jobspec.read import decode_text, read_plain
+from daemon.jobspec.read import read_file
 from daemon.jobspec.schema.blocks import BlockDef, Child, Key
 from daemon.jobspec.schema.reader import Fields, Reader
 from daemon.jobspec.support import Support
@@ -18,42 +17,35 @@ from daemon.model.errors import InvalidInput
 RULES_MAX = 2000
 _LABEL = re.compile(r"[\w*-]{1,128}", re.ASCII)
 _PATH_LABEL = re.compile(r"[\w*~-][\w*~/-]{0,127}", re.ASCII)
-_CAPABILITIES = Key("capabilities", "strings")
+_CAPABILITIES = Key("capabilities", kind="strings")
 _VARIABLES = BlockDef(
     "variables", (), (Child("path", BlockDef("path", (_CAPABILITIES,)), many=True, labels=1),)
 )
 
 
 def _child(kind: str) -> Child:
-    keys = (Key("policy", "string"), *([_CAPABILITIES] if KINDS[kind].lists_words else []))
+    keys = (Key("policy", kind="string"), *([_CAPABILITIES] if KINDS[kind].lists_words else []))
     inner = (Child("variables", _VARIABLES),) if kind == "namespace" else ()
     is_named = KINDS[kind].is_named
     return Child(kind, BlockDef(kind, keys, inner), many=is_named, labels=int(is_named))
 
 
 _POLICY = BlockDef("policy", (), tuple(_child(kind) for kind in KINDS if kind != "variables"))
-_SUPPORT = Support(unsupported={}, values={}, ignored={}, refused={})
 
 
 def read_policy(text: str | bytes, name: str) -> tuple[Rule, ...]:
     """The rules in a text. Raises: InvalidInput, with every mistake and its line."""
-    source, found = decode_text(text, name)
-    document = read_plain(source) if not found else None
+    document, reader = read_file(text, name), Reader(support=Support())
     rules: list[Rule] = []
-    if document is not None:
-        reader = Reader(support=_SUPPORT)
-        if document.body is not None:
-            for each in document.body.blocks:
-                if each.type == "namespace" and not each.labels:
-                    each.labels = [("default", each.range)]
-            fields = reader.block(_POLICY, Block("policy", source.range(0, 0), [], document.body), ())
-            rules = list(_rules(fields, reader))
-            if not 0 < len(rules) <= RULES_MAX and not reader.found:
-                reader.report(
-                    f"a policy has 1 to {RULES_MAX} rules, and this one has {len(rules)}", fields.range
-                )
-        found = [*document.found, *reader.found]
-    if errors := ordered(each for each in found if each.is_error):
+    if document.body is not None:
+        for each in document.body.blocks:
+            if each.type == "namespace" and not each.labels:
+                each.labels = [("default", each.range)]
+        fields = reader.whole(_POLICY, document.body)
+        rules = list(_rules(fields, reader))
+        if not 0 < len(rules) <= RULES_MAX and not reader.found:
+            reader.report(f"a policy has 1 to {RULES_MAX} rules, and this one has {len(rules)}", fields.range)
+    if errors := ordered(each for each in (*document.found, *reader.found) if each.is_error):
         raise InvalidInput(f"the policy is not valid, and nothing was changed:\n\n{render(errors)}")
     return tuple(sorted(rules, key=lambda rule: rule.line))
 

@@ -95,6 +95,12 @@ def read_plain(source: Source, *, runtime: bool = False) -> Document:
     return document
 
 
+def read_file(data: str | bytes, name: str, *, runtime: bool = False) -> Document:
+    """Decode and read a file without variables."""
+    source, found = decode_text(data, name)
+    return Document(source, found=found) if found else read_plain(source, runtime=runtime)
+
+
 def body_of_json(value: Value) -> Body:
     """A JSON object as a loose body."""
     body = Body(value.range, loose=True)

@@ -11,30 +11,22 @@ from functools import lru_cache
 
 from daemon.jobspec.difftypes import FieldDiff, JobDiff, ObjectDiff, TaskDiff, TaskGroupDiff
 from daemon.jobspec.duration import format_duration
+from daemon.jobspec.schema.tables import JOB
+from daemon.model.base import wire_name
 
 _MARKS = {"Added": "+", "Deleted": "-", "Edited": "+/-", "None": ""}
 _COLOURS = {"Added": "green", "Deleted": "red", "Edited": "yellow", "None": ""}
 #: size of the cache of formatted blocks.
 _REMEMBERED = 1024
-#: names (on the wire) of fields in nanoseconds.
-DURATIONS = frozenset(
-    {
-        "Delay",
-        "Grace",
-        "HealthyDeadline",
-        "Interval",
-        "KillTimeout",
-        "LostAfter",
-        "MaxDelay",
-        "MaxRunDuration",
-        "MinHealthyTime",
-        "ProgressDeadline",
-        "ShutdownDelay",
-        "Stagger",
-        "StopOnClientAfter",
-        "Timeout",
-    }
-)
+#: (object, field) of the values in nanoseconds. A job, a group or a task is the object "".
+_DURATIONS = {
+    ("" if child.name in ("group", "task") else child.title, wire_name(field))
+    for block in JOB.walk()
+    for child in block.children
+    if child.field and child.block is not None
+    for field in child.block.struct.__struct_fields__
+    if field.endswith("_ns")
+}
 #: fields that no key of a job file sets.
 _INTERNAL = ("NomadOnly", "FromImage")
 
@@ -114,32 +106,38 @@ class _Printer:
             yield from self.content(4, diff.fields, diff.objects)
 
     def _content(
-        self, indent: int, fields: tuple[FieldDiff, ...], objects: tuple[ObjectDiff, ...]
+        self, indent: int, fields: tuple[FieldDiff, ...], objects: tuple[ObjectDiff, ...], owner: str = ""
     ) -> list[str]:
-        """The fields, aligned in a column, then the objects."""
+        """The fields, aligned in a column, then the objects. `owner`: the name of the object that has them."""
         lines: list[str] = []
         shown = [field for field in fields if self.is_listed(field)]
         width = max((len(field.name) for field in shown), default=0)
         for field in shown:
             name = self.escape(field.name) + ":" + " " * (width - len(field.name))
             notes = f" ({', '.join(field.annotations)})" if field.annotations else ""
-            lines.append(self.line(indent, field.type, f"{name} {self.values(field)}{notes}"))
+            lines.append(
+                self.line(
+                    indent,
+                    field.type,
+                    f"{name} {self.values(field, (owner, field.name) in _DURATIONS)}{notes}",
+                )
+            )
         for each in objects:
             if self.shown(each.type):
                 lines.append(self.line(indent, each.type, f"{self.escape(each.name)} {{"))
-                lines += self.content(indent + 2, each.fields, each.objects)
+                lines += self.content(indent + 2, each.fields, each.objects, each.name)
                 lines.append(self.line(indent, "None", "}"))
         return lines
 
-    def values(self, field: FieldDiff) -> str:
+    def values(self, field: FieldDiff, is_duration: bool) -> str:
         """`old => new` for an edited field, or its only value."""
         if field.type == "Edited":
-            return f"{self.value(field.name, field.old)} => {self.value(field.name, field.new)}"
-        return self.value(field.name, field.old if field.type == "Deleted" else field.new)
+            return f"{self.value(field.old, is_duration)} => {self.value(field.new, is_duration)}"
+        return self.value(field.old if field.type == "Deleted" else field.new, is_duration)
 
-    def value(self, name: str, text: str) -> str:
+    def value(self, text: str, is_duration: bool) -> str:
         """A value in quotes. Nanoseconds are shown as a duration."""
-        if name in DURATIONS and text.lstrip("-").isdigit():
+        if is_duration and text.lstrip("-").isdigit():
             text = format_duration(int(text))
         return self.quote(text)
 

@@ -15,8 +15,9 @@ from daemon.jobspec.parse import place_problem
 from daemon.jobspec.read import body_of_json, decode_text, is_json, read_plain
 from daemon.jobspec.rules.problem import Problem
 from daemon.jobspec.rules.scopes import check_namespace_spec, check_pool_spec
-from daemon.jobspec.schema.blocks import BlockDef, Child, keys
-from daemon.jobspec.schema.reader import Fields, Reader
+from daemon.jobspec.schema.blocks import BlockDef, Child, block, keys
+from daemon.jobspec.schema.build import Builder
+from daemon.jobspec.schema.reader import Reader
 from daemon.jobspec.source import Source
 from daemon.jobspec.support import Support
 from daemon.model.errors import InvalidInput
@@ -24,35 +25,29 @@ from daemon.model.scopes import Capabilities, Namespace, NodePool, PoolLimits, P
 
 T = TypeVar("T")
 
-_CAPABILITIES = BlockDef("capabilities", keys(**dict.fromkeys(Capabilities.__struct_fields__, "strings")))
-_POOL_LIMITS = BlockDef("node_pool_config", keys(default="string", allowed="strings", denied="strings"))
-_NAMESPACE = BlockDef(
-    "namespace",
-    keys(name="string", description="string", quota="string", restricted="bool", max_priority="int"),
-    (Child("meta", None), Child("capabilities", _CAPABILITIES), Child("node_pool_config", _POOL_LIMITS)),
+# fmt: off
+_CAPABILITIES = block("capabilities", "", *keys(*Capabilities.__struct_fields__), struct=Capabilities)
+_POOL_LIMITS = block("node_pool_config", "", *keys("default", "allowed", "denied"), struct=PoolLimits)
+_NAMESPACE = block("namespace", "", *keys("name", "description", "quota", "restricted", "max_priority"),
+    Child("meta", None), Child("capabilities", _CAPABILITIES),
+    Child("node_pool_config", _POOL_LIMITS, field="node_pool_configuration"),
+    struct=Namespace,
 )
-_SCHEDULER = BlockDef(
-    "scheduler_config", keys(scheduler_algorithm="string", memory_oversubscription_enabled="bool")
+_SCHEDULER = block("scheduler_config", "", *keys(*PoolSchedulerConfig.__struct_fields__), struct=PoolSchedulerConfig)
+_POOL = block("node_pool", "", *keys("name", "description", "require_join_key"),
+    Child("meta", None), Child("scheduler_config", _SCHEDULER, field="scheduler_configuration"),
+    struct=NodePool, label="name",
 )
-_POOL = BlockDef(
-    "node_pool",
-    keys(name="string", description="string", require_join_key="bool"),
-    (Child("meta", None), Child("scheduler_config", _SCHEDULER)),
-)
+# fmt: on
 _SUPPORT = Support(
-    unsupported={},
-    values={},
     ignored={
         ("namespace", "vault"): "grants, or the roles in a real Vault, limit which secrets a job reads",
         ("namespace", "consul"): "services are registered with the servers",
         ("node_pool", "node_identity_ttl"): "a node proves its identity with its key",
     },
-    refused={},
 )
-#: JSON name -> the name in HCL, where they differ in more than case and underscores; "": only the servers set it.
+#: JSON name -> the name in HCL, for what is not declared above; "": only the servers set it.
 _JSON_NAMES = {
-    "nodepoolconfiguration": "node_pool_config",
-    "schedulerconfiguration": "scheduler_config",
     "vaultconfiguration": "vault",
     "consulconfiguration": "consul",
     "nodeidentityttl": "node_identity_ttl",
@@ -62,27 +57,23 @@ _JSON_NAMES = {
 
 def read_namespace(data: bytes, name: str) -> tuple[Namespace, tuple[Diagnostic, ...]]:
     """The namespace in a file, and warnings. Raises: InvalidInput, with every mistake and its line."""
-    return _read(data, name, _NAMESPACE, _namespace, check_namespace_spec)
+    return _read(data, name, _NAMESPACE, check_namespace_spec)
 
 
 def read_pool(data: bytes, name: str) -> tuple[NodePool, tuple[Diagnostic, ...]]:
     """The node pool in a file, and warnings. Raises: InvalidInput, with every mistake and its line."""
-    return _read(data, name, _POOL, _pool, check_pool_spec)
+    return _read(data, name, _POOL, check_pool_spec)
 
 
 def _read(
-    data: bytes,
-    name: str,
-    definition: BlockDef,
-    build: Callable[[Fields, Reader], T],
-    check: Callable[[T], list[Problem]],
+    data: bytes, name: str, definition: BlockDef, check: Callable[[T], list[Problem]]
 ) -> tuple[T, tuple[Diagnostic, ...]]:
     source, found = decode_text(data, name)
     reader = Reader(support=_SUPPORT)
     reader.found += found
-    block = _block(source, definition, reader) if not found else None
-    if block is not None:
-        spec = build(reader.block(definition, block, ()), reader)
+    whole = _block(source, definition, reader) if not found else None
+    if whole is not None:
+        spec = Builder(reader).plain(definition, reader.block(definition, whole, ()))
         reader.found += filter(None, [place_problem(each, reader) for each in check(spec)])
         if not any(each.is_error for each in reader.found):
             return spec, ordered(reader.found)
@@ -116,8 +107,11 @@ def _block(source: Source, definition: BlockDef, reader: Reader) -> Block | None
 
 def _renamed(value: Value, definition: BlockDef, reader: Reader) -> Value:
     """A JSON object with the names of HCL. Unknown names stay, for the reader to report."""
-    declared = [*(key.name for key in definition.keys), *(child.name for child in definition.children)]
-    names = _JSON_NAMES | {each.replace("_", ""): each for each in declared}
+    names = _JSON_NAMES | {
+        name.lower().replace("_", ""): each.name
+        for each in definition.members
+        for name in (each.name, *each.json_names)
+    }
     result = Value({}, value.range, keys={})
     for written, inner in value.data.items():
         name = names.get(written.lower().replace("_", ""), written)
@@ -125,29 +119,7 @@ def _renamed(value: Value, definition: BlockDef, reader: Reader) -> Value:
             reader.report(f'"{name}" is given twice', value.keys[written])
         elif name:
             child = definition.child(name)
-            block = child.block if child is not None and isinstance(inner.data, dict) else None
-            result.data[name] = _renamed(inner, block, reader) if block is not None else inner
+            nested = child.block if child is not None and isinstance(inner.data, dict) else None
+            result.data[name] = _renamed(inner, nested, reader) if nested is not None else inner
             result.keys[name] = value.keys[written]
     return result
-
-
-def _inner(fields: Fields, name: str, kind: Callable[..., T]) -> T | None:
-    found = fields.one(name)
-    return kind(**found.values) if found is not None else None
-
-
-def _namespace(fields: Fields, reader: Reader) -> Namespace:
-    return Namespace(
-        **{"name": "", **fields.values},
-        meta=reader.text_map(fields, "meta"),
-        capabilities=_inner(fields, "capabilities", Capabilities),
-        node_pool_configuration=_inner(fields, "node_pool_config", PoolLimits),
-    )
-
-
-def _pool(fields: Fields, reader: Reader) -> NodePool:
-    return NodePool(
-        **{"name": fields.label, **fields.values},
-        meta=reader.text_map(fields, "meta"),
-        scheduler_configuration=_inner(fields, "scheduler_config", PoolSchedulerConfig),
-    )

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from msgspec import Struct, field
+from msgspec import Struct
 
 MESSAGE = "{what} is not supported by this version of encamp; see `encamp help compatibility`"
 
@@ -60,9 +60,6 @@ UNSUPPORTED: dict[tuple[str, str], tuple[Any, ...]] = {
     ("check", "advertise"): ("",),
 }
 
-#: (block, key) -> unsupported values of a supported key. A trailing * matches any text.
-UNSUPPORTED_VALUES: dict[tuple[str, str], tuple[str, ...]] = {}
-
 #: (block, key) -> why it has no effect, as in Nomad. It causes a warning.
 IGNORED: dict[tuple[str, str], str] = {
     ("network", "mbits"): "bandwidth is not scheduled",
@@ -108,27 +105,19 @@ REFUSED: dict[tuple[str, str], str] = {
 
 
 class Support(Struct, frozen=True):
-    """The four tables for one kind of file, in the form that the reader uses."""
+    """The tables for one kind of file, in the form that the reader uses."""
 
-    unsupported: dict[tuple[str, str], tuple[Any, ...]]
-    values: dict[tuple[str, str], tuple[str, ...]]
-    ignored: dict[tuple[str, str], str]
-    refused: dict[tuple[str, str], str]
+    unsupported: dict[tuple[str, str], tuple[Any, ...]] = {}
+    ignored: dict[tuple[str, str], str] = {}
+    refused: dict[tuple[str, str], str] = {}
     message: str = MESSAGE
     #: ignored key -> the value that asks for what happens anyway, and causes no warning.
-    silent: dict[tuple[str, str], Any] = field(default_factory=dict)
+    silent: dict[tuple[str, str], Any] = {}
 
     def names(self, block: str) -> list[str]:
         """The keys of a block that are known but not supported."""
         tables = (self.unsupported, self.ignored, self.refused)
         return [key for table in tables for (owner, key) in table if owner == block]
 
-    def is_unsupported_value(self, block: str, key: str, value: str) -> bool:
-        """Whether this value of a supported key is not supported."""
-        for known in self.values.get((block, key), ()):
-            if value == known or (known.endswith("*") and value.startswith(known[:-1])):
-                return True
-        return False
 
-
-JOB = Support(UNSUPPORTED, UNSUPPORTED_VALUES, IGNORED, REFUSED, silent=SILENT)
+JOB = Support(UNSUPPORTED, IGNORED, REFUSED, silent=SILENT)

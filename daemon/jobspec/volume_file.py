@@ -6,58 +6,47 @@ import re
 from decimal import Decimal
 
 from daemon.jobspec import csi_volume_file as csi
-from daemon.jobspec.body import Block
 from daemon.jobspec.csi_volume_file import CSIVolumeFile
 from daemon.jobspec.diagnostics import Diagnostic, ordered
 from daemon.jobspec.parse import place_problem
-from daemon.jobspec.read import decode_text, read_plain
+from daemon.jobspec.read import read_file
 from daemon.jobspec.rules.csi import check_csi_volume
 from daemon.jobspec.rules.volumes import check_volume
-from daemon.jobspec.schema import policies
-from daemon.jobspec.schema.blocks import BlockDef, Child, Key
+from daemon.jobspec.schema.blocks import BlockDef, Child, keys
+from daemon.jobspec.schema.job_builder import comparison
 from daemon.jobspec.schema.reader import Fields, Reader
 from daemon.jobspec.schema.tables import CONSTRAINT
 from daemon.jobspec.support import Support
 from daemon.model.volume import ACCESS_MODES, ATTACHMENT_MODES, MKDIR, USUAL_CAPABILITIES, DynamicVolume
 
 _TEXTS = ("type", "id", "name", "namespace", "plugin_id", "node_id", "node_pool", "host_path")
-_CAPABILITY = BlockDef("capability", (Key("access_mode", "string"), Key("attachment_mode", "string")))
+_CAPABILITY = BlockDef("capability", keys(access_mode="string", attachment_mode="string"))
 _VOLUME = BlockDef(
     "volume",
-    tuple(Key(name, "string") for name in (*_TEXTS, "capacity", "capacity_min", "capacity_max")),
+    keys(**dict.fromkeys((*_TEXTS, "capacity", "capacity_min", "capacity_max"), "string")),
     (
         Child("capability", _CAPABILITY, many=True),
         Child("constraint", CONSTRAINT, many=True),
         Child("parameters", None),
     ),
 )
-_SUPPORT = Support(
-    unsupported={},
-    values={},
-    ignored={},
-    refused={("volume", "mount_options"): "write it in the volume block of the job"},
-)
+_SUPPORT = Support(refused={("volume", "mount_options"): "write it in the volume block of the job"})
 _SIZE = re.compile(r"([0-9]{1,20}(?:\.[0-9]{1,9})?)\s*(?:([KMGTP])(I)?)?B?")
-#: what a job asks for when it names no mode: to read, or to write.
 
 
 def read_volume(
     data: bytes, name: str, *, new_id: str, register: bool
 ) -> tuple[DynamicVolume | CSIVolumeFile | None, tuple[Diagnostic, ...]]:
     """The volume, or None and at least one error. It has `new_id` unless the file has one, and perhaps no namespace."""
-    source, found = decode_text(data, name)
-    if found:
-        return None, tuple(found)
-    document = read_plain(source, runtime=True)
+    document = read_file(data, name, runtime=True)
     if document.body is None:
         return None, ordered(document.found)
-    whole = Block("volume", source.range(0, 0), [], document.body)
     reader = Reader(support=_SUPPORT)
-    fields = reader.block(_VOLUME, whole, ())
+    fields = reader.whole(_VOLUME, document.body)
     volume: DynamicVolume | CSIVolumeFile
     if fields.values.get("type") == "csi":
         reader = Reader(support=csi.SUPPORT)
-        fields = reader.block(csi.VOLUME, whole, ())
+        fields = reader.whole(csi.VOLUME, document.body)
         sizes = _bytes(fields, "capacity_min", reader), _bytes(fields, "capacity_max", reader)
         volume = csi.csi_volume(fields, reader, sizes, register=register)
         broken = check_csi_volume(*volume)
@@ -93,7 +82,9 @@ def _volume(fields: Fields, reader: Reader, new_id: str, register: bool) -> Dyna
         node_pool=given["node_pool"],
         host_path=given["host_path"].rstrip("/"),
         capabilities=capabilities or USUAL_CAPABILITIES,
-        constraints=policies.constraints(fields, reader),
+        constraints=tuple(
+            comparison(CONSTRAINT, each, reader) for each in fields.blocks.get("constraint", [])
+        ),
         requested_capacity_min_bytes=_bytes(fields, "capacity_min", reader),
         requested_capacity_max_bytes=_bytes(fields, "capacity_max", reader),
         capacity_bytes=_bytes(fields, "capacity", reader),

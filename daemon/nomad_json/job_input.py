@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from daemon.jobspec.apijson import body_of_api_job
 from daemon.jobspec.body import Value
 from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError
-from daemon.jobspec.schema.build import build_job
+from daemon.jobspec.schema.job_builder import build_job
 from daemon.jobspec.schema.reader import Reader
 from daemon.jobspec.schema.tables import JOB
 from daemon.jobspec.source import Range, Source

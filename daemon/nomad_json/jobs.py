@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from base64 import b64encode
+from dataclasses import replace
 from typing import Any
 
 from daemon.api.job_list import JobChildren, JobStub, WholeJobStub
+from daemon.jobspec.schema.tables import JOB
 from daemon.model.annotation import GroupAnnotation
-from daemon.model.artifact import Artifact
 from daemon.model.base import decode
 from daemon.model.enums import JobType
 from daemon.model.job import Job, JobSource, Task, TaskGroup, VolumeMount
@@ -19,7 +20,7 @@ from daemon.model.scaling_policy import HORIZONTAL, policy_id
 from daemon.model.service import Check, Service
 from daemon.model.summary import GroupSummary
 from daemon.model.template import Identity, Template
-from daemon.nomad_json.shapes import shape
+from daemon.nomad_json.shapes import PLAIN, SHAPES, shape
 from daemon.nomad_json.write import to_nomad
 
 #: what Nomad shows as the `Update` of a job; the groups have the values that count.
@@ -123,14 +124,8 @@ shape(Service, constants=_nulls("CheckRestart Identity TaggedAddresses Weights")
       | {"EnableTagOverride": False, "Cluster": "default", "OnUpdate": "require_healthy"})
 shape(Check, constants=_texts("Advertise InitialStatus Notes") | {"FailuresBeforeWarning": 0},
       finish=lambda check, found: found.update(GRPCService=check.grpc_service or ""))
-shape(Template, constants={"VaultGrace": 0}, keys={
-    "data": "EmbeddedTmpl", "source": "SourcePath", "destination": "DestPath", "env": "Envvars", "uid": "Uid",
-    "gid": "Gid", "left_delimiter": "LeftDelim", "right_delimiter": "RightDelim",
-    "error_on_missing_key": "ErrMissingKey"})
-shape(Artifact, keys={
-    "source": "GetterSource", "destination": "RelativeDest", "mode": "GetterMode", "options": "GetterOptions",
-    "headers": "GetterHeaders", "insecure": "GetterInsecure"})
-shape(Identity, keys={"aud": "Audience"}, constants=_nulls("ExtraClaims") | _texts("ServiceName"))
+shape(Template, constants={"VaultGrace": 0})
+shape(Identity, constants=_nulls("ExtraClaims") | _texts("ServiceName"))
 shape(PeriodicConfig, never_null=("specs",), constants={"SpecType": "cron"}, finish=_periodic)
 shape(ScalingPolicy, constants={"Type": "horizontal"})
 shape(ScalingEvent, hidden=("data",), null_if_unset=("eval_id",), finish=_scaling_event)
@@ -139,3 +134,6 @@ for kind in (JobStub, WholeJobStub):
     shape(kind, hidden=("job_summary", "children", "encoded_job"), constants=_nulls("Multiregion"), finish=_stub)
 shape(GroupAnnotation, constants={"Disconnect": 0, "Reconnect": 0})
 # fmt: on
+for block in JOB.walk():
+    if renamed := {field: member.api for field, member in block.linked.items() if member.api}:
+        SHAPES[block.struct] = replace(SHAPES.get(block.struct, PLAIN), keys=renamed)

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
-from daemon.jobspec.apinames import BLOCKS
+from daemon.jobspec.apijson import json_fields
+from daemon.jobspec.schema.blocks import BlockDef, Child
 from daemon.jobspec.schema.reader import Fields
+from daemon.jobspec.schema.tables import JOB
 from daemon.model.job import Job
 from daemon.model.policies import UpdateStrategy
 from daemon.nomad_json.write import to_nomad
@@ -57,32 +59,32 @@ def parsed_json(job: Job, fields: Fields, *, with_defaults: bool) -> dict[str, A
     found: dict[str, Any] = to_nomad(job)
     has_updates = any(group.update for group in job.task_groups)
     found["Update"] = to_nomad(job.update or UpdateStrategy()) if has_updates else None
-    _unset("job", fields, found, with_defaults)
+    _unset(JOB, fields, found, with_defaults)
     return found
 
 
-def _unset(kind: str, fields: Fields | None, found: dict[str, Any], with_defaults: bool) -> None:
-    names = BLOCKS[kind]
+def _unset(definition: BlockDef, fields: Fields | None, found: dict[str, Any], with_defaults: bool) -> None:
+    kind, members = definition.name, json_fields(definition)
     said = {*fields.values, *fields.blocks} if fields is not None else set()
     for key, value in (_NEVER_FILLED.get(kind, {}) | ({} if with_defaults else _UNSET.get(kind, {}))).items():
-        name = (
-            names.blocks[key][0]
-            if key in names.blocks
-            else names.attributes.get(key) or names.unused.get(key)
-        )
+        member = members.get(key)
+        name = getattr(member, "name", member)
         # a check takes `on_update` from its service
         is_inherited = key == "OnUpdate" and found[key] != "require_healthy"
         if (name not in said or key not in found) and not is_inherited:
             found[key] = value
-    for key, (name, inner, _) in names.blocks.items():
-        written = fields.blocks.get(name, []) if fields is not None else []
+    for key, child in members.items():
+        if not isinstance(child, Child) or (inner := child.block) is None:
+            continue
+        written = fields.blocks.get(child.name, []) if fields is not None else []
         if not with_defaults and key in _MERGED.get(kind, ()):
-            keys = {**BLOCKS[inner].attributes, **({"Stagger": "stagger"} if inner == "update" else {})}
+            keys = {each.json_names[0]: each.name for each in inner.keys}
+            keys |= {"Stagger": "stagger"} if inner.name == "update" else {}
             found[key] = {each: written[0].values.get(keys[each]) for each in keys} if written else None
         elif not with_defaults and key == "Resources" and not written:
             found[key] = None
-        elif inner in _NEVER_FILLED.keys() | _UNSET.keys() and found.get(key):
-            for each, shown in _pairs(inner, written, found[key]):
+        elif inner.name in _NEVER_FILLED.keys() | _UNSET.keys() and found.get(key):
+            for each, shown in _pairs(inner.name, written, found[key]):
                 _unset(inner, each, shown, with_defaults)
 
 

@@ -17,6 +17,7 @@ from dataclasses import dataclass
 from daemon.fleet.columns import Mask
 from daemon.fleet.deltas import STATE_WORDS
 from daemon.fleet.fleet import Fleet
+from daemon.jobspec.updates import is_destructive
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.job import Job, TaskGroup
@@ -24,7 +25,6 @@ from daemon.model.plan import NodeView
 from daemon.scheduler.reconcile.classify import Fate, fate, lost_after_ns
 from daemon.scheduler.reconcile.decision import GroupDecision, Stop
 from daemon.scheduler.reconcile.stop_reasons import ASKED, NODE_LOST, NOT_TARGETED
-from daemon.scheduler.reconcile.updates import is_destructive
 
 
 @dataclass

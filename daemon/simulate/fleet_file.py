@@ -12,9 +12,8 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 
-from daemon.jobspec.body import Block
 from daemon.jobspec.diagnostics import Diagnostic, nearest, ordered
-from daemon.jobspec.read import decode_text, read_plain
+from daemon.jobspec.read import read_file
 from daemon.jobspec.schema.blocks import BlockDef, Child, keys
 from daemon.jobspec.schema.reader import Fields, Reader
 from daemon.jobspec.source import Source
@@ -60,9 +59,6 @@ MACHINE = BlockDef(
     ),
 )
 FLEET = BlockDef("fleet", (), (Child("machine", MACHINE, many=True, labels=1),))
-_SUPPORT = Support(
-    unsupported={}, values={}, ignored={}, refused={}, message="{what} is not supported in a fleet file"
-)
 
 
 @dataclass(frozen=True)
@@ -75,15 +71,11 @@ class FleetFile:
 
 def read_fleet(data: bytes, name: str) -> FleetFile:
     """Read a fleet file."""
-    source, found = decode_text(data, name)
-    if found:
-        return FleetFile((), tuple(found))
-    document = read_plain(source)
+    document = read_file(data, name)
     if document.body is None:
         return FleetFile((), ordered(document.found))
-    reader = Reader(support=_SUPPORT)
-    fields = reader.block(FLEET, Block("fleet", source.whole(), [], document.body), ())
-    kinds = _kinds(fields, reader, source)
+    reader = Reader(support=Support())
+    kinds = _kinds(reader.whole(FLEET, document.body), reader, document.source)
     found = [*document.found, *reader.found]
     failed = any(each.is_error for each in found)
     return FleetFile(() if failed else tuple(kinds), ordered(found))

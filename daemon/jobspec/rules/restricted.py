@@ -4,18 +4,20 @@ Theory: the lists name what is allowed, so a new key or a driver of a third part
 it. Nodes expand `${...}` later, with values that the job controls. Therefore a key allows either every value, or only
 some literal ones. The rules do not depend on the plugin settings of any node.
 
-Not here: which fields of a job need no rule (judged.py).
+Not here: which keys are allowed, limited or refused (schema/tables.py). This module has the rules of the limited ones.
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping
+from functools import cache
 from typing import Any
 
-from daemon.jobspec.rules.judged import unjudged
 from daemon.jobspec.rules.problem import Report, step
 from daemon.jobspec.rules.services import port_labels
+from daemon.jobspec.schema.blocks import BlockDef, Child, Key, Refused
+from daemon.jobspec.schema.tables import JOB
 from daemon.model.connect import PROXY_SUFFIX
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.service import ALLOC_MODES, Service
@@ -75,13 +77,39 @@ _HTTPS = re.compile(r"(git::)?https://|(github|gitlab)\.com/")
 
 def check_restricted(job: Job, report: Report, *, is_exempt: bool) -> None:
     """Report all that a job may not use. `is_exempt`: see `check_limits`."""
-    for name in dict.fromkeys(unjudged(job)):
-        report.error("", f"{name} is not allowed {_WHERE}")
+    _check_refused(JOB, job, report)
     for group in job.task_groups:
         inner = report.below(step("group", group.name))
         _check_group(group, inner)
         if not is_exempt:
             _check_registrations(group, inner)
+
+
+def _check_refused(definition: BlockDef, value: Any, report: Report) -> None:
+    """Report the keys that are declared as refused, and that a block or one inside it sets."""
+    for field, member in _leading_to_refusals(definition):
+        inner = getattr(value, field)
+        if inner == member.initial:
+            continue
+        is_repeated = isinstance(member, Child) and member.many
+        if isinstance(member.restricted, Refused):
+            report.error(
+                "" if is_repeated else member.name, f"{member.restricted.what} are not allowed {_WHERE}"
+            )
+        elif isinstance(member, Child) and (block := member.block) is not None:
+            for each in inner.values() if isinstance(inner, dict) else inner if is_repeated else (inner,):
+                place = step(member.name, getattr(each, block.label)) if block.label else member.name
+                _check_refused(block, each, report.below(place))
+
+
+@cache
+def _leading_to_refusals(definition: BlockDef) -> list[tuple[str, Key | Child]]:
+    return [
+        (field, member)
+        for field, member in definition.linked.items()
+        if isinstance(member.restricted, Refused)
+        or (isinstance(member, Child) and member.block is not None and _leading_to_refusals(member.block))
+    ]
 
 
 def _check_group(group: TaskGroup, report: Report) -> None:
@@ -100,8 +128,6 @@ def _check_group(group: TaskGroup, report: Report) -> None:
         _check_driver(task, inner)
         _check_files(task, inner)
         _check_services(task.services, labels, inner)
-        inner.need(not task.resources.devices, "resources", f"devices are not allowed {_WHERE}")
-        inner.need(task.csi_plugin_config is None, "csi_plugin", f"CSI plugins are not allowed {_WHERE}")
         if task.driver in _ON_HOST:
             message = f"{task.driver} may not use the node's network {_WHERE}"
             inner.need("host" not in modes, "", message, 'add network { mode = "bridge" } to the group')

@@ -8,57 +8,47 @@ Not here: keys that never have an effect (support.py), and keys that depend on o
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from typing import Any
 
 from daemon.jobspec.diagnostics import warning
-from daemon.jobspec.schema.policies import SHORT_OPERATORS
+from daemon.jobspec.schema.blocks import BlockDef
+from daemon.jobspec.schema.job_builder import SHORT_OPERATORS
 from daemon.jobspec.schema.reader import Fields, Reader
-from daemon.model.policies import LogRotation
-from daemon.model.service import Check, CheckRestart
-from daemon.model.template import Identity, Template
+from daemon.model.service import Check
 
 #: keys and inner blocks, why they have no effect, and what to do instead.
 Finding = tuple[tuple[str, ...], str, str]
 
 _HTTP_KEYS = ("path", "protocol", "method", "body", "header")
-_DEFAULTS: dict[tuple[str, str], Any] = {
-    ("check", "protocol"): Check().protocol,
-    ("check", "method"): Check().method,
-    ("service", "on_update"): Check().on_update,
-    ("check_restart", "grace"): CheckRestart().grace_ns,
-    ("template", "change_mode"): Template().change_mode,
-    ("template", "splay"): Template().splay_ns,
-    ("identity", "change_mode"): Identity().change_mode,
-    ("logs", "max_files"): LogRotation().max_files,
-    ("logs", "max_file_size"): LogRotation().max_file_size_mb,
-}
 #: Nomad's clients fill these in: the vault block's signal with SIGHUP, the others from the enclosing block.
 _FILLED_IN = {("vault", "change_signal"), ("service", "task"), ("check", "task")}
 
 
-def warn_about_ineffective_keys(fields: Fields, reader: Reader) -> None:
+def warn_about_ineffective_keys(definition: BlockDef, fields: Fields, reader: Reader) -> None:
     """Add the warnings for all blocks inside this one."""
     for name, blocks in fields.blocks.items():
-        rule = _RULES.get(name)
+        rule, child = _RULES.get(name), definition.child(name)
+        assert child is not None and child.block is not None
         for block in blocks:
             for keys, reason, advice in rule(block) if rule else ():
                 for key in keys:
-                    if _is_set(block, name, key, reader):
+                    if _is_set(child.block, block, key, reader):
                         place = reader.places.get((*block.path, key), block.range)
                         reader.found.append(
                             warning(f'"{key}" has no effect: {reason}', place, suggestion=advice)
                         )
-            warn_about_ineffective_keys(block, reader)
+            warn_about_ineffective_keys(child.block, block, reader)
 
 
-def _is_set(block: Fields, name: str, key: str, reader: Reader) -> bool:
+def _is_set(definition: BlockDef, block: Fields, key: str, reader: Reader) -> bool:
     """Whether the author chose a value other than the default."""
-    if reader.api and (name, key) in _FILLED_IN:
+    if reader.api and (definition.name, key) in _FILLED_IN:
         return False
     if key in block.free:
         return bool(block.free[key].data)
     value = block.values.get(key) or block.blocks.get(key)
-    return bool(value) and str(value).lower() != str(_DEFAULTS.get((name, key))).lower()
+    # a service's `on_update` has no field: it is the default for its checks
+    default = Check().on_update if key == "on_update" else getattr(definition.key(key), "initial", None)
+    return bool(value) and str(value).lower() != str(default).lower()
 
 
 def _word(block: Fields, key: str, default: str = "") -> str:

@@ -11,46 +11,36 @@ from collections import Counter
 import msgspec
 
 from daemon.jobspec.diagnostics import warning
+from daemon.jobspec.schema.build import Builder, values_of
 from daemon.jobspec.schema.reader import Fields, Reader
+from daemon.jobspec.schema.tables import NETWORK, PORT
 from daemon.model.job import Job, Task, TaskGroup
-from daemon.model.resources import CNIConfig, DNSConfig, Network, Port
+from daemon.model.resources import Network, Port
 
 
 def _port(fields: Fields, label: str) -> Port:
-    return Port(
-        label=label, **fields.pick("to", "ignore_collision", "host_network", "loopback", value="static")
-    )
+    return Port(label=label, **values_of(PORT, fields))
 
 
-def _split(ports: list[Port], mode: str) -> Network:
-    return Network(
-        mode=mode,
-        reserved_ports=tuple(each for each in ports if each.value),
-        dynamic_ports=tuple(each for each in ports if not each.value),
-    )
+def _split(ports: list[Port]) -> dict[str, tuple[Port, ...]]:
+    return {
+        "reserved_ports": tuple(each for each in ports if each.value),
+        "dynamic_ports": tuple(each for each in ports if not each.value),
+    }
 
 
-def group_networks(fields: Fields, reader: Reader) -> tuple[Network, ...]:
+def group_networks(fields: Fields, builder: Builder) -> tuple[Network, ...]:
     """The group's network, if it has one. More than one is an error."""
-    blocks = fields.blocks.get("network", [])
+    blocks, reader = fields.blocks.get("network", []), builder.reader
     for extra in blocks[1:]:
         reader.report("a group can have only one network block", extra.range, "put all ports into one block")
     if not blocks:
         return ()
-    ports = _ports(blocks[0], reader)
+    ports = _split([_port(each, each.label) for each in _ports(blocks[0], reader)])
     # the name after "cni/" keeps its capitals
     kind, slash, name = (blocks[0].values.get("mode") or "host").partition("/")
-    network = _split([_port(each, each.label) for each in ports], kind.lower() + slash + name)
-    dns, cni = blocks[0].one("dns"), blocks[0].one("cni")
-    return (
-        msgspec.structs.replace(
-            network,
-            hostname=blocks[0].values.get("hostname", ""),
-            aliases=tuple(each.lower() for each in blocks[0].values.get("aliases", ())),
-            dns=DNSConfig(**dns.pick("servers", "searches", "options")) if dns else None,
-            cni=CNIConfig(**cni.pick("args")) if cni else None,
-        ),
-    )
+    aliases = tuple(each.lower() for each in blocks[0].values.get("aliases", ()))
+    return (builder.plain(NETWORK, blocks[0], mode=kind.lower() + slash + name, aliases=aliases, **ports),)
 
 
 def _ports(network: Fields, reader: Reader) -> list[Fields]:
@@ -112,6 +102,5 @@ def _move(group: TaskGroup, tasks: list[Fields], reader: Reader, moved: list[Fie
     if network.mode != "host":
         place = moved[-1].range
         reader.report(f'ports need the network mode "host", the group has "{network.mode}"', place)
-    merged = _split([*held, *made], network.mode)
-    merged = msgspec.structs.replace(merged, hostname=network.hostname, dns=network.dns, cni=network.cni)
+    merged = msgspec.structs.replace(network, **_split([*held, *made]))
     return msgspec.structs.replace(group, tasks=tuple(finished), networks=(merged,))

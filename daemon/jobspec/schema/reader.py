@@ -42,12 +42,9 @@ class Fields(Struct, gc=False):
         found = self.blocks.get(name)
         return found[0] if found else None
 
-    def pick(self, *names: str, **renamed: str) -> dict[str, Any]:
-        """The values of these keys, under their own or under other names."""
-        if not self.values:
-            return {}
-        wanted = {name: name for name in names} | renamed
-        return {field_: self.values[key] for field_, key in wanted.items() if key in self.values}
+    def pick(self, *names: str) -> dict[str, Any]:
+        """The values of those of these keys that the block sets."""
+        return {name: self.values[name] for name in names if name in self.values}
 
 
 def _broken_names(body: Body) -> set[str]:
@@ -82,6 +79,10 @@ class Reader:
         """Add an error."""
         self.found.append(error(summary, place, suggestion=suggestion))
 
+    def whole(self, definition: BlockDef, body: Body) -> Fields:
+        """Read a whole file as the content of one block."""
+        return self.block(definition, Block(definition.name, body.range.source.range(0, 0), [], body), ())
+
     def block(self, definition: BlockDef, block: Block, path: Path) -> Fields:
         """Read one block."""
         body = block.body
@@ -98,7 +99,7 @@ class Reader:
         # most blocks have only a few of their possible inner blocks
         present = {name for name, _ in body.names()} if definition.children else ()
         for child in definition.children:
-            if child.name in present:
+            if child.name in present and not child.hidden:
                 self.children(definition, child, body, result)
         return result
 
@@ -134,11 +135,6 @@ class Reader:
             result.values[name] = convert(key.kind, attribute.value, api=self.api)
         except ValueError as failure:
             self.report(f'"{name}": {failure}', attribute.value.range, key.doc)
-            self.broken.add((*result.path, name))
-            return
-        if self.support.is_unsupported_value(definition.name, name, str(result.values[name])):
-            what = f'{name} = "{result.values[name]}"'
-            self.report(self.support.message.format(what=what), attribute.value.range)
             self.broken.add((*result.path, name))
 
     @staticmethod
@@ -185,7 +181,7 @@ class Reader:
     def unknown(self, definition: BlockDef, name: str, place: Range, what: str) -> None:
         """Report an unknown name."""
         known = [each.name for each in definition.keys if not each.hidden]
-        known += [each.name for each in definition.children]
+        known += [each.name for each in definition.children if not each.hidden]
         advice = nearest(name, [*known, *self.support.names(definition.name)])
         if not advice and known:
             advice = f"known here: {', '.join(sorted(known))}"

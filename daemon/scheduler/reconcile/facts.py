@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
+from daemon.jobspec.updates import is_destructive
 from daemon.model.alloc import Allocation
 from daemon.model.job import Job, TaskGroup
 from daemon.model.plan import EvalInput, NodeView
@@ -12,7 +13,6 @@ from daemon.scheduler.reconcile.classify import Sets, node_lost
 from daemon.scheduler.reconcile.decision import GroupDecision
 from daemon.scheduler.reconcile.deployments import DeploymentLimits, Deployments
 from daemon.scheduler.reconcile.failures import Failures
-from daemon.scheduler.reconcile.updates import is_destructive
 
 
 @dataclass

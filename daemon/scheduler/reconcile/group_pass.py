@@ -8,6 +8,7 @@ they are promoted, and until then the other allocations stay as they are.
 
 from __future__ import annotations
 
+from daemon.jobspec.updates import is_destructive
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus
 from daemon.model.job import Job, TaskGroup
@@ -31,7 +32,6 @@ from daemon.scheduler.reconcile.stop_reasons import (
     UPDATED,
 )
 from daemon.scheduler.reconcile.surplus import take_surplus, taken_over
-from daemon.scheduler.reconcile.updates import is_destructive
 
 
 class GroupPass(GroupFacts):

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from daemon.aio.threads import in_thread
 from daemon.api import catalog as api
 from daemon.jobspec.diff import annotate, diff_jobs
+from daemon.jobspec.round_trip import keep_stored_defaults, with_own_fields, without_nomad_only
 from daemon.jobspec.rules.dependencies import cycle, cycle_text
 from daemon.jobspec.rules.problem import Problem
 from daemon.jobspec.validate import JOB_COUNT_MAX, PRIORITY_MAX, SoundJobs, validate_job
@@ -20,7 +21,6 @@ from daemon.model.enums import Trigger
 from daemon.model.errors import InvalidInput, NotFound
 from daemon.model.job import SUBMITTER_SINCE, Job, JobSource, TaskGroup
 from daemon.model.rollout import for_region
-from daemon.model.round_trip import spelled_as, with_own_fields, without_nomad_only
 from daemon.model.vault import VaultSettings
 from daemon.rpc.dispatch import Call, handles, require
 from daemon.server.auth.acl import Acl
@@ -161,7 +161,9 @@ class JobEndpoints:
         job = vault.prepared(job, self._vaults)
         before = self._context.state.job(job.namespace, job.id)
         if before is not None and request.is_spelled_out:
-            job = spelled_as(with_own_fields(job, before) if request.keep_own_fields else job, before)
+            job = keep_stored_defaults(
+                with_own_fields(job, before) if request.keep_own_fields else job, before
+            )
         if self._context.state.feature_level < 3:
             job = without_nomad_only(job)
         if isinstance(request, api.JobRegisterRequest):
@@ -235,7 +237,7 @@ class JobEndpoints:
             # a launch is no change, if the job is launched like this already
             is_known = is_parent(job) and before is not None and same_spec(before, job)
             annotations = {} if is_known else attempt.plan.annotations
-            diff = annotate(await comparing, annotations) if comparing is not None else None
+            diff = annotate(await comparing, before, job, annotations) if comparing is not None else None
         finally:
             if comparing is not None:
                 await asyncio.wait([comparing])

@@ -8,6 +8,7 @@ import sys
 
 import pytest
 
+from daemon.cli.reference.blocks import default_of
 from daemon.cli.reference.drivers import PLUGINS
 from daemon.cli.reference.pages import PAGES, index
 from daemon.cli.registry import TABLE
@@ -69,7 +70,7 @@ def test_every_function_and_command_is_listed() -> None:
 
 def test_every_unsupported_key_is_listed() -> None:
     listed = names("unsupported")
-    for table in (support.UNSUPPORTED, support.IGNORED, support.REFUSED, support.UNSUPPORTED_VALUES):
+    for table in (support.UNSUPPORTED, support.IGNORED, support.REFUSED):
         assert {f"{block}.{key}" for block, key in table} <= listed
 
 
@@ -124,9 +125,9 @@ def literal_defaults(root):
         if block not in seen:
             seen.add(block)
             for key in block.keys:
-                if re.fullmatch(r'`(".*"|\[.*\]|\d+|true|false)`', key.default):
+                if not key.hidden and re.fullmatch(r'`(".*"|\[.*\]|\d+|true|false)`', default_of(key)):
                     yield pytest.param(
-                        path, f"{key.name} = {key.default.strip('`')}", id=f"{block.name}.{key.name}"
+                        path, f"{key.name} = {default_of(key).strip('`')}", id=f"{block.name}.{key.name}"
                     )
 
 

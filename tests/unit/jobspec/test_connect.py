@@ -5,11 +5,11 @@ import json
 import pytest
 
 from daemon.jobspec.parse import parse_job
+from daemon.jobspec.updates import is_destructive
 from daemon.model.base import to_json
 from daemon.model.defaults import canonicalize
 from daemon.model.levels import newest
 from daemon.nomad_json.write import to_nomad
-from daemon.scheduler.reconcile.updates import is_destructive
 
 TASK = 'task "t" {\ndriver = "mock_driver"\n}'
 UPSTREAM = 'upstreams {\ndestination_name = "db"\nlocal_bind_port = 5432\n}'

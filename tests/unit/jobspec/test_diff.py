@@ -10,12 +10,11 @@ import pytest
 from daemon.jobspec.diff import annotate, diff_jobs
 from daemon.jobspec.difftypes import JobDiff
 from daemon.jobspec.parse import parse_job
-from daemon.jobspec.render import DURATIONS, render_diff
+from daemon.jobspec.render import render_diff
+from daemon.jobspec.updates import is_destructive
 from daemon.model.annotation import GroupAnnotation
-from daemon.model.base import to_json, wire_name
-from daemon.model.job import Job, Task, TaskGroup
-from daemon.model.policies import DisconnectStrategy, ReschedulePolicy, RestartPolicy, UpdateStrategy
-from daemon.model.service import Check, CheckRestart
+from daemon.model.base import to_json
+from daemon.model.job import Job, Task, TaskGroup, VersionTag
 
 BASE = """
 job "web" {
@@ -156,25 +155,49 @@ def test_contextual_keeps_unchanged_fields() -> None:
     assert "MemoryMB" in render_diff(diff, verbose=True)
 
 
+def planned(text: str, **annotations: GroupAnnotation) -> JobDiff:
+    return annotate(diff_jobs(job(BASE), job(text)), job(BASE), job(text), annotations)
+
+
+def in_task(text: str) -> str:
+    return BASE.replace('driver = "docker"', f'driver = "docker"\n{text}')
+
+
 def test_annotations_say_what_would_happen() -> None:
-    diff = annotate(
-        changed(("count = 2", "count = 5"), ('"web:1"', '"web:2"')),
-        {"g": GroupAnnotation(place=3, destructive_update=2)},
-    )
-    shown = lines(diff)
+    text = BASE.replace("count = 2", "count = 5").replace("web:1", "web:2")
+    shown = lines(planned(text, g=GroupAnnotation(place=3, destructive_update=2)))
     assert '+/- Task Group: "g" (3 create, 2 create/destroy update)' in shown
     assert '+/- Count: "2" => "5" (forces create)' in shown
     assert '+/- Task: "t" (forces create/destroy update)' in shown
 
 
-def test_a_kill_timeout_changes_in_place() -> None:
-    diff = annotate(changed(('driver = "docker"', 'driver = "docker"\nkill_timeout = "9s"')), {})
-    assert diff.task_groups[0].tasks[0].annotations == ("forces in-place update",)
+@pytest.mark.parametrize(
+    ("added", "is_replaced"),
+    [
+        ('kill_timeout = "9s"', False),
+        ("logs { max_files = 3 }", False),
+        ("restart { attempts = 9 }", False),
+        ('action "a" { command = "ls" }', False),
+        ('meta { owner = "core" }', False),
+        ('meta { owner = "web" }', True),
+        ("logs { disabled = true }", True),
+        ("restart { render_templates = true }", True),
+        ("vault {}", True),
+    ],
+)
+def test_the_note_on_a_task_agrees_with_the_scheduler(added: str, is_replaced: bool) -> None:
+    assert is_destructive(job(BASE), job(in_task(added)), "g") is is_replaced
+    [note] = planned(in_task(added)).task_groups[0].tasks[0].annotations
+    assert note == ("forces create/destroy update" if is_replaced else "forces in-place update")
 
 
 def test_an_untouched_group_with_work_is_shown() -> None:
-    diff = annotate(diff_jobs(job(BASE), job(BASE)), {"g": GroupAnnotation(ignore=2)})
-    assert lines(diff) == ['Job: "web"', 'Task Group: "g" (2 ignore)']
+    assert lines(planned(BASE, g=GroupAnnotation(ignore=2))) == ['Job: "web"', 'Task Group: "g" (2 ignore)']
+
+
+def test_the_tag_of_a_version_is_no_difference() -> None:
+    tagged = msgspec.structs.replace(job(BASE), version_tag=VersionTag(name="v0"))
+    assert diff_jobs(tagged, job(BASE)).type == "None"
 
 
 def test_wire_shape() -> None:
@@ -196,8 +219,17 @@ def test_values_stay_on_one_line() -> None:
     assert '+/- image: "web:1" => "a\\nb\ufffd[31m"' in lines(diff)
 
 
-def test_every_duration_of_the_model_is_printed_as_one() -> None:
-    structs = (Task, TaskGroup, UpdateStrategy, RestartPolicy, ReschedulePolicy, DisconnectStrategy)
-    structs += (Check, CheckRestart)
-    names = {wire_name(f) for s in structs for f in s.__struct_fields__ if f.endswith("_ns")}
-    assert names == DURATIONS
+def test_durations_are_printed_as_such_and_numbers_of_the_same_name_are_not() -> None:
+    template = 'template {\ndata = "x"\ndestination = "local/x"\nwait { min = "2s" }\n}'
+    identity = 'identity {\nenv = true\nttl = "1h"\n}'
+    shown = lines(
+        planned(in_task(f'{template}\n{identity}\nscaling "cpu" {{ min = 200 }}\nkill_timeout = "9s"'))
+    )
+    expected = [
+        '+ Splay: "5s"',
+        '+ Min: "2s"',
+        '+ TTL: "1h0m0s"',
+        '+ Min: "200"',
+        '+/- KillTimeout: "5s" => "9s"',
+    ]
+    assert [each for each in expected if each not in shown] == []

@@ -13,7 +13,7 @@ from daemon.jobspec.document import find_job, read_job_document
 from daemon.jobspec.hcl.variables import Inputs
 from daemon.jobspec.parse import parse_job
 from daemon.jobspec.read import decode_text
-from daemon.jobspec.schema.build import build_job
+from daemon.jobspec.schema.job_builder import build_job
 from daemon.jobspec.schema.reader import Reader
 from daemon.jobspec.schema.tables import JOB
 from daemon.model.base import to_json, to_plain

@@ -3,17 +3,15 @@
 from __future__ import annotations
 
 from importlib import import_module
-from typing import get_args
 
 import msgspec
 import pytest
 
-from daemon.jobspec.rules import judged
 from daemon.jobspec.rules.limits import check_limits, pool_refusal
 from daemon.jobspec.rules.restricted import ALLOWED
 from daemon.model.artifact import Artifact
 from daemon.model.connect import Connect, Gateway, IngressGateway, TerminatingGateway
-from daemon.model.job import Job, VolumeMount
+from daemon.model.job import VolumeMount
 from daemon.model.resources import DeviceRequest, Network, Port, Resources
 from daemon.model.scopes import Capabilities, Namespace, PoolLimits
 from daemon.model.service import Check, Service
@@ -94,30 +92,6 @@ def test_every_config_key_is_judged_for_a_value_that_the_node_expands(driver):
 def test_all_other_drivers_are_refused():
     for driver in (*BUILT_IN.keys() - FORBIDDEN.keys(), "raw_exec", "containerd"):
         assert f'"{driver}" is not allowed' in refused(RESTRICTED, driver)[0]
-
-
-def fields_in(annotation):
-    """All fields that the keys of a job file can set, but for those inside a refused block."""
-    if not (isinstance(annotation, type) and issubclass(annotation, msgspec.Struct)):
-        return {name for each in get_args(annotation) for name in fields_in(each)}
-    name, found = annotation.__name__, set()
-    for field in msgspec.structs.fields(annotation):
-        is_refused = field.name in judged.REFUSED.get(name, "").split()
-        found |= {f"{name}.{field.name}", *(() if is_refused else fields_in(field.type))}
-    return found
-
-
-def test_every_key_of_a_job_is_judged_once():
-    tables = (judged.FREE, judged.LIMITED, judged.REFUSED)
-    listed = [f"{kind}.{name}" for table in tables for kind, names in table.items() for name in names.split()]
-    assert sorted(listed) == sorted(fields_in(Job)), "can the new field reach the host? See rules/judged.py"
-
-
-def test_a_field_that_nobody_has_judged_is_refused_when_it_is_set():
-    future = msgspec.defstruct("Check", [("future", str, "")], bases=(Check,), frozen=True, kw_only=True)
-    for value, expected in (("", []), ("x", ["future is not allowed in a restricted namespace"])):
-        service = Service(name="s", checks=(future(type="script", future=value),))
-        assert refused(RESTRICTED, services=(service,)) == expected
 
 
 def gateway(**kind):

@@ -13,7 +13,7 @@ from daemon.jobspec.parse import parse_job
 from daemon.jobspec.rules.policies import delays
 from daemon.jobspec.schema.blocks import BlockDef
 from daemon.jobspec.schema.tables import JOB
-from daemon.jobspec.support import IGNORED, REFUSED, UNSUPPORTED, UNSUPPORTED_VALUES
+from daemon.jobspec.support import IGNORED, REFUSED, UNSUPPORTED
 from daemon.jobspec.validate import SoundJobs, validate_job
 from daemon.model.defaults import canonicalize
 from daemon.model.enums import JobType
@@ -222,8 +222,6 @@ def test_the_support_table_speaks_of_blocks_that_exist_and_nothing_twice() -> No
     for table in (UNSUPPORTED, IGNORED, REFUSED):
         for block, key in table:
             assert key not in known[block], f"{block}.{key} is acted on and listed as not"
-    for block, key in UNSUPPORTED_VALUES:
-        assert key in known[block]
 
 
 def test_diagnostics_as_json() -> None:

@@ -10,13 +10,13 @@ from daemon.jobspec.diagnostics import render
 from daemon.jobspec.diff import diff_jobs
 from daemon.jobspec.parse import parse_job
 from daemon.jobspec.render import render_diff
+from daemon.jobspec.updates import is_destructive
 from daemon.model.base import to_json
 from daemon.model.job import Task
 from daemon.model.levels import newest
 from daemon.model.resources import AllocatedPort
 from daemon.node.env.interpolate import Interpolator, NodeFacts
 from daemon.node.services.registrations import port_in_task
-from daemon.scheduler.reconcile.updates import is_destructive
 from tests.support.fleetkit import MiniWorld, make_node
 
 

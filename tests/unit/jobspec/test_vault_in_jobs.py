@@ -10,11 +10,11 @@ from msgspec.structs import replace
 from daemon.config.load import ConfigErrors, load_config
 from daemon.jobspec.diagnostics import render
 from daemon.jobspec.parse import parse_job
+from daemon.jobspec.updates import is_destructive
 from daemon.model.levels import newest
 from daemon.model.vault import DefaultIdentity, Vault, VaultSettings
 from daemon.nomad_json import jobs  # noqa: F401
 from daemon.nomad_json.write import to_nomad
-from daemon.scheduler.reconcile.updates import is_destructive
 from daemon.server.vault.admission import prepared
 
 

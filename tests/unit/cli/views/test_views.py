@@ -289,7 +289,7 @@ def test_why() -> None:
 def test_plan_shows_the_diff_as_it_came_over_the_wire() -> None:
     after = make_job(count=2)
     annotations = {"front": GroupAnnotation(place=1, ignore=1)}
-    diff = annotate(diff_jobs(make_job(), after), annotations)
+    diff = annotate(diff_jobs(make_job(), after), make_job(), after, annotations)
     answer = JobPlanResponse(diff=diff, annotations=annotations, job_modify_index=7)
     lines = plan(decode(encode(answer), JobPlanResponse), "web.hcl")
     assert lines[:4] == [

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from daemon.jobspec.updates import is_destructive
 from daemon.model.artifact import Artifact
 from daemon.model.job import DispatchPayload, Job, Task, VolumeMount, VolumeRequest
 from daemon.model.policies import (
@@ -20,7 +21,6 @@ from daemon.model.policies import (
 )
 from daemon.model.resources import DNSConfig, Network, Port, Resources
 from daemon.scheduler.reconcile.names import NameIndex
-from daemon.scheduler.reconcile.updates import is_destructive
 from tests.support.fleetkit import make_group, make_job, make_task
 
 

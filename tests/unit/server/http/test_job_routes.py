@@ -7,10 +7,10 @@ from unittest.mock import ANY
 import pytest
 
 from daemon.api import catalog as api
+from daemon.jobspec.round_trip import keep_stored_defaults
 from daemon.model.defaults import canonicalize
 from daemon.model.node import DriverInfo
 from daemon.model.policies import LogRotation
-from daemon.model.round_trip import spelled_as
 from daemon.nomad_json.job_input import read_job
 from daemon.nomad_json.parsed_job import parsed_json
 from daemon.nomad_json.write import to_nomad
@@ -123,7 +123,7 @@ def test_every_accepted_job_file_survives_each_json_form():
         for form in forms:
             warnings = []
             read = canonicalize(read_job(copy.deepcopy(form), warnings))
-            assert spelled_as(read, written) == written
+            assert keep_stored_defaults(read, written) == written
             assert not [each for each in warnings if "has no field" in each]
         checked += 1
     assert checked > 20

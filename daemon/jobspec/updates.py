@@ -1,0 +1,100 @@
+"""Decides whether an allocation can continue under a newer job version, or must be replaced. Pure.
+
+Theory: the declaration of each key says whether it can change while a task runs. The "facts" of a block are the values
+that cannot, and an update is destructive if any fact differs. The scheduler also checks that the current node is still
+feasible. `job plan` asks the same functions, so its notes agree with what the scheduler does.
+"""
+
+from __future__ import annotations
+
+from functools import cache
+from typing import Any
+
+from daemon.jobspec.schema import tables
+from daemon.jobspec.schema.blocks import BlockDef, Child, Key, Update
+from daemon.model.job import Job, Task, TaskGroup
+
+
+def is_destructive(old_job: Job | None, new_job: Job, group_name: str) -> bool:
+    """True when the group's allocations of `old_job` cannot continue as they are under `new_job`."""
+    old = old_job.group(group_name) if old_job else None
+    new = new_job.group(group_name)
+    if old is None or new is None or old_job is None or len(old.tasks) != len(new.tasks):
+        return True
+    return (
+        new_job.colocate > old_job.colocate
+        or _facts(tables.JOB, old_job) != _facts(tables.JOB, new_job)
+        or _facts(tables.GROUP, old) != _facts(tables.GROUP, new)
+        or _service_facts(old) != _service_facts(new)
+        or any(replaces_task(old_job, new_job, group_name, task.name) for task in new.tasks)
+    )
+
+
+def replaces_task(old_job: Job, new_job: Job, group_name: str, task_name: str) -> bool:
+    """True when the changes to one task alone are destructive."""
+    return _task_facts(old_job, group_name, task_name) != _task_facts(new_job, group_name, task_name)
+
+
+def _task_facts(job: Job, group_name: str, task_name: str) -> tuple[Any, ...] | None:
+    group = job.group(group_name)
+    task = group.task(task_name) if group is not None else None
+    if group is None or task is None:
+        return None
+    # it does not matter at which level a value of `meta` is written
+    return _facts(tables.TASK, task), _service_facts(task), job.meta | group.meta | task.meta
+
+
+def _service_facts(owner: TaskGroup | Task) -> dict[str, Any]:
+    """The proxy's listeners and the tasks' variables are also made from the name and port of a service in the mesh."""
+    return {
+        each.name: (each.port_label, facts)
+        for each in owner.services
+        if (facts := _facts(tables.SERVICE, each))
+    }
+
+
+def _facts(definition: BlockDef, value: Any) -> Any:
+    """What must not change in a block. It is empty if the block may also be added or removed in place."""
+    if _is_fixed(definition):
+        return (value,)
+    found = {}
+    for field, member, update in _members(definition):
+        inner = getattr(value, field)
+        if inner != member.initial and (fact := _fact(member, update, inner)):
+            found[field] = fact
+    if definition.update is Update.DESTRUCTIVE:
+        return getattr(value, definition.label) if definition.label else "", found
+    return found
+
+
+def _fact(member: Key | Child, update: Any, value: Any) -> Any:
+    if callable(update):
+        return (update(value),)
+    if update is Update.DESTRUCTIVE:
+        return (value,)
+    assert isinstance(member, Child) and member.block is not None
+    items = value.values() if isinstance(value, dict) else value if member.many else (value,)
+    return [facts for each in items if (facts := _facts(member.block, each))]
+
+
+@cache
+def _members(definition: BlockDef) -> list[tuple[str, Key | Child, Any]]:
+    """The members that have facts, with their `update`. That is None for an inner block whose keys decide."""
+    found = []
+    for field, member in definition.linked.items():
+        inner = member.block if isinstance(member, Child) else None
+        update = member.update or (definition.update if inner is None else None)
+        if update not in (Update.IN_PLACE, Update.CONDITIONAL) and (update or (inner and _members(inner))):
+            found.append((field, member, update))
+    return found
+
+
+@cache
+def _is_fixed(definition: BlockDef) -> bool:
+    """True when every change in the block is destructive, so that its structs can be compared whole."""
+    fixed = [
+        member
+        for _, member, update in _members(definition)
+        if update is Update.DESTRUCTIVE or (update is None and _is_fixed(member.block))  # type: ignore[union-attr]
+    ]
+    return definition.update is Update.DESTRUCTIVE and len(fixed) == len(definition.linked)
