@@ -66,11 +66,11 @@ def is_disk_full(error: sqlite3.Error | OSError, directory: Path, *, opening: bo
     return unclear and _is_full(directory)
 
 
-def has_space(directory: Path) -> bool:
-    """Whether a few small files could be written. It tries, because quotas and reserves decide too. Blocking."""
+def has_space(directory: Path, size_bytes: int = _FEW_BYTES) -> bool:
+    """Whether so many bytes could be written. It tries, because quotas and reserves decide too. Blocking."""
     try:
         with tempfile.TemporaryFile(dir=directory, buffering=0) as file:
-            os.posix_fallocate(file.fileno(), 0, _FEW_BYTES)
+            os.posix_fallocate(file.fileno(), 0, size_bytes)
     except OSError as error:
         return error.errno not in NO_SPACE
     return True

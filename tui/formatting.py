@@ -36,7 +36,7 @@ _SIGNS = {
     OK: "running ready alive healthy successful passing",
     WAIT: "pending initializing restarting queued deploying active",
     WARN: "blocked degraded reverted disconnected draining ineligible quarantined unknown suspect paused promotable"
-    " warning",
+    " warning disk-full",
     BAD: "failed lost down unhealthy failing",
     DONE: "complete dead stopped left canceled cancelled removed idle unchecked",
 }

@@ -132,7 +132,7 @@ _ROWS = (
     (
         "Nodes",
         "nodes",
-        ("ready", "draining", "ineligible", "quarantined", "restarting", "disconnected", "down"),
+        ("ready", "draining", "ineligible", "quarantined", "disk-full", "restarting", "disconnected", "down"),
     ),
     ("Jobs", "jobs", tuple(JobHealth)),
     ("Allocations", "allocs", ("running", "pending", "queued", "unknown", "lost", "failed", "complete")),

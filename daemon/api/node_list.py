@@ -12,7 +12,7 @@ from daemon.model.node import DrainMetadata, DriverInfo, HostVolume, Node
 class NodeStub(Wire, frozen=True, kw_only=True):
     """A node in a list."""
 
-    newer: ClassVar[dict[str, int]] = {"host_volumes": 3, "last_drain": 3}
+    newer: ClassVar[dict[str, int]] = {"host_volumes": 3, "last_drain": 3, "disk_problem": 4}
 
     id: str
     name: str
@@ -25,6 +25,7 @@ class NodeStub(Wire, frozen=True, kw_only=True):
     scheduling_eligibility: str = "eligible"
     #: why the node takes no new work although it is eligible.
     quarantine: str = ""
+    disk_problem: str = ""
     status: str = ""
     status_description: str = ""
     drivers: dict[str, DriverInfo] = {}
@@ -47,6 +48,7 @@ def node_stub(node: Node) -> NodeStub:
         drain=node.drain_strategy is not None,
         scheduling_eligibility=node.scheduling_eligibility.value,
         quarantine=node.quarantine.reason if node.quarantine is not None and node.quarantined else "",
+        disk_problem=node.disk_problem,
         status=node.status.value,
         status_description=node.status_description,
         drivers=node.drivers,

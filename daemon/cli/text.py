@@ -35,6 +35,7 @@ STATUS_STYLE = {
     "disconnected": "yellow",
     "ineligible": "yellow",
     "quarantined": "yellow",
+    "disk-full": "yellow",
     "initializing": "yellow",
     "deleting": "yellow",
     "unavailable": "red",

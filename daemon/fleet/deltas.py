@@ -24,7 +24,9 @@ STATE_WORDS = (
     "draining",
     "quarantined",
     "restarting",
+    "out of disk space",
 )
+DISK_FULL = STATE_WORDS.index("out of disk space")
 UNLIMITED = 2**62
 
 DRIVER_ABSENT = 0
@@ -104,6 +106,8 @@ def state_of(node: Node) -> int:
         return STATE_WORDS.index("ineligible")
     if node.restart is not None:
         return STATE_WORDS.index("restarting")
+    if node.disk_problem:
+        return DISK_FULL
     return STATE_WORDS.index("quarantined") if node.quarantined else READY
 
 

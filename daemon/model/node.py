@@ -8,6 +8,8 @@ from daemon.model.enums import Eligibility, NodeStatus
 #: attributes that begin so say what is wrong with a fingerprinter, a device plugin or a whole plugin. They are unique,
 #: so that they do not put the node into a class of its own.
 PLUGIN_PROBLEM = "unique.plugin.problem."
+#: the attribute by which a node says that it cannot start new work for lack of disk space, and where.
+DISK_PROBLEM = "unique.storage.problem"
 
 
 class DriverInfo(Wire, frozen=True, kw_only=True):
@@ -240,13 +242,18 @@ class Node(Wire, frozen=True, kw_only=True):
         return self.quarantine is not None and not self.quarantine.held_back
 
     @property
+    def disk_problem(self) -> str:
+        """Why the node has no disk space for new work; "" if it has. Its allocations stay."""
+        return self.attributes.get(DISK_PROBLEM, "")
+
+    @property
     def ready(self) -> bool:
         """True when new work may be placed on the node."""
-        return self.serving and not self.quarantined
+        return self.serving and not self.quarantined and not self.disk_problem
 
     @property
     def serving(self) -> bool:
-        """Like `ready`, but ignores a quarantine."""
+        """Like `ready`, but ignores a quarantine and a full disk."""
         return (
             self.status == NodeStatus.READY
             and self.restart is None

@@ -35,6 +35,7 @@ from daemon.node.config import NodeConfig
 from daemon.node.consul.front import ConsulFront
 from daemon.node.csi.manager import CSIManager
 from daemon.node.devices.manager import DeviceManager
+from daemon.node.disk.space import DiskSpace
 from daemon.node.dns.lookup import Lookup
 from daemon.node.dns.standby import Standby
 from daemon.node.drivers.manager import DriverManager, SupervisorFactory
@@ -108,6 +109,9 @@ class NodeAgent:
         self._devices = DeviceManager(config, devices, self._machine, lambda: self._heartbeat.changed())
         self._meta = NodeMeta(config.meta, self._store, lambda: self._heartbeat.changed())
         self._vaults = Vaults(config.vaults, self._store, lambda: self._heartbeat.changed())
+        self._space = DiskSpace(
+            config, self._machine.disk, self._store, self.runners.values, lambda: self._heartbeat.changed()
+        )
         self._loops = Scope("node", on_failure=self._loop_failed)
         self._failure: asyncio.Future[None] | None = None
         self._stopped = False
@@ -143,6 +147,7 @@ class NodeAgent:
             self.config, self.identity, self._probes, drivers.infos, drivers.attributes, devices, problems
         )
         node = replace(node, meta=self._meta.current, attributes=node.attributes | self._vaults.attributes)
+        node = self._space.advertise(node)
         node = self._consul.advertise(node) if self._consul is not None else node
         return self._machine.networks.advertise(self._volumes.advertise(self._csi.advertise(node)))
 
@@ -185,6 +190,7 @@ class NodeAgent:
             self._loops.keep("consul", self._consul.run)
         await self._restore()
         self._csi.restore(mounts)
+        await self._space.start()
         self._loops.spawn(self._run_heartbeat(), "heartbeat")
         for name, loop in (
             ("servers", self._servers.run),
@@ -195,6 +201,7 @@ class NodeAgent:
             ("templates", self._watcher.run),
             ("client stop", self._client_stop.run),
             ("collection", self._collector.run),
+            ("disk space", self._space.run),
             ("driver health", self._drivers.run),
             ("probes", self._probes.run),
             ("devices", self._devices.run),

@@ -224,6 +224,14 @@ class NodeStore:
         """Store them. Raises sqlite3.Error; Unavailable when too many writes wait."""
         await self._set("servers", "vaults", versions)
 
+    async def load_disk_capacity(self) -> int:
+        """The highest disk capacity that the node has had, in MB; 0: it is not known."""
+        return await asyncio.to_thread(self._known, "disk", int) or 0
+
+    async def put_disk_capacity(self, capacity_mb: int) -> None:
+        """Store it. Raises sqlite3.Error; Unavailable when too many writes wait."""
+        await self._set("servers", "disk", capacity_mb)
+
     async def load_volumes(self) -> list[DynamicVolume]:
         """The dynamic volumes that this node has made; none when they cannot be read: the servers know them, too."""
         return list((await asyncio.to_thread(self._dispensable, "volumes", DynamicVolume)).values())

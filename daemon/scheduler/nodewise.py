@@ -6,7 +6,7 @@ draining, and the allocation stays until the drain asks for its stop; the job do
 accepts no new work, and the spec has changed); the spec has changed; otherwise the allocation continues. The row of a
 node that has its allocation is removed from `missing`. A finished allocation of a sysbatch job counts as long as the
 spec is the same. An allocation of the newest spec stays, also while its driver or devices are unhealthy or not
-found.
+found. A node with a full disk is judged like a ready one, but an allocation that must be replaced waits for space.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from daemon.fleet.columns import Mask
-from daemon.fleet.deltas import STATE_WORDS
+from daemon.fleet.deltas import DISK_FULL, STATE_WORDS
 from daemon.fleet.fleet import Fleet
 from daemon.jobspec.updates import is_destructive
 from daemon.model.alloc import Allocation
@@ -57,7 +57,14 @@ class Nodewise:
         for alloc in allocs:
             changed = alloc.job_spec_index != self.job.job_modify_index
             if self._judge_one(group, alloc, targeted if changed else keeping, missing, decision):
-                destructive.append(alloc)
+                row = self.fleet.row_of[alloc.node_id]
+                if self.fleet.state[row] == DISK_FULL:
+                    # its replacement is missing. It must not use up the max_parallel of the other nodes
+                    missing[row] = True
+                    decision.ignored += 1
+                    decision.held += 1
+                else:
+                    destructive.append(alloc)
         return sorted(destructive, key=lambda alloc: alloc.node_id)
 
     def _judge_one(
@@ -97,7 +104,7 @@ class Nodewise:
             decision.ignored += 1
             decision.held += changed
             return False
-        ready = row >= 0 and bool(self.fleet.ready[row])
+        ready = row >= 0 and bool(self.fleet.ready[row] or self.fleet.state[row] == DISK_FULL)
         if row < 0 or (not ready and changed) or (ready and not targeted[row]):
             decision.stops.append(Stop(alloc, NOT_TARGETED))
             return False

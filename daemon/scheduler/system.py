@@ -12,6 +12,7 @@ from __future__ import annotations
 import numpy as np
 
 from daemon.fleet.columns import Mask, true_rows
+from daemon.fleet.deltas import DISK_FULL
 from daemon.fleet.fleet import Fleet
 from daemon.model.alloc import Allocation
 from daemon.model.annotation import GroupAnnotation
@@ -243,12 +244,23 @@ class _System:
                 _failed_at(at, row, full)
         if self.placer.preemption is not None and full:
             self.placer.preemption.want_rows(ranker, np.array(full, dtype=np.int64))
+        for row in self._without_disk(view, missing):
+            if row not in taken:
+                full.append(row)
+                placed.failed += 1
         self.outcome.add(group.name, placed)
         nothing = not (view.ranker.mask.any() or decision.ignored or decision.stops or self.only)
         if full or nothing:
             self._report(group, view, missing, full)
         if placed.over_quota:
             self.outcome.failed[group.name] = placed.with_quota(self.outcome.failed.get(group.name))
+
+    def _without_disk(self, view: GroupView, missing: Mask) -> list[int]:
+        """The rows that would get an allocation if their disk were not full."""
+        rows = missing & (self.fleet.state == DISK_FULL)
+        if rows.any():
+            rows &= conjunction(self.fleet, (*view.location[:2], *view.feasibility))
+        return list(true_rows(rows).tolist())
 
     def _fresh(self, at: GroupPlacer, rows: list[int]) -> None:
         """Place one allocation on each of these rows, which have room, as far as the quota allows."""

@@ -53,7 +53,7 @@ def placed(state: State, wanted: DynamicVolume) -> DynamicVolume:
 def _why_not(node: Node, wanted: DynamicVolume, others: tuple[DynamicVolume, ...]) -> str:
     # an operator who names a node may want to prepare it before it takes work
     if not (node.status == NodeStatus.READY if wanted.node_id else node.ready):
-        return "it is not ready"
+        return "its disk is full" if node.serving and node.disk_problem else "it is not ready"
     pool = wanted.node_pool or ("all" if wanted.node_id else "default")
     if pool not in ("all", node.node_pool):
         return f'it is not in node pool "{pool}"'

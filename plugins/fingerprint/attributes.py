@@ -40,6 +40,7 @@ ATTRIBUTES = {
         "attr.unique.storage.volume": "The device that has the allocations' directories.",
         "attr.unique.storage.bytestotal": "Its size in bytes.",
         "attr.unique.storage.bytesfree": "Its free space in bytes.",
+        "attr.unique.storage.problem": "Which disk is full, while the node takes no new work for that reason.",
     },
     "Operating system": {
         "attr.kernel.name": "`linux`.",

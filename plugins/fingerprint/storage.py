@@ -4,6 +4,8 @@ Theory: allocations can use the space that is free when the agent starts, not th
 measurement does not include the space that allocations use, which the scheduler subtracts already. So it counts only
 if it is much higher, as after somebody has cleaned up a full disk. The client settings `disk_total_mb` and
 `disk_free_mb` override the measurement.
+
+Not here: the data that allocations wrote before the agent started. The node adds it to the capacity.
 """
 
 from __future__ import annotations

@@ -176,5 +176,8 @@ class SimAllocDisk(AllocDisk):
     def has_space(self):
         return not self._machine.disk_is_full
 
+    def lacking(self, size_bytes, *, is_suspect):
+        return "/data" if self._machine.disk_is_full else ""
+
     def use(self):
         return DiskUse(disk_percent=99.0 if self._machine.disk_is_full else 20.0)

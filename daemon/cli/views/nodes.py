@@ -28,7 +28,7 @@ def node_list(stubs: Sequence[NodeStub], *, verbose: bool = False, color: bool =
             stub.name,
             stub.node_class,
             str(stub.drain).lower(),
-            status("quarantined" if stub.quarantine else stub.scheduling_eligibility),
+            status(_eligibility(stub)),
             status(stub.status),
         ]
         for stub in stubs
@@ -38,6 +38,14 @@ def node_list(stubs: Sequence[NodeStub], *, verbose: bool = False, color: bool =
         for row, stub in zip(rows, stubs, strict=True):
             row[5:5] = [stub.address, stub.version]
     return table(header, rows, color=color)
+
+
+def _eligibility(stub: NodeStub) -> str:
+    """Whether the node gets new work, or why not."""
+    if stub.quarantine:
+        return "quarantined"
+    is_full = stub.disk_problem and stub.scheduling_eligibility == "eligible"
+    return "disk-full" if is_full else stub.scheduling_eligibility
 
 
 def node_pairs(
@@ -64,6 +72,8 @@ def node_pairs(
         items.append(("Status Description", node.status_description))
     if node.restart is not None:
         items.append(("Agent", "restarting; its tasks continue, and it gets no new work"))
+    if node.disk_problem:
+        items.append(("Storage", clean(f"{node.disk_problem}; its tasks continue, and it gets no new work")))
     mark = node.quarantine
     if mark is not None:
         items.append(("Quarantine", clean(_quarantine(mark, zone))))

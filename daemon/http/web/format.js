@@ -28,7 +28,7 @@ export function relative(time) {
 const TONES = {
   good: "healthy running ready passing successful alive active success eligible stable leader",
   busy: "pending deploying starting initializing promotable canary queued waiting",
-  warn: "degraded blocked draining ineligible paused warning unknown disconnected quarantined restarting held",
+  warn: "degraded blocked draining ineligible paused warning unknown disconnected quarantined disk-full restarting held",
   bad: "failed failing failure down lost unhealthy abandoned",
 };
 const TONE_OF = new Map(Object.entries(TONES).flatMap(([name, words]) => words.split(" ").map((each) => [each, name])));

@@ -23,7 +23,9 @@ async function idOf(page, name) {
 
 function status(node) {
   if (node.Status !== "ready") return node.Status;
-  return node.DrainStrategy ? "draining" : node.SchedulingEligibility === "eligible" ? "ready" : "ineligible";
+  if (node.DrainStrategy) return "draining";
+  if (node.SchedulingEligibility !== "eligible") return "ineligible";
+  return node.Attributes["unique.storage.problem"] ? "disk-full" : "ready";
 }
 
 function actions(page, node) {

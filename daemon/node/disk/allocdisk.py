@@ -59,6 +59,22 @@ class AllocDisk:
         """Whether there is room for the files that the start of a task needs."""
         return all(has_space(each) for each in (self._alloc_dir, self._state_dir) if each is not None)
 
+    def lacking(self, size_bytes: int, *, is_suspect: bool) -> str:
+        """A directory of the node in which so many bytes cannot be written; "": none.
+
+        Only a write shows a quota, or the blocks that are reserved for root. So that an idle node writes nothing, it
+        is tried only if the figures are low, or if the disk `is_suspect`.
+        """
+        for directory in filter(None, (self._alloc_dir, self._state_dir)):
+            try:
+                found = os.statvfs(directory)
+            except OSError:
+                continue  # whatever is wrong with it, more space would not help
+            is_low = found.f_bavail * found.f_frsize < size_bytes or found.f_favail == 0 < found.f_files
+            if (is_low or is_suspect) and not has_space(directory, size_bytes):
+                return str(directory)
+        return ""
+
     def use(self) -> DiskUse:
         """How full the file system is."""
         found = os.statvfs(self._alloc_dir)

@@ -116,6 +116,11 @@ class AllocRunner:
         done."""
         return self._stop_requested or self.core.ending
 
+    @property
+    def is_unstored(self) -> bool:
+        """True while its record cannot be written."""
+        return self._dirty
+
     def _spec(self, placed: Placed) -> AllocSpec:
         return alloc_spec(
             placed.alloc, placed.job, placed.group, max_kill_timeout_ns=self._deps.max_kill_timeout_ns

@@ -29,6 +29,7 @@ _MOST = 6
 _REMEDIES = {
     "ineligible": "make {name} eligible",
     "quarantined": "end the quarantine of {name} by making it eligible",
+    "out of disk space": "free disk space on {name}",
 }
 
 
@@ -73,9 +74,13 @@ class Shortfall:
         found: list[tuple[int, int, str]] = []
         for position, check in enumerate(self.checks):
             opened = one & ~check.mask
-            count = int(np.count_nonzero(opened))
-            if count:
-                found.append((-count, position, self._change(check, opened, count)))
+            parts = [opened]
+            if check.kind == "state":
+                # each state has its own remedy
+                parts = [opened & (self.fleet.state == each) for each in np.unique(self.fleet.state[opened])]
+            for part in parts:
+                if count := int(np.count_nonzero(part)):
+                    found.append((-count, position, self._change(check, part, count)))
         found.sort()
         return tuple(text for _, _, text in found[:_MOST])
 

@@ -216,6 +216,8 @@ def node_status(node: Node) -> str:
         return "quarantined"
     if node.restart is not None:
         return "restarting"
+    if node.serving and node.disk_problem:
+        return "disk-full"
     return "ready" if node.ready else "ineligible"
 
 

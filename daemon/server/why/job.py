@@ -18,7 +18,7 @@ from daemon.model.enums import ClientStatus, DesiredStatus, EvalStatus, JobHealt
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job, TaskGroup
 from daemon.model.metrics import AllocMetric
-from daemon.model.tasks import TaskState
+from daemon.model.tasks import EventType, TaskState
 from daemon.scheduler.explain.explain import explain_metric
 from daemon.server.context import is_parent, is_system
 from daemon.server.job_health import counts_of, health_of, revert_notice
@@ -26,6 +26,7 @@ from daemon.server.mesh import upstream_lines
 from daemon.server.why.dependencies import with_dependencies
 from daemon.server.why.reasons import (
     current_deployment,
+    disk_lines,
     driver_lines,
     is_behind,
     limit_lines,
@@ -57,7 +58,11 @@ def explanations(state: State, evaluation: Evaluation) -> dict[str, tuple[str, .
 def explained(state: State, job: Job, failed: dict[str, AllocMetric]) -> dict[str, tuple[str, ...]]:
     """The same for the metrics of those groups."""
     return {
-        group: (*explain_metric(job, metric), *driver_lines(state, job, group, metric))
+        group: (
+            *explain_metric(job, metric),
+            *driver_lines(state, job, group, metric),
+            *disk_lines(state, job, metric),
+        )
         for group, metric in failed.items()
     }
 
@@ -78,7 +83,7 @@ def why(
     due = replaced_later(state, job, evals, allocs, now_ns)
     groups = []
     for group in without_repeats(state, job).task_groups:
-        found = with_deployment(state, job, _group(job, group, evals, allocs, due), allocs, now_ns)
+        found = with_deployment(state, job, _group(state, job, group, evals, allocs, due), allocs, now_ns)
         found = with_held(state, job, _with_nodes(state, job, found, allocs), allocs)
         if not job.stop:
             found = _with_last_failure(job, with_checks(state, found, allocs), allocs)
@@ -158,7 +163,12 @@ def _headline(job: Job, groups: list[GroupWhy], health: JobHealth, *, behind: bo
 
 
 def _group(
-    job: Job, group: TaskGroup, evals: list[Evaluation], allocs: list[Allocation], due: dict[str, str]
+    state: State,
+    job: Job,
+    group: TaskGroup,
+    evals: list[Evaluation],
+    allocs: list[Allocation],
+    due: dict[str, str],
 ) -> GroupWhy:
     """`due`: id of a failed allocation -> when it will be replaced."""
     mine = [alloc for alloc in allocs if alloc.task_group == group.name]
@@ -173,6 +183,7 @@ def _group(
         lines.extend(explain_metric(job, metric))
     if not job.stop:
         lines.extend(_allocation_lines(job, group, mine, due))
+        lines.extend(_without_space(state, live))
         lines.extend(_failed_evaluation_lines(evals, metric))
         lines.extend(limit_lines(job, group, mine))
     desired = group.count if not is_system(job) else len(live) + len(done)
@@ -198,7 +209,9 @@ def _with_nodes(state: State, job: Job, found: GroupWhy, allocs: list[Allocation
         return found
     mine = [alloc for alloc in allocs if alloc.task_group == found.group]
     drivers = driver_lines(state, job, found.group, found.metric)
-    return replace(found, lines=(*found.lines, *drivers, *quarantine_lines(state, job, found.metric, mine)))
+    disks = disk_lines(state, job, found.metric)
+    quarantines = quarantine_lines(state, job, found.metric, mine)
+    return replace(found, lines=(*found.lines, *drivers, *disks, *quarantines))
 
 
 def _with_last_failure(job: Job, found: GroupWhy, allocs: list[Allocation]) -> GroupWhy:
@@ -256,7 +269,7 @@ def _allocation_lines(job: Job, group: TaskGroup, mine: list[Allocation], due: d
                 f"crashing its nodes. Another node is tried {due[alloc.id]}"
             )
         elif alloc.client_status == ClientStatus.PENDING:
-            first, *source = _main_event_lines(alloc) or ["its node has not reported"]
+            first, *source = _main_event_lines(alloc) or _setup_lines(alloc) or ["its node has not reported"]
             lines += [f"{where} is placed and not started yet: {first}", *source]
         elif alloc.client_status == ClientStatus.FAILED:
             then = _next(job, group, alloc, due)
@@ -270,6 +283,25 @@ def _allocation_lines(job: Job, group: TaskGroup, mine: list[Allocation], due: d
     if any(line.startswith(_QUOTE) for line in lines):
         lines.append(f"`encamp job logs -stderr -all {shlex.quote(job.id)}` shows the full error output.")
     return lines
+
+
+def _without_space(state: State, live: list[Allocation]) -> list[str]:
+    """Lines for allocations with a task that must start on a node whose disk is full."""
+    return [
+        f"{alloc.name} ({alloc.id[:8]}) cannot start a task on {node.name or node.id[:8]}: {node.disk_problem}"
+        for alloc in live
+        if alloc.client_status == ClientStatus.PENDING
+        or any(task.waits_for_restart for task in alloc.task_states.values())
+        if (node := state.node(alloc.node_id)) is not None and node.disk_problem and not node.lost
+    ]
+
+
+def _setup_lines(alloc: Allocation) -> list[str]:
+    """What the node has last said about the preparation of a task."""
+    for name, state in sorted(alloc.task_states.items()):
+        if state.events and state.events[-1].type == EventType.TASK_SETUP:
+            return [f"task {name!r}: {state.events[-1].lines[0]}"]
+    return []
 
 
 def _restarting(alloc: Allocation) -> list[str]:

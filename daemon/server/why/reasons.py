@@ -10,6 +10,7 @@ from datetime import UTC, datetime
 from msgspec.structs import replace
 
 from daemon.api.jobs import GroupWhy
+from daemon.fleet.deltas import DISK_FULL, STATE_WORDS, state_of
 from daemon.jobspec.duration import format_duration
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
@@ -182,6 +183,18 @@ def quarantine_lines(
         if node is not None and node.quarantine is not None and node.quarantine.held_back
     ]
     return [*lines, *(_suspicious(state, node) for node in suspicious[:_NAMED])]
+
+
+def disk_lines(state: State, job: Job, metric: AllocMetric | None) -> list[str]:
+    """A few of the nodes that a placement has left out because of their full disks."""
+    if metric is None or STATE_WORDS[DISK_FULL] not in metric.nodes_not_ready:
+        return []
+    full = (
+        f"node {_name(node)} takes no new work: {node.disk_problem}"
+        for node in state.nodes()
+        if state_of(node) == DISK_FULL and job.node_pool in (ALL, node.node_pool)
+    )
+    return heapq.nsmallest(_NAMED, full)
 
 
 def driver_lines(state: State, job: Job, group: str, metric: AllocMetric | None) -> list[str]:

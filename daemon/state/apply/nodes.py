@@ -50,7 +50,7 @@ def apply_node_register(draft: Draft, command: NodeRegister) -> None:
         event = NodeEvent(message="Node registered", subsystem="Cluster", timestamp_ns=draft.time_ns)
         node = replace(
             node,
-            events=(*node.events, event)[-EVENTS_KEPT:],
+            events=(*node.events, event, *_disk_events(draft, "", node))[-EVENTS_KEPT:],
             status_updated_at_ns=draft.time_ns,
             epoch=draft.index,
             create_index=draft.index,
@@ -71,7 +71,7 @@ def apply_node_register(draft: Draft, command: NodeRegister) -> None:
             held=stored.held,
             released_at_ns=stored.released_at_ns,
             absent_since_ns=stored.absent_since_ns,
-            events=stored.events,
+            events=(*stored.events, *_disk_events(draft, stored.disk_problem, node))[-EVENTS_KEPT:],
             epoch=stored.epoch,
             create_index=stored.create_index,
             modify_index=stored.modify_index,
@@ -84,6 +84,15 @@ def apply_node_register(draft: Draft, command: NodeRegister) -> None:
             store_node(draft, stored, node)
     for evaluation in command.evaluations:
         draft.put_eval(evaluation)
+
+
+def _disk_events(draft: Draft, before: str, node: Node) -> tuple[NodeEvent, ...]:
+    """The event of a disk that has become full or free. Older servers would not record it."""
+    problem = node.disk_problem
+    if problem == before or draft.tables.feature_level < NodeRestart.since:
+        return ()
+    message = f"Node takes no new work: {problem}" if problem else "Node has free disk space again"
+    return (NodeEvent(message=message, subsystem="Storage", timestamp_ns=draft.time_ns),)
 
 
 @applies(NodeStatusUpdate)

@@ -23,6 +23,7 @@ _FATAL = ("daemon/scheduler/reconcile/fatal.py", ("tests/unit/scheduler/reconcil
 _RECONNECT = ("daemon/scheduler/reconcile/reconnect.py", _SIGHT)
 _CLASSIFY = ("daemon/scheduler/reconcile/classify.py", _SIGHT)
 _NODEWISE = ("daemon/scheduler/nodewise.py", (*_SYSTEM, *_SIGHT))
+_FULL_DISK = ("daemon/scheduler/nodewise.py", ("tests/unit/server/nodes/test_full_disks.py",))
 _WHOLE_SYSTEM = ("daemon/scheduler/system.py", _SYSTEM)
 _STATE = ("daemon/state/apply/allocs.py", ("tests/unit/state/apply/test_disconnects.py",))
 _LIVENESS = ("daemon/server/nodes/liveness.py", ("tests/unit/state/apply/test_disconnects.py",))
@@ -92,6 +93,8 @@ _TEXTS: list[tuple[tuple[str, tuple[str, ...]], str, str]] = [
     (_NODEWISE, "            decision.reconnected.append(alloc)\n", "            pass\n"),
     (_NODEWISE, "self.job.type == JobType.SYSBATCH and alloc.client_terminal", "False"),
     (_NODEWISE, "if alloc.desired_transition.migrate:", "if False:"),
+    (_FULL_DISK, "if self.fleet.state[row] == DISK_FULL:", "if False:"),
+    (_FULL_DISK, " or self.fleet.state[row] == DISK_FULL)", ")"),
     (_NODEWISE, "targeted if changed else keeping", "targeted"),
     (_NODEWISE, "targeted if changed else keeping", "keeping"),
     (_WHOLE_SYSTEM, "min(strategy.max_parallel, -(-", "max(0, -(-"),

@@ -101,8 +101,9 @@ def test_tasks_end_start_and_change_on_a_full_disk(node_disk: Disk, make_agent: 
             60,
             detail=lambda name=name: told(name),
         )
-    again = 'reschedule {\n delay = "5s"\n delay_function = "constant"\n unlimited = true\n}'
-    agent.run("job", "run", "-detach", agent.job(service("starts", args=sleeps, group=small + again)))
+    wait_for("the node to say so", lambda: "disk-full" in agent.run("node", "status").stdout, 60)
+    agent.run("job", "run", "-detach", agent.job(service("starts", args=sleeps, group=small)))
+    wait_for("the reason", lambda: "is full" in agent.run("job", "why", "starts", check=False).stdout, 60)
     agent.run("job", "stop", "-yes", "stops")
     wait_for("the stop", lambda: not psutil.pid_exists(pids["stops"]), detail=agent.tail)
     assert psutil.pid_exists(pids["stays"]) and psutil.pid_exists(pids["changes"])
@@ -123,5 +124,12 @@ def test_tasks_end_start_and_change_on_a_full_disk(node_disk: Disk, make_agent: 
     agent.stop()
     node_disk.fill()
     agent.start()
+    node_id = agent.running("stays")[0]["NodeID"]
+
+    def capacity_mb() -> int:
+        node = agent.json("node", "status", "-json", node_id)["Node"]
+        return node["NodeResources"]["DiskMB"] if "unique.storage.problem" in node["Attributes"] else 0
+
+    assert wait_for("the registration", capacity_mb, 60) >= 4 * 12, "what the allocations have reserved"
     os.kill(pids["stays"], signal.SIGKILL)
     wait_for("the new agent to report the end", lambda: "Signal: 9" in told("stays"), 60, detail=agent.tail)

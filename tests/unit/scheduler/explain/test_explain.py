@@ -194,7 +194,7 @@ SITUATIONS: list[tuple[str, list[Node], Job, list[str]]] = [
         make_job(),
         [
             "of 3 nodes in the job's datacenters, these accept no new allocations: 1 down, 1 draining, 1 ineligible",
-            "that would make 3 nodes feasible",
+            'make node "b" eligible; that would make 1 node feasible',
         ],
     ),
     (
