@@ -18,7 +18,7 @@ from daemon.model.enums import ClientStatus, DesiredStatus, EvalStatus, JobHealt
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job, TaskGroup
 from daemon.model.metrics import AllocMetric
-from daemon.model.tasks import EventType, TaskState
+from daemon.model.tasks import REQUESTED, EventType, TaskState
 from daemon.scheduler.explain.explain import explain_metric
 from daemon.server.context import is_parent, is_system
 from daemon.server.job_health import counts_of, health_of, revert_notice
@@ -314,9 +314,10 @@ def _restarting(alloc: Allocation) -> list[str]:
             last = state.events[-1].lines[0] if state.events else ""
             why, *source = state.cause.lines if state.cause is not None else [""]
             said = ". ".join(dict.fromkeys(filter(None, (why, last))))
-            words.append(
-                f"task {name!r} of {alloc.name} ({alloc.id[:8]}) keeps restarting ({state.restarts}): {said}"
-            )
+            is_requested = state.cause is not None and REQUESTED in state.cause.details
+            count = 0 if is_requested else state.policy_restarts
+            doing = f"keeps restarting ({count})" if count else "is being restarted"
+            words.append(f"task {name!r} of {alloc.name} ({alloc.id[:8]}) {doing}: {said}")
             words += [*source, *_quoted(state)]
     return words
 

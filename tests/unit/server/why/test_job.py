@@ -13,6 +13,7 @@ from daemon.model.policies import Constraint, ReschedulePolicy, UpdateStrategy
 from daemon.model.resources import Network, Port, Resources
 from daemon.model.scopes import NodePool
 from daemon.model.tasks import EventType, TaskEvent, TaskState
+from daemon.node.runner import task_events
 from daemon.server.gc.rules import Ages
 from daemon.state.commands import NodePoolUpsert
 from tests.support.serverkit import Kit, make_job, make_node
@@ -225,6 +226,18 @@ async def test_a_failed_rollout_places_nothing_more(kit: Kit) -> None:
     # as long as it holds the job back, garbage collection leaves it
     await kit.server.leader.gc.collect(Ages.now())
     assert kit.server.context.state.deployment(rollout.id) is not None
+
+
+async def test_a_requested_restart_does_not_count_as_a_failure(kit: Kit) -> None:
+    node = await kit.node()
+    await kit.run_and_settle(make_job(count=2))
+    asked = task_events.restart_requested(1, "by hand")
+    ended = TaskEvent(type=EventType.TERMINATED, time_ns=2)
+    again = task_events.restarting(3, 0, "again", other_restarts=1)
+    for alloc, events in zip(kit.live("web"), ((asked, ended, again), (ended, again)), strict=True):
+        await kit.report(node, alloc, ClientStatus.RUNNING, state=TaskState(restarts=3, events=events))
+    said = "\n".join((await kit.why("web")).groups[0].lines)
+    assert said.count("is being restarted: by hand") == said.count("keeps restarting (2)") == 1
 
 
 async def test_a_copy_that_waits_for_its_restart_does_not_run(kit: Kit) -> None:
