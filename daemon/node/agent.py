@@ -316,12 +316,13 @@ class NodeAgent:
 
     async def _restore(self) -> None:
         known = await self._store.load()
-        await in_thread(self._machine.networks.keep_only, {stored.alloc.id for stored in known})
         self._machine.clock.reach(max((stored.record.told_ns for stored in known), default=0))
+        self._allocations.restore(known)
+        # first, because tasks may need their networks to end cleanly
+        await self._drivers.destroy_orphans()
+        await in_thread(self._machine.networks.keep_only, {stored.alloc.id for stored in known})
         if (self.config.state_path / _PROXY).exists():
             self._use_mesh().keep_only({stored.alloc.id for stored in known})
-        self._allocations.restore(known)
-        await self._drivers.destroy_orphans()
         await self._client_stop.begin()
         self._allocations.resume()
 

@@ -113,8 +113,8 @@ class NodeStore:
                 ) from error
             raise Unavailable(
                 f"the node's local state {self._path} cannot be used: {error}; move the file away to "
-                "start without it (running tasks are then stopped, and restarted if their jobs still "
-                "need them)",
+                "start without it (running tasks then get the default signal and up to 30 s to end, without "
+                "their shutdown_delay, and are restarted if their jobs still need them)",
                 path=str(self._path),
             ) from error
         self._thread = threading.Thread(target=self._write_all, args=(connection,), name="encamp-node-store")
