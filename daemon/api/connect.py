@@ -7,6 +7,11 @@ from daemon.model.base import Wire
 from daemon.model.connect import Traffic
 from daemon.model.intention import Intention
 
+#: how long a node waits for its proxy when it is asked about one allocation.
+PROXY_ANSWER_S = 3.0
+#: the detail of an error that says why the proxy has given no counters.
+PROXY_PROBLEM = "proxy_problem"
+
 
 class IntentionPutRequest(Write, frozen=True, kw_only=True):
     """Create an intention in the request's namespace, which is that of its destination."""
@@ -64,6 +69,8 @@ class MeshTrafficResponse(Answer, frozen=True, kw_only=True):
     """The counters of one allocation."""
 
     traffic: tuple[Traffic, ...] = ()
+    #: why the proxy does not serve the allocation as it should.
+    problem: str = ""
 
 
 class MeshRotateRequest(Write, frozen=True, kw_only=True):

@@ -23,8 +23,8 @@ from msgspec.structs import replace
 
 from daemon.aio.scope import Scope
 from daemon.aio.threads import in_thread
+from daemon.api.connect import MeshTrafficResponse
 from daemon.api.nodes import NodeHeartbeatResponse
-from daemon.model.connect import Traffic
 from daemon.model.errors import Unavailable
 from daemon.model.node import Node
 from daemon.node.allocations import Allocations
@@ -301,9 +301,9 @@ class NodeAgent:
             self._mesh = Mesh(self.config.state_path / _PROXY, *parts, lambda: self._watch.state_index)
         return self._mesh
 
-    async def traffic(self, alloc_id: str = "") -> tuple[Traffic, ...]:
+    async def traffic(self, alloc_id: str = "") -> MeshTrafficResponse:
         """The counters of the service mesh, for one allocation or for all. Raises: Unavailable."""
-        return await self._mesh.traffic(alloc_id) if self._mesh is not None else ()
+        return await self._mesh.traffic(alloc_id) if self._mesh is not None else MeshTrafficResponse()
 
     def _view(self) -> NodeView:
         view = NodeView.of(self.node, self.config.region, self._host_env)

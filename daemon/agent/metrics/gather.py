@@ -144,7 +144,7 @@ async def of_node(node: NodeAgent, *, with_tasks: bool) -> list[Figure]:
         figure("encamp_node_disk_bytes", host.disk_used_bytes, "used"),
     ]
     with suppress(Unavailable):  # the proxy is being restarted, and its counters with it
-        found += _of_mesh(await node.traffic())
+        found += _of_mesh((await node.traffic()).traffic)
     if with_tasks:
         turns = asyncio.Semaphore(_AT_ONCE)
         alive = [runner for runner in runners if not runner.done.is_set()]

@@ -29,7 +29,10 @@ def status(session: Session, service: str, as_json: bool) -> None:
     traffic: list[Traffic] = []
     for alloc_id in answer.alloc_ids:
         try:
-            traffic += session.call(api.MESH_TRAFFIC, id=alloc_id).traffic
+            found = session.call(api.MESH_TRAFFIC, id=alloc_id)
+            traffic += found.traffic
+            if found.problem:
+                session.console.warn(f"on the node of allocation {alloc_id[:8]}, {found.problem}")
         except NotFound:
             pass  # it has not reached its node yet
         except (Unavailable, DeadlineExceeded) as error:

@@ -22,9 +22,16 @@ from msgspec.structs import replace
 from daemon.aio.retry import backoff_s
 from daemon.aio.scope import Scope
 from daemon.aio.signal import Signal
-from daemon.api.connect import NODE_MESH_SIGN, NODE_MESH_TRUST, MeshSignRequest, MeshTrustRequest
+from daemon.api.connect import (
+    NODE_MESH_SIGN,
+    NODE_MESH_TRUST,
+    PROXY_ANSWER_S,
+    PROXY_PROBLEM,
+    MeshSignRequest,
+    MeshTrafficResponse,
+    MeshTrustRequest,
+)
 from daemon.api.templates import SourceKind
-from daemon.model.connect import Traffic
 from daemon.model.errors import EncampError, Unavailable
 from daemon.model.intention import identity, parts
 from daemon.node.connect.process import ProxyProcess
@@ -47,6 +54,12 @@ _RETRY_MAX_S = 15.0
 #: the longest time between two looks at the clock, which may jump, and at the proxy, which may hang.
 _RECHECK_S = 60.0
 _STORE_AGAIN_S = 2.0
+#: what it means for connections while a loop fails.
+_EFFECTS = {
+    "proxy": "the proxy of the service mesh lacks the current routes and intentions",
+    "trust": "the intentions of the service mesh may be out of date",
+    "certificates": "a certificate of the service mesh cannot be issued",
+}
 
 
 class Mesh:
@@ -71,6 +84,8 @@ class Mesh:
         self._loading = asyncio.Lock()
         #: the table that the proxy has, and its answer.
         self._loaded: tuple[Table | None, Report] = None, Report()
+        #: loop -> its error, until it succeeds again.
+        self._failures: dict[str, str] = {}
         self._reader = Reader("", "")
         self._scope = Scope("mesh")
         for name, step in (
@@ -79,7 +94,7 @@ class Mesh:
             ("trust", self._follow_trust),
             ("certificates", self._renew),
         ):
-            self._scope.keep("service mesh", partial(_repeat, name, step), name)
+            self._scope.keep("service mesh", partial(_repeat, name, step, self._failures), name)
 
     def _set(self, **changes: Any) -> None:
         table = replace(self._table, **changes)
@@ -116,19 +131,32 @@ class Mesh:
         self.keep_only(self._table.members.keys() - {alloc_id})
         await self._load()
 
-    async def traffic(self, alloc_id: str) -> tuple[Traffic, ...]:
-        """The counters of an allocation; "": of all. Raises: Unavailable."""
+    async def traffic(self, alloc_id: str) -> MeshTrafficResponse:
+        """The counters and problems of an allocation; "": the counters of all. Raises: Unavailable."""
+        members = self._table.members
+        if not members or (alloc_id and alloc_id not in members):
+            return MeshTrafficResponse()
         try:
-            found = (await self._proxy.stats()).traffic if self._table.members else ()
-            return tuple(each for each in found if alloc_id in ("", each.alloc_id))
+            async with asyncio.timeout(PROXY_ANSWER_S if alloc_id else None):
+                report = await self._proxy.stats()
         except OSError as error:
-            raise Unavailable(f"the proxy of the service mesh does not answer: {error!r}") from error
+            cause = self._failures.get("proxy") or str(error) or "it hangs or is overloaded"
+            problem = f"the proxy of the service mesh does not answer: {cause}"
+            raise Unavailable(problem, **{PROXY_PROBLEM: problem}) from error
+        problems = [
+            f"{effect}: {self._failures[name]}" for name, effect in _EFFECTS.items() if name in self._failures
+        ]
+        if own := report.problems.get(alloc_id):
+            problems.append(f"the proxy of the service mesh does not serve allocation {alloc_id[:8]}: {own}")
+        traffic = tuple(each for each in report.traffic if alloc_id in ("", each.alloc_id))
+        return MeshTrafficResponse(traffic=traffic, problem="; ".join(problems))
 
     async def _load(self, *, force: bool = False) -> Report:
         async with self._loading:
             table = self._table
             if force or table is not self._loaded[0] or (table.members and self._proxy.has_ended.is_set()):
                 self._loaded = table, await self._proxy.load(table)
+            self._failures.pop("proxy", None)
             return self._loaded[1]
 
     # each of these is repeated for ever
@@ -161,12 +189,14 @@ class Mesh:
             await self._members_changed.wait_past(seen)
             return
         namespaces = needs_of(table.members).namespaces
+        # after a failure, only an answer shows that the table is current
+        may_wait = namespaces <= table.intentions.keys() and "trust" not in self._failures
         request = MeshTrustRequest(
             node_id=self._node.node_id,
             secret_id=self._node.secret_id,
             state_index=self._state_index(),
             namespaces=tuple(sorted(namespaces)),
-            min_query_index=table.index if namespaces <= table.intentions.keys() else 0,
+            min_query_index=table.index if may_wait else 0,
             max_query_time_ns=int(NODE_WATCH_S * 1e9),
         )
         call = self._server.call(NODE_MESH_TRUST, request, timeout_s=NODE_WATCH_CALL_S)
@@ -194,6 +224,7 @@ class Mesh:
         if failure is not None:
             raise failure
         if not due:
+            self._failures.pop("certificates", None)
             await self._changed.wait_past(
                 seen, min(_RECHECK_S, (next_ns - now_ns) / 1e9) if next_ns else None
             )
@@ -225,15 +256,17 @@ class Mesh:
         self._proxy.close()
 
 
-async def _repeat(name: str, step: Callable[[], Awaitable[None]]) -> None:
-    """Repeat a step, with growing pauses while it fails."""
+async def _repeat(name: str, step: Callable[[], Awaitable[None]], errors: dict[str, str]) -> None:
+    """Repeat a step, with growing pauses while it fails. `errors` has its error meanwhile."""
     failures, random_ = 0, random.Random()
     while True:
         began_s = time.monotonic()
         try:
             await step()
             failures = 0
+            errors.pop(name, None)
         except (EncampError, OSError) as error:
+            errors[name] = str(error)
             failures = 1 if time.monotonic() - began_s > _RETRY_MAX_S else failures + 1
             log.log(logging.WARNING if failures == 1 else logging.DEBUG, "service mesh, %s: %s", name, error)
             await asyncio.sleep(backoff_s(failures, first_s=0.05, max_s=_RETRY_MAX_S, random_=random_))

@@ -12,7 +12,6 @@ from pathlib import Path
 import msgspec
 
 from daemon.api import catalog as api
-from daemon.model.connect import Traffic
 from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
 from daemon.node.devices.manager import DeviceManager
 from daemon.node.disk.contain import list_directory
@@ -39,7 +38,7 @@ class NodeEndpoints:
         read_disk: Callable[[api.ReadDiskRequest], Awaitable[api.DiskPage]],
         meta: NodeMeta,
         collect_all: Callable[[], Awaitable[int]],
-        traffic: Callable[[str], Awaitable[tuple[Traffic, ...]]],
+        traffic: Callable[[str], Awaitable[api.MeshTrafficResponse]],
         exec_disabled: bool = False,
     ) -> None:
         self._runners = runners
@@ -98,7 +97,7 @@ class NodeEndpoints:
     @handles(api.MESH_TRAFFIC)
     async def traffic(self, request: api.IdQuery, call: Call) -> api.MeshTrafficResponse:
         """Allocations.Traffic."""
-        return api.MeshTrafficResponse(traffic=await self._traffic(self._runner(request.id).alloc_id))
+        return await self._traffic(self._runner(request.id).alloc_id)
 
     @handles(api.NODE_STATS)
     async def host_stats(self, request: api.IdQuery, call: Call) -> api.HostStatsResponse:

@@ -33,10 +33,12 @@ from daemon.server.endpoints.rollouts import RolloutEndpoints
 from daemon.server.launches.periodic import next_ns
 from daemon.server.places import check_places, marked, memory_beyond_quota, refusal, require_priority
 from daemon.server.queries import namespace_of
+from daemon.server.routing.to_node import NodeRouter
 from daemon.server.routing.to_region import RegionRouter
 from daemon.server.variables.access import access_warnings
 from daemon.server.vault import admission as vault
 from daemon.server.why.job import why
+from daemon.server.why.proxies import with_proxies
 from daemon.state.apply.jobs import changed_kind
 from daemon.state.changes import JobRegistered
 from daemon.state.commands import AllocTransition, EvalsUpsert, JobDeregister, JobRegister
@@ -59,7 +61,9 @@ class JobEndpoints:
         acl: Acl,
         vaults: Mapping[str, VaultSettings],
         regions: Callable[[], RegionRouter],
+        to_node: NodeRouter,
     ) -> None:
+        self._to_node = to_node
         self._vaults = vaults
         self._context = context
         self._acl = acl
@@ -354,7 +358,8 @@ class JobEndpoints:
     async def why(self, request: api.IdQuery, call: Call) -> api.JobWhyResponse:
         """Say in plain words why the job does not run as it should."""
         quotes = call.rights.has("read-logs", call.target.namespace)
-        return why(self._context.state, call.target, self._context.clock.now_ns(), quotes=quotes)
+        answer = why(self._context.state, call.target, self._context.clock.now_ns(), quotes=quotes)
+        return await with_proxies(answer, self._context.state, call.target, self._to_node)
 
 
 def _with_counts(job: Job, stored: Job | None) -> Job:

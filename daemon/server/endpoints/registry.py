@@ -81,7 +81,9 @@ class Parts:
 def endpoints(parts: Parts) -> list[object]:
     """One object of handlers for each subject."""
     context, leader = parts.context, parts.leader
-    jobs = JobEndpoints(context, DryRunner(context, leader), parts.acl, parts.config.vaults, parts.regions)
+    jobs = JobEndpoints(
+        context, DryRunner(context, leader), parts.acl, parts.config.vaults, parts.regions, parts.to_node
+    )
     return [
         AllocEndpoints(context, leader),
         AuthMethodEndpoints(context, parts.config.acl, parts.tokens),

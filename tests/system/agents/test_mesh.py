@@ -11,6 +11,7 @@ from contextlib import ExitStack
 import pytest
 
 from contrib.cluster.local import LocalCluster, relatives
+from daemon.proxy.table import LOG
 from tests.support.disks import disk
 from tests.support.engine import docker_engine
 from tests.support.harness import ROOT, port_of, wait_for, with_word
@@ -207,9 +208,21 @@ def test_a_front_end_reaches_its_database_whatever_happens(tmp_path):
         packets = (tmp_path / "packets").read_bytes()
         assert packets.count(b"\x17\x03\x03") > len(answers()) and SECRET.encode() not in packets
 
+        # no proxy can start while its log cannot be opened
+        log = near.place / "data/client/proxy" / LOG
+        log.unlink()
+        log.mkdir()
         proxies(near.place)[0].send_signal(signal.SIGKILL)
+        said = f"the proxy of the service mesh does not answer: [Errno 21] Is a directory: '{log}'"
+        wait_for(
+            "the explanation", lambda: f"on node node1, {said}" in encamp("job", "why", "web"), detail=told
+        )
+        assert not cluster.read("job", "why", "-json", "web")["Ok"]
+        assert said in " ".join(cluster.run("connect", "status").stderr.split())
+        log.rmdir()
         wait_for("another proxy", lambda: {each.pid for each in proxies(tmp_path)} - pids, detail=told)
         hear(f"two {SECRET}")
+        wait_for("health", lambda: "healthy: 1 running" in encamp("job", "why", "web"), detail=told)
 
         encamp("namespace", "apply", "shop")
         submit(job("web", "node1", tmp_path / "client.py", tmp_path / "foreign", FRONT_END, namespace="shop"))
