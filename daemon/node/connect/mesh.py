@@ -1,8 +1,8 @@
 """Keeps the proxy's table up to date: allocations, instances of upstreams, certificates, roots and intentions.
 
 Theory: the table is the only state; a copy on disk is for the next agent. Each loop follows one part of it and replaces
-that part; one more loop gives every new table to the proxy, and starts a proxy when there is none. While no server
-answers, the last values stay. The node creates this object when an allocation needs it, or when it finds a table.
+that part; one more loop gives every new table to the proxy, and starts a proxy if none is running. While no server
+responds, the last values stay. The node creates this object when an allocation needs it, or when it finds a table.
 """
 
 from __future__ import annotations
