@@ -289,11 +289,8 @@ class Supervisor:
     def _drop(self, task: Task) -> None:
         """Forget a deleted task; after the last one, also remove the parent cgroups."""
         self.tasks.pop(task.id, None)
-        for pump in task.pumps:
-            if pump.is_open:
-                self.backlog.add(pump)
-        # the pumps refer to the task, and a cycle would keep it in memory until a full collection
-        task.pumps = []
+        while task.pumps:
+            self.backlog.add(task.pumps.pop())
         if not self.tasks and task.layout is not None:
             group.remove_parents(task.layout)
 

@@ -369,6 +369,8 @@ class Task:
         for pump in self.pumps:
             if pump.drain():
                 pump.close()
+        # the pumps refer to this task, and a cycle would keep it in memory until a full collection
+        self.pumps = [pump for pump in self.pumps if pump.is_open]
         self._cancel_save()
         self._close_pidfd()
         if self.layout is not None:
