@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import re
-from typing import Any
+
+from msgspec.structs import astuple
 
 from daemon.config.merge import Layers
 from daemon.config.settings import AuditFilter, AuditSettings
 from daemon.jobspec.diagnostics import Diagnostic, error
 from daemon.jobspec.schema.blocks import Child, Key, block
-from daemon.model.base import NS_PER_S
 
 # fmt: off
 SINK = block("sink", "The file of the audit log. There is one sink, and its label is only a name.",
@@ -38,7 +38,6 @@ AUDIT = block("audit", "The audit log, which records changes and refusals. Only 
 )
 # fmt: on
 
-_LISTS = ("endpoints", "stages", "operations")
 #: (block, key) -> the values that it may have, as a pattern and in words.
 _ALLOWED = {
     ("sink", "type"): ("file", '"file"'),
@@ -71,20 +70,15 @@ def audit_settings(layers: Layers, found: list[Diagnostic]) -> AuditSettings:
                 name,
                 key,
             )
-    sink: dict[str, Any] = {}
-    for at, name in enumerate(layers.names("audit", "sink")):
-        need(at == 0, "the audit log can have only one sink", "sink", name)
-        sink = {key: value for (key,), value in layers.below("audit", "sink", name)}
-    if "rotate_duration" in sink:
-        sink["rotate_duration_s"] = sink["rotate_duration"] / NS_PER_S
+    sinks = layers.names("audit", "sink")
+    for name in sinks[1:]:
+        need(False, "the audit log can have only one sink", "sink", name)
     filters = []
     for name in layers.names("audit", "filter"):
-        lists = {key: tuple(layers.get("audit", "filter", name, key) or ()) for key in _LISTS}
+        filters.append(layers.settings(FILTER, ("audit", "filter", name), found))
         message = 'a filter needs endpoints, stages and operations; ["*"] matches all'
-        need(all(lists.values()), message, "filter", name)
-        filters.append(AuditFilter(**lists))
-    return AuditSettings(
-        enabled=bool(layers.get("audit", "enabled")),
-        filters=tuple(filters),
-        **{key: value for key, value in sink.items() if key in AuditSettings.__struct_fields__},
-    )
+        need(all(astuple(filters[-1])), message, "filter", name)
+    enabled = bool(layers.get("audit", "enabled"))
+    path = ("audit", "sink", sinks[-1] if sinks else "")
+    audit: AuditSettings = layers.settings(SINK, path, found, enabled=enabled, filters=tuple(filters))
+    return audit

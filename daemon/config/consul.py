@@ -50,8 +50,7 @@ def take_consul(layers: Layers, body: Body, reader: Reader) -> Body:
         fields = reader.block(
             CONSUL, Block("consul", each.range, [], Body(each.body.range, own)), ("consul",)
         )
-        for key, value in fields.values.items():
-            layers.put(("consul", key), value, reader.places.get(("consul", key)))
+        layers.add(("consul",), fields, reader)
     return Body(
         body.range,
         [each for each in body.attributes if each.name != "consul"],

@@ -7,7 +7,6 @@ import re
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from daemon.config.merge import Layers
 from daemon.config.settings import AgentConfig, HttpSettings, TlsSettings
 from daemon.jobspec.schema.blocks import Key, block
 
@@ -76,19 +75,6 @@ _SUITES = {
         ("CHACHA20_POLY1305_SHA256", "CHACHA20-POLY1305"),
     )
 }
-
-
-def http_settings(layers: Layers, *, dev: bool) -> tuple[HttpSettings, TlsSettings]:
-    """The settings of these blocks."""
-    http, tls = (
-        {key.name: value for key in each.keys if (value := layers.get(name, key.name)) is not None}
-        for name, each in (("http", HTTP), ("tls", TLS))
-    )
-    if dev and not layers.get("acl", "enabled"):
-        http.setdefault("access", "open")
-    headers = {name: value for (name,), value in layers.below(HEADERS)}
-    serves_ui = layers.get("ui", "enabled") is not False
-    return HttpSettings(**http, response_headers=headers, serves_ui=serves_ui), TlsSettings(**tls)
 
 
 def sent_headers(http: HttpSettings) -> dict[str, str]:

@@ -10,8 +10,14 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
+from msgspec import NODEFAULT
+
+from daemon.config.ranges import parse_ranges
+from daemon.jobspec.diagnostics import Diagnostic, error
+from daemon.jobspec.schema.blocks import BlockDef, Key
 from daemon.jobspec.schema.reader import Fields, Reader
 from daemon.jobspec.source import Range
+from daemon.model.base import NS_PER_S
 
 Path = tuple[str, ...]
 
@@ -51,75 +57,88 @@ class Layers:
         """Names directly below a path, in the order in which they were first set."""
         return list(dict.fromkeys(rest[0] for rest, _ in self.below(*path)))
 
+    def settings(self, definition: BlockDef, path: Path, found: list[Diagnostic], /, **decided: Any) -> Any:
+        """The struct of the block at a path, but with the given values of `decided` fields. Adds errors to `found`."""
+        given = dict(decided)
+        for name, member in definition.linked.items():
+            at = (*path, member.name)
+            if name in decided:
+                continue
+            if isinstance(member, Key):
+                if self.get(*at) is not None or member.initial is NODEFAULT:
+                    given[name] = self._value(member, at, found)
+            elif member.block is None:
+                given[name] = {rest[0]: value for rest, value in self.below(*at) if len(rest) == 1}
+            elif member.many:
+                given[name] = {
+                    each: self.settings(member.block, (*at, each), found) for each in self.names(*at)
+                }
+            else:
+                given[name] = self.settings(member.block, at, found)
+        return definition.struct(**given)
+
+    def _value(self, key: Key, path: Path, found: list[Diagnostic]) -> Any:
+        value = self.values.get(path, "")
+        if key.type == tuple[int, ...]:
+            try:
+                return parse_ranges(value, *((0, 4095) if key.name == "cores" else (1, 65535)))
+            except ValueError as failure:
+                found.append(error(f'"{key.name}": {failure}', self.place(*path)))
+                return ()
+        return value / NS_PER_S if key.kind == "duration" and key.type is float else value
+
+    def add(self, path: Path, fields: Fields, reader: Reader) -> None:
+        """Add the values of a block's keys and of its free-form blocks of texts."""
+        for key, value in fields.values.items():
+            self.put((*path, key), value, reader.places.get((*fields.path, key)))
+        for name, free in fields.free.items():
+            for key, text in reader.text_map(fields, name).items():
+                self.put((*path, name, key), text, free.data[key].range)
+
 
 def add_fields(layers: Layers, fields: Fields, reader: Reader) -> None:
-    """Add all settings of one file."""
-    _put_values(layers, (), fields, reader)
-    for name in ("ports", "advertise", "server", "client", "http", "tls", "acl", "audit", "telemetry", "ui"):
-        inner = fields.one(name)
-        if inner is None:
-            continue
-        layers.places[(name,)] = inner.range
-        _put_values(layers, (name,), inner, reader)
-        snapshot = inner.one("snapshot") if name == "server" else None
-        if snapshot is not None:
-            _put_values(layers, ("server", "snapshot"), snapshot, reader)
-        join = inner.one("server_join") if name == "server" else None
-        if join is not None:
-            _put_values(layers, ("server",), join, reader)
-        if name == "client":
-            _put_client(layers, inner, reader)
-        if name == "audit":
-            _put_labelled(layers, name, ("sink", "filter"), inner, reader)
-    for key, text in reader.text_map(fields, "http_api_response_headers").items():
-        layers.put(("http_api_response_headers", key), text, fields.free["http_api_response_headers"].range)
-    addresses = fields.one("addresses")
-    for key, value in addresses.values.items() if addresses else ():
-        # addresses.http is Nomad's name for http.address
-        setting = ("http", "address") if key == "http" else ("addresses", key)
-        layers.put(setting, value, reader.places.get(("addresses", key)))
+    """Add all settings of one file, but for its `vault` blocks."""
+    layers.add((), fields, reader)
+    for name, blocks in fields.blocks.items():
+        if blocks and name not in ("plugin", "vault"):
+            layers.places[name,] = blocks[0].range
+            _add_block(layers, (name,), blocks[0], reader)
+    _add_synonyms(layers, fields, reader)
     for plugin in fields.blocks.get("plugin", []):
-        # the label of Nomad's podman driver is the name of its program
-        path = ("plugin", "podman" if plugin.label == "nomad-driver-podman" else plugin.label)
-        layers.put((*path, "is_set"), True, plugin.range)
-        config = plugin.free.get("config")
-        for key, value in (config.data if config else {}).items():
-            layers.put((*path, "config", key), value.plain(), value.range)
+        _add_plugin(layers, plugin)
 
 
-def _put_values(layers: Layers, path: Path, fields: Fields, reader: Reader) -> None:
-    for key, value in fields.values.items():
-        layers.put((*path, key), value, reader.places.get((*fields.path, key)))
+def _add_block(layers: Layers, path: Path, fields: Fields, reader: Reader) -> None:
+    layers.add(path, fields, reader)
+    for name, blocks in fields.blocks.items():
+        for each in blocks:
+            if each.labels:
+                layers.put((*path, name, each.label, "is_set"), True, each.range)
+            _add_block(layers, (*path, name, each.label) if each.labels else (*path, name), each, reader)
 
 
-def _put_client(layers: Layers, client: Fields, reader: Reader) -> None:
-    for key, text in reader.text_map(client, "meta").items():
-        layers.put(("client", "meta", key), text, client.range)
-    options = client.free.get("options")
-    for key, text in reader.text_map(client, "options").items():
-        layers.put(("client", "options", key), text, options.data[key].range if options else None)
-    join = client.one("server_join")
-    if join is not None and "retry_join" in join.values:
+def _add_plugin(layers: Layers, plugin: Fields) -> None:
+    # the label of Nomad's podman driver is the name of its program
+    path = ("plugin", "podman" if plugin.label == "nomad-driver-podman" else plugin.label)
+    layers.put((*path, "is_set"), True, plugin.range)
+    config = plugin.free.get("config")
+    for key, value in (config.data if config else {}).items():
+        layers.put((*path, "config", key), value.plain(), value.range)
+
+
+def _add_synonyms(layers: Layers, fields: Fields, reader: Reader) -> None:
+    """Nomad has other places for some settings."""
+    addresses, server, client = map(fields.one, ("addresses", "server", "client"))
+    if addresses is not None and "http" in addresses.values:
+        layers.put(("http", "address"), addresses.values["http"], reader.places["addresses", "http"])
+    if server is not None and (join := server.one("server_join")) is not None:
+        layers.add(("server",), join, reader)
+    if client is None:
+        return
+    if (join := client.one("server_join")) is not None and "retry_join" in join.values:
         servers = (*client.values.get("servers", ()), *join.values["retry_join"])
         layers.put(("client", "servers"), servers, join.range)
-    shown = reader.text_map(client, "chroot_env")
-    if shown:
-        # in Nomad, this setting of two drivers belongs to the client block
+    if shown := reader.text_map(client, "chroot_env"):
         for driver in ("exec", "java"):
             layers.put(("plugin", driver, "is_set"), True, client.range)
             layers.put(("plugin", driver, "config", "chroot_env"), shown, client.range)
-    reserved = client.one("reserved")
-    if reserved is not None:
-        _put_values(layers, ("client", "reserved"), reserved, reader)
-    artifact = client.one("artifact")
-    if artifact is not None:
-        _put_values(layers, ("client", "artifact"), artifact, reader)
-    _put_labelled(layers, "client", ("host_volume", "host_network"), client, reader)
-
-
-def _put_labelled(layers: Layers, outer: str, names: tuple[str, ...], fields: Fields, reader: Reader) -> None:
-    for name in names:
-        for each in fields.blocks.get(name, []):
-            path = (outer, name, each.label)
-            layers.put((*path, "is_set"), True, each.range)
-            _put_values(layers, path, each, reader)

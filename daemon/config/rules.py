@@ -16,7 +16,7 @@ from daemon.config.settings import (
     AgentConfig,
     ArtifactSettings,
     ClientSettings,
-    HostNetwork,
+    HostNetworkSettings,
     Ports,
     ServerSettings,
 )
@@ -292,7 +292,7 @@ def _check_artifact(artifact: ArtifactSettings, need: Need) -> None:
             need(False, "client.artifact.refused_networks", message, 'refused_networks = ["private"]')
 
 
-def _check_host_network(name: str, network: HostNetwork, need: Need) -> None:
+def _check_host_network(name: str, network: HostNetworkSettings, need: Need) -> None:
     where = f"client.host_network.{name}"
     own = 'the host network "default" is the node\'s own address; choose another name'
     need(name != "default", f"{where}.is_set", own)

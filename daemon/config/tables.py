@@ -1,6 +1,6 @@
 """The blocks and keys of the agent configuration.
 
-Theory: the tables and the reader are the same as for job files.
+Theory: the declarations and the reader are the same as for job files. Each key is linked to a field in settings.py.
 
 Not here: Nomad's keys that encamp does not act on (nomad_keys.py).
 """
@@ -19,15 +19,15 @@ from daemon.config.settings import (
     AgentConfig,
     ArtifactSettings,
     ClientSettings,
-    HostNetwork,
-    HostVolume,
+    HostNetworkSettings,
+    HostVolumeSettings,
     LogSettings,
     Ports,
     Reserved,
     ServerSettings,
     SnapshotSettings,
+    TelemetrySettings,
 )
-from daemon.config.telemetry import TelemetrySettings
 from daemon.config.vault import VAULT
 from daemon.jobspec.schema.blocks import Child, Key, block
 
@@ -109,21 +109,21 @@ RESERVED = block("reserved", "Resources of the node that tasks do not get.",
     Key("cpu", "CPU time in MHz."),
     Key("memory", "Memory in MB."),
     Key("disk", "Disk space in MB."),
-    Key("reserved_ports", 'Ports and ranges, such as `"22,80-90"`.', field=""),
-    Key("cores", 'Core numbers and ranges, such as `"0,2-3"`.', field=""),
+    Key("reserved_ports", 'Ports and ranges, such as `"22,80-90"`.', field="ports", kind="string"),
+    Key("cores", 'Core numbers and ranges, such as `"0,2-3"`.', kind="string"),
     struct=Reserved,
 )
 HOST_VOLUME = block("host_volume", "A directory that jobs may mount, under the name in the label.",
     Key("path", "Its absolute path."),
     Key("read_only", "Allow only read-only mounts.", default="false"),
-    struct=HostVolume,
+    struct=HostVolumeSettings,
 )
 HOST_NETWORK = block("host_network",
     "Addresses that ports may ask for with `host_network`. It needs `cidr`, `interface`, or both.",
     Key("cidr", "Use the node's addresses in this range."),
     Key("interface", "Use the addresses of this interface."),
-    Key("reserved_ports", "Ports and ranges on this network that tasks do not get.", field=""),
-    struct=HostNetwork,
+    Key("reserved_ports", "Ports and ranges on this network that tasks do not get.", kind="string"),
+    struct=HostNetworkSettings,
 )
 ARTIFACT = block("artifact", "Limits for the downloads of tasks.",
     Key("http_read_timeout", "The longest download of a file."),

@@ -50,12 +50,9 @@ def add_vaults(layers: Layers, fields: Fields, reader: Reader) -> None:
     for each in fields.blocks.get("vault", []):
         path = ("vault", each.values.get("name") or "default")
         layers.put((*path, "is_set"), True, each.range)
-        identity = each.one("default_identity")
-        for inner, below in ((each, path), (identity, (*path, "default_identity"))):
-            for key, value in inner.values.items() if inner else ():
-                layers.put((*below, key), value, reader.places.get((*inner.path, key)) if inner else None)
-        for key, text in reader.text_map(identity, "extra_claims").items() if identity else ():
-            layers.put((*path, "extra_claims", key), text, each.range)
+        layers.add(path, each, reader)
+        if (identity := each.one("default_identity")) is not None:
+            layers.add((*path, "default_identity"), identity, reader)
 
 
 def vault_settings(layers: Layers, found: list[Diagnostic]) -> dict[str, VaultSettings]:
@@ -64,16 +61,11 @@ def vault_settings(layers: Layers, found: list[Diagnostic]) -> dict[str, VaultSe
     for name in layers.names("vault"):
         if not layers.get("vault", name, "enabled"):
             continue
-        given = {
-            key: value for key in VaultSettings.__struct_fields__ if (value := layers.get("vault", name, key))
-        }
-        identity = {
-            "ttl_ns" if key == "ttl" else key: value
-            for (key,), value in layers.below("vault", name, "default_identity")
-            if value
-        }
-        claims = {key: text for (key,), text in layers.below("vault", name, "extra_claims")}
-        vault = VaultSettings(**given, default_identity=DefaultIdentity(**identity, extra_claims=claims))
+        # as in Nomad, an empty value means the default
+        given = Layers(
+            {path: value for path, value in layers.values.items() if value or "extra_claims" in path}
+        )
+        vault = given.settings(VAULT, ("vault", name), found)
         for key, holds, message in (
             (
                 "name",

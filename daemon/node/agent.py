@@ -99,7 +99,7 @@ class NodeAgent:
         self._driver_kinds = drivers
         self._probe_kinds = fingerprinters
         self._supervisor = supervisor
-        self._host_env = host_environment(os.environ if environ is None else environ, config.host_env)
+        self._host_env = host_environment(os.environ if environ is None else environ, config.client.host_env)
         self._random = random_ or random.Random()
         self.runners: dict[str, AllocRunner] = {}
         self.identity = Identity(node_id="", secret_id="")
@@ -107,7 +107,7 @@ class NodeAgent:
         self._store = self._machine.store
         self._servers = KnownServers(self._store, on_servers)
         self._devices = DeviceManager(config, devices, self._machine, lambda: self._heartbeat.changed())
-        self._meta = NodeMeta(config.meta, self._store, lambda: self._heartbeat.changed())
+        self._meta = NodeMeta(config.client.meta, self._store, lambda: self._heartbeat.changed())
         self._vaults = Vaults(config.vaults, self._store, lambda: self._heartbeat.changed())
         self._space = DiskSpace(
             config, self._machine.disk, self._store, self.runners.values, lambda: self._heartbeat.changed()
@@ -130,7 +130,7 @@ class NodeAgent:
             meta=self._meta,
             collect_all=self.collect_all,
             traffic=self.traffic,
-            exec_disabled=config.disable_remote_exec,
+            exec_disabled=config.client.disable_remote_exec,
         )
 
     @property
@@ -229,7 +229,7 @@ class NodeAgent:
             self.runners,
             store=self._store,
             reporter=self._reporter,
-            limits=config.gc,
+            limits=config.client,
             disk=self._machine.disk,
             is_wanted=self._migration.is_wanted,
         )
@@ -281,7 +281,7 @@ class NodeAgent:
             view=self._view,
             report=self._reporter.put,
             predecessors=self._allocations.predecessors,
-            max_kill_timeout_ns=int(config.max_kill_timeout_s * 1e9),
+            max_kill_timeout_ns=int(config.client.max_kill_timeout_s * 1e9),
             prober=self._machine.prober,
             watcher=self._watcher,
             vaults=self._vaults,

@@ -12,8 +12,8 @@ import sqlite3
 from collections.abc import Callable
 
 from daemon.aio.scope import Scope
+from daemon.config.settings import ClientSettings
 from daemon.model.errors import EncampError
-from daemon.node.config import GcLimits
 from daemon.node.disk.allocdisk import AllocDisk
 from daemon.node.gc import Ended, collectable, reason
 from daemon.node.report import Reporter
@@ -33,7 +33,7 @@ class Collector:
         *,
         store: NodeStore,
         reporter: Reporter,
-        limits: GcLimits,
+        limits: ClientSettings,
         disk: AllocDisk,
         is_wanted: Callable[[AllocRunner], bool],
     ) -> None:
@@ -64,7 +64,7 @@ class Collector:
         """Collect for ever: at regular intervals, and after `wake`."""
         while True:
             try:
-                await asyncio.wait_for(self._woken.wait(), self._limits.interval_s)
+                await asyncio.wait_for(self._woken.wait(), self._limits.gc_interval_s)
             except TimeoutError:
                 pass  # the interval is over
             self._woken.clear()
@@ -130,7 +130,7 @@ class Collector:
 
     async def _remove(self, ids: list[str]) -> int:
         removed: list[str] = []
-        gate = asyncio.Semaphore(max(1, self._limits.parallel))
+        gate = asyncio.Semaphore(max(1, self._limits.gc_parallel_destroys))
 
         async def one(runner: AllocRunner) -> None:
             async with gate:

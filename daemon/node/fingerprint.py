@@ -23,6 +23,7 @@ from daemon.model.node import (
     Node,
     NodeDevice,
     NodeNetwork,
+    NodeReserved,
     NodeResources,
 )
 from daemon.node.config import NodeConfig
@@ -142,7 +143,7 @@ class Fingerprints:
         for is_own, result in self._results():
             for source, target in names.items():
                 value = getattr(result.resources, source)
-                is_replaced = is_own and target in facts and source in config.plugins_may_replace
+                is_replaced = is_own and target in facts and source in config.client.plugins_may_replace
                 if value is not None and not is_replaced:
                     facts[target] = value
             if result.resources.core_ids is not None:
@@ -161,9 +162,9 @@ class Fingerprints:
             disk_mb=facts.get("disk_mb", 0),
             networks=networks,
             devices=devices,
-            host_networks=host_networks(config.host_networks, addresses),
-            min_dynamic_port=config.min_dynamic_port,
-            max_dynamic_port=config.max_dynamic_port,
+            host_networks=host_networks(config.client.host_networks, addresses),
+            min_dynamic_port=config.client.min_dynamic_port,
+            max_dynamic_port=config.client.max_dynamic_port,
         )
 
 
@@ -189,32 +190,37 @@ def make_node(
     problems: Mapping[str, str] = MappingProxyType({}),
 ) -> Node:
     """The node's record for the registration. `problems`: what is wrong with other plugins than probes, by name."""
-    attributes = joined([*fingerprints.attributes, *driver_attributes], config.plugins_may_replace)
+    attributes = joined([*fingerprints.attributes, *driver_attributes], config.client.plugins_may_replace)
     for name, problem in {**problems, **fingerprints.problems}.items():
         attributes[PLUGIN_PROBLEM + name] = problem
     if config.version:
         attributes["nomad.version"] = config.version
     attributes[ATTRIBUTE] = str(LEVEL)
-    resources = fingerprints.resources(config, devices)
-    attributes["cpu.usablecompute"] = str(max(0, resources.cpu_shares - config.reserved.cpu_shares))
+    resources, kept = fingerprints.resources(config, devices), config.client.reserved
+    attributes["cpu.usablecompute"] = str(max(0, resources.cpu_shares - kept.cpu))
     volumes = {
         name: HostVolume(name=name, path=volume.path, read_only=volume.read_only)
-        for name, volume in sorted(config.host_volumes.items())
+        for name, volume in sorted(config.client.host_volumes.items())
     }
     return Node(
         id=identity.node_id,
         secret_id=identity.secret_id,
         name=config.name,
         datacenter=config.datacenter,
-        node_class=config.node_class,
-        node_pool=config.node_pool,
-        http_addr=config.http_addr,
+        node_class=config.client.node_class,
+        node_pool=config.client.node_pool,
         attributes=attributes,
-        meta=config.meta,
+        meta=config.client.meta,
         drivers=drivers,
         host_volumes=volumes,
         node_resources=resources,
-        reserved=config.reserved,
-        node_max_allocs=config.node_max_allocs,
+        reserved=NodeReserved(
+            cpu_shares=kept.cpu,
+            memory_mb=kept.memory_mb,
+            disk_mb=kept.disk_mb,
+            cores=kept.cores,
+            ports=kept.ports,
+        ),
+        node_max_allocs=config.client.node_max_allocs,
         status=NodeStatus.INITIALIZING,
     )

@@ -13,7 +13,10 @@ from collections.abc import Iterable
 
 import msgspec
 
-from daemon.node.config import GcLimits
+from daemon.config.settings import ClientSettings
+
+#: failed allocations that are kept for each group while the disk has space, so that people can see why they failed.
+KEEP_FAILED = 2
 
 
 class Ended(msgspec.Struct, frozen=True, kw_only=True):
@@ -33,29 +36,29 @@ class DiskUse(msgspec.Struct, frozen=True, kw_only=True):
     inode_percent: float = 0.0
 
 
-def reason(use: DiskUse, allocs: int, limits: GcLimits) -> str:
+def reason(use: DiskUse, allocs: int, limits: ClientSettings) -> str:
     """Why an allocation must be removed now, as a message. "" when none must."""
-    if use.disk_percent > limits.disk_usage_percent:
-        return f"{use.disk_percent:.0f}% of the disk is used, the limit is {limits.disk_usage_percent:g}%"
-    if use.inode_percent > limits.inode_usage_percent:
+    if use.disk_percent > limits.gc_disk_usage_threshold:
         return (
-            f"{use.inode_percent:.0f}% of the inodes are used, the limit is {limits.inode_usage_percent:g}%"
+            f"{use.disk_percent:.0f}% of the disk is used, the limit is {limits.gc_disk_usage_threshold:g}%"
         )
-    if allocs > limits.allocs_max:
-        return f"the node holds {allocs} allocations, the limit is {limits.allocs_max}"
+    if use.inode_percent > limits.gc_inode_usage_threshold:
+        return f"{use.inode_percent:.0f}% of the inodes are used, the limit is {limits.gc_inode_usage_threshold:g}%"
+    if allocs > limits.gc_max_allocs:
+        return f"the node holds {allocs} allocations, the limit is {limits.gc_max_allocs}"
     return ""
 
 
-def collectable(ended: Iterable[Ended], limits: GcLimits) -> tuple[list[Ended], list[Ended]]:
+def collectable(ended: Iterable[Ended], limits: ClientSettings) -> tuple[list[Ended], list[Ended]]:
     """Two lists, both oldest first: the allocations that may be removed, and the last failed ones of each group, which
     are removed only when the disk is full."""
-    most = max(1, limits.allocs_max // 2)
+    most = max(1, limits.gc_max_allocs // 2)
     newest_first = sorted(ended, key=lambda one: (one.done_at_ns, one.alloc_id), reverse=True)
     of_group: Counter[tuple[str, str, str]] = Counter()
     going: list[Ended] = []
     kept: list[Ended] = []
     for one in newest_first:
-        if one.failed and of_group[one.group] < limits.keep_failed and len(kept) < most:
+        if one.failed and of_group[one.group] < KEEP_FAILED and len(kept) < most:
             of_group[one.group] += 1
             kept.append(one)
         else:

@@ -10,12 +10,12 @@ from __future__ import annotations
 import ipaddress
 from collections.abc import Iterable, Mapping
 
+from daemon.config.settings import HostNetworkSettings
 from daemon.model.node import HostNetwork
-from daemon.node.config import HostNetworkRule
 
 
 def host_networks(
-    rules: Mapping[str, HostNetworkRule], addresses: Iterable[tuple[str, str]]
+    rules: Mapping[str, HostNetworkSettings], addresses: Iterable[tuple[str, str]]
 ) -> dict[str, HostNetwork]:
     """The networks that have an address. `addresses`: (interface, address), the preferred ones first."""
     known = list(addresses)
@@ -29,7 +29,7 @@ def host_networks(
     return found
 
 
-def _admits(rule: HostNetworkRule, device: str, address: str) -> bool:
+def _admits(rule: HostNetworkSettings, device: str, address: str) -> bool:
     if rule.interface and device != rule.interface:
         return False
     # an address of the other IP version is simply not in the range; this is not an error.

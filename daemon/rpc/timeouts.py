@@ -12,8 +12,6 @@ import math
 #: failed heartbeats and a failover.
 BEAT_S = 3.0
 EXPIRY_S = 10.0
-#: how long an agent that has stopped in an orderly way may be silent, and how long one may take to start.
-RESTART_GRACE_S = 90.0
 START_MAX_S = 600.0
 #: the most heartbeats that all nodes together send in a second: a tenth of what one processor can take. If there are
 #: more nodes, each of them sends its heartbeats less often. It then counts as down so much later, unless a server has

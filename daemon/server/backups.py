@@ -13,10 +13,10 @@ from collections.abc import Callable, Iterable, Iterator
 from datetime import UTC, datetime
 from pathlib import Path
 
+from daemon.config.settings import SnapshotSettings
 from daemon.consensus.snapshot_file import FileWriter
 from daemon.model.base import NS_PER_S
 from daemon.server.clock import Clock
-from daemon.server.config import BackupConfig
 from daemon.state.snapshots.snapshot import StateSnapshot
 from daemon.state.state import State
 from daemon.state.tables import TOPICS
@@ -35,12 +35,13 @@ class Backups:
     """One per server. `run` is its task."""
 
     def __init__(
-        self, state: State, config: BackupConfig, clock: Clock, is_current: Callable[[], bool]
+        self, state: State, config: SnapshotSettings, clock: Clock, is_current: Callable[[], bool]
     ) -> None:
         """`is_current`: the state is what the cluster has agreed on; just after a start it is not."""
         self._state = state
         self._is_current = is_current
         self._config = config
+        self._directory = Path(config.directory)
         self._clock = clock
 
     async def run(self) -> None:
@@ -61,29 +62,29 @@ class Backups:
             try:
                 await self.write()
             except OSError as error:
-                log.error("cannot write a backup to %s: %s", self._config.directory, error)
+                log.error("cannot write a backup to %s: %s", self._directory, error)
                 await asyncio.sleep(min(RETRY_S, self._config.interval_s))
 
     async def write(self) -> Path:
         """Write one now, and drop the oldest. Raises: OSError."""
         snapshot = self._state.snapshot()
-        path = self._config.directory / name_of(self._clock.wall_ns(), snapshot.index)
+        path = self._directory / name_of(self._clock.wall_ns(), snapshot.index)
         await asyncio.to_thread(self._write, snapshot, path)
         log.info("backup of index %d written to %s", snapshot.index, path)
         return path
 
     def _write(self, snapshot: StateSnapshot, path: Path) -> None:
-        self._config.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+        self._directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         with FileWriter(path) as writer:
             for piece in snapshot.pieces():
                 writer.add(piece)
             writer.finish()
         for name in superfluous(self._names(), self._config.retain):
-            (self._config.directory / name).unlink(missing_ok=True)
+            (self._directory / name).unlink(missing_ok=True)
 
     def _names(self) -> list[str]:
         try:
-            return [path.name for path in self._config.directory.iterdir()]
+            return [path.name for path in self._directory.iterdir()]
         except FileNotFoundError:
             return []
 

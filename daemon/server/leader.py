@@ -30,6 +30,7 @@ from daemon.server.deployments.controller import DeploymentController
 from daemon.server.deployments.rolling_restart import RollingRestarts
 from daemon.server.drain.controller import DrainController
 from daemon.server.gc.controller import GcController
+from daemon.server.gc.rules import Ages
 from daemon.server.launches.controller import LaunchController
 from daemon.server.mass_loss.controller import MassLossController
 from daemon.server.multiregion.controller import RolloutController
@@ -71,11 +72,11 @@ class Leader:
         self.quarantine = add(QuarantineController(context))
         self.launches = add(LaunchController(context))
         self.mass_loss = add(MassLossController(context))
-        self.nodes = add(HeartbeatController(context, config.liveness, self.mass_loss.holds, log_.members))
+        self.nodes = add(HeartbeatController(context, config.server, self.mass_loss.holds, log_.members))
         self.autopilot = add(AutopilotController(context, log_, me, pool))
         self.key_rotation = add(KeyRotation(context, encrypter))
         self.locks = add(Locks(context))
-        self.gc = add(GcController(context, config.collect_interval_s, config.ages))
+        self.gc = add(GcController(context, config.server.job_gc_interval_s, Ages.of(config.server)))
         self.csi = add(CSIController(context))
         add(DrainController(context))
         add(DeploymentController(context))
@@ -85,7 +86,7 @@ class Leader:
         add(Revocations(context, regions))
         add(RolloutController(context, regions))
         if config.acl.enabled:
-            add(ExpiredTokens(context, config.acl))
+            add(ExpiredTokens(context, config.server))
         if regions.authoritative not in ("", regions.own):
             add(Replication(context, regions, tokens))
         add(WallTimeController(context))

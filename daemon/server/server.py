@@ -96,7 +96,7 @@ class Server:
         self.regions: RegionRouter
         #: RPC addresses of servers of other regions.
         self.retry_join_wan = config.cluster.retry_join_wan if config.cluster is not None else ()
-        self.workers = self.ports.workers(self.config.workers)
+        self.workers = self.ports.workers(self.config.server.num_schedulers)
         self._remote_workers: RemoteWorkers | None = None
         self._heartbeats: HeartbeatBatcher | None = None
         self._scope = Scope("server", on_failure=self._failed)
@@ -130,11 +130,11 @@ class Server:
         self.directory.log = log_
         self._grace = GracePeriod(has_restarted=bool(log_.cluster_id))
         self.context = ServerContext(log_.state, log_.propose, clock, ids, region=self.config.region)
-        self.context.jobs_read_all_variables = self.config.jobs_read_all_variables
-        self.context.job_max_priority = self.config.job_max_priority
+        self.context.jobs_read_all_variables = self.config.server.jobs_read_all_variables
+        self.context.job_max_priority = self.config.server.job_max_priority
         self.context.has_acls = self.config.acl.enabled
         self.context.is_http_open = self.config.is_http_open and not self.config.acl.enabled
-        self.context.oidc_issuer = self.config.oidc_issuer
+        self.context.oidc_issuer = self.config.server.oidc_issuer
         resume(clock, log_.state)
         self.context.is_leader = lambda: log_.is_leader
         self.context.read_barrier = log_.read_barrier
@@ -169,8 +169,8 @@ class Server:
         self._scope.spawn(self._follow_leadership(log_), "leadership")
         self._scope.spawn(self._watch_log(log_), "log")
         self._scope.spawn(self._check_keys(log_), "the check of key_file")
-        if self.config.backups is not None:
-            backups = Backups(log_.state, self.config.backups, clock, lambda: log_.is_current)
+        if self.config.server.snapshot.directory:
+            backups = Backups(log_.state, self.config.server.snapshot, clock, lambda: log_.is_current)
             self._scope.spawn(backups.run(), "backups")
         for pool in (self.pool, self.wan):
             if pool is not None:
@@ -223,7 +223,7 @@ class Server:
             self.directory.bootstrap = self.bootstrap
             dispatcher.add(ClusterEndpoints(context, log_, self.bootstrap, self.get_leader))
         self.regions = RegionRouter(region, self.wan, self.peers, context.ids.new, bool(self.retry_join_wan))
-        self.regions.authoritative = self.config.acl.authoritative_region
+        self.regions.authoritative = self.config.server.authoritative_region
         self.regions.is_shared_write = partial(is_shared_write, context.state)
         self.removal_check = RemovalCheck(log_, self.peers, context.clock)
         relay = Relay(log_, self.peers, dispatcher)

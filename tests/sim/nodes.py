@@ -7,10 +7,11 @@ import uuid
 from pathlib import Path
 
 from daemon.api.access import Role
+from daemon.config.settings import ClientSettings
 from daemon.model.errors import Unavailable
 from daemon.node.agent import NodeAgent
 from daemon.node.clock import NodeClock
-from daemon.node.config import GcLimits, NodeConfig
+from daemon.node.config import NodeConfig
 from daemon.node.identity import Identity
 from daemon.node.restart import starting
 from daemon.node.services.probes import Result
@@ -214,7 +215,10 @@ class SimNode:
         client = self._client = sim_client(places.configured, dispatcher, discover=places.discover)
         await client.start()
         config = NodeConfig(
-            data_dir=Path("/simulated") / self.name, name=self.name, dev=True, gc=GcLimits(allocs_max=10)
+            data_dir=Path("/simulated") / self.name,
+            name=self.name,
+            dev=True,
+            client=ClientSettings(gc_max_allocs=10),
         )
         agent = self.agent = NodeAgent(
             config,

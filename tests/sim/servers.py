@@ -5,11 +5,12 @@ from __future__ import annotations
 from random import Random
 
 from daemon.api.access import Role
+from daemon.config.settings import AclSettings, ServerSettings
 from daemon.consensus.raft.messages import decode_message, encode_message
 from daemon.rpc.address import parse_address
 from daemon.rpc.dispatch import Dispatcher
 from daemon.server.clock import Clock
-from daemon.server.config import AclConfig, ClusterConfig, ServerConfig
+from daemon.server.config import ClusterConfig, ServerConfig
 from daemon.server.context import Ids
 from daemon.server.ports import ServerPorts
 from daemon.server.server import Server
@@ -70,7 +71,7 @@ class SimServer:
         self.others = tuple(f"127.0.0.{other}:4647" for other in range(1, count + 1))
         #: servers of other regions; None: there are none.
         self.abroad = None
-        self.acl = AclConfig()
+        self.acl = AclSettings()
         self.server = None
 
     def boot(self):
@@ -102,7 +103,12 @@ class SimServer:
                 ports["gossip_wan"] = sim_gossip(self.world, host, self.region, is_wide=True)
             ports["connect"] = lambda address, back: sim_client(parse_address(address), back)
         config = ServerConfig(
-            data_dir=None, region=self.region, workers=2, hang_s=10.0, cluster=cluster, acl=self.acl
+            data_dir=None,
+            region=self.region,
+            server=ServerSettings(num_schedulers=2),
+            hang_s=10.0,
+            cluster=cluster,
+            acl=self.acl,
         )
         dispatcher = Dispatcher()
         # the same everywhere, and from no randomness of its own

@@ -8,10 +8,10 @@ import uuid
 from dataclasses import dataclass
 
 from daemon.api import catalog as api
+from daemon.config.settings import AclSettings
 from daemon.model.acl import Policy, Token
 from daemon.model.errors import EncampError, NotFound, PermissionDenied
 from daemon.rpc.write_ids import WriteIds
-from daemon.server.config import AclConfig
 from tests.sim.rpc import sim_client
 
 _ANSWERED, _REFUSED = "a valid token was answered", "a revoked token was refused"
@@ -21,7 +21,7 @@ _READ_JOBS, _READ_NODES = 'namespace "default" { policy = "read" }', 'node { pol
 def tokens(cluster):
     """Every few seconds a token is created, and later deleted or left without its right."""
     for server in cluster.servers:
-        server.acl = AclConfig(enabled=True)
+        server.acl = AclSettings(enabled=True)
     people = People(cluster.world, cluster.users.servers, cluster.plan.virtual_s)
     cluster.world.at(4.0, cluster.world.machine("people").boot, people.main)
     return (_ANSWERED, _REFUSED)

@@ -4,6 +4,7 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.api.access import Caller, Role
+from daemon.config.settings import AclSettings
 from daemon.jobspec.policy_file import read_policy
 from daemon.model.acl import ParsedPolicy, Policy, Token
 from daemon.model.base import decode, encode
@@ -11,14 +12,14 @@ from daemon.model.levels import ATTRIBUTE, LEVEL
 from daemon.model.scopes import Namespace
 from daemon.model.service import Service
 from daemon.model.volume import DynamicVolume
-from daemon.server.config import AclConfig, ServerConfig
+from daemon.server.config import ServerConfig
 from daemon.state.commands import NamespaceUpsert, VolumesPut
 from tests.support.clusterkit import until
 from tests.support.requests import least_request
 from tests.support.serverkit import make_job, make_node
 from tests.support.servicekit import instance, offer
 
-WITH_ACLS = ServerConfig(data_dir=None, acl=AclConfig(enabled=True))
+WITH_ACLS = ServerConfig(data_dir=None, acl=AclSettings(enabled=True))
 GUEST = Caller(Role.GUEST, key="guest")
 
 

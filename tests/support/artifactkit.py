@@ -12,10 +12,11 @@ from typing import Any
 
 import pytest
 
+from daemon.config.settings import ArtifactSettings, ClientSettings
 from daemon.model.alloc import Allocation
 from daemon.model.artifact import Artifact
 from daemon.node.artifacts.fetcher import Fetcher
-from daemon.node.config import ArtifactLimits, NodeConfig
+from daemon.node.config import NodeConfig
 from daemon.node.disk.layout import AllocLayout
 from daemon.node.disk.prepare import TaskDirs, prepare
 from daemon.node.env.interpolate import NodeFacts
@@ -71,7 +72,9 @@ class Node:
         self.data_dir = data_dir
         (data_dir / "alloc").mkdir(exist_ok=True)
         config = NodeConfig(
-            data_dir=data_dir, name="n", artifacts=ArtifactLimits(**{"allow_loopback": True, **limits})
+            data_dir=data_dir,
+            name="n",
+            client=ClientSettings(artifact=ArtifactSettings(**{"allow_loopback": True, **limits})),
         )
         self.fetcher = Fetcher(config)
 

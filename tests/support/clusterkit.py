@@ -11,6 +11,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from daemon.api.access import Caller, Role
+from daemon.config.settings import AclSettings, ServerSettings
 from daemon.consensus.log import Log
 from daemon.consensus.memory_store import MemoryStore
 from daemon.consensus.raft.messages import decode_message, encode_message
@@ -20,7 +21,7 @@ from daemon.rpc.cluster_key import derive, new_cluster_key
 from daemon.rpc.dispatch import Dispatcher
 from daemon.rpc.stream import Stream
 from daemon.server.cluster.member import MemberInfo
-from daemon.server.config import AclConfig, ClusterConfig, ServerConfig
+from daemon.server.config import ClusterConfig, ServerConfig
 from daemon.server.server import Server
 from daemon.server.variables.sealing import KEY_BYTES, WrappingKeys
 from daemon.state.commands.base import SCHEMA
@@ -43,8 +44,9 @@ class Host:
         data_dir: Path | None = None,
         level: int = SCHEMA,
         region: str = "global",
-        acl: AclConfig | None = None,
+        acl: AclSettings | None = None,
         is_http_open: bool = False,
+        authoritative_region: str = "",
         **cluster: Any,
     ) -> None:
         self.network = network
@@ -56,7 +58,8 @@ class Host:
             data_dir=data_dir,
             region=region,
             feature_level=level,
-            acl=acl or AclConfig(),
+            server=ServerSettings(authoritative_region=authoritative_region),
+            acl=acl or AclSettings(),
             is_http_open=is_http_open,
             cluster=ClusterConfig(name=name, rpc_address=name, raft_address=name, **cluster),
         )

@@ -13,6 +13,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from daemon.config.settings import ServerSettings
 from daemon.evaluation.plan_check import check_plan
 from daemon.fleet.fleet import Fleet
 from daemon.fleet.neighbours import seeing
@@ -171,7 +172,7 @@ class Cluster:
 
     def collect(self) -> None:
         """One sweep of garbage collection."""
-        for command in collectable(self.state, self.now, Ages()):
+        for command in collectable(self.state, self.now, Ages.of(ServerSettings())):
             if command is not None:
                 self.apply(command)
 

@@ -15,6 +15,7 @@ from daemon.aio.signal import Signal
 from daemon.api import catalog as api
 from daemon.api.access import Caller, Role
 from daemon.api.catalog import OPERATIONS
+from daemon.config.settings import ClientSettings
 from daemon.model.alloc import Allocation
 from daemon.model.base import decode, encode
 from daemon.model.enums import DesiredStatus, JobType
@@ -225,7 +226,8 @@ class MemoryStream:
 
 def node_config(data_dir: Path, **facts: Any) -> NodeConfig:
     facts.setdefault("max_kill_timeout_s", 5.0)
-    return NodeConfig(data_dir=data_dir, name="test-node", dev=True, **facts)
+    client = {name: facts.pop(name) for name in ClientSettings.__struct_fields__ if name in facts}
+    return NodeConfig(data_dir=data_dir, name="test-node", dev=True, client=ClientSettings(**client), **facts)
 
 
 def make_agent(

@@ -21,7 +21,7 @@ from daemon.model.resources import Resources
 from daemon.model.tasks import EventType, TaskEvent, TaskState
 from daemon.rpc.dispatch import Dispatcher
 from daemon.server.clock import Clock
-from daemon.server.config import Liveness, ServerConfig
+from daemon.server.config import ServerConfig
 from daemon.server.ports import ServerPorts
 from daemon.server.server import Server
 from tests.support.local_workers import LocalWorkers
@@ -44,7 +44,9 @@ class Kit:
         config = config or ServerConfig(data_dir=None)
         if not is_virtual():
             # made-up nodes send no heartbeats, and must not expire on a busy machine
-            config = msgspec.structs.replace(config, liveness=Liveness(grace_s=600.0))
+            config = msgspec.structs.replace(
+                config, server=msgspec.structs.replace(config.server, heartbeat_grace_s=600.0)
+            )
         self.server = Server(config, server_ports(**ports))
         self.dispatcher = Dispatcher()
         self.nodes: dict[str, Node] = {}

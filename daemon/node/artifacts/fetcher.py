@@ -70,9 +70,9 @@ class Fetcher:
     ) -> None:
         """`name_server`: where the agent answers names below `consul.`; None: it does not."""
         self._name_server = name_server
-        self._limits = config.artifacts
+        self._limits = config.client.artifact
         self._agent = f"encamp/{config.version or 'dev'}"
-        self._cache = Cache(config.data_dir / "artifacts", self._limits.cache_bytes)
+        self._cache = Cache(config.data_dir / "artifacts", self._limits.cache_size)
         self._limit = asyncio.Semaphore(_CONCURRENCY)
         #: downloads in progress, by their key in the cache.
         self._loading: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
@@ -113,9 +113,9 @@ class Fetcher:
             url=source.url,
             name=source.name or UNNAMED,
             limits=Limits(
-                download_bytes=limits.download_bytes,
-                unpacked_bytes=limits.unpacked_bytes,
-                files=limits.git_files if source.is_git else limits.files,
+                download_bytes=limits.http_max_size,
+                unpacked_bytes=limits.decompression_size_limit,
+                files=limits.git_file_count_limit if source.is_git else limits.decompression_file_count_limit,
             ),
             is_git=source.is_git,
             wants_file=artifact.mode == "file",
@@ -137,7 +137,7 @@ class Fetcher:
         )
 
     async def _run(self, order: Order, folder: Folder, progress: Progress) -> None:
-        limit_s = self._limits.git_timeout_s if order.is_git else self._limits.timeout_s
+        limit_s = self._limits.git_timeout_s if order.is_git else self._limits.http_read_timeout_s
         async with self._limit:
             try:
                 async with asyncio.timeout(limit_s):

@@ -91,7 +91,7 @@ class DiskSpace:
         """Call it after the allocations were restored, and before the node registers."""
         living = (each.placed.group for each in self._runners() if not each.done.is_set())
         self._reserved_mb = sum(group.ephemeral_disk.size_mb for group in living)
-        self._reserved_mb += self._config.reserved.disk_mb if self._reserved_mb else 0
+        self._reserved_mb += self._config.client.reserved.disk_mb if self._reserved_mb else 0
         self._highest_mb = self._stored_mb = await self._store.load_disk_capacity()
         await self._check()
 
@@ -123,7 +123,7 @@ class DiskSpace:
             node = replace(node, attributes=node.attributes | {DISK_PROBLEM: f"the disk of {where} is full"})
         config, free_mb = self._config, node.node_resources.disk_mb
         is_set = config.overrides.get("disk_total_mb") or config.overrides.get("disk_free_mb")
-        if is_set or "disk_mb" in config.plugins_may_replace:
+        if is_set or "disk_mb" in config.client.plugins_may_replace:
             return node
         total_mb = int(node.attributes.get("unique.storage.bytestotal", 0)) // MIB
         self._highest_mb = max(self._highest_mb, free_mb)

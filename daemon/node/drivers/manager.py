@@ -144,7 +144,7 @@ class DriverManager:
         able = [
             remote for name, remote in self._remotes.items() if name in wanted and self.infos[name].detected
         ]
-        await destroy_orphans(able, self._is_known, self._config.max_kill_timeout_s)
+        await destroy_orphans(able, self._is_known, self._config.client.max_kill_timeout_s)
 
     async def _make(self, kind: type[Driver], emit: Callable[[DriverEvent], None]) -> Driver:
         return kind(

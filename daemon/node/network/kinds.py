@@ -31,12 +31,12 @@ class AllNetworks:
     """
 
     def __init__(self, config: NodeConfig) -> None:
-        state, everywhere = config.state_path, not config.host_networks
-        self._bridge = Networks(config.bridge, state / "networks", everywhere=everywhere)
+        state, everywhere = config.state_path, not config.client.host_networks
+        self._bridge = Networks(Bridge.of(config.client), state / "networks", everywhere=everywhere)
         self._cni = CniNetworks(
             state / "cni-networks",
-            config_dir=Path(config.cni_config_dir),
-            path=config.cni_path,
+            config_dir=Path(config.client.cni_config_dir),
+            path=config.client.cni_path,
             everywhere=everywhere,
         )
         #: gets each network of CNI plugins, and None when it is removed. Returns its name server; "": none.

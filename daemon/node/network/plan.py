@@ -16,6 +16,7 @@ from collections.abc import Collection, Iterable, Iterator
 
 import msgspec
 
+from daemon.config.settings import ClientSettings
 from daemon.model.resources import AllocatedPort
 
 #: the interface of an allocation inside its own network.
@@ -24,18 +25,29 @@ INSIDE = "eth0"
 MARK_MAX = 250
 #: routes with a shorter prefix are default routes: a VPN splits 0.0.0.0/0 into 0.0.0.0/1 and 128.0.0.0/1.
 _SPECIFIC = 8
+_DEFAULT = ClientSettings()
 
 
 class Bridge(msgspec.Struct, frozen=True, kw_only=True):
     """The node's bridge for all its allocations."""
 
-    name: str = "encamp"
+    name: str = _DEFAULT.bridge_network_name
     #: the range of the allocations' addresses; the first one is the bridge's own.
-    subnet: str = "172.26.64.0/20"
+    subnet: str = _DEFAULT.bridge_network_subnet
     #: an allocation reaches its own mapped ports at the node's address.
-    hairpin: bool = True
+    hairpin: bool = _DEFAULT.bridge_network_hairpin_mode
     #: "": allocations have IPv4 addresses only.
     subnet_ipv6: str = ""
+
+    @classmethod
+    def of(cls, client: ClientSettings) -> Bridge:
+        """The bridge that a node's settings describe."""
+        return cls(
+            name=client.bridge_network_name,
+            subnet=client.bridge_network_subnet,
+            subnet_ipv6=client.bridge_network_subnet_ipv6,
+            hairpin=client.bridge_network_hairpin_mode,
+        )
 
     @property
     def families(self) -> tuple[str, ...]:

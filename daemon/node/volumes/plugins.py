@@ -47,9 +47,11 @@ class VolumePlugins:
     """Owned by the node's machine."""
 
     def __init__(self, config: NodeConfig) -> None:
-        self._volumes_dir = config.host_volumes_dir or config.data_dir / "host_volumes"
-        self._plugin_dir = config.host_volume_plugin_dir or config.data_dir / "host_volume_plugins"
-        self._roots = config.host_volume_roots
+        self._volumes_dir = Path(config.client.host_volumes_dir or config.data_dir / "host_volumes")
+        self._plugin_dir = Path(
+            config.client.host_volume_plugin_dir or config.data_dir / "host_volume_plugins"
+        )
+        self._roots = config.client.host_volume_roots
         self._version = config.version or "1"
         self._running = asyncio.Semaphore(_AT_ONCE)
 

@@ -7,10 +7,10 @@ from collections.abc import Awaitable, Callable
 
 from msgspec.structs import replace
 
+from daemon.config.settings import ServerSettings
 from daemon.model.acl import Link, SealedToken, Token, TokenStub, as_kind
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import NotFound
-from daemon.server.config import AclConfig
 from daemon.server.context import ServerContext
 from daemon.server.controller import Controller
 from daemon.server.variables.encrypter import Encrypter
@@ -88,13 +88,13 @@ class ExpiredTokens(Controller):
     failure = "deleting expired tokens failed and will be retried"
     retry_s = 60.0
 
-    def __init__(self, context: ServerContext, config: AclConfig) -> None:
+    def __init__(self, context: ServerContext, config: ServerSettings) -> None:
         super().__init__(context)
         self._config = config
 
     async def reconcile(self) -> float:
         """Global tokens are deleted in the authoritative region."""
-        before_ns = self._context.clock.wall_ns() - int(self._config.token_gc_threshold_s * NS_PER_S)
+        before_ns = self._context.clock.wall_ns() - int(self._config.acl_token_gc_threshold_s * NS_PER_S)
         is_replica = self._config.authoritative_region not in ("", self._context.region)
         expired = sorted(
             token.accessor_id

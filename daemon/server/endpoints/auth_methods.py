@@ -6,6 +6,7 @@ from msgspec.structs import replace
 
 from daemon.aio.threads import in_thread
 from daemon.api import catalog as api
+from daemon.config.settings import AclSettings
 from daemon.jobspec.duration import format_duration
 from daemon.model.acl import as_kind, check_name
 from daemon.model.base import NS_PER_S
@@ -14,7 +15,6 @@ from daemon.model.login import NAME_FORMAT, REDACTED, AuthMethod, AuthMethodStub
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.methods import MethodStore, redacted
 from daemon.server.auth.tokens import TokenStore
-from daemon.server.config import AclConfig
 from daemon.server.context import ServerContext
 from daemon.server.queries import blocking, page
 from daemon.state.commands import AclDelete, AuthMethodDelete, BindingRulePut
@@ -23,7 +23,7 @@ from daemon.state.commands import AclDelete, AuthMethodDelete, BindingRulePut
 class AuthMethodEndpoints:
     """Handlers about auth methods and their rules."""
 
-    def __init__(self, context: ServerContext, config: AclConfig, tokens: TokenStore) -> None:
+    def __init__(self, context: ServerContext, config: AclSettings, tokens: TokenStore) -> None:
         self._context = context
         self._config = config
         self._methods = MethodStore(context, tokens)
@@ -149,7 +149,7 @@ class AuthMethodEndpoints:
         return max(1, self._context.state.table_index("policies"))
 
 
-def _check_method(method: AuthMethod, acl: AclConfig) -> None:
+def _check_method(method: AuthMethod, acl: AclSettings) -> None:
     from daemon.server.login.bindings import check_format
     from daemon.server.login.verify import check_config
 

@@ -12,6 +12,7 @@ from collections.abc import Iterator
 
 import msgspec
 
+from daemon.config.settings import ServerSettings
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
 from daemon.model.deployment import Deployment
@@ -30,7 +31,6 @@ from daemon.state.commands import Collect
 from daemon.state.job_versions import VERSIONS_KEPT
 from daemon.state.state import State
 
-HOUR_NS = 3600 * NS_PER_S
 IDS_PER_WRITE = 7281
 JOBS_PER_WRITE = 2048
 
@@ -38,11 +38,22 @@ JOBS_PER_WRITE = 2048
 class Ages(msgspec.Struct, frozen=True, kw_only=True):
     """How old an object must be, in ns, before it may be deleted. `Ages.now()` allows everything that has ended."""
 
-    eval_ns: int = HOUR_NS
-    batch_eval_ns: int = 24 * HOUR_NS
-    job_ns: int = 4 * HOUR_NS
-    deployment_ns: int = HOUR_NS
-    node_ns: int = 24 * HOUR_NS
+    eval_ns: int
+    batch_eval_ns: int
+    job_ns: int
+    deployment_ns: int
+    node_ns: int
+
+    @classmethod
+    def of(cls, settings: ServerSettings) -> Ages:
+        """The configured thresholds."""
+        return cls(
+            eval_ns=int(settings.eval_gc_threshold_s * NS_PER_S),
+            batch_eval_ns=int(settings.batch_eval_gc_threshold_s * NS_PER_S),
+            job_ns=int(settings.job_gc_threshold_s * NS_PER_S),
+            deployment_ns=int(settings.deployment_gc_threshold_s * NS_PER_S),
+            node_ns=int(settings.node_gc_threshold_s * NS_PER_S),
+        )
 
     @classmethod
     def now(cls) -> Ages:

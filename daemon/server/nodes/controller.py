@@ -8,6 +8,7 @@ import math
 from collections.abc import Callable, Iterable, Sequence
 
 from daemon.api.nodes import Departure
+from daemon.config.settings import HEARTBEAT_MIN_S, ServerSettings
 from daemon.consensus.peer_status import PeerStatus
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import NodeStatus
@@ -15,7 +16,6 @@ from daemon.model.errors import EncampError, Unavailable
 from daemon.model.node import Node, NodeEvent
 from daemon.model.write import WriteId
 from daemon.rpc.timeouts import SILENT_S
-from daemon.server.config import Liveness
 from daemon.server.context import ServerContext
 from daemon.server.controller import Controller
 from daemon.server.nodes import evals
@@ -40,14 +40,15 @@ class HeartbeatController(Controller):
     def __init__(
         self,
         context: ServerContext,
-        liveness: Liveness,
+        settings: ServerSettings,
         holds: Callable[[Sequence[Node], int], set[str]],
         servers: Callable[[], Sequence[PeerStatus]],
     ) -> None:
         """`holds`: which of the silent nodes keep their work for now, because of a mass loss."""
         super().__init__(context)
-        self.liveness = liveness
-        self.heartbeats = Heartbeats(liveness.beat_s + liveness.grace_s, liveness.beat_s)
+        self._settings = settings
+        beat_s = max(HEARTBEAT_MIN_S, settings.min_heartbeat_ttl_s)
+        self.heartbeats = Heartbeats(beat_s + max(HEARTBEAT_MIN_S, settings.heartbeat_grace_s), beat_s)
         self.arrivals = Arrivals()
         self._holds = holds
         self._servers = servers
@@ -67,7 +68,7 @@ class HeartbeatController(Controller):
         nodes = list(state.nodes())
         self._unverified.update(node.id for node in nodes if node.modify_index <= state.restored_index)
         living = (node.id for node in nodes if node.status != NodeStatus.DOWN)
-        grace_s = max(grace_s, self.liveness.failover_s - self.heartbeats.expiry_s)
+        grace_s = max(grace_s, self._settings.failover_heartbeat_ttl_s - self.heartbeats.expiry_s)
         self.heartbeats.start(living, self._context.clock.mono_s(), grace_s)
 
     def observe(self, changes: Changes) -> None:
@@ -96,7 +97,7 @@ class HeartbeatController(Controller):
     async def begin_restart(self, node_id: str, *, is_stopping: bool) -> None:
         """Store that a node's agent restarts. On a full disk, that is repeated before the node would be marked."""
         now = self._context.clock.now_ns()
-        grace_ns = int(self.liveness.restart_grace_s * NS_PER_S) if is_stopping else 0
+        grace_ns = int(self._settings.node_restart_grace_s * NS_PER_S) if is_stopping else 0
         try:
             await self._context.propose(NodeRestart(time_ns=now, node_id=node_id, grace_ns=grace_ns))
         except Unavailable:

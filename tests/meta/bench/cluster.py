@@ -20,7 +20,7 @@ import psutil
 from daemon.agent.http_listener import HttpListener
 from daemon.api import catalog as api
 from daemon.api.access import Caller, Principal, Role
-from daemon.config.settings import AgentConfig, Ports
+from daemon.config.settings import AclSettings, AgentConfig, Ports, ServerSettings
 from daemon.consensus.sockets import RaftSockets
 from daemon.model.node import DriverInfo, Node, NodeNetwork, NodeResources
 from daemon.rpc.address import parse_address
@@ -28,7 +28,7 @@ from daemon.rpc.client import Client
 from daemon.rpc.cluster_key import derive
 from daemon.rpc.dispatch import Dispatcher
 from daemon.rpc.transport.listener import Listener
-from daemon.server.config import AclConfig, ClusterConfig, Liveness, ServerConfig
+from daemon.server.config import ClusterConfig, ServerConfig
 from daemon.server.ports import ServerPorts
 from daemon.server.server import Server
 
@@ -141,10 +141,9 @@ async def serve(seat: Seat) -> None:
         asyncio.get_running_loop().add_signal_handler(number, stop.set)
     config = ServerConfig(
         data_dir=Path(seat.directory),
-        workers=seat.workers,
         hang_s=120.0,
-        liveness=Liveness(grace_s=1e9),
-        acl=AclConfig(enabled=seat.has_acls),
+        server=ServerSettings(num_schedulers=seat.workers, heartbeat_grace_s=1e9),
+        acl=AclSettings(enabled=seat.has_acls),
         name="server" if seat.http_port else "",
         is_http_open=bool(seat.http_port),
     )

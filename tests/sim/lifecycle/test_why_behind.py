@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from daemon.cli.views.why import why as lines
+from daemon.config.settings import ServerSettings
 from daemon.model.enums import ClientStatus, DeploymentStatus
 from daemon.model.tasks import EventType
 from daemon.server.gc.rules import Ages, collectable
@@ -69,7 +70,10 @@ def test_a_revert_is_explained_for_a_day() -> None:
     def collected(hours: int) -> list[str]:
         now_ns = cluster.state.time_ns + hours * 3600 * SECOND
         return [
-            id_ for each in collectable(cluster.state, now_ns, Ages()) if each for id_ in each.deployments
+            id_
+            for each in collectable(cluster.state, now_ns, Ages.of(ServerSettings()))
+            if each
+            for id_ in each.deployments
         ]
 
     cluster = Cluster()

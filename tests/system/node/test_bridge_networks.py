@@ -26,7 +26,6 @@ from daemon.model.resources import (
 from daemon.model.service import Check, Health, Service
 from daemon.model.template import Template
 from daemon.node.network import networks, programs
-from daemon.node.network.plan import Bridge
 from plugins.java_driver.driver import JavaDriver
 from tests import ROOT
 from tests.support.engine import api
@@ -228,7 +227,7 @@ async def test_a_client_that_goes_on_over_udp_reaches_the_next_allocation_with_t
 
 @pytest.mark.parametrize("is_on", [True, False], ids=["on", "off"])
 async def test_a_task_reaches_its_own_mapped_port_only_with_hairpin_on(data_dir, is_on):
-    async with node(data_dir, bridge=Bridge(hairpin=is_on)) as (server, agent):
+    async with node(data_dir, bridge_network_hairpin_mode=is_on) as (server, agent):
         job = bridged(echo())
         alloc = server.place(job, allocated_resources=ports(job, port("http", 20001, 8080)))
         await server.status(alloc, "running")
@@ -443,7 +442,7 @@ async def test_with_a_range_of_ipv6_allocations_have_such_an_address_and_ports_a
         name="c", type="tcp", address_mode="alloc_ipv6", interval_ns=SECOND // 20, timeout_ns=SECOND
     )
     service = Service(name="six", port_label="http", address_mode="alloc_ipv6", checks=(check,))
-    async with node(data_dir, bridge=Bridge(subnet_ipv6="fd00:a1::/80")) as (server, _):
+    async with node(data_dir, bridge_network_subnet_ipv6="fd00:a1::/80") as (server, _):
         job = bridged(
             script("t", "exec busybox nc -ll -p 8080 -e sh -c 'head -c 1 >&2; echo six'"), services=(service,)
         )

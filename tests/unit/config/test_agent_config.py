@@ -16,9 +16,8 @@ from daemon.agent.roles import server_config
 from daemon.config.load import ConfigErrors, load_config
 from daemon.config.nomad_keys import SUPPORT
 from daemon.config.ranges import parse_ranges
-from daemon.config.settings import AgentConfig, HostNetwork, HostVolume, Reserved, Settings
+from daemon.config.settings import AgentConfig, HostNetworkSettings, HostVolumeSettings, Reserved, Settings
 from daemon.config.tables import AGENT, CLIENT
-from daemon.server.config import Liveness
 from tests import ROOT
 
 MINIMAL = 'data_dir = "/var/lib/x"\nserver { enabled = true }\n'
@@ -277,13 +276,12 @@ def test_defaults_outside_dev(tmp_path: Path) -> None:
     assert not config.client.enabled
 
 
-def test_the_heartbeat_settings_reach_the_server_with_a_lower_limit(tmp_path: Path) -> None:
-    liveness = server_config(load(FULL, tmp_path=tmp_path), tmp_path).liveness
-    assert liveness == Liveness(beat_s=10, grace_s=20, failover_s=300, restart_grace_s=180)
-    assert server_config(AgentConfig(), tmp_path).liveness == Liveness()
-    hasty = load(FULL.replace('= "20s"', '= "0s"'), tmp_path=tmp_path)
-    assert server_config(hasty, tmp_path).liveness.grace_s == 1 and "heartbeat_grace is raised" in str(
-        hasty.warnings
+def test_the_heartbeat_settings_reach_the_server_and_too_low_ones_cause_a_warning(tmp_path: Path) -> None:
+    server = server_config(load(FULL, tmp_path=tmp_path), tmp_path).server
+    assert (server.min_heartbeat_ttl_s, server.heartbeat_grace_s) == (10, 20)
+    assert (server.failover_heartbeat_ttl_s, server.node_restart_grace_s) == (300, 180)
+    assert "heartbeat_grace is raised" in str(
+        load(FULL.replace('= "20s"', '= "0s"'), tmp_path=tmp_path).warnings
     )
 
 
@@ -306,9 +304,9 @@ def test_every_setting_is_read(tmp_path: Path) -> None:
     assert config.client.reserved == Reserved(
         cpu=500, memory_mb=256, disk_mb=1024, ports=(22, 80, 81, 82), cores=(0, 1)
     )
-    assert config.client.host_volumes == {"data": HostVolume(path="/srv/data", read_only=True)}
+    assert config.client.host_volumes == {"data": HostVolumeSettings(path="/srv/data", read_only=True)}
     assert config.client.host_networks == {
-        "public": HostNetwork(cidr="203.0.113.0/24", interface="eth1", reserved_ports=(22, 80, 81))
+        "public": HostNetworkSettings(cidr="203.0.113.0/24", interface="eth1", reserved_ports=(22, 80, 81))
     }
     assert config.client.meta == {"rack": "r1", "unique.id": "7"}
     assert config.log.rotate_duration_s == 12 * 3600

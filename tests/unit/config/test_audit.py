@@ -16,7 +16,7 @@ def test_the_settings_reach_the_server(tmp_path):
     config = load(
         tmp_path, "acl { enabled = true }\naudit { enabled = true }", 'oidc_issuer = "https://e.test/x"'
     )
-    assert config.acl.enabled and config.oidc_issuer == "https://e.test/x"
+    assert config.acl.enabled and config.server.oidc_issuer == "https://e.test/x"
     assert config.audit == AuditSettings(enabled=True, path=f"{tmp_path}/audit/audit.log")
     text = """audit {
       sink "file" {

@@ -60,7 +60,9 @@ def test_older_forms_set_what_they_set_in_nomad(load, tmp_path):
         plugin "nomad-driver-podman" {}""")
     docker = {"volumes": {"enabled": False}, "gc": {"image": False}}
     assert config.plugins == {"raw_exec": {"enabled": True}, "docker": docker, "podman": {}}
-    assert config.client.servers == ("127.0.0.2",) and node_config(config, tmp_path).disable_remote_exec
+    assert (
+        config.client.servers == ("127.0.0.2",) and node_config(config, tmp_path).client.disable_remote_exec
+    )
 
 
 def test_validate_prints_warnings_and_errors_and_starts_nothing(tmp_path, capsys):

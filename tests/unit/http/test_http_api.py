@@ -27,8 +27,7 @@ from daemon.agent.metrics import gather
 from daemon.api import catalog as api
 from daemon.cli import connect
 from daemon.cli.commands.operator_api import _of_agent
-from daemon.config.settings import AgentConfig, HttpSettings, Ports
-from daemon.config.telemetry import TelemetrySettings
+from daemon.config.settings import AgentConfig, HttpSettings, Ports, TelemetrySettings
 from daemon.http.connections import Connection, Limits
 from daemon.model.errors import PermissionDenied
 from daemon.model.service import Health, Service

@@ -11,13 +11,13 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from daemon.config.settings import ClientSettings
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.errors import Unavailable
 from daemon.model.policies import SECOND, DisconnectStrategy, RestartPolicy
 from daemon.model.tasks import EventType
 from daemon.node.client_stop import passed_s
-from daemon.node.config import GcLimits
 from daemon.node.gc import DiskUse, Ended, collectable, reason
 from daemon.node.runner import task_runner
 from daemon.node.runner.alloc_runner import AllocRunner
@@ -100,23 +100,23 @@ def test_the_oldest_go_first_and_the_last_failed_of_each_group_stay():
         ended("other", 0, failed=True, group="h"),
         ended("ok5", 5),
     ]
-    going, kept = collectable(found, GcLimits(keep_failed=2))
+    going, kept = collectable(found, ClientSettings())
     assert [one.alloc_id for one in going] == ["f1", "ok2", "ok5"]
     assert [one.alloc_id for one in kept] == ["other", "f3", "f4"]
-    assert len(collectable(found, GcLimits(keep_failed=0))[0]) == 6
 
 
 def test_failed_ones_of_many_groups_leave_room_for_others():
     found = [ended(f"f{at}", at, failed=True, group=str(at)) for at in range(10)]
-    going, kept = collectable(found, GcLimits(allocs_max=6))
+    going, kept = collectable(found, ClientSettings(gc_max_allocs=6))
     assert [one.alloc_id for one in kept] == ["f7", "f8", "f9"]
     assert len(going) == 7
 
 
 async def test_launches_of_one_job_are_one_group_and_a_full_disk_spares_none(data_dir, monkeypatch):
     server = Server()
-    limits = GcLimits(allocs_max=10, keep_failed=1, disk_usage_percent=100, inode_usage_percent=100)
-    async with running(data_dir, server, gc=limits) as agent:
+    monkeypatch.setattr("daemon.node.gc.KEEP_FAILED", 1)
+    limits = {"gc_max_allocs": 10, "gc_disk_usage_threshold": 100, "gc_inode_usage_threshold": 100}
+    async with running(data_dir, server, **limits) as agent:
         for number in range(3):
             task = make_task(config={"exit_code": 1}, restart_policy=RestartPolicy(attempts=0))
             job = make_job(task, type=JobType.BATCH, job_id=f"backup/periodic-{number}")
@@ -141,14 +141,15 @@ async def test_launches_of_one_job_are_one_group_and_a_full_disk_spares_none(dat
     ],
 )
 def test_reasons_to_collect(use, allocs, words):
-    found = reason(use, allocs, GcLimits())
+    found = reason(use, allocs, ClientSettings())
     assert words in found and bool(words) == bool(found)
 
 
-async def test_ended_allocations_are_collected_but_the_last_failed_are_kept(data_dir):
+async def test_ended_allocations_are_collected_but_the_last_failed_are_kept(data_dir, monkeypatch):
     server = Server()
-    limits = GcLimits(allocs_max=3, keep_failed=1, disk_usage_percent=100, inode_usage_percent=100)
-    async with running(data_dir, server, gc=limits) as agent:
+    monkeypatch.setattr("daemon.node.gc.KEEP_FAILED", 1)
+    limits = {"gc_max_allocs": 3, "gc_disk_usage_threshold": 100, "gc_inode_usage_threshold": 100}
+    async with running(data_dir, server, **limits) as agent:
         none = RestartPolicy(attempts=0)
         bad = make_job(
             make_task(config={"exit_code": 1}, restart_policy=none), type=JobType.BATCH, job_id="bad"

@@ -11,11 +11,11 @@ import msgspec
 import pytest
 
 from daemon.api import catalog as api
+from daemon.config.settings import ServerSettings, SnapshotSettings
 from daemon.consensus.snapshot_file import read_file
 from daemon.model.base import decode, encode
 from daemon.model.errors import EncampError, InvalidInput, Unavailable
 from daemon.server.backups import due_in_s, name_of, newest_index, superfluous
-from daemon.server.config import BackupConfig
 from daemon.server.variables.sealing import KEY_BYTES, WrappingKeys
 from daemon.state.commands.base import SCHEMA
 from daemon.state.commands.cluster import RestorePart
@@ -249,8 +249,8 @@ def test_which_backups_are_due_and_which_may_go() -> None:
 
 async def test_backups_come_by_themselves(network: Network, tmp_path: Path) -> None:
     host = await network.host("a", bootstrap_expect=1)
-    config = BackupConfig(directory=tmp_path / "backups", interval_s=1.0, retain=2)
-    await host.restart(backups=config)
+    config = SnapshotSettings(directory=tmp_path / "backups", interval_s=1.0, retain=2)
+    await host.restart(server=ServerSettings(snapshot=config))
     await network.leader()
     await run_job(host, "one")
 
@@ -274,8 +274,8 @@ async def test_a_server_that_has_not_read_its_log_writes_no_backup(network: Netw
     alone, *others = hosts
     for host in others:
         host.is_cut = True
-    config = BackupConfig(directory=tmp_path / "backups", interval_s=0.1, retain=2)
-    await alone.restart(backups=config)
+    config = SnapshotSettings(directory=tmp_path / "backups", interval_s=0.1, retain=2)
+    await alone.restart(server=ServerSettings(snapshot=config))
     with pytest.raises(Unavailable, match="has no state yet"):
         await save(alone, allow_stale=True)
     assert not config.directory.exists()

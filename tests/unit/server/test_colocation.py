@@ -6,10 +6,11 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
+from daemon.config.settings import ServerSettings
 from daemon.model.levels import ATTRIBUTE, LEVEL
 from daemon.model.policies import Constraint
 from daemon.model.resources import Resources
-from daemon.server.config import Liveness, ServerConfig
+from daemon.server.config import ServerConfig
 from tests.support.serverkit import Kit, make_job
 
 #: virtual seconds in which the leader does all that follows from one change.
@@ -19,7 +20,7 @@ REST_S = 5
 @pytest.fixture
 async def kit():
     """Three nodes with 4,000 MHz each."""
-    kit = await Kit(ServerConfig(data_dir=None, liveness=Liveness(grace_s=3600.0))).start()
+    kit = await Kit(ServerConfig(data_dir=None, server=ServerSettings(heartbeat_grace_s=3600.0))).start()
     for name in ("n1", "n2", "n3"):
         await kit.node(name, attributes={ATTRIBUTE: str(LEVEL)}, meta={"name": name})
     yield kit

@@ -8,13 +8,14 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
+from daemon.config.settings import ServerSettings
 from daemon.jobspec.parse import parse_job
 from daemon.model.dependency import Dependency
 from daemon.model.enums import ClientStatus, DeploymentStatus, JobStatus, JobType
 from daemon.model.errors import InvalidInput
 from daemon.model.levels import ATTRIBUTE, LEVEL
 from daemon.model.policies import SECOND, ReschedulePolicy, UpdateStrategy
-from daemon.server.config import Liveness, ServerConfig
+from daemon.server.config import ServerConfig
 from tests.support.serverkit import Kit, make_job
 
 #: virtual seconds in which the leader does all that follows from one change.
@@ -50,7 +51,7 @@ class Site(Kit):
 
 @pytest.fixture
 async def site():
-    site = await Site(ServerConfig(data_dir=None, liveness=Liveness(grace_s=1e7))).start()
+    site = await Site(ServerConfig(data_dir=None, server=ServerSettings(heartbeat_grace_s=1e7))).start()
     site.machine = await site.node(attributes={ATTRIBUTE: str(LEVEL)})
     yield site
     await site.close()

@@ -12,6 +12,7 @@ import msgspec
 import pytest
 
 from daemon.api import catalog as api
+from daemon.config.settings import ServerSettings
 from daemon.evaluation.blocked import BlockedEvals
 from daemon.evaluation.messages import Work
 from daemon.evaluation.pool import WorkerHandle
@@ -315,7 +316,7 @@ async def test_small_evaluations_travel_together_and_after_a_death_apart(real_ki
 
 
 async def test_workers_in_each_others_way_are_told_to_keep_apart() -> None:
-    kit = await Kit(ServerConfig(data_dir=None, workers=2)).start()
+    kit = await Kit(ServerConfig(data_dir=None, server=ServerSettings(num_schedulers=2))).start()
     try:
         await kit.node()
         service = kit.server.leader.evaluation

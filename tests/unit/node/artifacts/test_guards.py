@@ -36,7 +36,13 @@ def web():
 
 @pytest.fixture
 def place(tmp_path):
-    with a_node(tmp_path, download_bytes=MB, unpacked_bytes=MB, files=20, git_files=20) as node:
+    with a_node(
+        tmp_path,
+        http_max_size=MB,
+        decompression_size_limit=MB,
+        decompression_file_count_limit=20,
+        git_file_count_limit=20,
+    ) as node:
         yield node.place()
 
 
@@ -175,7 +181,7 @@ async def test_a_server_that_stalls_is_given_up_and_its_process_ends(tmp_path, w
         handler.server.over.wait(60)
 
     web.pages["/slow"] = stall
-    with a_node(tmp_path, timeout_s=1.0) as node:
+    with a_node(tmp_path, http_read_timeout_s=1.0) as node:
         told = await trouble(node.place(), f"{web.url}/slow")
     assert (
         told == "slow was not downloaded: it took longer than 1 s (artifact.http_read_timeout of the agent)"

@@ -9,10 +9,10 @@ import pytest
 from daemon.agent.relay import relay_to
 from daemon.api import catalog as api
 from daemon.api.access import Caller, Role
+from daemon.config.settings import AclSettings
 from daemon.model.base import encode
 from daemon.model.errors import NotFound, PermissionDenied
 from daemon.rpc.dispatch import Dispatcher
-from daemon.server.config import AclConfig
 from tests.support.aclkit import add_node, everything_in, new_token, populate, request_about, token_for
 from tests.support.clusterkit import MemoryConnection, Network, until
 from tests.support.requests import least_answer
@@ -107,7 +107,7 @@ OF_NODES = """Node.IssueCertificate Node.ReadCatalog
     Alloc.GetAllocs Node.FetchDisk Node.GetClientAllocs Node.ReadSources Node.Register Node.ReportVolume
     Node.SignIdentities Node.TakeTurn Node.UpdateAlloc Node.UpdateStatus
     Node.SignMesh Node.WatchMesh Node.CSIVolume Node.ReportCSI""".split()
-ACL = AclConfig(enabled=True, authoritative_region="global", token_min_expiration_ttl_s=1)
+ACL = AclSettings(enabled=True, token_min_expiration_ttl_s=1)
 
 
 def rules_for(least):
@@ -166,9 +166,16 @@ def node_agent(network, name, server=None):
 async def cluster():
     network = Network()
     for name in "abc":
-        await network.in_region(name, "global", acl=ACL, retry_join=tuple("abc"), bootstrap_expect=3)
+        await network.in_region(
+            name,
+            "global",
+            acl=ACL,
+            authoritative_region="global",
+            retry_join=tuple("abc"),
+            bootstrap_expect=3,
+        )
     leader = await network.leader()
-    west = await network.in_region("w", "west", acl=ACL)
+    west = await network.in_region("w", "west", acl=ACL, authoritative_region="global")
     await until("two regions", lambda: west.leads and len(leader.log.state.servers()) == 3)
     node = node_agent(network, "node")
     for host in (leader, west):

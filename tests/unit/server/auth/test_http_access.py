@@ -6,9 +6,9 @@ import pytest
 
 from daemon.api import catalog as api
 from daemon.api.access import Caller, Capable, Entry, Principal, Role
+from daemon.config.settings import AclSettings
 from daemon.model.errors import NotFound, PermissionDenied
 from daemon.model.template import Identity
-from daemon.server.config import AclConfig
 from tests.support.aclkit import add_node, ask, populate, request_about, token_for
 from tests.support.clusterkit import MemoryConnection, Network, until
 from tests.support.serverkit import make_job
@@ -16,7 +16,7 @@ from tests.unit.server.auth.test_every_operation import answer_without_effect, n
 
 HTTP = Caller(Role.HTTP)
 BASIC, FULL, TASK = ({"on_behalf_of": Principal(Role.HTTP, entry=each)} for each in Entry)
-STATES = {"basic": {}, "open": {"is_http_open": True}, "acl": {"acl": AclConfig(enabled=True)}}
+STATES = {"basic": {}, "open": {"is_http_open": True}, "acl": {"acl": AclSettings(enabled=True)}}
 
 
 @pytest.fixture

@@ -5,10 +5,10 @@ import asyncio
 import pytest
 
 from daemon.api import catalog as api
+from daemon.config.settings import AclSettings
 from daemon.model.errors import Conflict, PermissionDenied, Unavailable
 from daemon.model.scopes import Namespace
 from daemon.server.auth.replication import WAIT_S
-from daemon.server.config import AclConfig
 from daemon.state.commands import NamespaceDelete, NamespaceUpsert
 from tests.support.aclkit import add_node, ask, everything_in, new_token, populate, put_policy, token_for
 from tests.support.clusterkit import Network, until
@@ -25,7 +25,7 @@ async def network():
 
 async def regions(network, first="home", second="home"):
     hosts = [
-        await network.in_region(name, name, acl=AclConfig(enabled=True, authoritative_region=authoritative))
+        await network.in_region(name, name, acl=AclSettings(enabled=True), authoritative_region=authoritative)
         for name, authoritative in (("home", first), ("west", second))
     ]
     await until("two leaders", lambda: all(host.leads and host.log.state.feature_level > 1 for host in hosts))
@@ -111,7 +111,7 @@ async def test_an_authoritative_region_that_was_founded_again_deletes_nothing(
     await until("the copy", lambda: west.log.state.scopes.namespace("shop"))
     backup = await save(home)
     await home.server.close()
-    home = await network.in_region("home", "home", acl=home.config.acl)
+    home = await network.in_region("home", "home", acl=home.config.acl, authoritative_region="home")
     if restarts:
         await west.restart()
         network.join(west)

@@ -6,9 +6,9 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
+from daemon.config.settings import ServerSettings
 from daemon.model.enums import ClientStatus, EvalStatus
 from daemon.model.resources import Resources
-from daemon.server.config import AclConfig
 from daemon.state.state import State
 from tests.support.clusterkit import Gossip, Network, until
 from tests.support.quotakit import attach, counted_usage, put_quota, quota, stored_usage
@@ -104,7 +104,7 @@ async def test_two_jobs_race_for_the_last_of_a_quota_while_the_leader_changes(ne
 
 async def test_each_region_enforces_its_own_limit_of_a_shared_quota(network):
     home, west = [await network.host(name, region=name) for name in ("global", "west")]
-    await west.restart(acl=AclConfig(authoritative_region="global"))
+    await west.restart(server=ServerSettings(authoritative_region="global"))
     for host in (home, west):
         host.server.regions._wan = Gossip(network, host)
     await until("two leaders", lambda: home.leads and west.leads)

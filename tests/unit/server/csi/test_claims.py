@@ -8,13 +8,13 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
+from daemon.config.settings import ServerSettings
 from daemon.model.csi import CALL_LEASE_S, CSI_MODES, CallResult, CSISecrets
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied
 from daemon.model.job import CSIPluginConfig
 from daemon.model.node import HostVolume
 from daemon.model.volume import MKDIR, USUAL_CAPABILITIES, DynamicVolume
-from daemon.server.config import Liveness
 from daemon.state.commands import PlanApply, VolumesPut
 from tests.support.aclkit import WITH_ACLS, ask, token_for
 from tests.support.claimkit import (
@@ -35,7 +35,7 @@ STATIC = {"host_volumes": {"data": HostVolume(name="data", path="/srv")}}
 
 @pytest.fixture
 async def kit():
-    kit = await Kit(replace(WITH_ACLS, liveness=Liveness(grace_s=3600.0))).start()
+    kit = await Kit(replace(WITH_ACLS, server=ServerSettings(heartbeat_grace_s=3600.0))).start()
     yield kit
     await kit.close()
 

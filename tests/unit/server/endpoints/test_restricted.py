@@ -6,6 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
+from daemon.config.settings import ServerSettings
 from daemon.model.enums import JobType
 from daemon.model.errors import InvalidInput
 from daemon.model.policies import ParameterizedConfig
@@ -21,7 +22,7 @@ from tests.support.serverkit import Kit, make_job
 
 @pytest.fixture
 async def kit():
-    kit = await Kit(ServerConfig(data_dir=None, job_max_priority=90)).start()
+    kit = await Kit(ServerConfig(data_dir=None, server=ServerSettings(job_max_priority=90))).start()
     await restrict(kit)
     yield kit
     await kit.close()

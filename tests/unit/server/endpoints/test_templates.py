@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.api.templates import NODE_SOURCES, SourceKind, SourcesRequest, Want
+from daemon.config.settings import ServerSettings
 from daemon.model.enums import ClientStatus
 from daemon.model.errors import InvalidInput, PermissionDenied
 from daemon.model.levels import ATTRIBUTE, LEVEL
@@ -150,7 +151,7 @@ async def test_plan_and_run_name_the_variables_that_a_job_may_not_read(kit):
 
 
 async def test_a_setting_lets_jobs_read_all_variables_of_their_namespace_with_a_warning():
-    kit = await Kit(ServerConfig(data_dir=None, jobs_read_all_variables=True)).start()
+    kit = await Kit(ServerConfig(data_dir=None, server=ServerSettings(jobs_read_all_variables=True))).start()
     try:
         node, alloc = await runs(kit)
         await put(kit, "app/db")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from daemon.config.settings import ServerSettings
 from daemon.model.base import NS_PER_S
 from daemon.model.enums import ClientStatus, DesiredStatus, EvalStatus, JobStatus, JobType
 from daemon.model.policies import PeriodicConfig
@@ -17,7 +18,7 @@ START = 100 * HOUR
 
 def collect(world: World, after_h: float) -> None:
     """Collect as the leader would so many hours later."""
-    for command in collectable(world.state, START + int(after_h * HOUR), Ages()):
+    for command in collectable(world.state, START + int(after_h * HOUR), Ages.of(ServerSettings())):
         if command is not None:
             world.apply(command)
 
@@ -147,6 +148,6 @@ def test_others_have_their_turn_while_much_is_looked_at() -> None:
     world = World()
     for n in range(1200):
         world.apply(c.EvalsUpsert(time_ns=START, evaluations=(done(n + 100, f"job-{n}"),)))
-    steps = list(collectable(world.state, START + 2 * HOUR, Ages()))
+    steps = list(collectable(world.state, START + 2 * HOUR, Ages.of(ServerSettings())))
     assert steps.count(None) == 2
     assert sum(len(step.evals) for step in steps if step is not None) == 1200

@@ -13,13 +13,13 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
+from daemon.config.settings import ServerSettings
 from daemon.http.exchange import own_fields
 from daemon.http.route import PARAMETER
 from daemon.http.routes import all_routes
 from daemon.model.login import BindingRule
 from daemon.model.server import ServerHealth
 from daemon.nomad_json.write import to_nomad
-from daemon.server.config import Liveness
 from tests.support.aclkit import WITH_ACLS, add_node, populate, token_for
 from tests.support.httpkit import HttpKit
 from tests.support.requests import least_answer, least_request
@@ -116,7 +116,7 @@ class Recorder:
 
 @pytest.fixture
 async def site():
-    kit = await Kit(replace(WITH_ACLS, liveness=Liveness(grace_s=10**6))).start()
+    kit = await Kit(replace(WITH_ACLS, server=ServerSettings(heartbeat_grace_s=10**6))).start()
     node = await add_node(kit)
     await add_node(kit, "n2")
     for name in ("b", "a"):

@@ -8,10 +8,10 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
+from daemon.config.settings import AclSettings, ServerSettings
 from daemon.model.acl import AclRole, Link
 from daemon.model.base import encode
 from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied, Unavailable
-from daemon.server.config import AclConfig
 from daemon.server.endpoints.login import AT_ONCE
 from daemon.server.login import oidc, providers
 from daemon.server.variables.tokens import new_signing_key
@@ -242,7 +242,9 @@ async def test_a_global_token_comes_from_the_authoritative_region(idp):
     try:
         for region in ("global", "west"):
             host = await network.host(region, region=region)
-            await host.restart(acl=AclConfig(enabled=True, authoritative_region="global"))
+            await host.restart(
+                acl=AclSettings(enabled=True), server=ServerSettings(authoritative_region="global")
+            )
             host.server.regions._wan = Gossip(network, host)
         main, west = network.hosts.values()
         await until(

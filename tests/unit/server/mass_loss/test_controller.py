@@ -9,12 +9,13 @@ from pathlib import Path
 import pytest
 
 from daemon.api import catalog as api
+from daemon.config.settings import ServerSettings
 from daemon.model.enums import ClientStatus, JobType, NodeStatus
 from daemon.model.errors import InvalidInput, Unavailable
 from daemon.model.node import Node
 from daemon.model.policies import Constraint
 from daemon.model.scheduler_config import SchedulerConfig
-from daemon.server.config import Liveness, ServerConfig
+from daemon.server.config import ServerConfig
 from daemon.state.state import State
 from tests.support.launchkit import Time
 from tests.support.serverkit import Kit, make_job
@@ -33,7 +34,7 @@ class Rack:
 
     async def start(self) -> Kit:
         # heartbeats are not sent here: the tests say who is silent
-        config = ServerConfig(data_dir=self._data_dir, liveness=Liveness(grace_s=1e9))
+        config = ServerConfig(data_dir=self._data_dir, server=ServerSettings(heartbeat_grace_s=1e9))
         self.kit = Kit(config, clock=self.time.clock())
         return await self.kit.start()
 

@@ -7,6 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
+from daemon.config.settings import AclSettings
 from daemon.jobspec.render import render_diff
 from daemon.jobspec.validate import validate_job
 from daemon.model.defaults import canonicalize
@@ -15,7 +16,6 @@ from daemon.model.multiregion import Multiregion, MultiregionRegion, Multiregion
 from daemon.model.policies import UpdateStrategy
 from daemon.model.write import WriteId
 from daemon.server.auth.replication import WAIT_S
-from daemon.server.config import AclConfig
 from daemon.server.multiregion.controller import POLL_S
 from tests.support.aclkit import add_node, ask, everything_in, new_token, token_for
 from tests.support.clusterkit import Network, until
@@ -98,9 +98,12 @@ class Regions:
 @pytest.fixture
 async def regions(request):
     network = Network()
-    acl = AclConfig(enabled=True, authoritative_region="a") if getattr(request, "param", "") else None
+    with_acls = {"acl": AclSettings(enabled=True), "authoritative_region": "a"}
     try:
-        hosts = [await network.in_region(name, name, acl=acl) for name in NAMES]
+        hosts = [
+            await network.in_region(name, name, **with_acls if getattr(request, "param", "") else {})
+            for name in NAMES
+        ]
         await until("leaders", lambda: all(host.leads and host.log.state.feature_level > 1 for host in hosts))
         nodes = [await add_node(host) for host in hosts]
 

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.api.nodes import STARTING, STOPPING
+from daemon.config.settings import ServerSettings
 from daemon.consensus.logstore import StoreFull
 from daemon.model.enums import ClientStatus, JobType, NodeStatus
 from daemon.model.errors import Unavailable
@@ -16,7 +17,7 @@ from daemon.model.node import DriverInfo
 from daemon.model.plan import AllocStop
 from daemon.model.policies import SECOND, Constraint, DisconnectStrategy
 from daemon.rpc.timeouts import BEAT_S, START_MAX_S
-from daemon.server.config import Liveness, ServerConfig
+from daemon.server.config import ServerConfig
 from daemon.server.nodes.controller import INTERVAL_S
 from daemon.state.commands import PlanApply
 from tests.support.quotakit import attach, put_quota
@@ -112,21 +113,22 @@ async def test_a_stopped_agent_keeps_its_work_and_gets_no_more(site):
 
 
 @pytest.mark.parametrize(
-    ("liveness", "status", "expected_s"),
+    ("settings", "status", "expected_s"),
     [
-        (Liveness(), "ready", 10),
-        (Liveness(), STARTING, 10),
-        (Liveness(), STOPPING, 90),
-        (Liveness(restart_grace_s=30), STOPPING, 30),
-        (Liveness(restart_grace_s=0), STOPPING, 10),
-        (Liveness(grace_s=60), "ready", 63),
-        (Liveness(beat_s=20), "ready", 27),
+        (ServerSettings(), "ready", 10),
+        (ServerSettings(), STARTING, 10),
+        (ServerSettings(), STOPPING, 90),
+        (ServerSettings(node_restart_grace_s=30), STOPPING, 30),
+        (ServerSettings(node_restart_grace_s=0), STOPPING, 10),
+        (ServerSettings(heartbeat_grace_s=60), "ready", 63),
+        (ServerSettings(min_heartbeat_ttl_s=20), "ready", 27),
+        (ServerSettings(heartbeat_grace_s=0), "ready", 4),
     ],
 )
-async def test_how_long_a_node_may_be_silent(liveness, status, expected_s):
-    site = await Site(ServerConfig(data_dir=None, liveness=liveness)).begin()
+async def test_how_long_a_node_may_be_silent(settings, status, expected_s):
+    site = await Site(ServerConfig(data_dir=None, server=settings)).begin()
     try:
-        assert (await site.beat(site.first)).heartbeat_ttl_ns == liveness.beat_s * SECOND
+        assert (await site.beat(site.first)).heartbeat_ttl_ns == settings.min_heartbeat_ttl_s * SECOND
         await site.says(status)
         assert expected_s <= await site.seconds_until_down() <= expected_s + 1
     finally:
@@ -134,7 +136,7 @@ async def test_how_long_a_node_may_be_silent(liveness, status, expected_s):
 
 
 async def test_a_new_leader_waits_for_a_restart_and_for_the_failover_time():
-    site = await Site(ServerConfig(data_dir=None, liveness=Liveness(failover_s=40))).begin()
+    site = await Site(ServerConfig(data_dir=None, server=ServerSettings(failover_heartbeat_ttl_s=40))).begin()
     try:
         for status, expected_s in ((STOPPING, 90), ("ready", 40)):
             await site.returns()

@@ -13,6 +13,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
+from daemon.config.settings import AclSettings
 from daemon.model.acl import Policy, Workload
 from daemon.model.enums import JobType
 from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
@@ -21,7 +22,7 @@ from daemon.model.policies import ParameterizedConfig
 from daemon.model.scopes import Namespace
 from daemon.model.template import Identity, Template
 from daemon.model.vault import DefaultIdentity, Vault, VaultSettings, covers
-from daemon.server.config import AclConfig, ServerConfig
+from daemon.server.config import ServerConfig
 from tests.support.serverkit import Kit, make_job, make_node
 
 KEY = (
@@ -42,7 +43,7 @@ async def started(**config):
 
 @pytest.fixture
 async def kit():
-    kit = await started(acl=AclConfig(enabled=True))
+    kit = await started(acl=AclSettings(enabled=True))
     yield kit
     await kit.close()
 

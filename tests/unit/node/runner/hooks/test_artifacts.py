@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from daemon.config.settings import ArtifactSettings
 from daemon.model.artifact import Artifact
 from daemon.model.policies import SECOND, RestartPolicy
 from daemon.model.template import Template
-from daemon.node.config import ArtifactLimits
 from tests.support.nodekit import Server, make_job, make_task, running, until
 from tests.support.webkit import Answer, Web, serving
 
@@ -27,7 +27,7 @@ async def test_a_server_that_fails_once_costs_one_restart_and_its_delay(tmp_path
     answers = [Answer(b"", 500), Answer(b"good")]
     web.pages["/flaky"] = lambda _: answers.pop(0)
     server = Server()
-    async with running(tmp_path, server, artifacts=ArtifactLimits(allow_loopback=True)) as agent:
+    async with running(tmp_path, server, artifact=ArtifactSettings(allow_loopback=True)) as agent:
         alloc = server.place(make_job(make_task(artifacts=(Artifact(source=f"{web.url}/flaky"),))))
         found = await server.status(alloc, "running")
         assert (agent.config.alloc_path / alloc / "web/local/flaky").read_text() == "good"
@@ -41,7 +41,7 @@ async def test_a_server_that_fails_once_costs_one_restart_and_its_delay(tmp_path
 async def test_a_task_without_its_artifact_fails_as_its_restart_policy_says(tmp_path, web):
     never = RestartPolicy(attempts=0, interval_ns=SECOND, delay_ns=0, mode="fail")
     server = Server()
-    async with running(tmp_path, server, artifacts=ArtifactLimits(allow_loopback=True)):
+    async with running(tmp_path, server, artifact=ArtifactSettings(allow_loopback=True)):
         job = make_job(make_task(artifacts=(Artifact(source=f"{web.url}/nosuch"),)), restart_policy=never)
         alloc = server.place(job)
         await server.status(alloc, "failed")
@@ -54,7 +54,7 @@ async def test_a_template_renders_from_an_artifact_and_a_restart_downloads_nothi
     server = Server()
     template = Template(source="local/app.tpl", destination="local/app.conf", change_mode="noop")
     task = make_task(artifacts=(Artifact(source=f"{web.url}/app.tpl"),), templates=(template,))
-    async with running(tmp_path, server, artifacts=ArtifactLimits(allow_loopback=True)) as agent:
+    async with running(tmp_path, server, artifact=ArtifactSettings(allow_loopback=True)) as agent:
         alloc = server.place(make_job(task))
         await server.status(alloc, "running")
         assert (agent.config.alloc_path / alloc / "web/local/app.conf").read_text() == "job"
@@ -78,7 +78,7 @@ async def test_a_long_download_tells_how_far_it_is_and_ends_when_the_task_is_sto
 
     web.pages["/slow"] = slow
     server = Server()
-    async with running(tmp_path, server, artifacts=ArtifactLimits(allow_loopback=True)) as agent:
+    async with running(tmp_path, server, artifact=ArtifactSettings(allow_loopback=True)) as agent:
         alloc = server.place(make_job(make_task(artifacts=(Artifact(source=f"{web.url}/slow"),))))
         await until(lambda: any("of 4 MB" in each for each in events(server, alloc, "Downloading Artifacts")))
         server.stop(alloc)
@@ -96,5 +96,5 @@ async def test_a_downloaded_file_or_a_template_runs_as_the_command(tmp_path, web
         templates=(Template(source="local/tool", destination="local/script"),),
     )
     server = Server()
-    async with running(tmp_path, server, raw_exec=True, artifacts=ArtifactLimits(allow_loopback=True)):
+    async with running(tmp_path, server, raw_exec=True, artifact=ArtifactSettings(allow_loopback=True)):
         await server.status(server.place(make_job(task)), "running")

@@ -5,12 +5,12 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
+from daemon.config.settings import ArtifactSettings
 from daemon.jobspec.validate import validate_job
 from daemon.model.artifact import Artifact
 from daemon.model.job import DispatchPayload, VolumeMount
 from daemon.model.payload import pack_payload
 from daemon.model.template import Identity, Template
-from daemon.node.config import ArtifactLimits
 from daemon.node.disk.layout import AllocLayout
 from daemon.node.templates.files import parts_of
 from plugins.exec_driver.etc import LIVE
@@ -23,7 +23,7 @@ from tests.support.webkit import Web, serving
 async def test_the_payload_comes_first_then_artifacts_then_templates(tmp_path):
     server = sources()
     with serving(Web({"/a": b"artifact", "/in": b"replaced"})) as web:
-        async with running(tmp_path, server, artifacts=ArtifactLimits(allow_loopback=True)) as agent:
+        async with running(tmp_path, server, artifact=ArtifactSettings(allow_loopback=True)) as agent:
             for name, expected in (("a", "payload"), ("in", "replaced")):
                 task = make_task(
                     dispatch_payload=DispatchPayload(file="in"),
