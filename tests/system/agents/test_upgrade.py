@@ -159,9 +159,12 @@ def test_one_by_one(upgrade: Upgrade) -> None:
             return upgrade.submit(name, "server1", new, count=2, **job).returncode == 0
 
         wait_for(f"{name} to be taken", taken)
-        why = wait_for(
-            "the reason", lambda name=name: (done := cluster.run("job", "why", name)).stdout and done.stdout
-        )
+
+        def reason(name: str = name) -> str:
+            said = cluster.run("job", "why", name).stdout
+            return "" if "is not finished yet" in said else said
+
+        why = wait_for("the reason", reason)
         assert "too old to support" in why or "upgrade encamp" in why or "does not know" in why, why
     assert "too old for dynamic volumes" in cluster.run("volume", "create", str(volume)).stderr
     upgrade.upgrade(cluster.nodes["node2"])
