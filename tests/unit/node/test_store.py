@@ -124,7 +124,7 @@ async def test_launches_of_one_job_are_one_group_and_a_full_disk_spares_none(dat
             await server.status(alloc_id, ClientStatus.FAILED)
             await until(agent.runners[alloc_id].done.is_set)
         await until(lambda: all(agent._reporter.is_told(id_) for id_ in agent.runners))
-        going, kept = collectable(agent._collector._ended(), limits)
+        going, kept = collectable(agent._collector._ended(), agent.config.client)
         assert (len(going), [one.alloc_id for one in kept]) == (2, [alloc_id])
         monkeypatch.setattr(agent._collector._disk, "use", lambda: DiskUse(disk_percent=101))
         await agent._collector.collect_needed()
