@@ -77,9 +77,22 @@ test-pythons: $(VENV)/.dev  ## the wheel on conda-forge's oldest and newest Pyth
 	@contrib/dev/prepare-machine
 	@ENCAMP_TEST_CACHE="$(CACHE)" $(BIN)/python -m pytest -v --timeout 1800 tests/system/pythons/conda_forge.py
 
-long: $(VENV)/.dev  ## the full forms, some hours on 2 cores
+# the parts of `make long`, quick ones first; each takes less than an hour on 2 cores
+PARTS := consensus bugs units agents clusters gossip
+part.consensus := tests/unit/consensus tests/system/consensus
+part.bugs := tests/meta
+part.gossip := tests/unit/gossip tests/system/gossip
+part.clusters := tests/sim $(wildcard tests/system/test_simulated_*.py)
+elsewhere := $(addprefix --ignore=,$(part.consensus) $(part.gossip) $(part.clusters))
+part.units := tests/unit tests/house $(elsewhere)
+part.agents := tests/system tests/stories tests/released $(elsewhere)
+
+long: $(VENV)/.dev  ## every test with its full bank of seeds, about two hours on 2 cores; PART=name for one part
+	$(if $(filter-out $(PARTS),$(PART)),$(error there is no part "$(PART)": choose one of $(PARTS)))
 	@contrib/dev/prepare-machine
-	@$(PYTEST) --timeout 3600 --hypothesis-profile new --ignore tests/interop tests
+	@failed=; $(foreach part,$(or $(PART),$(PARTS)),echo "part $(part)"; \
+		$(PYTEST) --timeout 3600 --hypothesis-profile new $(part.$(part)) || failed="$$failed $(part)";) \
+		[ -z "$$failed" ] || { echo "failed parts:$$failed"; exit 1; }
 
 check: $(VENV)/.dev  ## format, lint, types, layers, dead code, rules of the house; changes nothing
 	@$(BIN)/ruff format --check $(SOURCES) tests contrib
