@@ -17,7 +17,6 @@ from msgspec.structs import replace
 from daemon.config.address_templates import render_addresses
 from daemon.config.build import build_config
 from daemon.config.consul import take_consul
-from daemon.config.files import collect
 from daemon.config.merge import Layers, add_fields
 from daemon.config.nomad_keys import SUPPORT
 from daemon.config.options import apply_options
@@ -26,7 +25,7 @@ from daemon.config.settings import AgentConfig
 from daemon.config.tables import AGENT
 from daemon.config.vault import add_vaults, vault_warnings
 from daemon.jobspec.body import Block
-from daemon.jobspec.diagnostics import Diagnostic, ordered, render
+from daemon.jobspec.diagnostics import Diagnostic, error, ordered, render
 from daemon.jobspec.read import Document, decode_text, read_plain
 from daemon.jobspec.schema.reader import Reader
 from daemon.jobspec.source import Source
@@ -130,3 +129,36 @@ def _without_secret(found: Diagnostic) -> Diagnostic:
     ):
         return found
     return replace(found, summary=f"{found.range}: {found.summary}", range=None)
+
+
+# Finds the configuration files in a list of paths.
+#
+# Theory: a folder contributes its *.hcl and *.json files, sorted by name. Backup and temporary files of editors are
+# skipped.
+
+_SUFFIXES = (".hcl", ".json")
+
+
+def _is_leftover(name: str) -> bool:
+    return name.startswith((".", "#")) or name.endswith(("~", ".swp", "#"))
+
+
+def collect(paths: list[Path]) -> tuple[list[tuple[str, bytes]], list[Diagnostic]]:
+    """(name, content) of all files in order, and errors for what could not be read."""
+    found: list[Diagnostic] = []
+    files: list[tuple[str, bytes]] = []
+    for path in paths:
+        try:
+            members = [path]
+            if path.is_dir():
+                entries = sorted(path.iterdir(), key=lambda each: each.name)
+                members = [
+                    e for e in entries if e.suffix in _SUFFIXES and not _is_leftover(e.name) and e.is_file()
+                ]
+                if not members:
+                    found.append(error(f"the directory {path} contains no *.hcl or *.json file", None))
+            files += [(str(member), member.read_bytes()) for member in members]
+        except OSError as failure:
+            where = failure.filename or path
+            found.append(error(f"cannot read {where}: {failure.strerror or failure}", None))
+    return files, found

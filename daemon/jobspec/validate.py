@@ -20,7 +20,7 @@ from daemon.jobspec.rules.launches import check_launches
 from daemon.jobspec.rules.multiregion import check_multiregion
 from daemon.jobspec.rules.preferences import check_preferences
 from daemon.jobspec.rules.problem import Problem, Report, step
-from daemon.jobspec.rules.unsupported import check_unsupported
+from daemon.jobspec.support import MESSAGE
 from daemon.model.base import encode
 from daemon.model.enums import JobType
 from daemon.model.job import Job, JobUI, Task, TaskGroup
@@ -193,3 +193,29 @@ def _check_config(task: Task, report: Report, check: ConfigCheck) -> None:
 
 def _unique(problems: list[Problem]) -> list[Problem]:
     return list(dict.fromkeys(problems))
+
+
+# Finds features in a job struct that this version does not support.
+#
+# Theory: for job files, the schema refuses these features. This check protects the servers against jobs that arrive as
+# structs. Both use the same messages.
+
+
+def check_unsupported(job: Job, report: Report) -> None:
+    """Report everything in the job that is known but not supported."""
+    if job.payload or job.dispatched:
+        report.error("", "a submitted job cannot have a payload; only dispatched jobs have one")
+    for group in job.task_groups:
+        inner = report.below(step("group", group.name))
+        for task in group.tasks:
+            _task(task, inner.below(step("task", task.name)))
+
+
+def _say(report: Report, key: str, what: str) -> None:
+    report.error(key, MESSAGE.format(what=what))
+
+
+def _task(task: Task, report: Report) -> None:
+    inner = report.below("resources")
+    if task.resources.secrets_mb:
+        _say(inner, "secrets", '"secrets"')

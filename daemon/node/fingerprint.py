@@ -8,17 +8,20 @@ probe that hangs is not started again until it has ended.
 from __future__ import annotations
 
 import asyncio
+import ipaddress
 import logging
 from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import partial
 from types import MappingProxyType
 
 from daemon.aio.scope import Scope
+from daemon.config.settings import HostNetworkSettings
 from daemon.model.enums import NodeStatus
 from daemon.model.levels import ATTRIBUTE, LEVEL
 from daemon.model.node import (
     PLUGIN_PROBLEM,
     DriverInfo,
+    HostNetwork,
     HostVolume,
     Node,
     NodeDevice,
@@ -27,7 +30,6 @@ from daemon.model.node import (
     NodeResources,
 )
 from daemon.node.config import NodeConfig
-from daemon.node.hostnets import host_networks
 from daemon.node.identity import Identity
 from plugins.fingerprint.base import Fingerprinter, ProbeContext, ProbeResult
 from plugins.hosts.probe import HostedFingerprinter
@@ -224,3 +226,32 @@ def make_node(
         node_max_allocs=config.client.node_max_allocs,
         status=NodeStatus.INITIALIZING,
     )
+
+
+# Host networks: selects the machine's addresses for each network that the operator has named.
+#
+# Theory: a rule selects addresses by interface, by address range, or both. A network without an address on this machine
+# is not offered, so that no job that needs it is placed here. When an address appears or disappears, the node registers
+# again.
+
+
+def host_networks(
+    rules: Mapping[str, HostNetworkSettings], addresses: Iterable[tuple[str, str]]
+) -> dict[str, HostNetwork]:
+    """The networks that have an address. `addresses`: (interface, address), the preferred ones first."""
+    known = list(addresses)
+    found = {}
+    for name, rule in sorted(rules.items()):
+        admitted = tuple(
+            dict.fromkeys(address for device, address in known if _admits(rule, device, address))
+        )
+        if admitted:
+            found[name] = HostNetwork(name=name, addresses=admitted, reserved_ports=rule.reserved_ports)
+    return found
+
+
+def _admits(rule: HostNetworkSettings, device: str, address: str) -> bool:
+    if rule.interface and device != rule.interface:
+        return False
+    # an address of the other IP version is simply not in the range; this is not an error.
+    return not rule.cidr or ipaddress.ip_address(address) in ipaddress.ip_network(rule.cidr, strict=False)

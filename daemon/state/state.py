@@ -10,13 +10,14 @@ Not here: history, waiting for changes, access rights.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
 from daemon.model.alloc import Allocation, AllocBlock
 from daemon.model.autopilot import AutopilotConfig
+from daemon.model.base import decode
 from daemon.model.deployment import Deployment
-from daemon.model.errors import check
+from daemon.model.errors import InvalidInput, check
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job, JobSource
 from daemon.model.launch import Launches
@@ -25,6 +26,7 @@ from daemon.model.scaling import JobScaling
 from daemon.model.scheduler_config import SchedulerConfig
 from daemon.model.server import ServerRecord
 from daemon.model.summary import JobSummary
+from daemon.model.variable import RootKey, SealedVariable, index_of
 from daemon.state import commands as c
 from daemon.state.acl import AclTables
 from daemon.state.allocs.holdings import failed_since, holdings
@@ -34,17 +36,16 @@ from daemon.state.apply.once import apply_once
 from daemon.state.apply.rules import APPLY
 from daemon.state.calendar import Calendar
 from daemon.state.changes import Changes
-from daemon.state.entries import decode_entry
+from daemon.state.commands.base import SCHEMA
 from daemon.state.job_index import Children, JobKey
 from daemon.state.key_table import KeyTable
-from daemon.state.prefixes import ids_with_prefix
 from daemon.state.scopes import Scopes
 from daemon.state.service_table import ServiceTable
 from daemon.state.snapshots.incoming import read_pieces
 from daemon.state.snapshots.snapshot import StateSnapshot
+from daemon.state.snapshots.strict import decode_strict
 from daemon.state.table import Table, name_shard
 from daemon.state.tables import TOPICS, Membership, Tables
-from daemon.state.variables import Variables
 from daemon.state.volumes import Volumes
 from daemon.state.write_table import WriteTable
 
@@ -396,3 +397,99 @@ class State:
     def resolve_prefix(self, table: str, prefix: str) -> list[str]:
         """Ids of a table's rows that begin with the prefix, sorted, without duplicates."""
         return ids_with_prefix(self._tables, table, prefix)
+
+
+def decode_entry(data: bytes) -> c.Command:
+    """The command in a log entry's bytes.
+
+    Raises: InvalidInput, when it is of a later version, or not an entry.
+    """
+    try:
+        envelope = decode_strict(data, c.Envelope)
+    except InvalidInput as error:
+        schema = _schema_of(data)
+        if schema is not None and schema > SCHEMA:
+            raise InvalidInput(
+                f"the log entry has schema {schema}, this version of encamp reads up to {SCHEMA}; "
+                "start the version that wrote it, or a newer one",
+                schema=schema,
+            ) from error
+        raise
+    if envelope.schema > SCHEMA:
+        raise InvalidInput(
+            f"the log entry has schema {envelope.schema}, this version of encamp reads up to {SCHEMA}; "
+            "start the version that wrote it, or a newer one",
+            schema=envelope.schema,
+        )
+    return envelope.command
+
+
+def _schema_of(data: bytes) -> int | None:
+    try:
+        found: Any = decode(data, object)
+    except InvalidInput:
+        return None
+    schema = found.get("Schema") if isinstance(found, dict) else None
+    return schema if isinstance(schema, int) else None
+
+
+_IDS: dict[str, Callable[[Tables], list[str]]] = {
+    "jobs": lambda tables: [job.id for job in tables.jobs.values()],
+    "nodes": lambda tables: [node.id for node in tables.nodes.values()],
+    "evals": lambda tables: [evaluation.id for evaluation in tables.evals.values()],
+    "deployments": lambda tables: [row.id for row in tables.deployments.rows.values()],
+}
+
+
+def ids_with_prefix(tables: Tables, table: str, prefix: str) -> list[str]:
+    """Ids of a table's rows that begin with the prefix, sorted, without duplicates."""
+    if table == "allocs":
+        return tables.allocs.with_prefix(prefix)
+    check(table in _IDS, "ids of this table have no prefix", table=table)
+    return sorted({each for each in _IDS[table](tables) if each.startswith(prefix)})
+
+
+class Variables:
+    """A view of the tables. Do not keep it."""
+
+    def __init__(self, tables: Tables) -> None:
+        self._tables = tables
+
+    def get(self, namespace: str, path: str) -> SealedVariable | None:
+        """One variable."""
+        return self._tables.variables.get((namespace, path))
+
+    def below(self, prefix: str, namespace: str | None = None) -> list[SealedVariable]:
+        """The variables whose paths begin with the prefix, by namespace and path; None: of all namespaces."""
+        found = (
+            each
+            for each in self._tables.variables.values()
+            if each.path.startswith(prefix) and namespace in (None, each.namespace)
+        )
+        return sorted(found, key=lambda each: each.key)
+
+    def index(self, namespace: str, path: str) -> int:
+        """Index of the last change of a variable. For one that does not exist, of the last change of any."""
+        found = self.get(namespace, path)
+        return found.modify_index if found is not None else self._tables.table_indexes.get("variables", 0)
+
+    @property
+    def root_keys(self) -> list[RootKey]:
+        """All root keys, the newest first: this one encrypts."""
+        rows = self._tables.root_keys.values()
+        return sorted(rows, key=lambda key: (-key.create_time_ns, key.id))
+
+    def has_root_key(self, key_id: str) -> bool:
+        """Whether a root key still exists."""
+        return key_id in self._tables.root_keys
+
+    @property
+    def arriving_root_keys(self) -> list[RootKey]:
+        """The root keys in a backup that is being restored."""
+        incoming = self._tables.incoming
+        return incoming.root_keys if incoming is not None else []
+
+    @property
+    def root_keys_index(self) -> int:
+        """Index of the last change of the root keys; 0: there are none yet."""
+        return index_of(self._tables.root_keys.values())

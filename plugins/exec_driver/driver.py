@@ -11,9 +11,12 @@ Not here: downloads. A task's files come from the node and from the host.
 from __future__ import annotations
 
 import asyncio
+import grp
 import json
 import os
+import pwd
 import shutil
+import stat
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, ClassVar, cast
@@ -37,15 +40,13 @@ from plugins.driver import (
     TaskNotFound,
 )
 from plugins.exec_driver import runtime
-from plugins.exec_driver.bundle import Wanted, configuration
+from plugins.exec_driver.bundle import Wanted, configuration, device_files
 from plugins.exec_driver.capabilities import choose
 from plugins.exec_driver.config import ExecConfig, ExecPluginConfig
-from plugins.exec_driver.devices import device_files
 from plugins.exec_driver.etc import PublicEtc
-from plugins.exec_driver.names import name_account
-from plugins.exec_driver.own_etc import with_own_files
 from plugins.exec_driver.root import ETC, Piece, find_inside, view
 from plugins.exec_driver.runtime import Runtime
+from plugins.folder import Folder
 from plugins.supervisor.commands import DEFAULT_PATH
 from plugins.supervisor.driver import SupervisedDriver
 from plugins.supervisor.streams import run_command
@@ -334,3 +335,82 @@ def _has_swap(machine: Machine) -> bool:
 def _kernel() -> tuple[int, int]:
     major, minor = os.uname().release.split(".")[:2]
     return int(major), int("".join(digit for digit in minor if digit.isdecimal()) or 0)
+
+
+# Gives the task's user a name inside the task, if the machine has none for its id.
+#
+# Theory: some programs, e.g. databases, refuse to run as a user without a name. So the task gets copies of the host's
+# files with one additional line at the top. The first matching line counts, so the id and the name belong together,
+# whatever the host's own lines say.
+
+
+def name_account(account: Account, pieces: list[Piece], directory: Path) -> list[Piece]:
+    """Return the pieces, with versions of /etc/passwd and /etc/group that include the account. They are written to
+    `directory`.
+
+    Raises: OSError.
+    """
+    if not account.name or (entry := pwd.getpwnam(account.name)).pw_uid == account.uid:
+        return pieces
+    try:
+        group = grp.getgrgid(entry.pw_gid).gr_name
+    except KeyError:
+        group = account.name
+    lines = {
+        "/etc/passwd": f"{account.name}:x:{account.uid}:{account.gid}::{account.home}:/usr/sbin/nologin\n",
+        "/etc/group": f"{group}:x:{account.gid}:\n",
+    }
+    found = []
+    for piece in pieces:
+        if piece.inside in lines:
+            file = directory / Path(piece.inside).name
+            file.write_bytes(lines[piece.inside].encode() + Path(piece.host).read_bytes())
+            file.chmod(0o644)
+            piece = piece._replace(host=str(file))
+        found.append(piece)
+    return found
+
+
+# Gives a task whose job writes files below `etc` an /etc of its own. Blocking.
+#
+# Theory: the node's copy of /etc is shared and read-only, so nothing can be added to it. Instead, what the task's `etc`
+# lacks is copied into it, and that directory is mounted read-only. A file that a template replaces later appears at
+# once, which a mount of the single file or an overlay would not ensure. The directory may contain links from an
+# artifact or an earlier attempt, so all access goes through `Folder`.
+
+_NAME = ETC.lstrip("/")
+
+
+def with_own_files(pieces: list[Piece], task_dir: str) -> list[Piece]:
+    """The mounts for /etc, changed to show the task's own files too if it has any. Raises: OSError."""
+    task = Path(task_dir)
+    try:
+        with Folder.at(task.parent) as root:
+            own = root.reach((task.name, _NAME))
+    except (FileNotFoundError, NotADirectoryError):
+        return pieces
+    with own:
+        # the runtime creates an empty one as the mount point
+        if not own.names():
+            return pieces
+        with Folder.at(next(piece.host for piece in pieces if piece.inside == ETC)) as public:
+            _complete(own, public)
+    return [piece._replace(host=str(task / _NAME)) if piece.inside == ETC else piece for piece in pieces]
+
+
+def _complete(own: Folder, public: Folder) -> None:
+    """Copy what is missing. Each file appears complete or not at all, so this can be repeated after a crash."""
+    present = set(own.names())
+    for name in public.names():
+        mode = public.look(name).st_mode
+        if stat.S_ISDIR(mode):
+            if name not in present or stat.S_ISDIR(own.look(name).st_mode):
+                with public.folder(name) as source, own.make(name, 0o755) as target:
+                    _complete(target, source)
+        elif name in present:
+            continue
+        elif stat.S_ISLNK(mode):
+            os.symlink(os.readlink(name, dir_fd=public.fd), name, dir_fd=own.fd)
+        else:
+            with open(public.file(name), "rb") as file:
+                own.write(name, file.read(), stat.S_IMODE(mode))

@@ -12,12 +12,12 @@ import logging
 import signal
 import socket
 import time
+from collections.abc import Callable
 from contextlib import suppress
 
 from plugins.hosts.calls import ANSWER_MAX_BYTES, LOAD_S, UNUSABLE_STATUS, Description, environment
 from plugins.hosts.channel import Channel, ChannelLost, Handler, Unexpected, WrongAnswer
 from plugins.hosts.deadline import answer_within
-from plugins.hosts.output import PluginOutput
 from plugins.python_command import python_command
 
 #: seconds between two questions whether it still answers, and seconds for the answer.
@@ -169,3 +169,59 @@ def _ending(status: int, last: str) -> str:
         names = {each.value: each.name for each in signal.Signals}
         return f"was killed by {names.get(-status, f'signal {-status}')}{words}"
     return f"exited with exit code {status}{words}"
+
+
+_LINES_A_SECOND = 50
+_LINE_MAX = 1000
+_THROTTLE_S = 0.02
+_LEVELS = {"DEBUG": logging.DEBUG, "INFO": logging.INFO, "WARNING": logging.WARNING}
+
+
+class PluginOutput:
+    """The output of one process. `last` is its last line."""
+
+    def __init__(self, logger: logging.Logger, clock: Callable[[], float] = time.monotonic) -> None:
+        self._clock = clock
+        self._logger = logger
+        self._second = 0
+        self._count = self._dropped = 0
+        self.last = ""
+
+    async def read(self, stream: asyncio.StreamReader) -> None:
+        """Read until the end."""
+        rest = b""
+        while chunk := await stream.read(65536):
+            *lines, rest = (rest + chunk).split(b"\n")
+            for line in lines:
+                self._line(line)
+            rest = rest[:_LINE_MAX]
+            if self._count > _LINES_A_SECOND:
+                # a full pipe costs the agent far less than each line on its own
+                await asyncio.sleep(_THROTTLE_S)
+        if rest:
+            self._line(rest)
+        self._report_dropped()
+
+    def _line(self, line: bytes) -> None:
+        text = line[:_LINE_MAX].decode(errors="replace").rstrip()
+        if not text:
+            return
+        self.last = text
+        second = int(self._clock())
+        if second != self._second:
+            self._report_dropped()
+            self._second, self._count = second, 0
+        self._count += 1
+        if self._count > _LINES_A_SECOND:
+            self._dropped += 1
+            return
+        level, _, message = text.partition(" ")
+        if level in ("ERROR", "CRITICAL") or level in _LEVELS:
+            self._logger.log(_LEVELS.get(level, logging.ERROR), "%s", message)
+        else:
+            self._logger.info("%s", text)
+
+    def _report_dropped(self) -> None:
+        if self._dropped:
+            self._logger.warning("%d more lines of its output were left out", self._dropped)
+            self._dropped = 0

@@ -19,8 +19,8 @@ import errno
 import os
 import time
 
+from plugins import syscalls
 from plugins.folder import Folder, by_descriptor
-from plugins.logs.peek import peek
 from plugins.logs.times import IndexWriter, index_name
 
 TYPE_CHECKING = False
@@ -201,3 +201,18 @@ class NullFile:
 
     def close(self) -> None:
         """Do nothing."""
+
+
+# Reads data from a pipe without removing it, with tee(2).
+
+
+def peek(pipe: int, count_max: int) -> bytes:
+    """Return the next bytes in a pipe, up to 64 KiB; b"" at the end of file. Raises: BlockingIOError when the pipe is
+    empty."""
+    read, write = os.pipe2(os.O_CLOEXEC | os.O_NONBLOCK)
+    try:
+        count = syscalls.tee(pipe, write, count_max)
+        return os.read(read, count) if count else b""
+    finally:
+        os.close(read)
+        os.close(write)

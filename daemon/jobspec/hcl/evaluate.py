@@ -11,13 +11,24 @@ Source: HCL's syntax specification.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from decimal import Decimal, DecimalException
 from typing import Any
 
 from daemon.jobspec.body import Value, kind_of, wrap
 from daemon.jobspec.diagnostics import DiagnosticError, nearest
-from daemon.jobspec.hcl import functions, operators
+from daemon.jobspec.hcl import functions
 from daemon.jobspec.hcl import nodes as n
-from daemon.jobspec.hcl.convert import ConversionError, equal, to_bool, to_int, to_text
+from daemon.jobspec.hcl.convert import (
+    ConversionError,
+    context,
+    equal,
+    exact,
+    tidy,
+    to_bool,
+    to_int,
+    to_number,
+    to_text,
+)
 from daemon.jobspec.hcl.scope import POISON, Scope, fail
 from daemon.jobspec.hcl.types import read_type
 from daemon.jobspec.source import Range
@@ -324,7 +335,7 @@ def _for(node: n.For, scope: Scope) -> Any:
 
 
 def _unary(node: n.Unary, scope: Scope) -> Any:
-    return operators.unary(node.operator, evaluate(node.operand, scope))
+    return unary(node.operator, evaluate(node.operand, scope))
 
 
 def _binary(node: n.Binary, scope: Scope) -> Any:
@@ -336,7 +347,7 @@ def _binary(node: n.Binary, scope: Scope) -> Any:
         elif operator in ("==", "!="):
             value = equal(value, evaluate(right, scope)) is (operator == "==")
         else:
-            value = operators.binary(operator, value, evaluate(right, scope))
+            value = binary(operator, value, evaluate(right, scope))
     return value
 
 
@@ -360,3 +371,46 @@ _METHODS: dict[type[n.Node], Callable[[Any, Scope], Any]] = {
     n.Binary: _binary,
     n.Conditional: _conditional,
 }
+
+
+# Arithmetic, comparison and logic on plain values.
+
+_ARITHMETIC: dict[str, Callable[[Decimal, Decimal], Decimal]] = {
+    "+": lambda left, right: context().add(left, right),
+    "-": lambda left, right: context().subtract(left, right),
+    "*": lambda left, right: context().multiply(left, right),
+    "/": lambda left, right: context().divide(left, right),
+    "%": lambda left, right: context().remainder(left, right),
+}
+_ORDER: dict[str, Callable[[int | float, int | float], bool]] = {
+    "<": lambda left, right: left < right,
+    ">": lambda left, right: left > right,
+    "<=": lambda left, right: left <= right,
+    ">=": lambda left, right: left >= right,
+}
+
+
+def unary(operator: str, value: Any) -> Any:
+    """`-value`, `!value`.
+
+    Raises: ConversionError.
+    """
+    if operator == "!":
+        return not to_bool(value)
+    return tidy(-exact(to_number(value)))
+
+
+def binary(operator: str, left: Any, right: Any) -> Any:
+    """`left operator right` for numbers.
+
+    Raises: ConversionError, also for a division by zero.
+    """
+    first, second = to_number(left), to_number(right)
+    if operator in _ORDER:
+        return _ORDER[operator](first, second)
+    if operator in "/%" and second == 0:
+        raise ConversionError("division by zero")
+    try:
+        return tidy(_ARITHMETIC[operator](exact(first), exact(second)))
+    except DecimalException:
+        raise ConversionError("the result cannot be represented") from None

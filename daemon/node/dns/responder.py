@@ -14,16 +14,16 @@ import logging
 import random
 import socket
 from collections import Counter
-from collections.abc import Callable, Container, Coroutine, Mapping, Sequence
+from collections.abc import Callable, Container, Coroutine, Hashable, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from daemon.aio.scope import Scope
+from daemon.model.service import ServiceInstance
 from daemon.node.dns.aliases import Aliases
 from daemon.node.dns.lookup import TTL_S, Expiry, Lookup
-from daemon.node.dns.recent import RecentAnswers, Rotation
 from daemon.node.dns.upstream import Upstream, read_message, write_message
 from daemon.node.network.sockets import bound
 from daemon.node.services.loopback import substituted, substitutes
@@ -302,3 +302,51 @@ def _send(udp: socket.socket, answer: bytes, client: tuple[str, int]) -> None:
     # as with any lost packet, the client asks again
     with suppress(OSError):
         udp.sendto(answer, client)
+
+
+# Remembers answers for as long as their data is valid, because building one takes ten times as long as sending it.
+#
+# Pure.
+
+_QUERIES_MAX = 4096
+#: all answers are dropped this often, so that those which nobody asks for again take no memory.
+_SWEEP_S = 10.0
+
+
+class Rotation:
+    """The answers to one query. Each begins with the next instance, because most programs take the first address."""
+
+    def __init__(
+        self, instances: Sequence[ServiceInstance], build: Callable[[Sequence[ServiceInstance]], bytes]
+    ) -> None:
+        self._instances = list(instances)
+        self._build = build
+        self._answers: list[bytes] = []
+        self._turn = -1
+
+    def answer(self, query: bytes) -> bytes:
+        """The next answer, with the id of this query."""
+        at = self._turn = (self._turn + 1) % max(1, len(self._instances))
+        if at == len(self._answers):
+            self._answers.append(self._build(self._instances[at:] + self._instances[:at])[2:])
+        return query[:2] + self._answers[at]
+
+
+class RecentAnswers:
+    """By the bytes of the query without its id."""
+
+    def __init__(self) -> None:
+        self._kept: dict[tuple[Hashable, bytes], tuple[float, Rotation]] = {}
+        self._sweep_s = 0.0
+
+    def answer(self, port: Hashable, query: bytes, now_s: float) -> bytes | None:
+        """The answer to a query that arrived at this port; None when it must be looked up."""
+        kept = self._kept.get((port, query[2:]))
+        return kept[1].answer(query) if kept is not None and now_s < kept[0] else None
+
+    def keep(self, port: Hashable, query: bytes, answers: Rotation, now_s: float, until_s: float) -> None:
+        """Remember the answers to a query."""
+        if len(self._kept) >= _QUERIES_MAX or now_s >= self._sweep_s:
+            self._kept.clear()
+            self._sweep_s = now_s + _SWEEP_S
+        self._kept[port, query[2:]] = until_s, answers

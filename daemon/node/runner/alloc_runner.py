@@ -12,6 +12,7 @@ import asyncio
 import logging
 import sqlite3
 from collections import deque
+from collections.abc import Callable
 
 from daemon.aio.scope import Scope
 from daemon.model.alloc import Allocation
@@ -45,7 +46,6 @@ from daemon.node.runner.specs import AllocSpec, alloc_spec
 from daemon.node.runner.status import client_update, news
 from daemon.node.runner.task_runner import TaskRunner
 from daemon.node.runner.taskconfig import Placed
-from daemon.node.runner.timers import Timers
 from daemon.node.services.checks import Checks
 from plugins.driver import DriverError
 from plugins.loops import keep_running
@@ -366,3 +366,33 @@ class AllocRunner:
                 ) from error
             event = task_events.signaling(self._deps.now_ns(), signal, reason)
             self.post(i.ForTask(task=name, input=i.Note(event=event)))
+
+
+class Timers:
+    """Each (task, timer) is set at most once. Setting it again replaces it."""
+
+    def __init__(self, fire: Callable[[str, Timer], None]) -> None:
+        self._fire = fire
+        self._armed: dict[tuple[str, Timer], asyncio.TimerHandle] = {}
+
+    def set(self, task: str, timer: Timer, delay_s: float) -> None:
+        """Set a timer. A time in the past fires at once."""
+        self.cancel(task, timer)
+        loop = asyncio.get_running_loop()
+        self._armed[task, timer] = loop.call_later(max(0.0, delay_s), self._due, task, timer)
+
+    def _due(self, task: str, timer: Timer) -> None:
+        self._armed.pop((task, timer), None)
+        self._fire(task, timer)
+
+    def cancel(self, task: str, timer: Timer) -> None:
+        """Cancel a timer, if it is set."""
+        handle = self._armed.pop((task, timer), None)
+        if handle is not None:
+            handle.cancel()
+
+    def close(self) -> None:
+        """Cancel all timers."""
+        for handle in self._armed.values():
+            handle.cancel()
+        self._armed.clear()

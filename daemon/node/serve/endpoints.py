@@ -6,22 +6,26 @@ A request names an allocation by its id or a unique prefix of the id. Errors are
 from __future__ import annotations
 
 import asyncio
+import hashlib
 from collections.abc import Awaitable, Callable, Mapping
 from pathlib import Path
 
 import msgspec
 
 from daemon.api import catalog as api
+from daemon.api.allocs import CheckResult
+from daemon.model.base import NS_PER_S
 from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
+from daemon.model.service import Health
 from daemon.node.devices.manager import DeviceManager
 from daemon.node.disk.contain import list_directory
 from daemon.node.meta import NodeMeta
 from daemon.node.runner.alloc_runner import AllocRunner
-from daemon.node.serve.checks import results
 from daemon.node.serve.command import run_command
 from daemon.node.serve.files import describe, stream_file
 from daemon.node.serve.logs import LogReader, stream_logs
 from daemon.node.serve.stats import host_usage, task_usage, with_devices
+from daemon.node.services.checks import Checks
 from daemon.rpc.dispatch import Call, handles
 
 
@@ -194,3 +198,26 @@ class NodeEndpoints:
         task_runner, id_ = runner.running(request.task or names[0])
         command = task_runner.action(request.action) if request.action else [*request.command]
         await run_command(task_runner.driver(), id_, command, tty=request.tty, stream=call.stream)
+
+
+_WORDS = {Health.PASSING: "success", Health.WARNING: "warning", Health.FAILING: "failure"}
+
+
+def results(checks: Checks) -> dict[str, CheckResult]:
+    """By the id of the check."""
+    found = {}
+    for spec, status, result, at_ns in checks.results():
+        id_ = hashlib.sha256(spec.id.encode()).hexdigest()
+        found[id_] = CheckResult(
+            id=id_,
+            mode="readiness" if spec.check.may_fail else "healthiness",
+            status=_WORDS.get(status, "pending"),
+            status_code=result.code if result is not None else 0,
+            output=result.output if result is not None else "encamp: waiting to run",
+            timestamp=at_ns // NS_PER_S,
+            group=spec.group,
+            task=spec.task,
+            service=spec.service,
+            check=spec.check.name,
+        )
+    return found

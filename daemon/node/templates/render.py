@@ -6,6 +6,7 @@ Rendering runs in threads; the template language itself limits time and memory.
 from __future__ import annotations
 
 import asyncio
+import dataclasses
 import hmac
 import re
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -16,9 +17,11 @@ from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar
 
 from msgspec.structs import replace
 
-from daemon.api.templates import Found
+from daemon.api.templates import Found, SourceKind
+from daemon.config.interfaces import machine_interfaces
 from daemon.model.consul import LocalAgent
 from daemon.model.errors import EncampError
+from daemon.model.service import ServiceInstance
 from daemon.model.template import Secret, Template
 from daemon.model.variable import item_of_key
 from daemon.node.disk.layout import AllocLayout
@@ -28,8 +31,6 @@ from daemon.node.runner.taskconfig import Start
 from daemon.node.services.loopback import substituted, substitutes
 from daemon.node.templates.data import Data
 from daemon.node.templates.files import read_file
-from daemon.node.templates.machine import interfaces
-from daemon.node.templates.own_services import OwnServices
 from daemon.node.templates.secrets import VaultView
 from daemon.node.templates.watcher import Key, Reader, secrets_in
 from daemon.node.vault.core import Call
@@ -41,6 +42,12 @@ from plugins.driver import Capabilities
 
 if TYPE_CHECKING:
     from daemon.node.vault.session import Session
+
+
+def interfaces(host_ip: str) -> list[Interface]:
+    """All addresses. The node's own one, `host_ip`, counts as that of the default route."""
+    return [dataclasses.replace(each, is_default=each.address == host_ip) for each in machine_interfaces()]
+
 
 T = TypeVar("T")
 
@@ -362,3 +369,42 @@ def _missing_message(names: Collection[str]) -> str:
     shown = list(names)[:3]
     more = f", and {len(names) - len(shown)} more" if len(names) > len(shown) else ""
     return f"Missing: {', '.join(shown)}{more}" if shown else "Missing: a response from the servers"
+
+
+# Pins the services of a task's own allocation in the data of templates that restart the task.
+#
+# Theory: a restart deregisters the task's services for a moment. That would change a template that lists them, which
+# would restart the task again, for ever. So such a template keeps seeing them once they have been healthy.
+
+
+class OwnServices:
+    """The pinned services of one allocation."""
+
+    def __init__(self, alloc_id: str) -> None:
+        self._alloc_id = alloc_id
+        self._version = -1
+        #: service name -> id -> the instance when it was last healthy.
+        self._instances: dict[str, dict[str, ServiceInstance]] = {}
+        self._tags: dict[str, tuple[str, ...]] = {}
+
+    def pinned(self, known: Mapping[Key, Found], names: Collection[str], version: int) -> dict[Key, Found]:
+        """The data with the pinned services added. `names`: the allocation's services in this version of the job."""
+        if version != self._version:
+            self._version, self._instances, self._tags = version, {}, {}
+        found = dict(known)
+        for key, each in known.items():
+            if key.kind == SourceKind.SERVICE:
+                found[key] = self._with_instances(key.name, each)
+            elif key.kind == SourceKind.SERVICES:
+                self._tags.update({name: each.tags[name] for name in names if name in each.tags})
+                found[key] = replace(each, tags={**each.tags, **self._tags})
+        return found
+
+    def _with_instances(self, name: str, found: Found) -> Found:
+        for each in found.instances:
+            if each.alloc_id == self._alloc_id and each.is_usable:
+                self._instances.setdefault(name, {})[each.id] = each
+        if name not in self._instances:
+            return found
+        by_id = {each.id: each for each in found.instances} | self._instances[name]
+        return replace(found, instances=tuple(by_id[id_] for id_ in sorted(by_id)))

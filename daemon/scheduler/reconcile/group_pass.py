@@ -8,6 +8,8 @@ they are promoted, and until then the other allocations stay as they are.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from daemon.jobspec.updates import is_destructive
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus
@@ -19,7 +21,6 @@ from daemon.scheduler.reconcile.decision import GroupDecision, Replace, Stop
 from daemon.scheduler.reconcile.facts import GroupFacts, JobFacts
 from daemon.scheduler.reconcile.failures import Ended
 from daemon.scheduler.reconcile.fatal import hold_back
-from daemon.scheduler.reconcile.names import NameIndex
 from daemon.scheduler.reconcile.once import without_outdated
 from daemon.scheduler.reconcile.reconnect import settle
 from daemon.scheduler.reconcile.stop_reasons import (
@@ -282,3 +283,34 @@ def _first(allocs: list[Allocation], many: int) -> list[Allocation]:
 
 def _rescheduled(alloc: Allocation, index: int, *, canary: bool = False) -> Replace:
     return Replace(index, alloc, tied=True, reschedule=True, description=RESCHEDULED, canary=canary)
+
+
+class NameIndex:
+    """Numbers in use in one group. `take` gives the lowest free ones below the count, then duplicates from 0 on."""
+
+    def __init__(self, count: int, used: Iterable[int] = ()) -> None:
+        self.count = count
+        self._used = set(used)
+        self._next = 0
+
+    def claim(self, index: int) -> int:
+        """Keep a predecessor's number if it is free, else take the next free one."""
+        if index in self._used:
+            return self.take(1)[0]
+        self._used.add(index)
+        return index
+
+    def take(self, many: int) -> list[int]:
+        """`many` numbers, lowest first."""
+        if not self._used and not self._next:
+            taken = list(range(min(many, self.count)))
+            self._used.update(taken)
+            self._next = len(taken)
+            return [*taken, *range(many - len(taken))]
+        taken = []
+        while len(taken) < many and self._next < self.count:
+            if self._next not in self._used:
+                self._used.add(self._next)
+                taken.append(self._next)
+            self._next += 1
+        return [*taken, *range(many - len(taken))]

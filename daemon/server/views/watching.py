@@ -1,7 +1,7 @@
 """View.Stream: sends people what they watch, while it changes.
 
 Theory: any server answers from its own state. All watchers together may use only a share of a core
-(`pacing.py`). So the agent works on however many people watch, and in a small cluster they
+(see below). So the agent works on however many people watch, and in a small cluster they
 still see four frames a second. Watchers of the same thing with the same rights share the work: each takes what another
 has found since its own last frame, and searches only if there is nothing new.
 """
@@ -35,7 +35,6 @@ from daemon.server.context import ServerContext
 from daemon.server.leader import Leader
 from daemon.server.views.capacity import allocs_on, capacity_of
 from daemon.server.views.overview import FRESH_NS, Counts
-from daemon.server.views.pacing import Pacing
 from daemon.server.views.recent import RecentEvents
 from daemon.server.views.search import matcher
 from daemon.server.views.tables import TABLES, Row
@@ -360,3 +359,35 @@ async def _first(one: Signal, seen: int, other: Signal, asked: int, timeout_s: f
         for task in tasks:
             task.cancel()
         await asyncio.wait(tasks)
+
+
+# When the next frame may be made.
+#
+# Theory: after work that took some processor time, the next work waits so long that it gets only a share of a core.
+# Updates of what people watch have a small share. A person who asks for another table or search is waiting for it, so
+# these requests have a larger share of their own, and a few of them in a row are answered at once.
+
+#: the share of a core for the updates of all watchers together. Waking and sending add about a third.
+UPDATES_SHARE = 0.03
+#: the same for their requests, and the seconds of work that these may do without a pause.
+REQUESTS_SHARE, BURST_S = 0.25, 1.0
+
+
+class Pacing:
+    """One for all watchers of a server."""
+
+    def __init__(self) -> None:
+        self.update_at = 0.0
+        self._requests_paid_at = 0.0
+
+    @property
+    def request_at(self) -> float:
+        """When the next request may be answered."""
+        return self._requests_paid_at - BURST_S / REQUESTS_SHARE
+
+    def charge(self, spent_s: float, now_s: float, *, is_request: bool) -> None:
+        """Count the work for one frame."""
+        if is_request:
+            self._requests_paid_at = max(self._requests_paid_at, now_s) + spent_s / REQUESTS_SHARE
+        else:
+            self.update_at = max(self.update_at, now_s) + spent_s / UPDATES_SHARE

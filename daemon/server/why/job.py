@@ -7,11 +7,13 @@ something that was placed does not run. This module puts both into plain words, 
 from __future__ import annotations
 
 import shlex
+from collections.abc import Callable, Sequence
 
 from msgspec.structs import replace
 
 from daemon.api.jobs import GroupWhy, JobWhyResponse
 from daemon.api.output import without_output
+from daemon.dependencies.gates import Gates
 from daemon.dependencies.reverts import without_repeats
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus, DesiredStatus, EvalStatus, JobHealth, JobStatus, JobType
@@ -23,7 +25,6 @@ from daemon.scheduler.explain.explain import explain_metric
 from daemon.server.context import is_parent, is_system
 from daemon.server.job_health import counts_of, health_of, revert_notice
 from daemon.server.mesh import upstream_lines
-from daemon.server.why.dependencies import with_dependencies
 from daemon.server.why.reasons import (
     current_deployment,
     disk_lines,
@@ -347,3 +348,35 @@ def _main_event_lines(alloc: Allocation) -> list[str]:
                     event = (state.cause or event) if kind == "Terminated" else event
                     return [f"task {name!r}: {event.type}: {event.lines[0]}", *event.lines[1:]]
     return []
+
+
+def with_dependencies(
+    state: State,
+    job: Job,
+    groups: Sequence[GroupWhy],
+    evals: Sequence[Evaluation],
+    now_ns: int,
+    explain: Callable[[Job], JobWhyResponse],
+) -> list[GroupWhy]:
+    """Add the chain of causes. `evals`: the newest first. `explain`: the answer for another job, without its chains."""
+    latest = next((each for each in evals if each.status in (EvalStatus.BLOCKED, EvalStatus.COMPLETE)), None)
+    gates, found = Gates(state, job.namespace, now_ns), []
+    for group, shown in zip(job.task_groups, groups, strict=True):
+        if latest is not None and group.name in latest.abandoned:
+            reason = latest.abandoned[group.name]
+            shown = replace(shown, lines=(f"It will not run: {reason}", *shown.lines), abandoned=reason)
+        elif (
+            latest is not None and group.name in latest.awaited and (gate := gates.of(job, group)) is not None
+        ):
+            lines = [f"It waits: {gate.chain[0]}", *(f"  because {link}" for link in gate.chain[1:])]
+            # the groups of this job have their own sections
+            if (
+                gate.cause is not None
+                and gate.cause[0] != job.id
+                and (other := state.job(job.namespace, gate.cause[0]))
+            ):
+                cause = next(each for each in explain(other).groups if each.group == gate.cause[1])
+                lines += [f"    {line}" for line in cause.lines]
+            shown = replace(shown, lines=(*lines, *shown.lines), waits_for=gate.chain)
+        found.append(shown)
+    return found

@@ -10,6 +10,7 @@ Not here: rules about who may change what; they are in daemon/state/apply.
 
 from __future__ import annotations
 
+from bisect import bisect_left, insort
 from collections import Counter
 from collections.abc import Iterable, Iterator
 
@@ -18,10 +19,8 @@ from msgspec.structs import replace
 from daemon.model.alloc import Allocation, AllocBlock
 from daemon.model.enums import CLIENT_TERMINAL, ClientStatus
 from daemon.state.allocs.block_ids import BlockIds
-from daemon.state.allocs.job_allocs import JobAllocs
 from daemon.state.allocs.node_codes import NodeCodes
 from daemon.state.allocs.restarts import RestartIndex
-from daemon.state.allocs.row_order import RowOrder
 from daemon.state.allocs.rows import (
     CHANGED,
     COLLECTED,
@@ -376,3 +375,67 @@ def _discard(index: dict[str, dict[str, None]], key: str, alloc_id: str) -> None
         ids.pop(alloc_id, None)
         if not ids:
             del index[key]
+
+
+class JobAllocs:
+    """Where a job's allocations are, and counts that its status and versions need."""
+
+    __slots__ = ("blocks", "live", "rows", "versions")
+
+    def __init__(self) -> None:
+        self.blocks: list[int] = []
+        #: ids of allocations that never were in a block.
+        self.rows: dict[str, None] = {}
+        #: allocations that are not terminal.
+        self.live = 0
+        #: job version -> allocations that refer to it.
+        self.versions: dict[int, int] = {}
+
+    def count(self, version: int, change: int, live: int) -> None:
+        """Adjust the counts."""
+        self.live += live
+        if change:
+            total = self.versions.get(version, 0) + change
+            if total:
+                self.versions[version] = total
+            else:
+                self.versions.pop(version, None)
+
+
+class RowOrder:
+    """Ids of allocations that never were in a block, by create_index."""
+
+    __slots__ = ("_ids", "_indexes")
+
+    def __init__(self) -> None:
+        self._ids: dict[int, dict[str, None]] = {}
+        #: ascending; entries come in order, except for a restore.
+        self._indexes: list[int] = []
+
+    def add(self, alloc: Allocation) -> None:
+        """Insert."""
+        ids = self._ids.get(alloc.create_index)
+        if ids is None:
+            ids = self._ids[alloc.create_index] = {}
+            if not self._indexes or alloc.create_index > self._indexes[-1]:
+                self._indexes.append(alloc.create_index)
+            else:
+                insort(self._indexes, alloc.create_index)
+        ids[alloc.id] = None
+
+    def discard(self, alloc: Allocation) -> None:
+        """Remove."""
+        ids = self._ids.get(alloc.create_index)
+        if ids is not None:
+            ids.pop(alloc.id, None)
+            if not ids:
+                del self._ids[alloc.create_index]
+                del self._indexes[bisect_left(self._indexes, alloc.create_index)]
+
+    def down_from(self, start: int) -> list[int]:
+        """Indexes up to `start`, descending."""
+        return self._indexes[: bisect_left(self._indexes, start + 1)][::-1]
+
+    def ids(self, create_index: int) -> list[str]:
+        """The allocations that one entry created."""
+        return list(self._ids.get(create_index, ()))

@@ -4,7 +4,7 @@ Theory: between the check of a plan and its commit, a node may fail or the job m
 its node's epoch, and the plan contains the job's version. What is out of date is dropped here, and listed in
 `Changes.dropped`. A stop with `replaced_by` happens only if its replacement is placed. If a placement was dropped, the
 evaluation's own outcome is not stored, so that the evaluation runs again. A deployment begins before its placements;
-its counters grow with what was really stored. What exceeds the namespace's quota is dropped, too (plan_quota.py).
+its counters grow with what was really stored. What exceeds the namespace's quota is dropped, too (`QuotaGate`).
 """
 
 from __future__ import annotations
@@ -13,21 +13,23 @@ import numpy as np
 from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation, AllocBlock, u32_column
+from daemon.model.budget import Budget
 from daemon.model.enums import ClientStatus, DesiredStatus, EvalStatus
 from daemon.model.errors import InvalidInput
 from daemon.model.job import Job, TaskGroup
 from daemon.model.plan import AllocMark, AllocStop, InPlaceUpdate
+from daemon.model.resources import AllocatedResources
 from daemon.state.allocs.block_columns import column_faults, has_repeats, node_rows, only_rows
 from daemon.state.allocs.node_codes import GONE
+from daemon.state.allocs.table import AllocTable
 from daemon.state.apply import csi, revival
 from daemon.state.apply.deployments import begin_deployment, change_deployment
 from daemon.state.apply.draft import Draft, applies
-from daemon.state.apply.plan_quota import QuotaGate
 from daemon.state.apply.volumes import claim_volumes, refused
 from daemon.state.changes import PlanApplied, PlansApplied
 from daemon.state.commands import CSIUpdate, PlanApply, PlansApply
 from daemon.state.commands.nodes import NodeRestart
-from daemon.state.quotas import counts_stops
+from daemon.state.quotas import QuotaLedger, counts_stops
 
 
 class _Pass:
@@ -386,3 +388,46 @@ def _holds(block: AllocBlock, raw: bytes) -> bool:
     while at >= 0 and at % 16:
         at = block.ids.find(raw, at + 1)
     return at >= 0
+
+
+# QuotaGate: decides which placements of a plan its namespace's quota allows, when the plan is applied.
+#
+# Theory: workers plan with usage that may be out of date, and a new leader knows nothing of the plans of the old one.
+# The log has one order, so this check is the one that counts. Preemption makes room on nodes, never in a quota.
+
+
+class QuotaGate:
+    """The quota during one plan."""
+
+    __slots__ = ("_budget", "_ledger", "reason", "replaced")
+
+    def __init__(self, ledger: QuotaLedger, budget: Budget, allocs: AllocTable, command: PlanApply) -> None:
+        self._ledger = ledger
+        self._budget = budget
+        #: id of a placement -> the allocation that stops if it is stored.
+        self.replaced: dict[str, Allocation] = {}
+        #: why the last placement was refused.
+        self.reason = ""
+        if command.stops:
+            allocs.expect([stop.alloc_id for stop in command.stops])
+        for stop in command.stops:
+            alloc = allocs.bare(stop.alloc_id) if stop.desired_status == DesiredStatus.STOP else None
+            if alloc is None or alloc.namespace != command.namespace:
+                continue
+            if stop.replaced_by:
+                self.replaced[stop.replaced_by] = alloc
+            else:
+                budget.stop(alloc, is_lost=stop.client_status is not None)
+
+    def admit(
+        self, resources: AllocatedResources, count: int = 1, instead_of: Allocation | None = None
+    ) -> int:
+        """Take room for as many of the allocations as fit, and return their number."""
+        budget, charge = self._budget, self._ledger.charge(resources)
+        budget.credit = budget.held_by(instead_of) if instead_of is not None else {}
+        fitting = budget.fitting(charge, count)
+        if fitting:
+            budget.take(charge, fitting, instead_of)
+        if fitting < count:
+            self.reason = "; ".join(budget.lacks(charge))
+        return fitting

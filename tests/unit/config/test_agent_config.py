@@ -14,8 +14,8 @@ from hypothesis import strategies as st
 
 from daemon.agent.roles import server_config
 from daemon.config.load import ConfigErrors, load_config
+from daemon.config.merge import parse_ranges
 from daemon.config.nomad_keys import SUPPORT
-from daemon.config.ranges import parse_ranges
 from daemon.config.settings import AgentConfig, HostNetworkSettings, HostVolumeSettings, Reserved, Settings
 from daemon.config.tables import AGENT, CLIENT
 from tests import ROOT

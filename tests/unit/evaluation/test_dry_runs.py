@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 
-from daemon.evaluation.dry_runs import DryRuns
 from daemon.evaluation.messages import Result
+from daemon.evaluation.service import DryRuns
 from daemon.model.plan import Attempt, EvalInput, Plan
 from daemon.state.state import State
 from tests.support.fleetkit import make_eval, make_group, make_job

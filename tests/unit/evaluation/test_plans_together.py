@@ -11,9 +11,9 @@ import pytest
 from hypothesis import assume, given, settings
 from hypothesis import strategies as st
 
+from daemon.evaluation.commits import fit_together
 from daemon.evaluation.flight import Flight
 from daemon.evaluation.plan_check import check_plan
-from daemon.evaluation.plans_together import fit_together
 from daemon.fleet.deltas import STATE_WORDS
 from daemon.fleet.tracker import FleetTracker
 from daemon.fleet.view import eval_input

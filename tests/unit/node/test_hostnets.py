@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from daemon.config.settings import HostNetworkSettings
-from daemon.node.hostnets import host_networks
+from daemon.node.fingerprint import host_networks
 
 ADDRESSES = (
     ("eth0", "10.0.0.7"),

@@ -6,7 +6,7 @@ import os
 
 import pytest
 
-from plugins.exec_driver.own_etc import with_own_files
+from plugins.exec_driver.driver import with_own_files
 from plugins.exec_driver.root import Piece
 
 

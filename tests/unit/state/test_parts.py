@@ -25,9 +25,8 @@ from daemon.state.commands import (
     NodeStatusUpdate,
 )
 from daemon.state.commands.base import SCHEMA
-from daemon.state.entries import decode_entry
 from daemon.state.snapshots.strict import decode_strict
-from daemon.state.state import State
+from daemon.state.state import State, decode_entry
 from daemon.state.table import Table, id_shard, name_shard, prefix_shard
 from tests.support.state_factory import World, alloc, block, evaluation, job, plan, stop, uid
 

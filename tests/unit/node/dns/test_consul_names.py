@@ -13,7 +13,7 @@ from daemon.config.vault import VaultSettings
 from daemon.model.consul import CatalogMember, ConsulSettings
 from daemon.model.service import Health
 from daemon.node.dns import lookup, upstream
-from daemon.node.dns.recent import RecentAnswers, Rotation
+from daemon.node.dns.responder import RecentAnswers, Rotation
 from tests.support.dnskit import instance, told
 from tests.support.nodekit import Server, running
 

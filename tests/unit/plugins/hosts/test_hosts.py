@@ -24,7 +24,7 @@ from plugins.hosts.calls import Description
 from plugins.hosts.descriptions import descriptions, findings
 from plugins.hosts.driver import HostedDriver
 from plugins.hosts.hosts import Hosts
-from plugins.hosts.output import PluginOutput
+from plugins.hosts.process import PluginOutput
 from plugins.hosts.schema import Schema, describe, type_of, unreadable
 from plugins.manager import PluginManager, installed_points
 from plugins.raw_exec.driver import RawExecDriver

@@ -12,8 +12,7 @@ from plugins.configblock import check, decode
 from plugins.docker_driver.config import AuthBlock, Device, LoggingBlock
 from plugins.driver import ConfigError, DriverContext, DriverError
 from plugins.podman_driver.config import PodmanConfig
-from plugins.podman_driver.driver import PodmanDriver, gpu_request
-from plugins.podman_driver.messages import for_podman
+from plugins.podman_driver.driver import PodmanDriver, for_podman, gpu_request
 from plugins.podman_driver.settings import PodmanSettings
 
 

@@ -20,7 +20,7 @@ from daemon.model.policies import (
     UpdateStrategy,
 )
 from daemon.model.resources import DNSConfig, Network, Port, Resources
-from daemon.scheduler.reconcile.names import NameIndex
+from daemon.scheduler.reconcile.group_pass import NameIndex
 from tests.support.fleetkit import make_group, make_job, make_task
 
 

@@ -13,7 +13,7 @@ from daemon.model.base import decode, encode
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.policies import ReschedulePolicy
 from daemon.server.views import tables
-from daemon.server.views.pacing import BURST_S, REQUESTS_SHARE, Pacing
+from daemon.server.views.watching import BURST_S, REQUESTS_SHARE, Pacing
 from tests.support.clusterkit import Host, MemoryConnection, Network
 from tests.support.serverkit import make_job, make_node
 
@@ -149,7 +149,7 @@ async def test_a_system_job_is_wanted_on_each_node(kit):
 
 
 async def test_costly_updates_neither_delay_a_request_nor_look_like_a_lost_connection(kit, monkeypatch):
-    monkeypatch.setattr("daemon.server.views.pacing.UPDATES_SHARE", 1e-9)
+    monkeypatch.setattr("daemon.server.views.watching.UPDATES_SHARE", 1e-9)
     clock = asyncio.get_running_loop().time
     async with screen(kit, namespace="*") as watched:
         await watched.frame()
