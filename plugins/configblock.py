@@ -75,7 +75,7 @@ def check(kind: type[msgspec.Struct], block: Any) -> Problems:
 
 
 def check_type(kind: inspect.Type, block: Any) -> Problems:
-    """The same with a type that came from elsewhere, e.g. from a plugin's schema."""
+    """Like `check`, with a type that came from elsewhere, e.g. from a plugin's schema."""
     reader = _Reader(lenient=True)
     reader.read(kind, block, "", 0)
     return reader.problems

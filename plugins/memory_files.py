@@ -50,7 +50,7 @@ def _is_private(path: str) -> bool:
 
 @functools.cache
 def places() -> list[str]:
-    """Those of the places that are in memory."""
+    """The candidate directories that are in memory."""
     devices = set()
     with open("/proc/self/mountinfo", encoding="utf-8", errors="replace") as lines:
         for line in lines:

@@ -42,12 +42,12 @@ class Deadlines:
     def _arm(self, loop: asyncio.AbstractEventLoop) -> None:
         if self._timer is not None:
             self._timer.cancel()
-        self._timer = loop.call_at(self._order[0] * STEP_S, self._look, loop) if self._order else None
+        self._timer = loop.call_at(self._order[0] * STEP_S, self._on_timer, loop) if self._order else None
 
-    def _look(self, loop: asyncio.AbstractEventLoop) -> None:
+    def _on_timer(self, loop: asyncio.AbstractEventLoop) -> None:
         """End the waits of the first slot, which is due."""
         for limit in self._slots.pop(heapq.heappop(self._order)):
-            limit.pass_()
+            limit.expire()
         self._arm(loop)
 
 
@@ -75,7 +75,7 @@ class Limit:
         slot = self._slot = self._owner.slot(self._seconds)
         slot[self] = None
 
-    def pass_(self) -> None:
+    def expire(self) -> None:
         """Time is up: cancel the wait."""
         self._has_passed = True
         if self._task is not None:

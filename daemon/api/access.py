@@ -148,7 +148,7 @@ class InNamespace(Capable, frozen=True):
 
 
 class Filtered(InNamespace, frozen=True):
-    """The same for a list, which may be of all namespaces (`*`): its handler filters with `Call.may_see`."""
+    """Like `InNamespace`, for a list, which may be of all namespaces (`*`): its handler filters with `Call.may_see`."""
 
 
 class OnVariable(InNamespace, frozen=True):

@@ -38,7 +38,7 @@ class MonitorRequest(Query, frozen=True, kw_only=True):
 
 
 class NodeMonitorRequest(MonitorRequest, frozen=True, kw_only=True):
-    """The same of the agent of a node."""
+    """A request for the log of a node's agent."""
 
     id: str
 

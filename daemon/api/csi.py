@@ -68,12 +68,12 @@ class CSIVolumeStatus(Wire, frozen=True, kw_only=True):
 
     @property
     def id(self) -> str:
-        """That of the volume."""
+        """The volume's id."""
         return self.volume.id
 
     @property
     def namespace(self) -> str:
-        """That of the volume."""
+        """The volume's namespace."""
         return self.volume.namespace
 
 

@@ -53,7 +53,7 @@ class RevokedKeysRequest(Query, frozen=True, kw_only=True):
 
 
 class RevokedKeysResponse(Answer, frozen=True, kw_only=True):
-    """These keys."""
+    """The keys that a region has revoked."""
 
     keys: tuple[EnrolledKey, ...] = ()
 

@@ -120,7 +120,7 @@ class Rights:
     def has_variable(
         self, capability: str, namespace: str, path: str, shared_with: Iterable[str] = ()
     ) -> bool:
-        """The same for a variable, which may name jobs that it is shared with."""
+        """Like `has`, for a variable, which may name jobs that it is shared with."""
         name, own = variable_name(namespace, path), self.workload
         return self.has(capability, name) or (
             own is not None

@@ -31,7 +31,7 @@ class VaultAuthorityRequest(Query, frozen=True, kw_only=True):
 
 
 class VaultAuthorityResponse(Answer, frozen=True, kw_only=True):
-    """Its root certificates in PEM."""
+    """The authority's root certificates in PEM."""
 
     roots: str = ""
 

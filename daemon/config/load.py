@@ -123,7 +123,7 @@ def _add(layers: Layers, document: Document) -> list[Diagnostic]:
 
 
 def _without_secret(found: Diagnostic) -> Diagnostic:
-    """The same without its line of the file, if that has a key of Nomad's gossip."""
+    """The diagnostic without its line of the file, if that has a key of Nomad's gossip."""
     if found.range is None or not found.range.source.text.startswith(
         ("encrypt", '"encrypt"'), found.range.start
     ):

@@ -33,7 +33,7 @@ def read_file(path: Path, error: type[EncampError] = InvalidInput) -> Iterator[b
 
 
 def read_pieces(file: IO[bytes], name: str, error: type[EncampError] = InvalidInput) -> Iterator[bytes]:
-    """The same for an open file, with its name for messages."""
+    """Like `read_file`, for an open file, with its name for messages."""
     checksum = crc32(MAGIC)
     if file.read(len(MAGIC)) != MAGIC:
         raise error(f"{name} is not a snapshot of this version", path=name)

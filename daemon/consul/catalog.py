@@ -45,7 +45,7 @@ class Catalog:
         return [each for row in self._services.get(name.lower(), {}).values() for each in row]
 
     def instances(self) -> Iterator[ServiceInstance]:
-        """Those of all services, by name."""
+        """The instances of all services, by name."""
         return (each for name in sorted(self._services) for each in self.named(name))
 
     def node_of(self, instance: ServiceInstance) -> CatalogMember:

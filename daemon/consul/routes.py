@@ -121,7 +121,7 @@ class View:
         return {"Node": shapes.node(member), "Services": services}
 
     def node_services(self) -> Any:
-        """The same, with the instances as a list."""
+        """Like `node`, with the instances as a list."""
         found = self.node()
         return found and found | {"Services": list(found["Services"].values())}
 

@@ -115,7 +115,7 @@ class PlanCapacity:
         self._moved[:, row] += np.array(usage, dtype=np.int64) * count
 
     def take_many(self, rows: Ints, usage: tuple[int, int, int, int], counts: Ints) -> None:
-        """The same for several distinct rows."""
+        """Like `take`, for several distinct rows."""
         self._moved[:, rows] += np.array(usage, dtype=np.int64)[:, None] * counts
 
     def _free(self, rows: Ints) -> Ints:

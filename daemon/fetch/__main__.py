@@ -15,7 +15,7 @@ import time
 import msgspec
 
 from daemon.fetch.confine import confine
-from daemon.fetch.order import FetchError, Order, Said, WrongFile, printable, size
+from daemon.fetch.order import FetchError, Order, Reply, WrongFile, printable, size
 from daemon.fetch.web import tls
 from daemon.fetch.work import carry_out
 
@@ -26,8 +26,8 @@ _CODECS = ("idna", "cp437", "utf-16")
 _EVERY_S = 0.5
 
 
-def _say(said: Said) -> None:
-    os.write(1, msgspec.json.encode(said) + b"\n")
+def _reply(reply: Reply) -> None:
+    os.write(1, msgspec.json.encode(reply) + b"\n")
 
 
 def _explain(error: OSError, order: Order) -> str:
@@ -53,7 +53,7 @@ def main() -> int:
         confine(order)
     except OSError as error:
         why = f"this node cannot download: its agent is root and may not start a process as another user: {error}"
-        _say(Said(is_end=True, error=why))
+        _reply(Reply(is_end=True, error=why))
         return 0
     last_s = time.monotonic()
 
@@ -61,18 +61,18 @@ def main() -> int:
         nonlocal last_s
         if time.monotonic() - last_s > _EVERY_S:
             last_s = time.monotonic()
-            _say(Said(done_bytes=done, total_bytes=total))
+            _reply(Reply(done_bytes=done, total_bytes=total))
 
     try:
         carry_out(order, progress)
     except FetchError as error:
-        _say(Said(is_end=True, error=printable(str(error)), is_wrong=isinstance(error, WrongFile)))
+        _reply(Reply(is_end=True, error=printable(str(error)), is_wrong=isinstance(error, WrongFile)))
     except OSError as error:
-        _say(Said(is_end=True, error=_explain(error, order)))
+        _reply(Reply(is_end=True, error=_explain(error, order)))
     except MemoryError:
-        _say(Said(is_end=True, error=f"{order.name} needs too much memory to be unpacked"))
+        _reply(Reply(is_end=True, error=f"{order.name} needs too much memory to be unpacked"))
     else:
-        _say(Said(is_end=True))
+        _reply(Reply(is_end=True))
     return 0
 
 

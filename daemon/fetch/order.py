@@ -59,7 +59,7 @@ class Order(msgspec.Struct, frozen=True, kw_only=True):
     gid: int = -1
 
 
-class Said(msgspec.Struct, frozen=True, kw_only=True):
+class Reply(msgspec.Struct, frozen=True, kw_only=True):
     """One line of the answer: progress, and at the end the result."""
 
     done_bytes: int = 0

@@ -49,7 +49,7 @@ def upright(figures: tuple[int, ...]) -> Ints:
 
 
 def true_rows(mask: Mask) -> Ints:
-    """The same as np.flatnonzero, at a quarter of its cost for a few thousand rows."""
+    """Equivalent to np.flatnonzero, at a quarter of its cost for a few thousand rows."""
     found: Ints = mask.nonzero()[0]
     return found
 

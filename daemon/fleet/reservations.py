@@ -41,7 +41,7 @@ def block_rows(block: AllocBlock, row_of: dict[str, int]) -> Ints:
 
 
 def node_rows_of(blocks: Sequence[AllocBlock], row_of: dict[str, int]) -> Ints:
-    """The same for several blocks, one after the other."""
+    """Like `block_rows`, for several blocks, one after the other."""
     nodes = chain.from_iterable([block.nodes for block in blocks])
     return np.fromiter(map(row_of.get, nodes, repeat(-1)), dtype=np.int64)
 

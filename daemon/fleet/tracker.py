@@ -206,7 +206,7 @@ class FleetTracker:
         return self.hold(reservation_of(plan, self.fleet.row_of))
 
     def hold(self, held: Reservation) -> str:
-        """The same for a reservation that is already computed."""
+        """Like `reserve`, for a reservation that is already computed."""
         self._tickets += 1
         ticket = f"{self.epoch}-{self._tickets}"
         self.fleet.hold(ticket, held)

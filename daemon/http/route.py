@@ -61,7 +61,7 @@ def serve(operation: Operation[Any, Any] | None, http: str = "", summary: str = 
 def route(
     operation: Operation[Any, Any] | None, http: str = "", **options: Any
 ) -> Callable[[Handler], Handler]:
-    """The same for a route with a function."""
+    """Like `serve`, for a route with a function."""
 
     def add(handler: Handler) -> Handler:
         serve(operation, http, (handler.__doc__ or "").partition("\n")[0], handler=handler, **options)

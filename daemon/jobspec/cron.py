@@ -183,7 +183,7 @@ def _next(spec: Spec, zone: tzinfo, after: datetime) -> datetime | None:
 
 
 def _in_real_time(spec: Spec, zone: tzinfo, after: datetime) -> datetime | None:
-    """The same for a spec that fires in every hour: an hour that occurs twice counts as two hours."""
+    """Like `_next`, for a spec that fires in every hour: an hour that occurs twice counts as two hours."""
     known, wall = after, _wall(after, zone)
     start = wall
     while (shown := next(_shown(spec, start), None)) is not None:

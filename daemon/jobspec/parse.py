@@ -43,7 +43,7 @@ class ParseResult(Struct, frozen=True):
 
     @property
     def node_pool(self) -> str:
-        """The same for the node pool, whose default depends on the namespace."""
+        """Like `region`, for the node pool, whose default depends on the namespace."""
         return str(self.fields.values.get("node_pool") or "") if self.fields else ""
 
     @property

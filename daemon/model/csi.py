@@ -156,7 +156,7 @@ class CSIAttachment(Strict, frozen=True, kw_only=True):
 
     @property
     def key(self) -> VolumeKey:
-        """That of its volume."""
+        """The key of the volume."""
         return (self.namespace, self.volume_id)
 
     def is_usable_by(self, alloc_id: str) -> bool:
@@ -187,7 +187,7 @@ class ControllerCall(Strict, frozen=True, kw_only=True):
 
     @property
     def key(self) -> VolumeKey:
-        """That of its volume."""
+        """The key of the volume."""
         return (self.namespace, self.volume_id)
 
 

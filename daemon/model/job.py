@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from daemon.model.artifact import Artifact
 from daemon.model.base import NS_PER_S, Wire
 from daemon.model.connect import Connect
+from daemon.model.credentials import Identity, Secret
 from daemon.model.dependency import Dependency
 from daemon.model.enums import JobStatus, JobType
 from daemon.model.multiregion import Multiregion
@@ -29,7 +30,7 @@ from daemon.model.policies import (
 from daemon.model.resources import Network, Resources
 from daemon.model.scaling import ScalingPolicy, TaskScaling
 from daemon.model.service import Service
-from daemon.model.template import Action, Identity, Secret, Template
+from daemon.model.template import Template
 from daemon.model.vault import Vault
 
 #: a task gets at least this long to end.
@@ -104,6 +105,14 @@ class DispatchPayload(Wire, frozen=True, kw_only=True):
     """The file that receives the dispatch payload, relative to the task's local directory."""
 
     file: str
+
+
+class Action(Wire, frozen=True, kw_only=True):
+    """A command that people run in the task by its name."""
+
+    name: str
+    command: str = ""
+    args: tuple[str, ...] = ()
 
 
 class Task(Wire, frozen=True, kw_only=True):
@@ -224,7 +233,7 @@ class TaskGroup(Wire, frozen=True, kw_only=True):
 
     @property
     def all_services(self) -> tuple[Service, ...]:
-        """Its own services, and those of its tasks."""
+        """The group's own services, and those of its tasks."""
         return (*self.services, *(service for task in self.tasks for service in task.services))
 
     @property
@@ -234,7 +243,7 @@ class TaskGroup(Wire, frozen=True, kw_only=True):
 
     @property
     def csi_requests(self) -> list[VolumeRequest]:
-        """Its volumes of the type `csi`."""
+        """The group's volumes of the type `csi`."""
         return [each for each in self.volumes.values() if each.type == "csi"]
 
     @property

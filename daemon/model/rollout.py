@@ -62,7 +62,7 @@ class Rollout(Wire, frozen=True, kw_only=True):
 
     @property
     def key(self) -> tuple[str, str]:
-        """That of its job."""
+        """The key of the job."""
         return self.namespace, self.job_id
 
     @property
@@ -71,7 +71,7 @@ class Rollout(Wire, frozen=True, kw_only=True):
         return self.phase not in (Phase.SUCCESSFUL, Phase.FAILED)
 
     def ended(self, phase: Phase, description: str) -> "Rollout":
-        """The same in a final phase."""
+        """A copy of the rollout in a final phase."""
         return replace(self, phase=phase, description=description, job=None, source=None)
 
 

@@ -18,7 +18,7 @@ class TaskEvent(Wire, frozen=True, kw_only=True):
 
     @property
     def lines(self) -> list[str]:
-        """Its text. The first line is complete in itself; further ones show the source of an error."""
+        """The event's text. The first line is complete in itself; further ones show the source of an error."""
         return (self.display_message or self.message or self.type).splitlines()
 
 

@@ -182,7 +182,7 @@ def covers(granted: str, name: str) -> bool:
 
 
 def not_granted(grants: Iterable[VaultGrant], path: str, names: Iterable[str]) -> list[str]:
-    """Those of the names that these grants do not allow at `MOUNT/issue/ROLE`."""
+    """The names that these grants do not allow at `MOUNT/issue/ROLE`."""
     granted = [each.name for each in grants if each.name and each.path == path]
     return [name for name in names if not any(covers(each, name) for each in granted)]
 

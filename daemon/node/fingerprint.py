@@ -115,7 +115,7 @@ class Fingerprints:
             done.exception()  # logged by the caller that still waits
 
     def _results(self) -> list[tuple[bool, ProbeResult]]:
-        """Those of encamp's own probes (True) come last."""
+        """The results of the probes; those of encamp's own probes (True) come last."""
         found = [
             (not isinstance(self._probes[name], HostedFingerprinter), result)
             for name, result in self._found.items()

@@ -10,6 +10,7 @@ from daemon.api.job_list import JobChildren, JobStub, WholeJobStub
 from daemon.jobspec.schema.tables import JOB
 from daemon.model.annotation import GroupAnnotation
 from daemon.model.base import decode
+from daemon.model.credentials import Identity
 from daemon.model.enums import JobType
 from daemon.model.job import Job, JobSource, Task, TaskGroup, VolumeMount
 from daemon.model.payload import unpack_payload
@@ -19,7 +20,7 @@ from daemon.model.scaling import ScalingEvent, ScalingPolicy
 from daemon.model.scaling_policy import HORIZONTAL, policy_id
 from daemon.model.service import Check, Service
 from daemon.model.summary import GroupSummary
-from daemon.model.template import Identity, Template
+from daemon.model.template import Template
 from daemon.nomad_json.shapes import PLAIN, SHAPES, shape
 from daemon.nomad_json.write import to_nomad
 

@@ -90,7 +90,7 @@ class Call:
             refuse(self.operation.name, why, capability=capability)
 
     def require_list(self, capability: str, namespace: str) -> None:
-        """The same for `Rights.lists_in`."""
+        """Like `require`, for `Rights.lists_in`."""
         if not self.rights.lists_in(capability, namespace):
             self.require(capability, "*" if capability == "read-node-pool" else namespace)
 

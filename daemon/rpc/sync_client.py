@@ -109,7 +109,7 @@ class Calls(ABC):
 
     @abstractmethod
     def _wait(self, fds: Sequence[int], timeout_s: float | None) -> list[int]:
-        """Those of the file descriptors that are readable; it returns early when the agent has sent something."""
+        """The file descriptors that are readable. Returns early when the agent has sent something."""
 
 
 class Dealer(Protocol):

@@ -23,7 +23,7 @@ from daemon.scheduler.colocation import colocation
 from daemon.scheduler.context import PlanContext
 from daemon.scheduler.explain.nearest import explained, for_group
 from daemon.scheduler.explain.report import GroupView, build_metric
-from daemon.scheduler.fit.distinct import Staying, distinct_rules
+from daemon.scheduler.fit.distinct import InPlaceCheck, distinct_rules
 from daemon.scheduler.fit.feasible import (
     DRIVER_CHECKS,
     Check,
@@ -73,7 +73,7 @@ class Placer:
         self._preferences: dict[str, Preferences] = {}
         #: of the groups that have a view.
         self._resources: dict[str, AllocatedResources] = {}
-        self._staying = Staying(job, working)
+        self._in_place = InPlaceCheck(job, working)
         #: the last group and its result, if all its placements were new and none found a node.
         self._in_vain: tuple[TaskGroup, Placed] | None = None
 
@@ -108,7 +108,7 @@ class Placer:
         checks = (*self.location[:2], *self.feasibility(group))
         if not all(check.mask[row] or check.kind in DRIVER_CHECKS for check in checks):
             return False
-        if not self._staying.may_stay(row, group):
+        if not self._in_place.may_stay(row, group):
             return False
         return bool((working.staying(row) <= fleet.capacity[:, row]).all())
 
@@ -230,7 +230,7 @@ class Placer:
             if request is not None:
                 at.replace(request)
             else:
-                at.fresh_by_one([index], canary=canary)
+                at.place_each([index], canary=canary)
             if placed.failed == failed:
                 self.volumes.took(group, placed.allocs[-1], previous)
             else:

@@ -230,7 +230,7 @@ class GroupPlacer(GroupContext):
         """Place allocations without a predecessor, all at once if possible."""
         ranker, quota = self.ranker, self.quota
         if ranker.units:
-            self.fresh_by_one(indexes, canary=canary)
+            self.place_each(indexes, canary=canary)
             return
         if quota is None:
             rows = take(ranker, len(indexes))
@@ -252,7 +252,7 @@ class GroupPlacer(GroupContext):
             if not self.push_out(-1, index, canary=canary):
                 self.fail()
 
-    def fresh_by_one(self, indexes: list[int], *, canary: bool = False) -> None:
+    def place_each(self, indexes: list[int], *, canary: bool = False) -> None:
         """Place one at a time: for groups whose allocations each get their own cores, devices or volumes."""
         if self.quota is not None and not self.quota.has_passed_over:
             self.quota.lacks = ()
@@ -262,11 +262,11 @@ class GroupPlacer(GroupContext):
                 return
             row = self._best()
             if row >= 0:
-                self.one_at(row, index, canary=canary)
+                self.place_on(row, index, canary=canary)
             elif not self.push_out(-1, index, canary=canary):
                 self.fail()
 
-    def one_at(self, row: int, index: int, *, canary: bool = False) -> None:
+    def place_on(self, row: int, index: int, *, canary: bool = False) -> None:
         """Place one allocation on a row that can take it."""
         self.placed.allocs.append(block_of(self, [row], [index], canary=canary).row(0))
         self._charge(self.placed.allocs[-1])

@@ -268,7 +268,7 @@ class _System:
         if at.ranker.units or at.group.csi_requests:
             for row in rows:
                 if quota is None or quota.allows(row):
-                    at.one_at(row, 0)
+                    at.place_on(row, 0)
                 else:
                     at.fail()
             return

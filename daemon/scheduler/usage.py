@@ -55,7 +55,7 @@ def group_usage(group: TaskGroup) -> Usage:
 
 
 def with_units(resources: AllocatedResources, assigned: AssignedUnits) -> AllocatedResources:
-    """The same with the given devices and cores. Cores count as cpu, with their MHz."""
+    """The resources with the given devices and cores. Cores count as cpu, with their MHz."""
     mhz = {task: len(cores) * assigned.core_mhz for task, cores in assigned.cores.items()}
     tasks = {
         name: replace(

@@ -174,7 +174,7 @@ class ServerContext:
         return f"the key {known.name if known is not None else 'operator keygen'!r} ({call.caller.key[:8]})"
 
     def submitter(self, call: Call) -> str:
-        """The same for a job's history; "" while an older server could not read it."""
+        """Like `who`, for a job's history; "" while an older server could not read it."""
         return self.who(call) if self.state.feature_level >= SUBMITTER_SINCE else ""
 
     def check_open(self, what: str) -> None:

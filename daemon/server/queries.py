@@ -136,7 +136,7 @@ def in_list(state: State, allocs: Iterable[Allocation]) -> tuple[Allocation, ...
 
 
 def page_by_age(rows: Iterable[Aged], query: Query, *, oldest_first: bool) -> tuple[Sequence[Aged], str]:
-    """The same for evaluations or deployments in any order; the newest come first, unless the oldest do."""
+    """One page of evaluations or deployments in any order; the newest come first, unless the oldest do."""
     ordered = sorted(rows, key=lambda row: (-row.create_index, row.id), reverse=oldest_first)
     return page(
         ordered, lambda row: f"{2**62 - row.create_index:019d}.{row.id}", query, backwards=oldest_first

@@ -269,7 +269,7 @@ class Server:
         return self._leader
 
     def get_leader(self) -> Leader:
-        """The same as a function, for components that need the leader later."""
+        """Like `leader`, as a function, for components that need the leader later."""
         return self.leader
 
     async def _lead(self, log_: Log) -> None:

@@ -66,7 +66,7 @@ class Scopes:
         return self.key_refusal(key, pool) if key is not None else ""
 
     def key_refusal(self, key: EnrolledKey, pool: str) -> str:
-        """The same for the node with this key."""
+        """Like `node_refusal`, for the node with this key."""
         if key.node_pool == pool:
             return ""
         if key.node_pool:

@@ -54,7 +54,7 @@ class ServiceTable:
         return self.rows.get(alloc_id) or ()
 
     def offered(self, alloc_id: str) -> Row:
-        """The same, if its node is reachable."""
+        """Like `of_alloc`, if its node is reachable."""
         row = self.of_alloc(alloc_id)
         return row if row and self._is_reachable(row[0]) else ()
 

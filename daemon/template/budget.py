@@ -11,7 +11,7 @@ from functools import cache
 from typing import Any
 
 from daemon.template.faults import TemplateFault
-from daemon.template.values import Thing
+from daemon.template.values import Object
 
 #: characters of one value, and of the output.
 TEXT_MAX = 16 * 1024 * 1024
@@ -45,7 +45,7 @@ def weight(value: Any) -> int:
         each = left.pop()
         if isinstance(each, str):
             found += len(each)
-        elif isinstance(each, Thing):
+        elif isinstance(each, Object):
             # its fields come from the data, so a template cannot make them grow
             found += 2 * ITEM + len(each.text or "")
         elif isinstance(each, list | dict):

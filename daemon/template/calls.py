@@ -74,7 +74,7 @@ def fit(want: str, value: Any) -> Any:
 
 
 def fit_constant(want: str, value: complex) -> Any:
-    """The same for a number that stands in the template: it takes the type that is wanted."""
+    """Like `fit`, for a number that stands in the template: it takes the type that is wanted."""
     if want == "int" and isinstance(value, float) and value.is_integer():
         return int(value)
     return float(value) if want == "float" and isinstance(value, int) else fit(want, value)

@@ -17,7 +17,7 @@ from daemon.template.values import (
     Items,
     Loop,
     Number,
-    Thing,
+    Object,
     in_order,
     is_integer,
     missing,
@@ -265,20 +265,20 @@ class Run:
             return NOTHING
         if value is None:
             self._fail("nil-pointer", f"cannot read the field {name} of a missing value", at)
-        method = value.method(name) if isinstance(value, Thing | Items | Number) else None
+        method = value.method(name) if isinstance(value, Object | Items | Number) else None
         if method is not None:
             return self._apply(name, method, arguments, at, dot, final)
-        table = value.fields if isinstance(value, Thing) else value
-        if not isinstance(table, dict) or (isinstance(value, Thing) and name not in table):
+        table = value.fields if isinstance(value, Object) else value
+        if not isinstance(table, dict) or (isinstance(value, Object) and name not in table):
             known = (
                 f": there are {', '.join([*value.fields, *value.methods])}"
-                if isinstance(value, Thing)
+                if isinstance(value, Object)
                 else ""
             )
             self._fail("no-field", f"{type_name(value)} has no field {name}{known}", at)
         if arguments or final is not _ABSENT:
             self._fail("not-a-function", f"{name} is a value, and takes no arguments", at)
-        if isinstance(value, Thing):
+        if isinstance(value, Object):
             return value.fields[name]
         found = searched(value, name)
         if name not in found and self._strict:

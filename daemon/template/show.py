@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 from daemon.template.budget import ITEM, bounded, weight
 from daemon.template.constants import bytes_of
 from daemon.template.faults import TemplateFault
-from daemon.template.values import NOTHING, Loop, Thing, in_order, is_integer, type_name
+from daemon.template.values import NOTHING, Loop, Object, in_order, is_integer, type_name
 
 #: as Go has it; more is no width, but an error in the text.
 _WIDTH_MAX = 1_000_000
@@ -125,7 +125,7 @@ def _one(value: Any, verb: str, how: _How) -> str:
         return _pad(type_name(value), how)
     if value is None or value is NOTHING:
         return _pad("<nil>", how) if verb == "v" else f"%!{verb}(<nil>)"
-    if isinstance(value, Thing) and value.text is not None and verb in "vsxXq" and "#" not in how.flags:
+    if isinstance(value, Object) and value.text is not None and verb in "vsxXq" and "#" not in how.flags:
         value = value.text
     if isinstance(value, bool):
         text = ("true" if value else "false") if verb in "tv" else None
@@ -252,12 +252,12 @@ def _whole(value: Any, verb: str, how: _How) -> str:
     if isinstance(value, Loop):
         return _pad("chan", how)
     if not is_source:
-        open_, close = ("{", "}") if isinstance(value, Thing) else ("map[", "]")
+        open_, close = ("{", "}") if isinstance(value, Object) else ("map[", "]")
     return open_ + between.join(_pairs(value, verb, how, is_source)) + close
 
 
 def _pairs(value: Any, verb: str, how: _How, is_source: bool) -> Iterator[str]:
-    if isinstance(value, Thing):
+    if isinstance(value, Object):
         for name, each in value.fields.items():
             yield (f"{name}:" if is_source or how.names_fields else "") + _one(each, verb, how)
         return

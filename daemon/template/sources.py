@@ -100,7 +100,7 @@ class Sources(Protocol):
     def written_secret(
         self, function: str, path: str, arguments: Mapping[str, str]
     ) -> Mapping[str, Any] | None:
-        """The same for a call of `secret` or `pkiCert` with arguments. Equal calls get the same answer."""
+        """Like `secret`, for a call of `secret` or `pkiCert` with arguments. Equal calls get the same answer."""
 
     def secrets(self, path: str) -> Sequence[str] | None:
         """The names below a path."""

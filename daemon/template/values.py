@@ -90,7 +90,7 @@ class Loop:
         self.numbers = numbers
 
 
-class Thing:
+class Object:
     """An object: its fields in order, its methods, and how it prints, if it has a text of its own."""
 
     __slots__ = ("fields", "methods", "text", "type")
@@ -112,7 +112,7 @@ class Thing:
         return self.methods.get(name)
 
     def __eq__(self, other: object) -> bool:
-        return isinstance(other, Thing) and (self.type, self.fields) == (other.type, other.fields)
+        return isinstance(other, Object) and (self.type, self.fields) == (other.type, other.fields)
 
     __hash__ = None  # type: ignore[assignment]
 
@@ -122,17 +122,17 @@ def always(value: Any) -> Callable[[], Any]:
     return lambda: value
 
 
-def item(key: str, value: str) -> Thing:
+def item(key: str, value: str) -> Object:
     """One item of a variable. It prints as its value, and counts as that where only a string fits."""
-    return Thing("NomadVarItem", {"Key": key, "Value": value}, {"String": always(value)}, value)
+    return Object("NomadVarItem", {"Key": key, "Value": value}, {"String": always(value)}, value)
 
 
 def as_text(value: Any) -> Any:
     """The value of an item of a variable; anything else as it is."""
-    return value.text if isinstance(value, Thing) and value.type == "NomadVarItem" else value
+    return value.text if isinstance(value, Object) and value.type == "NomadVarItem" else value
 
 
-class Items(dict[str, Thing]):
+class Items(dict[str, Object]):
     """A variable: its items by their keys. `path` and `facts` are those of the variable."""
 
     def __init__(self, values: Mapping[str, str], path: str, facts: Mapping[str, Any]) -> None:
@@ -150,13 +150,13 @@ class Items(dict[str, Thing]):
             case "Values":
                 return lambda: Strings(texts[key] for key in sorted(texts))
             case "Tuples":
-                return lambda: [Thing("Tuple", {"K": key, "V": texts[key]}) for key in sorted(texts)]
+                return lambda: [Object("Tuple", {"K": key, "V": texts[key]}) for key in sorted(texts)]
             case "ItemsMap":
                 return lambda: {key: texts[key] for key in sorted(texts)}
             case "Metadata":
-                return always(Thing("NomadVarMeta", about, text=self._path))
+                return always(Object("NomadVarMeta", about, text=self._path))
             case "Parent":
-                return lambda: Thing("NomadVar", {**about, "Items": self})
+                return lambda: Object("NomadVar", {**about, "Items": self})
         return None
 
 
@@ -187,12 +187,12 @@ _KINDS: dict[type, str] = {Number: "string", Loop: "chan", type(None): "invalid"
 
 def type_name(value: Any) -> str:
     """The type's name in Go."""
-    return value.type if isinstance(value, Thing) else _NAMES.get(type(value), type(value).__name__)
+    return value.type if isinstance(value, Object) else _NAMES.get(type(value), type(value).__name__)
 
 
 def kind_name(value: Any) -> str:
     """What sort of type it is: `map` for all maps, `slice` for all lists."""
-    if isinstance(value, Thing):
+    if isinstance(value, Object):
         return "struct"
     if isinstance(value, dict):
         return "map"
@@ -206,12 +206,12 @@ def is_integer(value: Any) -> bool:
 
 def identity(value: Any) -> Hashable:
     """A key for sets. Two values have the same one if they are equal and of the same type."""
-    content = value.fields if isinstance(value, Thing) else value
+    content = value.fields if isinstance(value, Object) else value
     if isinstance(content, dict):
         content = frozenset((key, identity(each)) for key, each in content.items())
     elif isinstance(content, list):
         content = tuple(map(identity, content))
-    return type_name(value), content, value.text if isinstance(value, Thing) else None
+    return type_name(value), content, value.text if isinstance(value, Object) else None
 
 
 def missing(table: dict[Any, Any]) -> Any:
@@ -234,4 +234,4 @@ def truth(value: Any) -> bool:
     """Whether `if` takes it as true: what is empty or zero is false, and an object is always true."""
     if value is NOTHING or value is None:
         return False
-    return isinstance(value, Thing | Loop) or bool(value)
+    return isinstance(value, Object | Loop) or bool(value)

@@ -298,7 +298,7 @@ def _host_config(
 
 
 def _name_servers(task: TaskConfig, mode: str) -> list[str]:
-    """Those that the node proposes. A container in the network of another one can have none of its own."""
+    """The name servers that the node proposes. A container in another one's network cannot have its own."""
     if mode == "none" or mode.startswith(("container:", "ns:")):
         return []
     return list(task.host_name_servers if mode == "host" else task.engine_name_servers)

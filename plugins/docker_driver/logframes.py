@@ -126,7 +126,7 @@ class FrameReader:
 
 
 class LineReader:
-    """The same for a terminal: plain lines, all on stdout."""
+    """Like `FrameReader`, for a terminal: plain lines, all on stdout."""
 
     def __init__(self) -> None:
         self._rest = bytearray()

@@ -114,13 +114,13 @@ class Tracked:
 
     async def _ask_end(self) -> ExitResult | None:
         """Wait until the engine reports the end, then check. None: the container still runs."""
-        found = await self._look()
+        found = await self._inspect()
         if found is not None:
             return found
         await self.engine.wait_stopped(self.state.container_id)
-        return await self._look()
+        return await self._inspect()
 
-    async def _look(self) -> ExitResult | None:
+    async def _inspect(self) -> ExitResult | None:
         inspected = await self.engine.inspect(self.state.container_id)
         found = exit_result(inspected)
         if found is None:

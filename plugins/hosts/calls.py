@@ -70,7 +70,7 @@ class Setting(msgspec.Struct, frozen=True, kw_only=True):
     supervisor: str = ""
 
 
-class Ground(msgspec.Struct, frozen=True, kw_only=True):
+class ProbeRequest(msgspec.Struct, frozen=True, kw_only=True):
     """What a fingerprinter gets: the fields of `ProbeContext`."""
 
     data_dir: str

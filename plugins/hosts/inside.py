@@ -14,7 +14,7 @@ import msgspec
 from plugins.device import DeviceContext, DevicePlugin
 from plugins.driver import Driver, DriverContext, DriverEvent, ExecIO, ExitResult, TaskConfig, TaskHandle
 from plugins.fingerprint.base import ProbeContext, ProbeResult
-from plugins.hosts.calls import Description, DeviceFacts, DriverFacts, Ground, ProbeFacts, Setting
+from plugins.hosts.calls import Description, DeviceFacts, DriverFacts, ProbeFacts, ProbeRequest, Setting
 from plugins.hosts.channel import Channel, ChannelLost
 from plugins.hosts.schema import describe
 from plugins.manager import PluginManager
@@ -31,7 +31,7 @@ _FORMS: dict[str, Any] = {
     "close": tuple[()],
     "make": tuple[str, Setting],
     "release": tuple[str],
-    "probe": tuple[str, Ground],
+    "probe": tuple[str, ProbeRequest],
     "make_devices": tuple[str, dict[str, Any]],
     "devices_fingerprint": tuple[str],
     "devices_reserve": tuple[str, list[str]],
@@ -147,8 +147,8 @@ class Inside:
             self._events[task] = None
             task.add_done_callback(self._events.pop)
 
-    async def _probe(self, name: str, ground: Ground) -> ProbeResult:
-        context = ProbeContext(data_dir=Path(ground.data_dir), overrides=ground.overrides)
+    async def _probe(self, name: str, request: ProbeRequest) -> ProbeResult:
+        context = ProbeContext(data_dir=Path(request.data_dir), overrides=request.overrides)
         return await asyncio.to_thread(self._probes[name]().probe, context)
 
     async def _make_devices(self, name: str, config: dict[str, Any]) -> float:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import ClassVar
 
 from plugins.fingerprint.base import Fingerprinter, ProbeContext, ProbeResult
-from plugins.hosts.calls import Ground, ProbeFacts
+from plugins.hosts.calls import ProbeFacts, ProbeRequest
 from plugins.hosts.channel import ChannelLost, Unexpected, WrongAnswer
 from plugins.hosts.hosts import HostedPlugin
 
@@ -20,10 +20,10 @@ class HostedFingerprinter(Fingerprinter):
 
     def probe(self, context: ProbeContext) -> ProbeResult:
         """Ask the plugin. Raises RuntimeError or DriverError, which names it."""
-        ground = Ground(data_dir=str(context.data_dir), overrides=context.overrides)
+        request = ProbeRequest(data_dir=str(context.data_dir), overrides=context.overrides)
         who = f"plugin {self.plugin.process.name!r}"
         try:
-            return self.plugin.hosts.wait_for(self.plugin.in_time(self._ask(ground)), _PROBE_S)
+            return self.plugin.hosts.wait_for(self.plugin.in_time(self._ask(request)), _PROBE_S)
         except (WrongAnswer, Unexpected) as error:
             raise RuntimeError(f"{who} has a bug: {error}") from error
         except ChannelLost:
@@ -31,13 +31,13 @@ class HostedFingerprinter(Fingerprinter):
         except TimeoutError:
             raise RuntimeError(f"{who} did not answer within {_PROBE_S:g} s (`probe`)") from None
 
-    async def _ask(self, ground: Ground) -> ProbeResult:
+    async def _ask(self, request: ProbeRequest) -> ProbeResult:
         process = self.plugin.process
         if process.channel is None:
             await process.next_change(_PATIENCE_S)
         if process.channel is None:
             raise RuntimeError(f"plugin {process.name!r} {process.problem}")
-        found: ProbeResult = await process.channel.call("probe", ProbeResult, self.name, ground)
+        found: ProbeResult = await process.channel.call("probe", ProbeResult, self.name, request)
         return found
 
 

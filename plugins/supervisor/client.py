@@ -308,11 +308,11 @@ class SupervisorClient:
             await keeper.current()
         # the supervisor closes the connection after its answer; this must not look like a crash, or a new one would
         # start
-        await keeper.rest()
+        await keeper.suspend()
         try:
             await keeper.call("shutdown", _SHUTDOWN_S, force=force)
         except BaseException:
-            keeper.go_on()
+            keeper.resume()
             raise
         await keeper.end()
         await self._close()

@@ -101,15 +101,15 @@ class Keeper:
         except BaseException:
             self._release()
             raise
-        self.go_on()
+        self.resume()
 
-    def go_on(self) -> None:
+    def resume(self) -> None:
         """Keep the connection from now on: reconnect, or start another supervisor, whenever it is lost."""
         self._main = asyncio.create_task(
             keep_running("supervisor", self._keep), name=f"supervisor-keeper {self.directory}"
         )
 
-    async def rest(self) -> None:
+    async def suspend(self) -> None:
         """Stop keeping the connection: do nothing when it is lost."""
         main, self._main = self._main, None
         if main is not None:
@@ -358,7 +358,7 @@ class Keeper:
 
     async def close(self) -> None:
         """Close the connection; the supervisor continues. Idempotent."""
-        await self.rest()
+        await self.suspend()
         self._release()
 
     @property

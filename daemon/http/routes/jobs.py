@@ -226,7 +226,7 @@ async def dispatch(exchange: Exchange) -> jobs.JobDispatchResponse:
 
 @route(jobs.JOB_DISPATCH, "PUT /v1/job/{job_id}/dispatch/payload", is_raw=True)
 async def dispatch_payload(exchange: Exchange) -> jobs.JobDispatchResponse:
-    """The same, with the body as the payload."""
+    """Like `dispatch`, with the body as the payload."""
     payload = await read_body(exchange, _PAYLOAD_BYTES_MAX)
     return await _dispatch(exchange, exchange.given() | {"payload": payload})
 

@@ -16,9 +16,9 @@ from daemon.jobspec.rules.problem import Report, step
 from daemon.jobspec.rules.signals import check_signal
 from daemon.jobspec.rules.templates import check_path, check_secrets_and_actions, check_templates
 from daemon.jobspec.rules.vault import check_vault
+from daemon.model.credentials import Identity
 from daemon.model.job import Task, TaskGroup
 from daemon.model.resources import DeviceRequest, Resources
-from daemon.model.template import Identity
 
 #: with a suffix such as `.stdout.12345`, this still fits into a file name.
 NAME_BYTES_MAX = 240

@@ -10,8 +10,9 @@ from daemon.jobspec.rules.destinations import place_in_allocation, warn_if_hidde
 from daemon.jobspec.rules.policies import one_of
 from daemon.jobspec.rules.problem import Report, step
 from daemon.jobspec.rules.signals import check_signal
-from daemon.model.job import Task
-from daemon.model.template import Action, Secret, SecretConfig, Template
+from daemon.model.credentials import Secret, SecretConfig
+from daemon.model.job import Action, Task
+from daemon.model.template import Template
 
 _NAME = re.compile(r"[A-Za-z0-9_-]{1,128}")
 _LETTERS = "use 1 to 128 letters, digits, _ and -"

@@ -63,7 +63,7 @@ class Member(Struct, frozen=True, kw_only=True):
 
     @property
     def json_names(self) -> tuple[str, ...]:
-        """Its names in JSON; the first is the one that is written. Without any, it exists only in HCL."""
+        """The member's names in JSON; the first one is written. A member without any exists only in HCL."""
         names = (self.api, wire_name(self.field) if self.field else "", *self.aliases)
         return tuple(filter(None, names))
 

@@ -25,8 +25,10 @@ from daemon.model.connect import (
     TerminatingGateway,
     Upstream,
 )
+from daemon.model.credentials import Identity, Secret, SecretConfig
 from daemon.model.dependency import Dependency
 from daemon.model.job import (
+    Action,
     CSIPluginConfig,
     DispatchPayload,
     Job,
@@ -58,7 +60,7 @@ from daemon.model.policies import (
 from daemon.model.resources import CNIConfig, DeviceRequest, DNSConfig, Network, Port, Resources
 from daemon.model.scaling import ScalingPolicy, TaskScaling
 from daemon.model.service import Check, CheckRestart, Service
-from daemon.model.template import Action, ChangeScript, Identity, Secret, SecretConfig, Template, TemplateWait
+from daemon.model.template import ChangeScript, Template, TemplateWait
 from daemon.model.vault import Vault
 
 IN_PLACE, DESTRUCTIVE, CONDITIONAL = Update.IN_PLACE, Update.DESTRUCTIVE, Update.CONDITIONAL

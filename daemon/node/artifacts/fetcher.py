@@ -21,7 +21,7 @@ import msgspec
 from msgspec.structs import replace
 
 from daemon.aio.threads import in_thread
-from daemon.fetch.order import LOAD, Limits, Order, Said
+from daemon.fetch.order import LOAD, Limits, Order, Reply
 from daemon.jobspec.artifact_source import Source
 from daemon.model.artifact import Artifact
 from daemon.node.artifacts.cache import Cache, key_of
@@ -150,7 +150,7 @@ class Fetcher:
             raise DownloadFailed(end.error, is_wrong=end.is_wrong)
 
 
-async def _converse(order: Order, progress: Progress) -> Said:
+async def _converse(order: Order, progress: Progress) -> Reply:
     """Run a process until it has said how it ends."""
     process = await asyncio.create_subprocess_exec(
         *python_command("daemon.fetch"),
@@ -170,20 +170,20 @@ async def _converse(order: Order, progress: Progress) -> Said:
         process.stdin.close()
         async for line in process.stdout:
             try:
-                said = msgspec.json.decode(line, type=Said)
+                reply = msgspec.json.decode(line, type=Reply)
             except msgspec.DecodeError:
                 last = line.decode(errors="replace").strip() or last
                 continue
-            if said.is_end:
-                return said
-            progress(said.done_bytes, said.total_bytes)
+            if reply.is_end:
+                return reply
+            progress(reply.done_bytes, reply.total_bytes)
     finally:
         if process.returncode is None:
             with suppress(ProcessLookupError):
                 os.killpg(process.pid, signal.SIGKILL)
         await process.wait()
     why = last or f"exit code {process.returncode}"
-    return Said(is_end=True, error=f"{order.name}: the download process exited unexpectedly: {why}")
+    return Reply(is_end=True, error=f"{order.name}: the download process exited unexpectedly: {why}")
 
 
 def _environment() -> dict[str, str]:

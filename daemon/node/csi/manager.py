@@ -119,7 +119,7 @@ class CSIManager:
             del self._mounters[key]
 
     def heard(self, attachments: Collection[CSIAttachment], calls: Collection[ControllerCall]) -> None:
-        """These are all attachments and calls of the node."""
+        """Receive the complete list of the attachments and calls of the node."""
         listed = {each.key: each for each in attachments}
         for key in {**self._mounters, **listed}:
             mounter = self.mounter(key)

@@ -47,7 +47,7 @@ class Plugin:
             ) from None
 
     async def probe(self) -> CSIPluginInfo:
-        """Its state now. It is asked about itself whenever it becomes healthy."""
+        """The plugin's current state. It is asked about itself whenever it becomes healthy."""
         try:
             if (await self._call("Identity/Probe", Message(), m.ProbeResponse)).ready == m.Number():
                 return replace(self.info, healthy=False, health_description="the plugin is not ready")

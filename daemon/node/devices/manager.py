@@ -60,7 +60,7 @@ class DeviceManager:
                 settings = self._config.plugin_config.get(name, {})
                 plugin = self._plugins[name] = RemotePlugin(self._machine.driver_host(), kind, settings)
                 plugin.start()
-                scope.spawn(self._look(plugin), name)
+                scope.spawn(self._fingerprint(plugin), name)
             await scope.drain()
 
     async def run(self) -> None:
@@ -74,10 +74,10 @@ class DeviceManager:
         while True:
             failed = self._failures.get(plugin.name)
             await asyncio.sleep(min(plugin.period_s, _FAILED_PERIOD_S) if failed else plugin.period_s)
-            if await self._look(plugin):
+            if await self._fingerprint(plugin):
                 self._on_change()
 
-    async def _look(self, plugin: RemotePlugin) -> bool:
+    async def _fingerprint(self, plugin: RemotePlugin) -> bool:
         """Ask one plugin. True when its answer has changed, or it has begun or ceased to fail."""
         try:
             found, failure = await plugin.fingerprint(), ""

@@ -129,7 +129,7 @@ def remove(layout: AllocLayout) -> None:
 
 
 def remove_tree(root: Path) -> None:
-    """The same for any directory in which tasks could write."""
+    """Like `remove`, for any directory in which tasks could write."""
     if not root.exists():
         return
     if mounts.mounts_below(root):

@@ -102,7 +102,7 @@ class DriverManager:
                 )
         async with Scope("fingerprint") as scope:
             for name in made:
-                scope.spawn(self._look(name), name)
+                scope.spawn(self._fingerprint(name), name)
             await scope.drain()
 
     async def _start_supervisor(self) -> bool:
@@ -204,10 +204,10 @@ class DriverManager:
                     await asyncio.wait_for(driver.next_change(), period_s)
             else:
                 await asyncio.sleep(period_s)
-            if await self._look(name):
+            if await self._fingerprint(name):
                 self._on_change()
 
-    async def _look(self, name: str) -> bool:
+    async def _fingerprint(self, name: str) -> bool:
         try:
             found = await self._host.call(self._drivers[name].fingerprint(), timeout_s=_FINGERPRINT_S)
         except TimeoutError:

@@ -147,7 +147,7 @@ def _routes(routes: str) -> Iterator[tuple[str, ipaddress.IPv4Network]]:
 
 
 def conflict_ipv6(bridge: Bridge, routes: str) -> str:
-    """The same for its range of IPv6. `routes`: the text of /proc/net/ipv6_route."""
+    """Like `conflict`, for its range of IPv6. `routes`: the text of /proc/net/ipv6_route."""
     for target, length, *_, device in map(str.split, routes.splitlines()):
         route = ipaddress.IPv6Network((int(target, 16), int(length, 16)))
         if (

@@ -86,7 +86,7 @@ def more_ports(bridge: Bridge, leases: Iterable[Lease]) -> str:
 
 
 def fewer_ports(bridge: Bridge, ended: Iterable[Lease], others: Iterable[Lease]) -> str:
-    """The same for the removal of allocations. A port that another one has already stays."""
+    """Like `more_ports`, for the removal of allocations. A port that another one has already stays."""
     ports = _targets(bridge, ended).keys() - _targets(bridge, others).keys()
     return "".join(f"delete element {port} }}\n" for port in sorted(ports))
 

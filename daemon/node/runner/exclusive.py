@@ -12,13 +12,13 @@ from collections.abc import Iterable
 
 from daemon.model.alloc import Allocation
 
-Thing = tuple[str, ...]
+Claim = tuple[str, ...]
 
 
-def exclusive(alloc: Allocation) -> frozenset[Thing]:
+def exclusive(alloc: Allocation) -> frozenset[Claim]:
     """What only one allocation of a node may have: host ports, whole cores, device instances."""
     resources = alloc.allocated_resources
-    found: list[Thing] = [
+    found: list[Claim] = [
         ("port", str(port.value))
         for port in resources.shared.ports
         if port.value and not port.ignore_collision

@@ -86,7 +86,7 @@ class Placed(msgspec.Struct, frozen=True, kw_only=True):
         return cls(alloc=alloc, job=job, group=group)
 
     def connected(self, network: AllocNetwork | None) -> Placed:
-        """The same with this network."""
+        """A copy with this network."""
         return msgspec.structs.replace(self, alloc=with_address(self.alloc, network), network=network)
 
     def task(self, name: str) -> Task:

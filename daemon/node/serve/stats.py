@@ -48,7 +48,7 @@ async def task_usage(runner: AllocRunner, core_mhz: int) -> dict[str, TaskUsage]
 async def with_devices(
     tasks: dict[str, TaskUsage], runner: AllocRunner, devices: DeviceManager
 ) -> dict[str, TaskUsage]:
-    """The same, with what is measured on the devices of each task."""
+    """The usage, with what is measured on the devices of each task."""
     allocated = runner.placed.alloc.allocated_resources.tasks
     return {
         name: msgspec.structs.replace(used, devices=await devices.usage(allocated[name].devices))

@@ -20,9 +20,10 @@ from msgspec.structs import replace
 from daemon.api.templates import Found, SourceKind
 from daemon.config.interfaces import machine_interfaces
 from daemon.model.consul import LocalAgent
+from daemon.model.credentials import Secret
 from daemon.model.errors import EncampError
 from daemon.model.service import ServiceInstance
-from daemon.model.template import Secret, Template
+from daemon.model.template import Template
 from daemon.model.variable import item_of_key
 from daemon.node.disk.layout import AllocLayout
 from daemon.node.runner.delivered import Delivered

@@ -18,7 +18,7 @@ from daemon.model.variable import Variable, check_path, former_path_of_secret, p
 from daemon.model.vault import is_own_path, mount_of_issue
 from daemon.node.vault import answers
 from daemon.node.vault.core import CALLS_MAX, WRITE, Answer, Call
-from daemon.template.values import Number, SecretData, Strings, Thing
+from daemon.template.values import Number, Object, SecretData, Strings
 
 _NEEDS_VAULT = "needs a real Vault; see `encamp help vault`"
 #: how the template language holds bytes that are not UTF-8.
@@ -74,7 +74,7 @@ class Secrets:
         }
 
     def write(self, function: str, path: str, arguments: Mapping[str, str]) -> Mapping[str, Any] | None:
-        """The same for a call with arguments. Raises: ValueError."""
+        """Like `read`, for a call with arguments. Raises: ValueError."""
         if not self._is_real and function == "secret" and not arguments and not mount_of_issue(path):
             return self.read(path)
         if not self._is_real and not mount_of_issue(path):
@@ -171,7 +171,7 @@ def _fields(answer: dict[str, Any] | None) -> dict[str, Any] | None:
         "Renewable": lease.is_renewable,
         "RequestID": str(answer.get("request_id", "")),
         "Warnings": Strings(map(str, warnings) if isinstance(warnings, list) else ()),
-        "Auth": Thing("SecretAuth", of_token) if auth else None,
+        "Auth": Object("SecretAuth", of_token) if auth else None,
         # encamp never asks for a wrapped response
         "WrapInfo": None,
     }

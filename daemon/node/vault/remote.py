@@ -20,7 +20,7 @@ _NO_KEYS = re.compile(r"fetching keys|get keys failed|configuring token validato
 
 
 class Remote:
-    """Its methods raise Failure."""
+    """A client of a real Vault. Its methods raise Failure."""
 
     def __init__(self, context: TaskContext, vault: Vault) -> None:
         self._context = context
@@ -61,7 +61,7 @@ class Remote:
         return answers.lease_of(answers.member(answer, "auth")).duration_s
 
     async def renew_lease(self, token: str, lease_id: str) -> float:
-        """The same for a lease."""
+        """Like `renew_token`, for a lease."""
         return answers.lease_of(await self._put("sys/leases/renew", token, {"lease_id": lease_id})).duration_s
 
     async def fetch(self, token: str, call: Call) -> str:

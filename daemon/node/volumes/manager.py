@@ -82,7 +82,7 @@ class VolumeManager:
         return replace(node, attributes={**node.attributes, **found})
 
     def heard(self, records: Collection[DynamicVolume]) -> None:
-        """These are all volumes of the node."""
+        """Receive the complete list of the volumes of the node."""
         listed = {record.id: record for record in records}
         for volume_id, volume in self._volumes.items():
             record = listed.pop(volume_id, None)

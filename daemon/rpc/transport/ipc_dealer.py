@@ -136,7 +136,7 @@ class IpcDealer:
         return self._arrived.popleft() if self._arrived else None
 
     def wait(self, fds: Sequence[int], timeout_s: float | None) -> list[int]:
-        """Those of the file descriptors that are readable; it returns early when the agent has sent something."""
+        """The file descriptors that are readable. Returns early when the agent has sent something."""
         if self._arrived:
             timeout_s = 0
         if self._socket is None and self._unsent:

@@ -70,7 +70,7 @@ class TcpDealer:
         return self._socket.recv_multipart() if self._socket.poll(max(0, int(timeout_s * 1000))) else None
 
     def wait(self, fds: Sequence[int], timeout_s: float | None) -> list[int]:
-        """Those of the file descriptors that are readable; it returns early when the agent has sent something."""
+        """The file descriptors that are readable. Returns early when the agent has sent something."""
         poller = zmq.Poller()
         for each in (self._socket, *fds):
             poller.register(each, zmq.POLLIN)

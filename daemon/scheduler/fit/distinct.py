@@ -41,7 +41,7 @@ class DistinctHosts:
         return free
 
     def is_open(self, working: Working, row: int) -> bool:
-        """The same for one row."""
+        """Like `open_rows`, for one row."""
         if self.scope == "job":
             return not any(column[row] for column in working.present.values())
         return not working.counts(working.present, self.group)[row]
@@ -96,7 +96,7 @@ class DistinctProperty:
 Distinct = DistinctHosts | DistinctProperty
 
 
-class Closing:
+class PropertyCounts:
     """Counts of property values while many allocations are placed at once."""
 
     def __init__(self, rules: list[DistinctProperty], working: Working) -> None:
@@ -115,7 +115,7 @@ class Closing:
         return True
 
 
-class Staying:
+class InPlaceCheck:
     """Decides which running allocations may stay under newer rules. Of too many, the ones checked last stay."""
 
     def __init__(self, job: Job, working: Working) -> None:

@@ -146,7 +146,7 @@ class Preemption:
         self.want_rows(ranker, rows[~known], limit)
 
     def want_rows(self, ranker: Ranker, rows: Ints, limit: int = NODES_A_ROUND) -> None:
-        """The same for given rows; those that lack least come first."""
+        """Like `want`, for given rows; those that lack least come first."""
         rows = rows[[int(row) not in self.known for row in rows]]
         missing = np.zeros(len(rows), dtype=np.float64)
         for i in range(3):

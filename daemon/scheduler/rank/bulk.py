@@ -10,7 +10,7 @@ import heapq
 
 import numpy as np
 
-from daemon.scheduler.fit.distinct import Closing
+from daemon.scheduler.fit.distinct import PropertyCounts
 from daemon.scheduler.rank.ranker import Ranker
 from daemon.scheduler.rank.score import (
     CLOSED,
@@ -34,7 +34,7 @@ _FEW = 24
 _ROUNDING = 1e-5
 
 
-class Filling:
+class RowUsage:
     """The rows that have taken allocations of a bulk, and how full they are."""
 
     def __init__(self, ranker: Ranker) -> None:
@@ -99,29 +99,29 @@ def _taken_once(ranker: Ranker, rows: list[int], worst_key: int) -> frozenset[in
     return frozenset(at[keys > worst_key].tolist())
 
 
-def take_best(ranker: Ranker, rows: list[int], closing: Closing, count: int) -> list[int]:
+def take_best(ranker: Ranker, rows: list[int], properties: PropertyCounts, count: int) -> list[int]:
     """Choose rows for up to `count` placements. `rows`: the candidates, best first."""
     heap: list[int] = ranker.columns[1][rows].tolist()
     if (
-        not closing.rules
+        not properties.rules
         and len(heap) >= count
         and heap[count - 1] < least_again(ranker.terms, ranker.desired)
     ):
         # none of them is taken a second time before all have been taken once.
         return rows[:count]
-    is_many = not closing.rules and len(heap) >= count > _FEW
+    is_many = not properties.rules and len(heap) >= count > _FEW
     once = _taken_once(ranker, rows, heap[count - 1]) if is_many else frozenset()
     if len(once) == len(rows):
         return rows[:count]
-    filling = Filling(ranker)
+    usage = RowUsage(ranker)
     picks: list[int] = []
     while heap and len(picks) < count:
         row = heap[0] & ROW_MASK
-        if closing.rules and not closing.take(row):
+        if properties.rules and not properties.take(row):
             heapq.heappop(heap)
             continue
         picks.append(row)
-        again = None if row in once else filling.place(row)
+        again = None if row in once else usage.place(row)
         if again is None:
             heapq.heappop(heap)
         else:

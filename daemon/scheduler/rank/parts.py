@@ -34,7 +34,7 @@ def parts_of(ranker: Ranker, rows: list[int], freed: tuple[int, int] = (0, 0)) -
         if by_devices and (assigned := ranker.assigned(row)) is not None:
             parts[DEVICES] = assigned.score
         if spreads is not None:
-            boost = spreads.boost(counts, spreads.combo.item(row))
+            boost = spreads.boost(counts, spreads.combination.item(row))
             if steps(boost):
                 parts[BOOST] = boost
         found.append(parts)

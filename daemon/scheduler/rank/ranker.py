@@ -326,7 +326,7 @@ class Ranker:
         """Open rows and their costs, boosts included."""
         rows = true_rows(self.keys != CLOSED)
         boosts = np.rint(spreads.boosts(spreads.counts(self.working)) * 1e6).astype(np.int64)
-        boost = boosts[spreads.combo[rows]]
+        boost = boosts[spreads.combination[rows]]
         own = own_steps(self.keys[rows])
         terms = self.terms + (self.present[rows] > 0)
         worse = np.isin(rows, penalised)
@@ -352,7 +352,7 @@ class Ranker:
         return self._best[1][:count]
 
     def _level_rows(self, spreads: Spreads, count: int) -> list[int]:
-        """The same, when boosts make no difference: even blocks, nothing placed, and the best rows have all attributes.
+        """`best_rows` when boosts do not matter: even blocks, nothing placed, and the best rows have all attributes.
 
         Rows that lack an attribute are worse than any of these. An empty list means that the boosts must be computed.
         """

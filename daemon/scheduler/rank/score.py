@@ -45,7 +45,7 @@ def binpack(cpu_free: float, memory_free: float) -> float:
 
 
 def loose(cpu_free: float, memory_free: float) -> float:
-    """The same for the algorithm `spread`, which prefers free nodes."""
+    """Like `binpack`, for the algorithm `spread`, which prefers free nodes."""
     total: float = 10.0**cpu_free + 10.0**memory_free
     return min(18.0, max(0.0, total - 2.0)) / 18.0
 
@@ -156,7 +156,7 @@ def part_rows(totals: Doubles, ties: Ints) -> Ints:
 
 
 def part_key(total: float, tie: int) -> int:
-    """The same for one row."""
+    """Like `part_rows`, for one row."""
     return (min(_BEST_SUM - round(total * _STEP), _MOST_COST) << COST_SHIFT) | tie
 
 

@@ -70,7 +70,7 @@ def cached_scores(fleet: Fleet, ask: Ask, *, spread: bool = False) -> Columns:
 
 
 def columns_of(fleet: Fleet, ask: Ask, rows: Ints, used: Ints, *, spread: bool = False) -> Columns:
-    """The same for some rows, with the usage given. `used` has all rows."""
+    """Like `cached_scores`, for some rows, with the usage given. `used` has all rows."""
     capacity, lines = fleet.capacity.take(rows, axis=1), lines_of(fleet).take(rows, axis=1)
     return _compute(ask, capacity, used.take(rows, axis=1), lines, ties_of(fleet).take(rows), spread)
 

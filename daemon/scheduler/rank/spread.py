@@ -3,8 +3,8 @@
 Theory: a block gives each row a counter. With targets, there is one counter for each target and one for all other
 values (the target `*`). Without targets (an even block), there is one for each value. A counter's boost follows from
 its count; in an even block it also depends on the smallest and the largest count in use. The boosts of several blocks
-are summed into one part of the score. So rows with the same counters in every block (a `combo`) always have the same
-boost.
+are summed into one part of the score. So rows with the same counters in every block (a combination) always have the
+same boost.
 
 Not here: where the next allocation goes; that is ranker.py, and in bulk spread_one.py and spread_take.py.
 
@@ -108,7 +108,7 @@ class Counts:
         return True
 
 
-class Piles(NamedTuple):
+class Buckets(NamedTuple):
     """Rows sorted by their counter: the rows of `counters[i]` are `rows[starts[i] : starts[i + 1]]`."""
 
     rows: Ints
@@ -141,16 +141,16 @@ class SpreadBlock:
             self.counter_of = np.array([*table, -1], dtype=np.int64)[codes]
             self.size = len(self.desired)
         self.has_unwanted = self.desired is not None and min(self.desired) <= 0.0
-        self._piles: Piles | None = None
+        self._buckets: Buckets | None = None
 
     @property
-    def piles(self) -> Piles:
+    def buckets(self) -> Buckets:
         """The rows by counter, those without one (-1) first. Computed on first use."""
-        if self._piles is None:
+        if self._buckets is None:
             rows = np.argsort(self.counter_of, kind="stable")
             counters, starts = np.unique(self.counter_of[rows], return_index=True)
-            self._piles = Piles(rows, starts, counters.tolist())
-        return self._piles
+            self._buckets = Buckets(rows, starts, counters.tolist())
+        return self._buckets
 
     def counts(self, planned: Ints) -> Counts:
         """Uses of each counter, from the group's allocations per row."""
@@ -176,17 +176,17 @@ class Spreads:
         self.blocks = [
             _block(fleet, spread, spread.weight / whole if whole else 0.0, count) for spread in spreads
         ]
-        #: the combo of each row; and for each block, the counter of each combo.
-        self.combo: Ints
+        #: the combination of each row; and for each block, the counter of each combination.
+        self.combination: Ints
         self.columns: list[Ints]
         if len(self.blocks) == 1:
-            self.combo = self.blocks[0].counter_of + 1
+            self.combination = self.blocks[0].counter_of + 1
             self.columns = [np.arange(-1, self.blocks[0].size, dtype=np.int64)]
         else:
             mixed = np.zeros(fleet.length, dtype=np.int64)
             for block in self.blocks:
                 mixed = mixed * (block.size + 1) + block.counter_of + 1
-            _, first, self.combo = np.unique(mixed, return_index=True, return_inverse=True)
+            _, first, self.combination = np.unique(mixed, return_index=True, return_inverse=True)
             self.columns = [block.counter_of[first] for block in self.blocks]
 
     def counts(self, working: Working) -> list[Counts]:
@@ -196,14 +196,15 @@ class Spreads:
         planned = working.planned(self.group)
         return [block.counts(planned) for block in self.blocks]
 
-    def boost(self, counts: list[Counts], combo: int) -> float:
-        """The boost of one combo: the sum over the blocks."""
+    def boost(self, counts: list[Counts], combination: int) -> float:
+        """The boost of one combination: the sum over the blocks."""
         return sum(
-            (one.boost(int(column[combo])) for one, column in zip(counts, self.columns, strict=True)), 0.0
+            (one.boost(int(column[combination])) for one, column in zip(counts, self.columns, strict=True)),
+            0.0,
         )
 
     def boosts(self, counts: list[Counts]) -> NDArray[np.float64]:
-        """The boosts of all combos: for each the sum over the blocks."""
+        """The boosts of all combinations: for each the sum over the blocks."""
         total: NDArray[np.float64] = np.zeros(len(self.columns[0]), dtype=np.float64)
         for one, column in zip(counts, self.columns, strict=True):
             table = np.array([*(one.boost(counter) for counter in range(one.block.size)), UNWANTED])

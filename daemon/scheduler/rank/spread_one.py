@@ -1,8 +1,8 @@
 """Places many allocations at once for a group with one spread block, each on the best row. Pure.
 
 Theory: rows with the same counter always have the same boost, so among them the rest of the score decides. Each counter
-has a pile of rows without the group, which is sorted on first use, and a heap of rows with the group. In an even block,
-all counters with the same count have the same boost: they form a class, and only the best row of each class is
+has a bucket of rows without the group, which is sorted on first use, and a heap of rows with the group. In an even
+block, all counters with the same count have the same boost: they form a class, and only the best row of each class is
 compared. With targets, each counter is a class of its own. A placement changes one row, and moves its counter to the
 next class.
 
@@ -17,14 +17,14 @@ from bisect import bisect_left
 import numpy as np
 
 from daemon.fleet.columns import Ints, true_rows
-from daemon.scheduler.fit.distinct import Closing
-from daemon.scheduler.rank.bulk import Filling
+from daemon.scheduler.fit.distinct import PropertyCounts
+from daemon.scheduler.rank.bulk import RowUsage
 from daemon.scheduler.rank.ranker import Ranker
 from daemon.scheduler.rank.score import CLOSED, ROW_MASK, boosted
 from daemon.scheduler.rank.spread import Spreads
 
 
-class _Pile:
+class _Bucket:
     """The rows of one counter that can take one more. It exists once a row was taken or has the group."""
 
     __slots__ = ("at", "held", "keys", "unsorted")
@@ -60,17 +60,17 @@ class _Class:
 class OneSpread:
     """The placement of one bulk."""
 
-    def __init__(self, ranker: Ranker, spreads: Spreads, closing: Closing, count: int) -> None:
-        self.closing = closing
+    def __init__(self, ranker: Ranker, spreads: Spreads, properties: PropertyCounts, count: int) -> None:
+        self.properties = properties
         self.count = count
-        #: how many rows of a pile may be needed: any, if a property value can close and take its rows away.
-        self.most = len(ranker.keys) if closing.rules else count
+        #: how many rows of a bucket may be needed: any, if a property value can close and take its rows away.
+        self.most = len(ranker.keys) if properties.rules else count
         self.terms = ranker.terms
         [self.counts] = spreads.counts(ranker.working)
-        self.filling = Filling(ranker)
+        self.usage = RowUsage(ranker)
         block = spreads.blocks[0]
         self.is_even = block.desired is None
-        self.layout = block.piles
+        self.layout = block.buckets
         self.keys = ranker.keys[self.layout.rows]
         held: list[int] = []
         if not ranker.working.untouched(ranker.group):
@@ -81,7 +81,7 @@ class OneSpread:
         #: counter -> key of its best row without the group; CLOSED: there is none.
         self.first: dict[int, int] = dict(zip(self.layout.counters, firsts, strict=True))
         #: for counters that were used, or that have rows with the group.
-        self.piles: dict[int, _Pile] = {}
+        self.buckets: dict[int, _Bucket] = {}
         #: counter -> its class.
         self.place: dict[int, int] = dict(
             enumerate(self.counts.counts if self.is_even else range(block.size))
@@ -93,9 +93,9 @@ class OneSpread:
                 self.classes[self.place[counter]].fresh.append((first, counter))
         for key in held:
             counter = block.counter_of.item(key & ROW_MASK)
-            heapq.heappush((self.piles.get(counter) or self._pile(counter)).held, key)
-        for counter, pile in self.piles.items():
-            self.classes[self.place[counter]].held.append((pile.held[0], counter))
+            heapq.heappush((self.buckets.get(counter) or self._bucket(counter)).held, key)
+        for counter, bucket in self.buckets.items():
+            self.classes[self.place[counter]].held.append((bucket.held[0], counter))
         #: class -> key of its best row, boost included, and the row's counter.
         self.best: dict[int, tuple[int, int]] = {}
         for place, one in list(self.classes.items()):
@@ -103,13 +103,13 @@ class OneSpread:
             heapq.heapify(one.held)
             self._compare(place)
 
-    def _pile(self, counter: int) -> _Pile:
-        """Create the pile of a counter."""
+    def _bucket(self, counter: int) -> _Bucket:
+        """Create the bucket of a counter."""
         counters, starts = self.layout.counters, self.layout.starts
         at = bisect_left(counters, counter)
         end = starts.item(at + 1) if at + 1 < len(starts) else None
-        pile = self.piles[counter] = _Pile(self.keys[starts.item(at) : end])
-        return pile
+        bucket = self.buckets[counter] = _Bucket(self.keys[starts.item(at) : end])
+        return bucket
 
     def _compare(self, place: int) -> None:
         """Find the best row of a class again. A class without rows is removed."""
@@ -122,7 +122,7 @@ class OneSpread:
             heapq.heappop(one.fresh)
         while one.held:
             key, counter = one.held[0]
-            rows = self.piles[counter].held
+            rows = self.buckets[counter].held
             if place_of[counter] == place and rows and rows[0] == key:
                 heads.append((boosted(key, self.counts.steps(counter), self.terms + 1), counter))
                 break
@@ -133,7 +133,7 @@ class OneSpread:
             del self.classes[place]
             self.best.pop(place, None)
 
-    def _push(self, counter: int, pile: _Pile) -> int:
+    def _push(self, counter: int, bucket: _Bucket) -> int:
         """After a change of the counter, add its best rows to the heaps of its class. Returns the class."""
         if self.is_even and counter >= 0:
             self.place[counter] = self.counts.counts[counter]
@@ -143,33 +143,33 @@ class OneSpread:
             one = self.classes[place] = _Class()
         if (first := self.first[counter]) != CLOSED:
             heapq.heappush(one.fresh, (first, counter))
-        if pile.held:
-            heapq.heappush(one.held, (pile.held[0], counter))
+        if bucket.held:
+            heapq.heappush(one.held, (bucket.held[0], counter))
         return place
 
     def take(self) -> list[int]:
         """Choose rows for up to `count` placements."""
         picks: list[int] = []
-        closing, filling = self.closing, self.filling
+        properties, usage = self.properties, self.usage
         while len(picks) < self.count and self.best:
             key, counter = min(self.best.values())
-            pile, row, before = (
-                self.piles.get(counter) or self._pile(counter),
+            bucket, row, before = (
+                self.buckets.get(counter) or self._bucket(counter),
                 key & ROW_MASK,
                 self.place[counter],
             )
-            if pile.held and pile.held[0] & ROW_MASK == row:
-                heapq.heappop(pile.held)
+            if bucket.held and bucket.held[0] & ROW_MASK == row:
+                heapq.heappop(bucket.held)
             else:
-                self.first[counter] = pile.pop(self.most)
+                self.first[counter] = bucket.pop(self.most)
             others = False
-            if not closing.rules or closing.take(row):
+            if not properties.rules or properties.take(row):
                 picks.append(row)
-                again = filling.place(row)
+                again = usage.place(row)
                 if again is not None:
-                    heapq.heappush(pile.held, again)
+                    heapq.heappush(bucket.held, again)
                 others = self.counts.add(counter)
-            after = self._push(counter, pile)
+            after = self._push(counter, bucket)
             for place in list(self.classes) if others else {before, after}:
                 self._compare(place)
         return picks

@@ -117,7 +117,7 @@ class Acl:
             refuse(call.operation.name, _NEEDS_KEY, reason="needs_key")
 
     def _resolve(self, secret: str, call: Call) -> bool:
-        """The same, but returns False for an unknown token."""
+        """Give the call the rights of its token. False for an unknown token."""
         acl, caller = self._context.state.acl, call.caller
         if not secret:
             if caller.entry is Entry.TASK:

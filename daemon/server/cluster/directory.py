@@ -58,7 +58,7 @@ class Directory:
         return found
 
     def _one(self, server_id: str) -> ServerRecord | None:
-        """The same for one server. Each call that is passed on to the leader needs it."""
+        """Like `all`, for one server. Each call that is passed on to the leader needs it."""
         present = self.pool.other(server_id) if self.pool is not None else None
         if present is not None and present.is_here:
             return present.record

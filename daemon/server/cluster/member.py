@@ -93,7 +93,7 @@ def info_of(member: Member) -> MemberInfo:
 
 
 def health_of(info: MemberInfo) -> ServerHealth:
-    """The same for people. Gossip does not say which servers of another region vote, or how far their logs are."""
+    """A member for display. Gossip does not say which servers of another region vote, or how far their logs are."""
     record, status = info.record, info.status
     words = {Status.FAILED: "failed", Status.LEFT: "left"}
     return ServerHealth(
@@ -144,7 +144,7 @@ def objection(cluster_id: str, other: Member) -> str | None:
 
 
 def objection_across(cluster_id: str, region: str, other: Member) -> str | None:
-    """The same for the pool of all regions."""
+    """Like `objection`, for the pool of all regions."""
     theirs = other.tags.get("cluster", "")
     if region != other.tags.get("region", "") or objection(cluster_id, other) is None:
         return None

@@ -31,7 +31,7 @@ class Connection(Protocol):
         """Call a unary method."""
 
     async def call_raw(self, name: str, body: bytes, *, timeout_s: float = 10.0) -> bytes:
-        """The same for an encoded request; the answer is encoded, too."""
+        """Like `call`, for an encoded request; the answer is encoded, too."""
 
     def stream(self, method: Operation[Q, Any], request: Q) -> AbstractAsyncContextManager[Stream]:
         """Open a stream."""

@@ -60,7 +60,7 @@ class RegionEndpoints:
 
     @handles(api.REGION_STREAM)
     async def stream(self, request: api.RegionRequest, call: Call) -> None:
-        """The same for a stream."""
+        """Like `ask`, for a stream."""
         asking = self._admit(request, call.caller)
         await self._dispatcher.call(request.method, request.body, asking, stream=call.stream)
 

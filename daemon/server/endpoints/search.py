@@ -195,7 +195,7 @@ class SearchEndpoints(Endpoints):
 
 
 def _contexts(request: api.PrefixSearchRequest, call: Call) -> dict[str, _Context]:
-    """Those that are asked for, and that the caller may search. Raises: InvalidInput, PermissionDenied."""
+    """The contexts that are asked for, and that the caller may search. Raises: InvalidInput, PermissionDenied."""
     if request.context != "all" and request.context not in _CONTEXTS:
         raise InvalidInput(
             f"context must be one of {', '.join(_CONTEXTS)} or all; got {request.context[:64]!r}"

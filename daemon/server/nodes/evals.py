@@ -59,7 +59,7 @@ def for_disconnect_blocks(context: ServerContext, node: Node) -> tuple[Evaluatio
 def for_nodes(
     context: ServerContext, nodes: Iterable[Node], held: Collection[str] = ()
 ) -> tuple[Evaluation, ...]:
-    """The same for several nodes: one evaluation per job, but for system jobs one per node."""
+    """Like `for_node`, for several nodes: one evaluation per job, but for system jobs one per node."""
     found = (each for node in nodes for each in for_node(context, node, held=node.id in held))
     return tuple({(each.namespace, each.job_id, each.only_node): each for each in found}.values())
 

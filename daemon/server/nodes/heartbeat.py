@@ -81,7 +81,7 @@ class Heartbeats:
         return sorted(self._expired(self._seen, now_s) + self._expired(self._awaited, now_s))
 
     def not_back(self, now_s: float) -> list[str]:
-        """The same for nodes that have lost their connection, and have not returned."""
+        """Like `expired`, for nodes that have lost their connection, and have not returned."""
         return self._expired(self._left, now_s)
 
     def _expired(self, table: dict[str, float], now_s: float) -> list[str]:

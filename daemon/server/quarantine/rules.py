@@ -40,7 +40,7 @@ class _Suspect:
 
     @property
     def rank(self) -> tuple[bool, float, str]:
-        """Those in quarantine come first, then the worst."""
+        """The sort key: nodes in quarantine come first, then the worst."""
         return (not self.node.quarantined, -self.score, self.node.id)
 
 

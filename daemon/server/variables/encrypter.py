@@ -52,7 +52,7 @@ class Encrypter:
         _check(self._keys, self._state.variables.root_keys, "the variables of this cluster")
 
     def check_backup(self) -> None:
-        """The same for the backup that is arriving."""
+        """Like `check`, for the backup that is arriving."""
         _check(self._keys, self._state.variables.arriving_root_keys, "the variables in this backup")
 
     def new_key(self, now_ns: int, signing: bytes, modulus: str) -> RootKey:

@@ -18,7 +18,7 @@ from cryptography.hazmat.primitives.serialization import (
 
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
-from daemon.model.template import Identity
+from daemon.model.credentials import Identity
 from daemon.model.variable import RootKey
 
 _BITS, _EXPONENT = 2048, 65537

@@ -98,7 +98,7 @@ def _plain(path: str | None, job: Job, task: Task, state: State) -> str:
 
 
 def _write(call: Called, task: Task) -> str:
-    """The same for a call with arguments."""
+    """Like `_plain`, for a call with arguments."""
     path = call.arguments[0]
     if path is not None and not mount_of_issue(path.strip("/")):
         return f"with arguments, `{call.function}` writes to {path!r}; except for MOUNT/issue/ROLE, that {_NEEDS_VAULT}"

@@ -6,9 +6,9 @@ import re
 from collections.abc import Mapping
 
 from daemon.model.alloc import Allocation
+from daemon.model.credentials import Identity
 from daemon.model.job import Job, Task
 from daemon.model.node import Node
-from daemon.model.template import Identity
 from daemon.model.vault import Vault, VaultSettings
 
 _REFERENCE = re.compile(r"\$\{([\w.]+)\}")

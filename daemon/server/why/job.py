@@ -57,7 +57,7 @@ def explanations(state: State, evaluation: Evaluation) -> dict[str, tuple[str, .
 
 
 def explained(state: State, job: Job, failed: dict[str, AllocMetric]) -> dict[str, tuple[str, ...]]:
-    """The same for the metrics of those groups."""
+    """Like `explanations`, for the metrics of those groups."""
     return {
         group: (
             *explain_metric(job, metric),

@@ -68,7 +68,7 @@ class PlainDraft:
         self.note(table, (key,))
 
     def upsert(self, table: Table[K, Any], row: Any) -> None:
-        """The same, and set the row's `create_index` and `modify_index`."""
+        """Like `put`, and set the row's `create_index` and `modify_index`."""
         before = table.get(table.key_of(row))
         created = before.create_index if before else self.index
         self.put(table, replace(row, create_index=created, modify_index=self.index))

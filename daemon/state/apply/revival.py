@@ -110,7 +110,7 @@ def _is_wanted(job: Job, alloc: Allocation, of_job: Iterable[Allocation]) -> boo
 def _has_room(draft: Draft, node: Node, alloc: Allocation) -> bool:
     """True when it fits its node and its quota.
 
-    Disk does not count: a restarted agent reports the space that is free, without what the allocation has written.
+    Disk does not count: the capacity that a restarted agent reports may lack what the allocation has written.
     """
     others = [each for each in draft.tables.allocs.by_node(node.id) if not each.client_terminal]
     usages = [usage_of(each.allocated_resources) for each in (alloc, *others)]

@@ -10,7 +10,7 @@ from daemon.template.calls import Functions
 from daemon.template.constants import bytes_of
 from daemon.template.functions import times
 from daemon.template.show import general
-from daemon.template.values import AnyMap, Number, Thing, in_order, type_name
+from daemon.template.values import AnyMap, Number, Object, in_order, type_name
 
 _HTML = {"<": "\\u003c", ">": "\\u003e", "&": "\\u0026"}
 _LINES = {"\u2028": "\\u2028", "\u2029": "\\u2029"}
@@ -45,7 +45,7 @@ def written(value: Any, *, html: bool = True, indent: str = "", inside: str = ""
         return "null" if value is None else str(value).lower()
     if isinstance(value, times.Time):
         value = times.written("2006-01-02T15:04:05.999999999Z07:00", value.moment)
-    if isinstance(value, Thing) and value.text is not None:
+    if isinstance(value, Object) and value.text is not None:
         value = value.text
     if isinstance(value, str) and not isinstance(value, Number):
         return _string(value, html=html)
@@ -60,7 +60,7 @@ def written(value: Any, *, html: bool = True, indent: str = "", inside: str = ""
 
     if isinstance(value, list):
         return _block("[]", map(inner, value), indent, inside)
-    if isinstance(value, Thing):
+    if isinstance(value, Object):
         pairs = list(value.fields.items())
     elif isinstance(value, dict) and not isinstance(value, AnyMap):
         pairs = [(key, value[key]) for key in in_order(value)]

@@ -21,10 +21,10 @@ from daemon.template.values import (
     Int64,
     Items,
     Number,
+    Object,
     SecretData,
     Strings,
     Texts,
-    Thing,
     always,
     as_text,
     type_name,
@@ -87,7 +87,7 @@ class Lookups:
             return str(int(self._sources.now.timestamp()))
         return written(layout[0] if layout else RFC_3339, self._sources.now)
 
-    def _scratch(self) -> Thing:
+    def _scratch(self) -> Object:
         return self._notes
 
     # services
@@ -112,7 +112,7 @@ class Lookups:
     def _nomad_services(self) -> list[Any]:
         found = self._sources.service_tags()
         return [
-            Thing("Service", {"Name": name, "Tags": Strings(sorted(found[name]))}) for name in sorted(found)
+            Object("Service", {"Name": name, "Tags": Strings(sorted(found[name]))}) for name in sorted(found)
         ]
 
     def _service(self, *words: str) -> list[Any]:
@@ -155,7 +155,7 @@ class Lookups:
         name = match["name"] or self._env("node.unique.name")
         for each in self._sources.nodes():
             if name in (each.name, each.id) and match["place"] in (None, each.datacenter):
-                return Thing("CatalogNode", {"Node": _node(each), "Services": self._services_on(each)})
+                return Object("CatalogNode", {"Node": _node(each), "Services": self._services_on(each)})
         return None
 
     def _services_on(self, node: Machine) -> list[Any]:
@@ -194,7 +194,7 @@ class Lookups:
         if len(prefix) > 1:
             raise ValueError("nomadVarList takes one prefix at most")
         rows = self._sources.variables(*self._place(prefix[0] if prefix else ""))
-        return [Thing("NomadVarMeta", row, text=str(row["Path"])) for row in rows]
+        return [Object("NomadVarMeta", row, text=str(row["Path"])) for row in rows]
 
     def _variables_safe(self, *prefix: str) -> list[Any]:
         found = self._variables(*prefix)
@@ -230,7 +230,7 @@ class Lookups:
         if not rows and waits:
             self._lack(f"kv.list({prefix})")
         return [
-            Thing("KeyPair", {"Path": path, "Key": key, "Value": value})
+            Object("KeyPair", {"Path": path, "Key": key, "Value": value})
             for key, (path, value) in rows.items()
             if not direct or "/" not in key
         ]
@@ -267,7 +267,7 @@ class Lookups:
 
     def _secret(self, *words: str) -> Any:
         found = self._fetch("secret", words)
-        return found and Thing("Secret", {name: _numbers(value) for name, value in found.items()})
+        return found and Object("Secret", {name: _numbers(value) for name, value in found.items()})
 
     def _certificate(self, *words: str) -> Any:
         found = self._fetch("pkiCert", words)
@@ -278,7 +278,7 @@ class Lookups:
             name: f"{data[key]}\n" if data.get(key) else "" for name, key in names.items()
         }
         fields["CAChain"] = Strings(f"{each}\n" for each in data.get("ca_chain") or ())
-        return Thing("PemEncoded", fields, {"Data": always(Thing("PemEncoded", fields))})
+        return Object("PemEncoded", fields, {"Data": always(Object("PemEncoded", fields))})
 
     def _secrets(self, path: str) -> Strings:
         path = path.strip("/")
@@ -321,36 +321,36 @@ def _numbers(value: Any) -> Any:
     return value
 
 
-def _nomad(row: Service) -> Thing:
+def _nomad(row: Service) -> Object:
     fields = {
         "ID": row.id, "Name": row.name, "Node": row.node, "Address": row.address, "Port": row.port,
         "Datacenter": row.datacenter, "Tags": Strings(sorted(row.tags)), "JobID": row.job_id, "AllocID": row.alloc_id,
     }  # fmt: skip
-    return Thing("NomadService", fields)
+    return Object("NomadService", fields)
 
 
-def _node(row: Machine) -> Thing:
+def _node(row: Machine) -> Object:
     fields = {
         "ID": row.id, "Node": row.name, "Address": row.address, "Datacenter": row.datacenter,
         "TaggedAddresses": Texts(lan=row.address, wan=row.address), "Meta": Texts(),
     }  # fmt: skip
-    return Thing("Node", fields)
+    return Object("Node", fields)
 
 
-def _node_service(row: Service) -> Thing:
+def _node_service(row: Service) -> Object:
     fields = {
         "ID": row.id, "Service": row.name, "Tags": Strings(sorted(row.tags)), "Meta": Texts(row.meta),
         "Port": row.port, "Address": row.address, "EnableTagOverride": False,
     }  # fmt: skip
-    return Thing("CatalogNodeService", fields)
+    return Object("CatalogNodeService", fields)
 
 
-def _consul(row: Service) -> Thing:
+def _consul(row: Service) -> Object:
     fields = {
         "ID": row.id, "Name": row.name, "Node": row.node, "NodeID": row.node_id,
         "NodeAddress": row.node_address, "Address": row.address or row.node_address,
         "NodeDatacenter": row.datacenter, "NodeMeta": Texts(), "ServiceMeta": Texts(row.meta),
         "Port": row.port, "Status": row.status, "Tags": Strings(sorted(row.tags)), "Checks": [],
-        "Weights": Thing("AgentWeights", {"Passing": 1, "Warning": 1}), "CreateIndex": Int64(0),
+        "Weights": Object("AgentWeights", {"Passing": 1, "Warning": 1}), "CreateIndex": Int64(0),
     }  # fmt: skip
-    return Thing("HealthService", fields)
+    return Object("HealthService", fields)

@@ -8,7 +8,7 @@ from copy import deepcopy
 from typing import Any
 
 from daemon.template.calls import Functions
-from daemon.template.values import Groups, Thing, in_order
+from daemon.template.values import Groups, Object, in_order
 
 
 def explode_map(table: dict[str, Any]) -> dict[str, Any]:
@@ -17,7 +17,7 @@ def explode_map(table: dict[str, Any]) -> dict[str, Any]:
 
 
 def explode(pairs: list[Any]) -> dict[str, Any]:
-    """The same for what `tree` and `ls` have found."""
+    """Like `explode_map`, for what `tree` and `ls` have found."""
     return _exploded((each.fields["Key"], each.fields["Value"]) for each in pairs)
 
 
@@ -57,7 +57,7 @@ def merged(weak: dict[str, Any], strong: dict[str, Any]) -> dict[str, Any]:
     return found
 
 
-def _groups(things: list[Any], keys: Callable[[Thing], Iterable[Any]]) -> Groups:
+def _groups(things: list[Any], keys: Callable[[Object], Iterable[Any]]) -> Groups:
     found = Groups()
     for thing in things:
         for key in keys(thing):
@@ -79,14 +79,14 @@ def by_key(pairs: list[Any]) -> Groups:
     for pair in pairs:
         first, slash, rest = pair.fields["Key"].partition("/")
         if slash:
-            found.setdefault(first, []).append(Thing(pair.type, {**pair.fields, "Key": rest}))
+            found.setdefault(first, []).append(Object(pair.type, {**pair.fields, "Key": rest}))
     return found
 
 
 def by_meta(names: str, services: list[Any]) -> Groups:
     """Services by their metadata: `zone,rank|int`."""
 
-    def key(service: Thing) -> str:
+    def key(service: Object) -> str:
         parts = []
         for name in names.split(","):
             name, _, sort = name.strip().partition("|")
@@ -113,7 +113,7 @@ class Scratch:
             "MapSetX": self._map_set_new,
             "MapValues": self._map_values,
         }
-        self.thing = Thing("Scratch", {}, methods)
+        self.thing = Object("Scratch", {}, methods)
 
     def _key(self, name: str) -> bool:
         return name in self._values

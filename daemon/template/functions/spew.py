@@ -7,7 +7,7 @@ from typing import Any
 from daemon.template.calls import Functions
 from daemon.template.constants import bytes_of
 from daemon.template.show import formatted, plain, quoted
-from daemon.template.values import Thing, in_order, type_name
+from daemon.template.values import Object, in_order, type_name
 
 _NIL = "(interface {})"
 
@@ -28,7 +28,7 @@ def _dumped(value: Any, indent: str) -> str:
     elif isinstance(value, dict):
         head += f"(len={len(value)}) " if value else ""
         lines = [f"{_dumped(key, inner)}: {_dumped(value[key], inner)}" for key in in_order(value)]
-    elif isinstance(value, Thing) and value.text is None:
+    elif isinstance(value, Object) and value.text is None:
         lines = [f"{name}: {_dumped(each, inner)}" for name, each in value.fields.items()]
     else:
         return head + plain(value)
@@ -52,7 +52,7 @@ def _typed(value: Any, *, has_type: bool = True) -> str:
     elif isinstance(value, dict):
         pairs = (f"{plain(key)}:{_typed(value[key], has_type=is_open)}" for key in in_order(value))
         text = f"map[{' '.join(pairs)}]"
-    elif isinstance(value, Thing) and value.text is None:
+    elif isinstance(value, Object) and value.text is None:
         text = f"{{{' '.join(f'{key}:{_typed(each)}' for key, each in value.fields.items())}}}"
     else:
         text = plain(value)

@@ -14,7 +14,7 @@ from daemon.template.calls import Functions
 from daemon.template.constants import text_of
 from daemon.template.functions.sprig_random import Draws
 from daemon.template.sources import KEY_KINDS, Sources
-from daemon.template.values import Thing, type_name
+from daemon.template.values import Object, type_name
 
 _TYPE = "sprig.certificate"
 
@@ -37,22 +37,22 @@ class Certificates:
             raise ValueError(f"there is no kind of key {kind!r}; there are: rsa, dsa, ecdsa, ed25519")
         return self._key(kind, "")
 
-    def ca(self, name: str, days: int) -> Thing:
+    def ca(self, name: str, days: int) -> Object:
         return self.ca_with_key(name, days, self._key("rsa2048", f"ca {name}"))
 
-    def ca_with_key(self, name: str, days: int, key: str) -> Thing:
+    def ca_with_key(self, name: str, days: int, key: str) -> Object:
         return self._issue(name, None, None, days, key, is_ca=True)
 
-    def self_signed(self, name: str, ips: Any, hosts: Any, days: int) -> Thing:
+    def self_signed(self, name: str, ips: Any, hosts: Any, days: int) -> Object:
         return self.self_signed_with_key(name, ips, hosts, days, self._key("rsa2048", name))
 
-    def self_signed_with_key(self, name: str, ips: Any, hosts: Any, days: int, key: str) -> Thing:
+    def self_signed_with_key(self, name: str, ips: Any, hosts: Any, days: int, key: str) -> Object:
         return self._issue(name, ips, hosts, days, key)
 
-    def signed(self, name: str, ips: Any, hosts: Any, days: int, ca: Any) -> Thing:
+    def signed(self, name: str, ips: Any, hosts: Any, days: int, ca: Any) -> Object:
         return self.signed_with_key(name, ips, hosts, days, ca, self._key("rsa2048", name))
 
-    def signed_with_key(self, name: str, ips: Any, hosts: Any, days: int, ca: Any, key: str) -> Thing:
+    def signed_with_key(self, name: str, ips: Any, hosts: Any, days: int, ca: Any, key: str) -> Object:
         if type_name(ca) != _TYPE:
             raise ValueError(
                 f"the CA must come from sprig_genCA or sprig_buildCustomCert, not be {type_name(ca)}"
@@ -69,7 +69,7 @@ class Certificates:
         *,
         ca: tuple[str, str] | None = None,
         is_ca: bool = False,
-    ) -> Thing:
+    ) -> Object:
         from daemon.template.functions.crypto import alternative_names, issue
 
         now, names = self._sources.now, alternative_names(ips, hosts)
@@ -78,16 +78,16 @@ class Certificates:
             self._draws.draw(16, "serial", name, repr((ips, hosts)), days, key, str(now))
         )
         pem = issue(name, names, key, serial=serial, now=now, days=days, ca=ca, is_ca=is_ca)
-        return Thing(_TYPE, {"Cert": pem, "Key": key})
+        return Object(_TYPE, {"Cert": pem, "Key": key})
 
 
-def build_custom_cert(certificate_base64: str, key_base64: str) -> Thing:
+def build_custom_cert(certificate_base64: str, key_base64: str) -> Object:
     from daemon.template.functions.crypto import belong_together
 
     certificate, key = (text_of(base64.b64decode(each)) for each in (certificate_base64, key_base64))
     if not belong_together(certificate, key):
         raise ValueError("the key does not belong to the certificate")
-    return Thing(_TYPE, {"Cert": certificate, "Key": key})
+    return Object(_TYPE, {"Cert": certificate, "Key": key})
 
 
 FUNCTIONS: Functions = {"buildCustomCert": build_custom_cert}

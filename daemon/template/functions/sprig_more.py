@@ -15,7 +15,7 @@ from daemon.template.functions import json_text
 from daemon.template.functions.numbers import quotient, wrapped
 from daemon.template.functions.versions import compare, version
 from daemon.template.show import plain
-from daemon.template.values import Int64, Thing, always, as_text, kind_name, truth, type_name
+from daemon.template.values import Int64, Object, always, as_text, kind_name, truth, type_name
 
 #: sprig calculates with decimal numbers, so that 0.1 + 0.2 is 0.3, and rounds a quotient to 16 places.
 _DECIMAL = Context(prec=700, rounding=ROUND_HALF_UP)
@@ -230,14 +230,14 @@ def must_from_json(text: str) -> Any:
 # versions and URLs
 
 
-def semver(text: str) -> Thing:
+def semver(text: str) -> Object:
     found = version(text)
     fields = {
         "Major": found.numbers[0], "Minor": found.numbers[1], "Patch": found.numbers[2], "Prerelease": found.before,
         "Metadata": found.build, "Original": text,
     }  # fmt: skip
     methods = {name: always(value) for name, value in fields.items()}
-    return Thing(
+    return Object(
         "semver.Version",
         {},
         methods,

@@ -10,7 +10,7 @@ from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from daemon.template.calls import Functions
 from daemon.template.functions.times import Time, parsed, written
-from daemon.template.values import Thing, is_integer, type_name
+from daemon.template.values import Object, is_integer, type_name
 
 _SECOND_NS = 10**9
 _UNITS_NS = {
@@ -34,7 +34,7 @@ class Clock:
             return value.moment
         return datetime.fromtimestamp(value, UTC) if is_integer(value) else self._now
 
-    def now(self) -> Thing:
+    def now(self) -> Object:
         return Time(self._now)
 
     def date(self, layout: str, value: Any) -> str:
@@ -98,12 +98,12 @@ def _time(value: Any) -> datetime:
     return value.moment
 
 
-def date_modify(change: str, value: Any) -> Thing:
+def date_modify(change: str, value: Any) -> Object:
     """The time is unchanged if `change` is no duration."""
     return Time(_time(value) + timedelta(microseconds=(_nanoseconds(change) or 0) // 1000))
 
 
-def must_date_modify(change: str, value: Any) -> Thing:
+def must_date_modify(change: str, value: Any) -> Object:
     if _nanoseconds(change) is None:
         raise ValueError(f'{change!r} is not a duration such as "-1h30m"')
     return date_modify(change, value)
@@ -113,7 +113,7 @@ def unix_epoch(value: Any) -> str:
     return str(int(_time(value).timestamp()))
 
 
-def to_date(layout: str, text: str) -> Thing:
+def to_date(layout: str, text: str) -> Object:
     return Time(parsed(layout, text))
 
 

@@ -6,7 +6,7 @@ import re
 from datetime import UTC, datetime, timedelta, timezone
 from typing import Any
 
-from daemon.template.values import Int64, Thing, always
+from daemon.template.values import Int64, Object, always
 
 RFC_3339 = "2006-01-02T15:04:05Z07:00"
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
@@ -115,7 +115,7 @@ def _pattern(piece: str) -> str:
     return _DIGITS.get(piece) or (r"\d{2}" if len(piece) == 2 else r"\d{1,2}")
 
 
-class Time(Thing):
+class Time(Object):
     """A time as templates have it."""
 
     __slots__ = ("moment",)
@@ -124,7 +124,7 @@ class Time(Thing):
         def form(layout: str) -> str:
             return written(layout, moment)
 
-        def in_utc() -> Thing:
+        def in_utc() -> Object:
             return Time(moment.astimezone(UTC))
 
         micros = (moment - _EPOCH) // timedelta(microseconds=1)

@@ -8,7 +8,7 @@ from typing import Any
 from daemon.template.calls import Functions
 from daemon.template.functions.json_text import written
 from daemon.template.show import general
-from daemon.template.values import Number, Thing, in_order, type_name
+from daemon.template.values import Number, Object, in_order, type_name
 
 
 def to_toml(value: Any) -> str:
@@ -24,7 +24,7 @@ def _key(key: Any) -> str:
 
 
 def _value(value: Any) -> str:
-    if isinstance(value, Thing) and value.text is not None:
+    if isinstance(value, Object) and value.text is not None:
         value = value.text
     if isinstance(value, Number):
         value = value.value

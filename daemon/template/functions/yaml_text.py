@@ -12,7 +12,7 @@ from daemon.template.calls import Functions
 from daemon.template.constants import bytes_of
 from daemon.template.faults import TemplateFault
 from daemon.template.show import general
-from daemon.template.values import AnyMap, Number, Thing, in_order, type_name
+from daemon.template.values import AnyMap, Number, Object, in_order, type_name
 
 _TAG = "tag:yaml.org,2002:"
 _BOOL, _INT, _FLOAT = (_TAG + name for name in ("bool", "int", "float"))
@@ -117,7 +117,7 @@ def _map(dumper: yaml.SafeDumper, value: dict[Any, Any]) -> yaml.Node:
     return dumper.represent_mapping("tag:yaml.org,2002:map", {key: value[key] for key in in_order(value)})
 
 
-def _thing(dumper: yaml.SafeDumper, value: Thing) -> yaml.Node:
+def _thing(dumper: yaml.SafeDumper, value: Object) -> yaml.Node:
     fields = {name.lower(): each for name, each in value.fields.items()}
     return dumper.represent_mapping("tag:yaml.org,2002:map", fields)
 
@@ -138,7 +138,7 @@ _Dumper.add_representer(float, _number)
 _Dumper.add_multi_representer(dict, _map)
 _Dumper.add_representer(dict, _map)
 _Dumper.add_multi_representer(list, lambda dumper, value: dumper.represent_list(value))
-_Dumper.add_representer(Thing, _thing)
+_Dumper.add_representer(Object, _thing)
 _Dumper.add_multi_representer(bool, lambda dumper, value: dumper.represent_bool(value))
 _Dumper.add_multi_representer(int, _whole)
 _Dumper.add_multi_representer(object, _other)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from daemon.model.template import Identity
+from daemon.model.credentials import Identity
 from tests.support.nodekit import make_job
 from tests.support.templatekit import Sources, template
 from tests.system.node.test_bridge_networks import containers, isolated, node, script, wait_for_output

@@ -76,7 +76,7 @@ async def test_a_cancellation_that_comes_with_the_deadline_counts() -> None:
             try:
                 await asyncio.Event().wait()
             except asyncio.CancelledError:
-                limit.pass_()
+                limit.expire()
                 raise
 
     task = asyncio.create_task(wait())

@@ -14,7 +14,7 @@ import msgspec
 import pytest
 
 from daemon.fetch.credentials import ssh_command
-from daemon.fetch.order import Limits, Order, Said
+from daemon.fetch.order import Limits, Order, Reply
 from tests.support.webkit import git, git_server, repository
 
 KEY = "-----BEGIN OPENSSH PRIVATE KEY-----\nabc\n-----END OPENSSH PRIVATE KEY-----\n"
@@ -47,7 +47,7 @@ def clone(here, url, **facts):
         check=True,
     )
     os.close(folder)
-    return msgspec.json.decode(done.stdout.splitlines()[-1], type=Said).error
+    return msgspec.json.decode(done.stdout.splitlines()[-1], type=Reply).error
 
 
 @pytest.fixture

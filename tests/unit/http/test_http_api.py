@@ -29,9 +29,9 @@ from daemon.cli import connect
 from daemon.cli.commands.operator_api import _of_agent
 from daemon.config.settings import AgentConfig, HttpSettings, Ports, TelemetrySettings
 from daemon.http.connections import Connection, Limits
+from daemon.model.credentials import Identity
 from daemon.model.errors import PermissionDenied
 from daemon.model.service import Health, Service
-from daemon.model.template import Identity
 from daemon.rpc.address import Address
 from daemon.rpc.client import Client
 from tests.support.aclkit import WITH_ACLS, token_for

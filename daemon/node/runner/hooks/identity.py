@@ -13,8 +13,9 @@ from itertools import count
 
 from daemon.aio.retry import backoff_s
 from daemon.model.base import NS_PER_S
+from daemon.model.credentials import Identity
 from daemon.model.errors import EncampError
-from daemon.model.template import Identity, Template
+from daemon.model.template import Template
 from daemon.node.runner.hooks.base import HookError, Running, TaskHook
 from daemon.node.runner.hooks.change_notify import send_signal
 from daemon.node.runner.taskconfig import Start

@@ -9,10 +9,10 @@ from types import SimpleNamespace as Stub
 
 import pytest
 
+from daemon.model.credentials import Identity, Secret, SecretConfig
 from daemon.model.policies import SECOND
 from daemon.model.service import Service, ServiceInstance
 from daemon.model.tasks import STDERR
-from daemon.model.template import Identity, Secret, SecretConfig
 from daemon.node.disk import memory
 from daemon.node.disk.layout import AllocLayout
 from daemon.node.runner import last_lines

@@ -9,10 +9,10 @@ from msgspec.structs import replace
 from daemon.api import catalog as api
 from daemon.api.access import Caller, Principal, Role
 from daemon.model.acl import AclRole, Link, Token, Workload
+from daemon.model.credentials import Identity
 from daemon.model.enums import ClientStatus
 from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound, PermissionDenied, Unavailable
 from daemon.model.job import VolumeRequest
-from daemon.model.template import Identity
 from daemon.model.volume import DynamicVolume
 from daemon.state.state import State
 from tests.support.aclkit import (

@@ -9,11 +9,11 @@ from daemon.api import catalog as api
 from daemon.api.access import Capable
 from daemon.api.templates import NODE_TOKENS, TokensRequest
 from daemon.model.base import encode
+from daemon.model.credentials import Identity
 from daemon.model.enums import ClientStatus
 from daemon.model.errors import EncampError, PermissionDenied
 from daemon.model.scopes import Namespace
 from daemon.model.tasks import STDERR, EventType, TaskEvent
-from daemon.model.template import Identity
 from tests.support.aclkit import GUEST, add_node, ask, populate, put_policy, request_about, token_for
 from tests.support.nodekit import MemoryStream
 from tests.support.serverkit import cancelled, make_job

@@ -11,12 +11,12 @@ from daemon.api import catalog as api
 from daemon.api.access import Caller, Role
 from daemon.api.templates import NODE_SOURCES, SourceKind, SourcesRequest, Want
 from daemon.model.acl import Workload
+from daemon.model.credentials import Secret, SecretConfig
 from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied
 from daemon.model.job import VolumeRequest
 from daemon.model.levels import ATTRIBUTE, LEVEL
 from daemon.model.policies import ParameterizedConfig, PeriodicConfig
 from daemon.model.scopes import Capabilities, Namespace, NodePool, PoolLimits, PoolSchedulerConfig
-from daemon.model.template import Secret, SecretConfig
 from daemon.model.volume import MKDIR, DynamicVolume
 from daemon.server.volumes import plugin_attribute
 from daemon.state.commands import JobRegister

@@ -16,8 +16,8 @@ from daemon.api.templates import (
     Want,
 )
 from daemon.api.variables import VARIABLE_PUT, VariablePutRequest
+from daemon.model.credentials import Identity
 from daemon.model.levels import ATTRIBUTE, LEVEL
-from daemon.model.template import Identity
 from tests.support.clusterkit import Network, until
 from tests.support.serverkit import make_job, make_node
 

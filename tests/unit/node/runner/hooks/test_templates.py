@@ -8,10 +8,11 @@ from contextlib import asynccontextmanager
 import pytest
 from msgspec.structs import replace
 
+from daemon.model.credentials import Identity
 from daemon.model.errors import InvalidInput
 from daemon.model.policies import SECOND, RestartPolicy
 from daemon.model.service import Health, ServiceInstance
-from daemon.model.template import ChangeScript, Identity, Template
+from daemon.model.template import ChangeScript, Template
 from daemon.node.disk.layout import AllocLayout
 from daemon.node.templates.files import parts_of
 from tests.support.nodekit import make_job, make_task, running, until
