@@ -40,7 +40,7 @@ def boosts(
         for _ in range(number):
             working.place(fleet.row_of[f"node-{name}"], "web", (0, 0, 0, 1), ())
     table = spreads.boosts(spreads.counts(working))
-    return {name: float(table[spreads.combo[fleet.row_of[f"node-{name}"]]]) for name in dcs}
+    return {name: float(table[spreads.combination[fleet.row_of[f"node-{name}"]]]) for name in dcs}
 
 
 def test_a_target_and_the_rest() -> None:
