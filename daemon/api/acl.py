@@ -3,6 +3,7 @@
 from daemon.api.access import InCluster
 from daemon.api.base import Answer, Empty, IdQuery, Query, Write
 from daemon.api.operation import Kind, Operation
+from daemon.api.resource import Resource
 from daemon.model.acl import AclRole, Policy, PolicyStub, Token, TokenStub
 from daemon.model.base import Wire
 
@@ -185,3 +186,13 @@ ONE_TIME_CREATE = Operation(
 ONE_TIME_EXCHANGE = Operation(
     "ACL.ExchangeOneTimeToken", OneTimeRequest, TokenResponse, Kind.AT_MOST_ONCE,
     needs=InCluster("status:read"), http="PUT /v1/acl/token/onetime/exchange")
+
+POLICIES = Resource(
+    noun="ACL policy", row=Policy, table="acl_policies", topic="policies", command="acl policy", suffix="policy",
+    list=POLICY_LIST, get=POLICY_GET, put=POLICY_PUT, delete=POLICY_DELETE)
+ROLES = Resource(
+    noun="ACL role", row=AclRole, key="id", table="acl_roles", topic="policies", command="acl role",
+    list=ROLE_LIST, get=ROLE_GET, put=ROLE_PUT, delete=ROLE_DELETE)
+TOKENS = Resource(
+    noun="ACL token", row=Token, key="accessor_id", table="acl_tokens", topic="tokens", command="acl token",
+    list=TOKEN_LIST, get=TOKEN_GET, put=TOKEN_PUT, delete=TOKEN_DELETE)

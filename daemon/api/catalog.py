@@ -32,6 +32,7 @@ from daemon.api.operation import OPERATIONS as OPERATIONS
 from daemon.api.operator import *
 from daemon.api.quotas import *
 from daemon.api.regions import *
+from daemon.api.resources import RESOURCES as RESOURCES
 from daemon.api.rollouts import *
 from daemon.api.scaling_policies import *
 from daemon.api.search import *

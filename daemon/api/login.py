@@ -4,6 +4,7 @@ from daemon.api.access import InCluster
 from daemon.api.acl import IdWrite, NameQuery, NameWrite, TokenResponse
 from daemon.api.base import Answer, Empty, IdQuery, Query, Write
 from daemon.api.operation import Kind, Operation
+from daemon.api.resource import Resource
 from daemon.model.login import AuthMethod, AuthMethodStub, BindingRule
 
 
@@ -116,3 +117,11 @@ OIDC_AUTH_URL = Operation(
 OIDC_COMPLETE = Operation(
     "ACL.OIDCCompleteAuth", CompleteAuthRequest, TokenResponse, Kind.AT_MOST_ONCE,
     needs=_ANYBODY, http="PUT /v1/acl/oidc/complete-auth")
+
+AUTH_METHODS = Resource(
+    noun="ACL auth method", row=AuthMethod, table="acl_auth_methods", topic="policies", command="acl auth-method",
+    list=AUTH_METHOD_LIST, get=AUTH_METHOD_GET, put=AUTH_METHOD_PUT, delete=AUTH_METHOD_DELETE)
+BINDING_RULES = Resource(
+    noun="ACL binding rule", row=BindingRule, key="id", table="acl_binding_rules", topic="policies",
+    command="acl binding-rule",
+    list=BINDING_RULE_LIST, get=BINDING_RULE_GET, put=BINDING_RULE_PUT, delete=BINDING_RULE_DELETE)

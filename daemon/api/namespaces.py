@@ -6,6 +6,7 @@ from daemon.api.access import InCluster
 from daemon.api.acl import NameQuery, NameWrite
 from daemon.api.base import Answer, Empty, Query, Write
 from daemon.api.operation import Kind, Operation
+from daemon.api.resource import Resource
 from daemon.model.scopes import Namespace
 
 
@@ -50,3 +51,7 @@ NAMESPACE_LIST = Operation(
 NAMESPACE_GET = Operation(
     "Namespace.GetNamespace", NameQuery, NamespaceResponse, Kind.READ,
     needs=InCluster("self:read"), http="GET /v1/namespace/{name}")
+
+NAMESPACES = Resource(
+    noun="namespace", row=Namespace, table="namespaces", topic="settings", command="namespace", suffix="namespace",
+    list=NAMESPACE_LIST, get=NAMESPACE_GET, put=NAMESPACE_PUT, delete=NAMESPACE_DELETE)

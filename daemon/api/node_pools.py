@@ -8,6 +8,7 @@ from daemon.api.base import Answer, Empty, Query, Write
 from daemon.api.job_list import JobListRequest, JobListResponse
 from daemon.api.node_list import NodeListRequest, NodeListResponse
 from daemon.api.operation import Kind, Operation
+from daemon.api.resource import Resource
 from daemon.model.scopes import NodePool
 
 
@@ -65,3 +66,7 @@ NODE_POOL_JOBS = Operation(
 NODE_POOL_NODES = Operation(
     "NodePool.ListNodes", PoolNodesRequest, NodeListResponse, Kind.READ,
     needs=_READ, http="GET /v1/node/pool/{name}/nodes")
+
+NODE_POOLS = Resource(
+    noun="node pool", row=NodePool, table="node_pools", topic="settings", command="node pool", suffix="pool",
+    list=NODE_POOL_LIST, get=NODE_POOL_GET, put=NODE_POOL_PUT, delete=NODE_POOL_DELETE)

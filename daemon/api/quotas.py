@@ -4,6 +4,7 @@ from daemon.api.access import InCluster
 from daemon.api.acl import NameQuery, NameWrite
 from daemon.api.base import Answer, Empty, Query, Write
 from daemon.api.operation import Kind, Operation
+from daemon.api.resource import Resource
 from daemon.model.quota import QuotaSpec, QuotaUsage
 
 
@@ -56,4 +57,7 @@ QUOTA_USAGE_LIST = Operation(
     "Quota.ListQuotaUsages", Query, QuotaUsageListResponse, Kind.READ, needs=_READ, http="GET /v1/quota-usages")
 QUOTA_USAGE_GET = Operation(
     "Quota.GetQuotaUsage", NameQuery, QuotaUsageResponse, Kind.READ, needs=_READ, http="GET /v1/quota/usage/{name}")
-# fmt: on
+
+QUOTAS = Resource(
+    noun="quota", row=QuotaSpec, table="quotas", topic="settings", command="quota", suffix="quota",
+    list=QUOTA_LIST, get=QUOTA_GET, put=QUOTA_PUT, delete=QUOTA_DELETE)

@@ -178,7 +178,8 @@ def handles(
 
 
 def handlers_of(endpoints: object) -> Iterator[tuple[Operation[Any, Any], Handler]]:
-    """The methods of an object that `handles` has marked."""
+    """The methods of an object that `handles` has marked, and those that its method `handlers` lists."""
+    yield from getattr(endpoints, "handlers", list)()
     for name, method in vars(type(endpoints)).items():
         if hasattr(method, "operation"):
             yield method.operation, getattr(endpoints, name)

@@ -9,6 +9,7 @@ from typing import Any, TypeVar
 from msgspec.structs import replace
 
 from daemon.api.base import Answer, Query
+from daemon.api.resource import with_payload
 from daemon.model.alloc import Allocation
 from daemon.model.deployment import Deployment
 from daemon.model.errors import InvalidInput, NotFound
@@ -155,6 +156,23 @@ def listed(query: Query, call: Call) -> Callable[[str], bool]:
     """Whether the objects of a namespace belong in the list that the query asks for."""
     asked = namespace_of(query.namespace)
     return call.may_see if asked == "*" else asked.__eq__
+
+
+async def list_in_namespaces(
+    context: ServerContext, query: Query, call: Call, name: str, answer: type[A]
+) -> A:
+    """One page of the table with this name, whose rows have a `namespace` and a `key` of several words."""
+    is_listed = listed(query, call)
+    check_namespace(context.state, query, call)
+    topic = context.state.table(name).topic
+
+    def read() -> A:
+        rows = (each for each in context.state.table(name).values() if is_listed(each.namespace))
+        taken, token = page(sorted(rows, key=lambda each: each.key), lambda each: "\0".join(each.key), query)
+        index = max(1, context.state.table_index(topic))
+        return answer(index=index, next_token=token, **with_payload(answer, tuple(taken)))
+
+    return await blocking(context, query, read, topic)
 
 
 def namespace_of(query_namespace: str) -> str:

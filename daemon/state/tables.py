@@ -11,6 +11,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, NamedTuple, Protocol, TypeVar
 
+from daemon.api.resources import PLAIN_RESOURCES
 from daemon.model.acl import AclRole, Bootstrapped, ParsedPolicy, SealedToken
 from daemon.model.authority import Authority
 from daemon.model.autopilot import AutopilotConfig
@@ -188,6 +189,8 @@ class Tables:
         self.root_keys = table("root_keys", RootKey, lambda row: row.id, "variables", _FEW)
         self.variables = table("variables", SealedVariable, lambda row: row.key, "variables")
         self.intentions = table("intentions", Intention, lambda row: row.key, "intentions")
+        for resource in PLAIN_RESOURCES:
+            table(resource.table, resource.row, resource.key_of, resource.topic, _FEW)
         self.jobs = table("jobs", Job, lambda row: row.key, "jobs", load=Tables.put_job)
         #: earlier versions, newest first, without the latest.
         self.old_versions = table("old_versions", tuple[Job, ...], lambda row: row[0].key, "jobs")

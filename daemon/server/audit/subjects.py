@@ -8,6 +8,9 @@ from __future__ import annotations
 
 from typing import Any
 
+from daemon.api.resource import payload_field
+from daemon.api.resources import PLAIN_RESOURCES
+
 _JOB = "job.id | eval_priority preserve_counts preserve_resources"
 _GRANT = "path | namespace policy jobs names"
 # fmt: off
@@ -95,6 +98,8 @@ NAMED = {
     "Operator.SnapshotRestore": "",
     "Region.AcceptAuthority": "region",
     "System.GarbageCollect": "",
+    **{each.put.name: f"{payload_field(each.put.request)}.{each.key}" for each in PLAIN_RESOURCES},
+    **{each.delete.name: payload_field(each.delete.request) for each in PLAIN_RESOURCES},
 }
 # fmt: on
 #: the fields that name the object of a read, which has a line only when it is refused; the first that is set counts.

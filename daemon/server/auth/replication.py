@@ -1,4 +1,4 @@
-"""Copies namespaces, node pools and the objects of access control from the authoritative region.
+"""Copies the objects that all regions share, such as namespaces and policies, from the authoritative region.
 
 Theory: the leader of every other region keeps one blocking query open there. An answer has the keys of all shared rows,
 and the rows that have changed since the last complete pass. The leader writes the differences with the usual commands,
@@ -20,12 +20,11 @@ from typing import Any, NamedTuple
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
-from daemon.model.acl import AclRole, ParsedPolicy, Token, as_kind
+from daemon.api.resource import Resource
+from daemon.model.acl import ParsedPolicy, as_kind
 from daemon.model.base import NS_PER_S, decode, encode
 from daemon.model.errors import Conflict, InvalidInput, Unavailable
-from daemon.model.login import AuthMethod, BindingRule
 from daemon.model.quota import QuotaSpec
-from daemon.model.scopes import Namespace, NodePool
 from daemon.model.server import AuthorityRecord
 from daemon.rpc.dispatch import Call
 from daemon.server.auth.methods import MethodStore
@@ -35,12 +34,15 @@ from daemon.server.controller import Controller
 from daemon.server.routing.to_region import RegionRouter
 from daemon.state import commands as c
 from daemon.state.commands.base import LEAP
+from daemon.state.commands.resources import delete_command
 from daemon.state.state import State
 
 log = logging.getLogger("encamp.replication")
 
+#: the kinds that only the authoritative region writes, and tokens, of which that is true for the global ones.
+_SHARED = tuple(each for each in api.RESOURCES if each.put.is_shared or each is api.TOKENS)
 #: what an answer depends on.
-TOPICS = ("settings", "policies", "tokens")
+TOPICS = tuple(dict.fromkeys(each.topic for each in _SHARED))
 #: the longest wait for a change, and so the interval at which refused deletions are tried again.
 WAIT_S = 30
 _WRITES_AT_ONCE = 256
@@ -64,26 +66,27 @@ def shared_tables(context: ServerContext, tokens: TokenStore) -> dict[str, Share
     def by(command: Callable[..., c.Command], field: str) -> Callable[[Any], Awaitable[object]]:
         return lambda value: context.propose(command(time_ns=context.clock.now_ns(), **{field: value}))
 
-    def delete(table: str) -> Callable[[str], Awaitable[object]]:
-        return lambda key: context.propose(
-            c.AclDelete(time_ns=context.clock.now_ns(), table=table, keys=(key,))
-        )
+    def shared(resource: Resource[Any], put: Callable[[Any], Awaitable[object]], **more: Any) -> Shared:
+        def delete(key: str) -> Awaitable[object]:
+            return context.propose(delete_command(resource, key, context.clock.now_ns()))
+
+        return Shared(resource.row, put, delete, **more)
 
     methods = MethodStore(context, tokens)
+    put_quota = by(partial(c.QuotaUpsert, region=context.region), "quota")
+    own = {
+        api.QUOTAS: shared(api.QUOTAS, put_quota, sent=partial(as_kind, QuotaSpec)),
+        api.NODE_POOLS: shared(api.NODE_POOLS, by(c.NodePoolUpsert, "pool")),
+        api.NAMESPACES: shared(api.NAMESPACES, by(c.NamespaceUpsert, "namespace")),
+        api.POLICIES: shared(api.POLICIES, by(c.PolicyPut, "policy"))._replace(row_type=ParsedPolicy),
+        api.ROLES: shared(api.ROLES, by(c.RolePut, "role")),
+        api.AUTH_METHODS: shared(api.AUTH_METHODS, methods.put, sent=methods.open),
+        api.BINDING_RULES: shared(api.BINDING_RULES, by(c.BindingRulePut, "rule")),
+        api.TOKENS: shared(api.TOKENS, tokens.put, sent=tokens.open, is_shared=lambda row: row.global_),
+    }
     return {
-        "node_pools": Shared(NodePool, by(c.NodePoolUpsert, "pool"), by(c.NodePoolDelete, "name")),
-        "quotas": Shared(
-            QuotaSpec,
-            by(partial(c.QuotaUpsert, region=context.region), "quota"),
-            by(c.QuotaDelete, "name"),
-            partial(as_kind, QuotaSpec),
-        ),
-        "namespaces": Shared(Namespace, by(c.NamespaceUpsert, "namespace"), by(c.NamespaceDelete, "name")),
-        "acl_policies": Shared(ParsedPolicy, by(c.PolicyPut, "policy"), delete("acl_policies")),
-        "acl_roles": Shared(AclRole, by(c.RolePut, "role"), delete("acl_roles")),
-        "acl_auth_methods": Shared(AuthMethod, methods.put, by(c.AuthMethodDelete, "name"), methods.open),
-        "acl_binding_rules": Shared(BindingRule, by(c.BindingRulePut, "rule"), delete("acl_binding_rules")),
-        "acl_tokens": Shared(Token, tokens.put, delete("acl_tokens"), tokens.open, lambda row: row.global_),
+        each.table: own.get(each) or shared(each, by(c.PLAIN_COMMANDS[each.table].put, "row"))
+        for each in _SHARED
     }
 
 

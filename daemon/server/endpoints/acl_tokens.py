@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from contextlib import suppress
+from typing import Any
 
 from msgspec.structs import replace
 
@@ -17,8 +19,7 @@ from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.tokens import TokenStore
 from daemon.server.config import ServerConfig
 from daemon.server.context import ServerContext
-from daemon.server.queries import blocking, page
-from daemon.state.commands import AclDelete
+from daemon.server.endpoints.resource import ResourceEndpoints
 
 #: in the leader's data directory; with the reset index as its content, it allows another bootstrap.
 RESET_FILE = "acl-bootstrap-reset"
@@ -26,13 +27,35 @@ _UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 _LINKS_MAX = 1000
 
 
-class TokenEndpoints:
+class TokenEndpoints(ResourceEndpoints):
     """Handlers about tokens."""
 
+    resource = api.TOKENS
+
     def __init__(self, context: ServerContext, config: ServerConfig, tokens: TokenStore) -> None:
-        self._context = context
+        super().__init__(context)
         self._config = config
         self._tokens = tokens
+
+    def visible(self, request: api.TokenListRequest, call: Call) -> Iterable[SealedToken]:
+        """Only a management token may list tokens."""
+        self._context.need_acls()
+        return (each for each in self._table.values() if each.global_ or not request.global_only)
+
+    def find(self, key: str, call: Call) -> SealedToken:
+        """A token is found by itself, or by a management token."""
+        self._context.need_acls()
+        if call.bearer is None or call.bearer.id != key:
+            call.require("cluster:manage")
+        return self._tokens.find(key)
+
+    def listed(self, row: SealedToken) -> TokenStub:
+        """Without its secret."""
+        return as_kind(TokenStub, row, roles=self._tokens.links(row))
+
+    def shown(self, row: SealedToken) -> Token:
+        """With its secret."""
+        return self._tokens.shown(self._tokens.open(row))
 
     @handles(api.ACL_BOOTSTRAP)
     async def bootstrap(self, request: api.BootstrapRequest, call: Call) -> api.TokenResponse:
@@ -46,9 +69,8 @@ class TokenEndpoints:
         first = Token(name="Bootstrap Token", type=MANAGEMENT, global_=True, secret_id=secret)
         # a reset file that is left over from a lost cluster must not prevent the first bootstrap
         reset_index = reset_index if self._context.state.acl.reset_index else 0
-        return self._answer(await self._tokens.create(first, reset_index=reset_index))
+        return self._written(await self._tokens.create(first, reset_index=reset_index))
 
-    @handles(api.TOKEN_PUT)
     async def put(self, request: api.TokenPutRequest, call: Call) -> api.TokenResponse:
         """Create, import or update a token."""
         self._context.need_acls()
@@ -61,7 +83,7 @@ class TokenEndpoints:
                 )
             _uuid("accessor", token.accessor_id)
             _uuid("secret", token.secret_id)
-            return self._answer(
+            return self._written(
                 await self._tokens.create(replace(token, expiration_time_ns=self._expiry(request)))
             )
         before = self._tokens.open(self._tokens.find(token.accessor_id))
@@ -80,7 +102,7 @@ class TokenEndpoints:
                 "the secret, the expiry and the regions of a token cannot change; create a new one"
             )
         after = replace(before, name=token.name, type=token.type, policies=token.policies, roles=token.roles)
-        return self._answer(await self._tokens.put(after, is_update=True))
+        return self._written(await self._tokens.put(after, is_update=True))
 
     def _checked(self, token: Token) -> Token:
         """The token with its roles by id. Policies need not exist yet."""
@@ -119,59 +141,17 @@ class TokenEndpoints:
             )
         return now_ns + ttl_ns
 
-    @handles(api.TOKEN_DELETE)
-    async def delete(self, request: api.IdWrite, call: Call) -> api.Empty:
-        """Delete a token; its streams end."""
-        self._context.need_acls()
-        keys = (self._tokens.find(request.id).accessor_id,)
-        command = AclDelete(time_ns=self._context.clock.now_ns(), table="acl_tokens", keys=keys)
-        return api.Empty(index=(await self._context.propose(command)).index)
-
-    @handles(api.TOKEN_LIST)
-    async def list(self, request: api.TokenListRequest, call: Call) -> api.TokenListResponse:
-        """The tokens, without their secrets."""
-        self._context.need_acls()
-        state = self._context.state
-
-        def is_listed(token: SealedToken) -> bool:
-            return token.accessor_id.startswith(request.prefix) and (token.global_ or not request.global_only)
-
-        def read() -> api.TokenListResponse:
-            found = sorted(filter(is_listed, state.acl.tokens.values()), key=lambda each: each.accessor_id)
-            taken, token = page(found, lambda each: each.accessor_id, request)
-            stubs = tuple(as_kind(TokenStub, each, roles=self._tokens.links(each)) for each in taken)
-            return api.TokenListResponse(
-                index=max(1, state.table_index("tokens")), tokens=stubs, next_token=token
-            )
-
-        return await blocking(self._context, request, read, "tokens")
-
-    @handles(api.TOKEN_GET)
-    async def get(self, request: api.IdQuery, call: Call) -> api.TokenResponse:
-        """One token with its secret, for itself or for a management token."""
-        self._context.need_acls()
-
-        def read() -> api.TokenResponse:
-            if call.bearer is None or call.bearer.id != request.id:
-                call.require("cluster:manage")
-            return self._read(request.id)
-
-        return await blocking(self._context, request, read, "tokens")
-
     @handles(api.TOKEN_SELF)
-    async def own(self, request: api.Query, call: Call) -> api.TokenResponse:
+    async def own(self, request: api.Query, call: Call) -> Any:
         """The caller's token."""
         self._context.need_acls()
         if call.bearer is None or call.bearer.kind != "token":
             refuse(
                 call.operation.name, "the request has no ACL token; set -token, ENCAMP_TOKEN or NOMAD_TOKEN"
             )
-        return self._read(call.bearer.id)
+        return self._answer(self.find(call.bearer.id, call))
 
-    def _read(self, accessor_id: str) -> api.TokenResponse:
-        return self._answer(self._tokens.open(self._tokens.find(accessor_id)))
-
-    def _answer(self, token: Token) -> api.TokenResponse:
+    def _written(self, token: Token) -> api.TokenResponse:
         return api.TokenResponse(index=token.modify_index, token=self._tokens.shown(token))
 
 

@@ -17,7 +17,7 @@ from daemon.server import mesh
 from daemon.server.auth.node_secret import authenticate, own_alloc
 from daemon.server.authorities.store import Authorities
 from daemon.server.context import ServerContext
-from daemon.server.queries import blocking, check_namespace, listed, namespace_of, page
+from daemon.server.queries import blocking, check_namespace, list_in_namespaces, listed, namespace_of
 from daemon.state.commands.intentions import IntentionDelete, IntentionUpsert
 
 AUTHORITY = "connect"
@@ -60,16 +60,7 @@ class ConnectEndpoints:
     @handles(api.INTENTION_LIST)
     async def list(self, request: api.Query, call: Call) -> api.IntentionListResponse:
         """The intentions whose destination is in a namespace, or in any (`*`)."""
-        state, is_listed = self._context.state, listed(request, call)
-        check_namespace(state, request, call)
-
-        def read() -> api.IntentionListResponse:
-            found = (each for each in self._intentions() if is_listed(each.namespace))
-            taken, token = page(found, lambda each: "\0".join(each.key), request)
-            index = max(1, state.table_index("intentions"))
-            return api.IntentionListResponse(index=index, intentions=tuple(taken), next_token=token)
-
-        return await blocking(self._context, request, read, "intentions")
+        return await list_in_namespaces(self._context, request, call, "intentions", api.IntentionListResponse)
 
     def _intentions(self) -> Iterator[Intention]:
         return iter(sorted(self._context.state.table("intentions").values(), key=lambda each: each.key))

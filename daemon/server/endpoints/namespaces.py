@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from itertools import islice
+from typing import Any
 
 from msgspec.structs import replace
 
@@ -11,21 +12,32 @@ from daemon.api import catalog as api
 from daemon.jobspec.rules.scopes import check_namespace_spec
 from daemon.jobspec.validate import errors
 from daemon.model.enums import JobStatus
-from daemon.model.errors import InvalidInput, NotFound
+from daemon.model.errors import InvalidInput
 from daemon.model.scopes import Namespace
-from daemon.rpc.dispatch import Call, handles
-from daemon.server.endpoints.base import Endpoints
+from daemon.rpc.dispatch import Call
+from daemon.server.endpoints.resource import ResourceEndpoints
 from daemon.server.places import beyond_limits
-from daemon.server.queries import blocking, page
-from daemon.state.commands import NamespaceDelete, NamespaceUpsert
+from daemon.state.commands import NamespaceUpsert
 
 _WARNINGS_MAX = 20
 
 
-class NamespaceEndpoints(Endpoints):
+class NamespaceEndpoints(ResourceEndpoints):
     """Handlers of Namespace.*."""
 
-    @handles(api.NAMESPACE_PUT)
+    resource = api.NAMESPACES
+
+    def visible(self, request: Any, call: Call) -> Iterable[Any]:
+        """The namespaces in which the caller has some right."""
+        scopes = self._context.state.scopes
+        return map(scopes.namespace, filter(call.rights.has_any, scopes.namespaces()))
+
+    def find(self, key: str, call: Call) -> Any:
+        """A caller without any right in a namespace does not learn whether it exists."""
+        if not call.rights.has_any(key):
+            call.require("read-job", key)
+        return self._found(self._context.state.scopes.namespace(key), key)
+
     async def put(self, request: api.NamespacePutRequest, call: Call) -> api.NamespacePutResponse:
         """Create or replace a namespace. Raises: InvalidInput."""
         if problems := errors(check_namespace_spec(request.spec)):
@@ -51,43 +63,3 @@ class NamespaceEndpoints(Endpoints):
                 problems := beyond_limits(state, job, space, is_stored=True)
             ):
                 yield f"job {job.id!r} keeps running until it is stopped or changed, although: {problems[0]}"
-
-    @handles(api.NAMESPACE_DELETE)
-    async def delete(self, request: api.NameWrite, call: Call) -> api.Empty:
-        """Delete a namespace with its ended jobs. Raises: NotFound, Conflict, InvalidInput."""
-        command = NamespaceDelete(time_ns=self._context.clock.now_ns(), name=self._find(request.name).name)
-        return api.Empty(index=(await self._context.propose(command)).index)
-
-    @handles(api.NAMESPACE_LIST)
-    async def list(self, request: api.Query, call: Call) -> api.NamespaceListResponse:
-        """The namespaces in which the caller has some right."""
-        state = self._context.state
-
-        def read() -> api.NamespaceListResponse:
-            names = (each for each in state.scopes.namespaces() if each.startswith(request.prefix))
-            taken, token = page(filter(call.rights.has_any, names), str, request)
-            return api.NamespaceListResponse(
-                index=max(1, state.table_index("settings")),
-                namespaces=tuple(map(self._find, taken)),
-                next_token=token,
-            )
-
-        return await blocking(self._context, request, read, "settings")
-
-    @handles(api.NAMESPACE_GET)
-    async def get(self, request: api.NameQuery, call: Call) -> api.NamespaceResponse:
-        """One namespace. A caller without any right in it does not learn whether it exists."""
-        if not call.rights.has_any(request.name):
-            call.require("read-job", request.name)
-
-        def read() -> api.NamespaceResponse:
-            found = self._find(request.name)
-            return api.NamespaceResponse(index=max(1, found.modify_index), namespace=found)
-
-        return await blocking(self._context, request, read, "settings")
-
-    def _find(self, name: str) -> Namespace:
-        found = self._context.state.scopes.namespace(name)
-        if found is None:
-            raise NotFound(f"namespace not found: {name[:140]!r}; `encamp namespace list` lists them")
-        return found

@@ -5,7 +5,9 @@ Not here: the jobs of a pool (job_list.py).
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from functools import partial
+from typing import Any
 
 from msgspec.structs import replace
 
@@ -14,18 +16,28 @@ from daemon.jobspec.rules.scopes import check_pool_spec
 from daemon.jobspec.validate import errors
 from daemon.model.enums import NodeStatus
 from daemon.model.errors import Conflict, InvalidInput
-from daemon.model.scopes import ALL
+from daemon.model.scopes import ALL, NodePool
 from daemon.rpc.dispatch import Call, handles
-from daemon.server.endpoints.base import Endpoints
 from daemon.server.endpoints.nodes import node_page
-from daemon.server.queries import blocking, find_pool, page
-from daemon.state.commands import NodePoolDelete, NodePoolUpsert
+from daemon.server.endpoints.resource import ResourceEndpoints
+from daemon.server.queries import blocking, find_pool
+from daemon.state.commands import NodePoolUpsert
 
 
-class NodePoolEndpoints(Endpoints):
+class NodePoolEndpoints(ResourceEndpoints):
     """Handlers of NodePool.*."""
 
-    @handles(api.NODE_POOL_PUT)
+    resource = api.NODE_POOLS
+
+    def visible(self, request: Any, call: Call) -> Iterable[Any]:
+        """The pools that the caller may read."""
+        scopes = self._context.state.scopes
+        return map(scopes.node_pool, filter(partial(call.rights.has, "read-node-pool"), scopes.node_pools()))
+
+    def find(self, key: str, call: Call) -> NodePool:
+        """The permission of the operation is about this pool; deleting it needs no right to read it."""
+        return find_pool(self._context.state, key)
+
     async def put(self, request: api.NodePoolPutRequest, call: Call) -> api.Empty:
         """Create or replace a pool. Raises: InvalidInput, Conflict."""
         if problems := errors(check_pool_spec(request.pool)):
@@ -51,39 +63,6 @@ class NodePoolEndpoints(Endpoints):
                 + f". Restart them with the key_file of `encamp operator keygen -from cluster.key -node-pool {pool}`, "
                 "or use -force, which disconnects them and replaces their allocations"
             )
-
-    @handles(api.NODE_POOL_DELETE)
-    async def delete(self, request: api.NameWrite, call: Call) -> api.Empty:
-        """Delete a pool that nothing uses. Raises: NotFound, Conflict, InvalidInput."""
-        pool = find_pool(self._context.state, request.name)
-        command = NodePoolDelete(time_ns=self._context.clock.now_ns(), name=pool.name)
-        return api.Empty(index=(await self._context.propose(command)).index)
-
-    @handles(api.NODE_POOL_LIST)
-    async def list(self, request: api.Query, call: Call) -> api.NodePoolListResponse:
-        """The pools that the caller may read."""
-        state = self._context.state
-
-        def read() -> api.NodePoolListResponse:
-            names = (each for each in state.scopes.node_pools() if each.startswith(request.prefix))
-            taken, token = page(filter(partial(call.rights.has, "read-node-pool"), names), str, request)
-            return api.NodePoolListResponse(
-                index=max(1, state.table_index("settings")),
-                node_pools=tuple(find_pool(state, name) for name in taken),
-                next_token=token,
-            )
-
-        return await blocking(self._context, request, read, "settings")
-
-    @handles(api.NODE_POOL_GET)
-    async def get(self, request: api.NameQuery, call: Call) -> api.NodePoolResponse:
-        """One pool."""
-
-        def read() -> api.NodePoolResponse:
-            pool = find_pool(self._context.state, request.name)
-            return api.NodePoolResponse(index=max(1, pool.modify_index), node_pool=pool)
-
-        return await blocking(self._context, request, read, "settings")
 
     @handles(api.NODE_POOL_NODES)
     async def nodes(self, request: api.PoolNodesRequest, call: Call) -> api.NodeListResponse:

@@ -3,29 +3,46 @@
 from __future__ import annotations
 
 from base64 import b64encode
-from collections.abc import Sequence
+from collections.abc import Iterable
 from hashlib import sha256
+from typing import Any
 
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.model.acl import as_kind, check_name, check_text
 from daemon.model.base import encode
-from daemon.model.errors import InvalidInput, NotFound
+from daemon.model.errors import InvalidInput
 from daemon.model.quota import QuotaSpec, QuotaUsage, StoredQuota, limit_faults, used_of
 from daemon.rpc.dispatch import Call, handles
-from daemon.server.endpoints.base import Endpoints
-from daemon.server.queries import blocking, page
-from daemon.state.commands import QuotaDelete, QuotaUpsert
+from daemon.server.endpoints.resource import ResourceEndpoints
+from daemon.server.queries import blocking
+from daemon.state.commands import QuotaUpsert
 
 #: quotas and namespaces; the usage.
 _SPECS, _USAGE = "settings", "quota_usage"
 
 
-class QuotaEndpoints(Endpoints):
+class QuotaEndpoints(ResourceEndpoints):
     """Handlers of Quota.*."""
 
-    @handles(api.QUOTA_PUT)
+    resource = api.QUOTAS
+
+    def visible(self, request: Any, call: Call) -> Iterable[StoredQuota]:
+        """All quotas with quota:read, and otherwise those of the caller's namespaces."""
+        own = None if call.rights.has("quota:read") else self._attached(call)
+        return (each for each in self._table.values() if own is None or each.name in own)
+
+    def find(self, key: str, call: Call) -> Any:
+        """Raises: PermissionDenied, whether or not a quota that the caller may not read exists; NotFound."""
+        if key not in self._attached(call):
+            call.require("quota:read")
+        return self._found(self._table.get(key), key)
+
+    def shown(self, row: StoredQuota) -> QuotaSpec:
+        """Without what only this region stores."""
+        return as_kind(QuotaSpec, row)
+
     async def put(self, request: api.QuotaPutRequest, call: Call) -> api.Empty:
         """Create or replace a quota."""
         context, quota = self._context, request.quota
@@ -40,31 +57,17 @@ class QuotaEndpoints(Endpoints):
         command = QuotaUpsert(time_ns=context.clock.now_ns(), quota=quota, region=context.region)
         return api.Empty(index=(await context.propose(command)).index)
 
-    @handles(api.QUOTA_DELETE)
-    async def delete(self, request: api.NameWrite, call: Call) -> api.Empty:
-        """Delete a quota that no namespace uses."""
-        command = QuotaDelete(time_ns=self._context.clock.now_ns(), name=check_name("quota", request.name))
-        return api.Empty(index=(await self._context.propose(command)).index)
+    async def delete(self, request: Any, call: Call) -> api.Empty:
+        """Delete a quota that no namespace uses. The apply rule reports one that is missing."""
+        return await self._delete(check_name("quota", request.name))
 
-    @handles(api.QUOTA_LIST)
-    async def list_quotas(self, request: api.Query, call: Call) -> api.QuotaListResponse:
-        """The quotas that the caller may read."""
-
-        def read() -> api.QuotaListResponse:
-            taken, token = self._page(request, call)
-            quotas = tuple(as_kind(QuotaSpec, each) for each in taken)
-            return api.QuotaListResponse(index=self._index(_SPECS), quotas=quotas, next_token=token)
-
-        return await blocking(self._context, request, read, _SPECS)
-
-    @handles(api.QUOTA_GET)
-    async def get(self, request: api.NameQuery, call: Call) -> api.QuotaResponse:
+    async def get(self, request: Any, call: Call) -> api.QuotaResponse:
         """One quota, with those of its namespaces in which the caller has rights."""
 
         def read() -> api.QuotaResponse:
-            quota = as_kind(QuotaSpec, self._find(request.name, call))
+            quota = self.shown(self.find(request.name, call))
             names = tuple(self._attached(call).get(quota.name, ()))
-            return api.QuotaResponse(index=self._index(_SPECS), quota=quota, namespaces=names)
+            return api.QuotaResponse(index=self._index, quota=quota, namespaces=names)
 
         return await blocking(self._context, request, read, _SPECS)
 
@@ -73,9 +76,9 @@ class QuotaEndpoints(Endpoints):
         """The usage of the quotas that the caller may read."""
 
         def read() -> api.QuotaUsageListResponse:
-            taken, token = self._page(request, call)
+            taken, token = self._page(self.visible(request, call), request)
             usages = tuple(map(self._usage, taken))
-            index = max([self._index(_SPECS), *(each.modify_index for each in usages)])
+            index = max([self._index, *(each.modify_index for each in usages)])
             return api.QuotaUsageListResponse(index=index, usages=usages, next_token=token)
 
         return await blocking(self._context, request, read, _SPECS, _USAGE)
@@ -85,13 +88,10 @@ class QuotaEndpoints(Endpoints):
         """The usage of one quota in this region."""
 
         def read() -> api.QuotaUsageResponse:
-            usage = self._usage(self._find(request.name, call))
+            usage = self._usage(self.find(request.name, call))
             return api.QuotaUsageResponse(index=usage.modify_index, usage=usage)
 
         return await blocking(self._context, request, read, _SPECS, (_USAGE, request.name))
-
-    def _index(self, topic: str) -> int:
-        return max(1, self._context.state.table_index(topic))
 
     def _attached(self, call: Call) -> dict[str, list[str]]:
         """Quota -> the namespaces that use it and in which the caller has rights, sorted."""
@@ -99,24 +99,6 @@ class QuotaEndpoints(Endpoints):
         for space in sorted(self._context.state.table("namespaces").values(), key=lambda space: space.name):
             if space.quota and call.rights.has_any(space.name):
                 found.setdefault(space.quota, []).append(space.name)
-        return found
-
-    def _page(self, request: api.Query, call: Call) -> tuple[Sequence[StoredQuota], str]:
-        own = None if call.rights.has("quota:read") else self._attached(call)
-        found = [
-            each
-            for each in self._context.state.table("quotas").values()
-            if each.name.startswith(request.prefix) and (own is None or each.name in own)
-        ]
-        return page(sorted(found, key=lambda each: each.name), lambda each: each.name, request)
-
-    def _find(self, name: str, call: Call) -> StoredQuota:
-        """Raises: PermissionDenied, whether or not a quota that the caller may not read exists; NotFound."""
-        if name not in self._attached(call):
-            call.require("quota:read")
-        found: StoredQuota | None = self._context.state.table("quotas").get(name)
-        if found is None:
-            raise NotFound(f"quota not found: {name[:140]!r}; `encamp quota list` lists them")
         return found
 
     def _usage(self, quota: StoredQuota) -> QuotaUsage:

@@ -5,16 +5,17 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from daemon.api.resources import PLAIN_RESOURCES
 from daemon.server.auth.acl import Acl
 from daemon.server.auth.keyring import Keyring
 from daemon.server.auth.tokens import TokenStore
 from daemon.server.authorities.store import Authorities
 from daemon.server.config import ServerConfig
 from daemon.server.context import ServerContext
-from daemon.server.endpoints.acl_policies import PolicyEndpoints
+from daemon.server.endpoints.acl_policies import PolicyEndpoints, RoleEndpoints
 from daemon.server.endpoints.acl_tokens import TokenEndpoints
 from daemon.server.endpoints.allocs import AllocEndpoints
-from daemon.server.endpoints.auth_methods import AuthMethodEndpoints
+from daemon.server.endpoints.auth_methods import AuthMethodEndpoints, BindingRuleEndpoints
 from daemon.server.endpoints.connect import ConnectEndpoints
 from daemon.server.endpoints.consul import ConsulEndpoints
 from daemon.server.endpoints.csi import CSIEndpoints
@@ -35,6 +36,7 @@ from daemon.server.endpoints.nodes import NodeEndpoints
 from daemon.server.endpoints.one_time_tokens import OneTimeEndpoints
 from daemon.server.endpoints.operator import OperatorEndpoints
 from daemon.server.endpoints.quotas import QuotaEndpoints
+from daemon.server.endpoints.resource import PlainEndpoints, ResourceEndpoints
 from daemon.server.endpoints.scaling import ScalingEndpoints
 from daemon.server.endpoints.scaling_policies import ScalingPolicyEndpoints
 from daemon.server.endpoints.search import SearchEndpoints
@@ -84,9 +86,10 @@ def endpoints(parts: Parts) -> list[object]:
     jobs = JobEndpoints(
         context, DryRunner(context, leader), parts.acl, parts.config.vaults, parts.regions, parts.to_node
     )
-    return [
+    own: list[object] = [
         AllocEndpoints(context, leader),
         AuthMethodEndpoints(context, parts.config.acl, parts.tokens),
+        BindingRuleEndpoints(context, parts.tokens),
         ConsulEndpoints(context, parts.encrypter, parts.config.public_kv_prefixes),
         CSIEndpoints(context, leader, parts.tokens),
         ConnectEndpoints(context, parts.authorities),
@@ -101,12 +104,13 @@ def endpoints(parts: Parts) -> list[object]:
         KeyEndpoints(context, parts.keyring, parts.leader),
         LaunchEndpoints(context, leader),
         LoginEndpoints(context, parts.tokens),
-        NamespaceEndpoints(context, leader),
+        NamespaceEndpoints(context),
         NodeEndpoints(context, parts.watch, parts.handover),
-        NodePoolEndpoints(context, leader),
+        NodePoolEndpoints(context),
         OperatorEndpoints(context, leader),
-        PolicyEndpoints(context, leader),
-        QuotaEndpoints(context, leader),
+        PolicyEndpoints(context),
+        QuotaEndpoints(context),
+        RoleEndpoints(context),
         ScalingEndpoints(context, leader),
         ScalingPolicyEndpoints(context, leader),
         SearchEndpoints(context, leader),
@@ -119,3 +123,5 @@ def endpoints(parts: Parts) -> list[object]:
         VersionEndpoints(context, leader),
         VolumeEndpoints(context),
     ]
+    served = {each.resource for each in own if isinstance(each, ResourceEndpoints)}
+    return [*own, *(PlainEndpoints(context, each) for each in PLAIN_RESOURCES if each not in served)]

@@ -17,7 +17,7 @@ from daemon.rpc.dispatch import Call, handles
 from daemon.server.auth.node_secret import own_alloc
 from daemon.server.authorities.store import Authorities
 from daemon.server.context import ServerContext
-from daemon.server.queries import blocking, check_namespace, listed, namespace_of, page
+from daemon.server.queries import list_in_namespaces, namespace_of
 from daemon.server.vault import grants as rules
 from daemon.state.commands.vault import VaultGrantsChange
 
@@ -65,18 +65,9 @@ class VaultEndpoints:
     @handles(api.VAULT_GRANT_LIST)
     async def list_grants(self, request: api.Query, call: Call) -> api.VaultGrantListResponse:
         """The grants of a namespace, or of all of them (`*`)."""
-        state, is_listed = self._context.state, listed(request, call)
-        check_namespace(state, request, call)
-
-        def read() -> api.VaultGrantListResponse:
-            found = sorted(
-                (each for each in self._grants() if is_listed(each.namespace)), key=lambda each: each.key
-            )
-            rows, token = page(found, lambda each: "\0".join(each.key), request)
-            index = max(1, state.table_index("policies"))
-            return api.VaultGrantListResponse(index=index, grants=tuple(rows), next_token=token)
-
-        return await blocking(self._context, request, read, "policies")
+        return await list_in_namespaces(
+            self._context, request, call, "vault_grants", api.VaultGrantListResponse
+        )
 
     @handles(api.VAULT_AUTHORITY)
     async def authority(self, request: api.VaultAuthorityRequest, call: Call) -> api.VaultAuthorityResponse:

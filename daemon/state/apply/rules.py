@@ -21,6 +21,7 @@ from daemon.state.apply import (  # noqa: F401
     plan,
     quarantine,
     quotas,
+    resources,
     restore,
     rollouts,
     scaling,
