@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from textual.binding import Binding, BindingType
 
+from daemon.api.resources import PLAIN_RESOURCES
 from daemon.api.views import ViewFrame
 
 
@@ -115,6 +116,7 @@ ACTIONS: tuple[Action, ...] = (
     Action("page('pools')", "", "node pools"),
     Action("page('quotas')", "", "quotas"),
     Action("page('tokens')", "", "ACL tokens"),
+    *(Action(f"page('{each.table}')", "", each.plural) for each in PLAIN_RESOURCES),
     Action("pages", "p", "menu of all pages"),
     # looking at the selected object
     Action("logs", "l", "logs", needs="job", foot="logs", capability="read-logs"),

@@ -1,4 +1,4 @@
-"""Pages whose rows come from list calls: variables, volumes, namespaces, node pools, quotas, tokens and tasks."""
+"""Pages whose rows come from list calls: variables, volumes, tasks, and stored objects such as namespaces."""
 
 from __future__ import annotations
 
@@ -6,16 +6,18 @@ from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from typing import Any, TypeVar
 
-from daemon.api.acl import TOKEN_LIST
+from daemon.api.acl import TOKENS
 from daemon.api.allocs import ALLOC_GET
 from daemon.api.csi import CSI_LIST
-from daemon.api.namespaces import NAMESPACE_LIST
-from daemon.api.node_pools import NODE_POOL_LIST
+from daemon.api.namespaces import NAMESPACES
+from daemon.api.node_pools import NODE_POOLS
 from daemon.api.operation import Operation
-from daemon.api.quotas import QUOTA_LIST, QUOTA_USAGE_LIST
+from daemon.api.quotas import QUOTA_USAGE_LIST, QUOTAS
+from daemon.api.resource import PlainResource, Resource
+from daemon.api.resources import PLAIN_RESOURCES
 from daemon.api.variables import VARIABLE_GET, VARIABLE_LIST
 from daemon.api.volumes import VOLUME_LIST
-from daemon.cli.text import clean
+from daemon.cli.text import clean, field_text
 from daemon.model.errors import EncampError, NotFound, PermissionDenied
 from daemon.model.quota import QuotaResources
 from tui.details import facts
@@ -39,12 +41,12 @@ class ListingPage(OwnRowsPage):
         self,
         title: str,
         table: str,
-        noun: str,
+        plural: str,
         read: Callable[[Host], Awaitable[list[Row]]],
         subject: Mapping[str, str] | None = None,
     ) -> None:
         super().__init__(title, [Pane(title, table)], subject)
-        self._noun, self._read = noun, read
+        self._plural, self._read = plural, read
         self._index = -1
 
     def on_mount(self) -> None:
@@ -66,7 +68,7 @@ class ListingPage(OwnRowsPage):
 
     async def _list(self) -> None:
         try:
-            rows, empty = await self._read(self.app), f"there are no {self._noun}s"
+            rows, empty = await self._read(self.app), f"there are no {self._plural}"
         except EncampError as error:
             rows, empty, self._index = list(self._rows) if self.app.lost else [], str(error), -1
         if self.query(".body > *"):
@@ -88,7 +90,7 @@ class VariablePage(ListingPage):
     """The items of one variable. A hidden value is in no row, so it can be neither searched nor saved."""
 
     def __init__(self, path: str, namespace: str) -> None:
-        super().__init__(path, "items", "item", self._items)
+        super().__init__(path, "items", "items", self._items)
         self._path, self._namespace = path, namespace
         self._revealed: set[str] = set()
 
@@ -155,12 +157,22 @@ async def _permitted(app: Host, method: Operation[Any, A]) -> list[A]:
         return []
 
 
+async def _all(app: Host, resource: Resource[Any]) -> list[Any]:
+    return resource.rows(await app.runner.pages(resource.list))
+
+
+async def _plain(resource: PlainResource[Any], app: Host) -> list[Row]:
+    return [
+        {field: field_text(each, field) for field in resource.columns} | {"id": resource.key_of(each)}
+        for each in await _all(app, resource)
+    ]
+
+
 async def _namespaces(app: Host) -> list[Row]:
     return [
         {"id": each.name, "quota": each.quota, "description": each.description,
          "default_pool": each.node_pool_configuration.default if each.node_pool_configuration else ""}
-        for page in await app.runner.pages(NAMESPACE_LIST)
-        for each in page.namespaces
+        for each in await _all(app, NAMESPACES)
     ]  # fmt: skip
 
 
@@ -169,8 +181,7 @@ async def _pools(app: Host) -> list[Row]:
         {"id": each.name, "description": each.description,
          "join_key": "required" if each.require_join_key else "optional",
          "algorithm": each.scheduler_configuration.scheduler_algorithm if each.scheduler_configuration else ""}
-        for page in await app.runner.pages(NODE_POOL_LIST)
-        for each in page.node_pools
+        for each in await _all(app, NODE_POOLS)
     ]  # fmt: skip
 
 
@@ -178,7 +189,7 @@ async def _quotas(app: Host) -> list[Row]:
     """With the limits and the usage in the region that is shown."""
     usages = {each.name: each for page in await app.runner.pages(QUOTA_USAGE_LIST) for each in page.usages}
     region, rows = app.frame.region if app.frame is not None else "", []
-    for quota in (each for page in await app.runner.pages(QUOTA_LIST) for each in page.quotas):
+    for quota in await _all(app, QUOTAS):
         limit = next((each.region_limit for each in quota.limits if each.region == region), QuotaResources())
         counted = usages[quota.name].used.values() if quota.name in usages else ()
         used = next((each.region_limit for each in counted), QuotaResources())
@@ -190,12 +201,11 @@ async def _quotas(app: Host) -> list[Row]:
 
 
 async def _tokens(app: Host) -> list[Row]:
-    tokens = [each for page in await app.runner.pages(TOKEN_LIST) for each in page.tokens]
     return [
         {"id": each.accessor_id, "name": each.name, "type": each.type, "scope": "global" if each.global_ else "local",
          "policies": ", ".join(each.policies), "roles": ", ".join(role.name for role in each.roles),
          "created": each.create_time_ns, "expires": each.expiration_time_ns}
-        for each in sorted(tokens, key=lambda each: each.name)
+        for each in sorted(await _all(app, TOKENS), key=lambda each: each.name)
     ]  # fmt: skip
 
 
@@ -213,14 +223,18 @@ def tasks_page(target: Mapping[str, str]) -> Page:
             for name, each in sorted(alloc.task_states.items())
         ]  # fmt: skip
 
-    return ListingPage(f"tasks of {target['name']}", "tasks", "task", read, target)
+    return ListingPage(f"tasks of {target['name']}", "tasks", "tasks", read, target)
 
 
 LISTINGS: dict[str, Callable[[], Page]] = {
-    "variables": partial(ListingPage, "Variables", "variables", "variable", _variables),
-    "volumes": partial(ListingPage, "Volumes", "volumes", "volume", _volumes),
-    "namespaces": partial(ListingPage, "Namespaces", "namespaces", "namespace", _namespaces),
-    "pools": partial(ListingPage, "Node pools", "pools", "node pool", _pools),
-    "quotas": partial(ListingPage, "Quotas", "quotas", "quota", _quotas),
-    "tokens": partial(ListingPage, "Tokens", "tokens", "token", _tokens),
+    "variables": partial(ListingPage, "Variables", "variables", "variables", _variables),
+    "volumes": partial(ListingPage, "Volumes", "volumes", "volumes", _volumes),
+    "namespaces": partial(ListingPage, "Namespaces", "namespaces", "namespaces", _namespaces),
+    "pools": partial(ListingPage, "Node pools", "pools", "node pools", _pools),
+    "quotas": partial(ListingPage, "Quotas", "quotas", "quotas", _quotas),
+    "tokens": partial(ListingPage, "Tokens", "tokens", "tokens", _tokens),
+    **{
+        each.table: partial(ListingPage, each.title, each.table, each.plural, partial(_plain, each))
+        for each in PLAIN_RESOURCES
+    },
 }

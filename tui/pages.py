@@ -104,6 +104,5 @@ def page_of(target: Mapping[str, str]) -> Page | None:
             command = ("service", "info", target["service"])
             panes = [Pane("Instances", command=command), Pane("Details", command=(*command, "-verbose"))]
             return Page(target["service"], panes, target)
-        case "volume" | "scope" | "pool" | "quota":
-            return text_page(target["name"], target, *command_for(target))
-    return None
+    describing = command_for(target)
+    return text_page(target["name"], target, *describing) if describing else None

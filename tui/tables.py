@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple
 
+from daemon.api.resource import PlainResource, label_of
+from daemon.api.resources import PLAIN_RESOURCES
 from daemon.cli.text import clean, size, span
 from tui import formatting
 from tui.formatting import Styled
@@ -103,6 +105,12 @@ def _quota(source: str, title: str, unit: Callable[[float], str]) -> Column:
         return Styled(f"{text} of {unit(limit)}", style)
 
     return Column(source, title, 23, styled)
+
+
+def _plain(resource: PlainResource[Any]) -> tuple[Column, ...]:
+    """A narrow screen leaves out the last columns first."""
+    others = (_text(field, label_of(field), 16, rank) for rank, field in enumerate(resource.columns))
+    return _text("id", label_of(resource.key), 20, grows=True), *others
 
 
 def _expires(row: Row, now: int) -> Styled:
@@ -252,6 +260,7 @@ TABLES: dict[str, tuple[Column, ...]] = {
         Column("expires", "Expires", 9, _expires),
         _age("created", "Age"),
     ),
+    **{each.table: _plain(each) for each in PLAIN_RESOURCES},
     "files": (
         _text("name", "Name", 30, grows=True),
         Column(

@@ -5,10 +5,15 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from daemon.api.resources import PLAIN_RESOURCES
 from tui.actions import Action
 
 #: names in a question about several objects.
 NAMED_MAX = 12
+#: table -> the kind of its rows, where a name alone identifies them.
+_NAMED = {"namespaces": "scope", "pools": "pool", "quotas": "quota"} | {
+    each.table: each.table for each in PLAIN_RESOURCES
+}
 
 
 def question_for(action: Action, targets: Sequence[Mapping[str, str]]) -> str:
@@ -50,8 +55,8 @@ def _objects(table: str, row: Mapping[str, Any]) -> dict[str, str]:
         return {kind: id_, "job": row["job"], "namespace": row["namespace"], "name": row["job"]}
     if table == "volumes":
         return {"volume": id_, "type": row["type"], "namespace": row["namespace"], "name": row["name"]}
-    if table in ("namespaces", "pools", "quotas"):
-        return {{"namespaces": "scope", "pools": "pool", "quotas": "quota"}[table]: id_, "name": id_}
+    if table in _NAMED:
+        return {_NAMED[table]: id_, "name": id_}
     return {}
 
 
@@ -66,6 +71,7 @@ _STATUS_COMMANDS = {
     "scope": "namespace status",
     "pool": "node pool info",
     "quota": "quota status",
+    **{each.table: f"{each.command} status" for each in PLAIN_RESOURCES},
 }
 
 

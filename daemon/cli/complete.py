@@ -5,7 +5,8 @@ Every command imports this module, but completion is rare. Therefore each functi
 
 from __future__ import annotations
 
-from typing import Any
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -13,6 +14,9 @@ from daemon.api.operation import Operation
 from daemon.cli import connect
 from daemon.cli.framework import settings_of
 from daemon.model.errors import EncampError
+
+if TYPE_CHECKING:
+    from daemon.api.resource import Resource
 
 _MOST = 200
 
@@ -74,39 +78,19 @@ def variables(ctx: click.Context, param: click.Parameter, incomplete: str) -> li
     return _ids(ctx, VARIABLE_LIST, "variables", incomplete, key="path")
 
 
-def policies(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
-    """Names of ACL policies."""
-    from daemon.api.acl import POLICY_LIST
+def names(resource: Resource[Any]) -> Callable[[click.Context, click.Parameter, str], list[str]]:
+    """Names of the objects of one kind, or their keys if they have no names."""
+    field = "name" if "name" in getattr(resource.row, "__struct_fields__", ()) else resource.key
 
-    return _ids(ctx, POLICY_LIST, "policies", incomplete, key="name")
+    def complete(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
+        from daemon.api.resource import payload_field
 
+        # the servers compare a prefix with the key
+        prefix = incomplete if field == resource.key else ""
+        found = _ids(ctx, resource.list, payload_field(resource.list.response), prefix, key=field)
+        return [each for each in found if each.startswith(incomplete)]
 
-def roles(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
-    """Names of ACL roles."""
-    from daemon.api.acl import ROLE_LIST
-
-    return [name for name in _ids(ctx, ROLE_LIST, "roles", "", key="name") if name.startswith(incomplete)]
-
-
-def quotas(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
-    """Names of quotas."""
-    from daemon.api.quotas import QUOTA_LIST
-
-    return _ids(ctx, QUOTA_LIST, "quotas", incomplete, key="name")
-
-
-def namespaces(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
-    """Names of namespaces."""
-    from daemon.api.namespaces import NAMESPACE_LIST
-
-    return _ids(ctx, NAMESPACE_LIST, "namespaces", incomplete, key="name")
-
-
-def node_pools(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
-    """Names of node pools."""
-    from daemon.api.node_pools import NODE_POOL_LIST
-
-    return _ids(ctx, NODE_POOL_LIST, "node_pools", incomplete, key="name")
+    return complete
 
 
 def servers(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:

@@ -354,8 +354,9 @@ def load(entry: Entry) -> click.Command:
         return LazyGroup(entry.path, help=entry.help)
     module, _, name = entry.target.partition(":")
     found = getattr(import_module(f"daemon.cli.commands.{module}"), name)
-    assert isinstance(found, click.Command)
-    return found
+    # the commands of plain resources are made for their entry
+    made: click.Command = found if isinstance(found, click.Command) else found(entry)
+    return made
 
 
 def command(

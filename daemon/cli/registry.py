@@ -22,6 +22,17 @@ class Entry(NamedTuple):
         return self.path.rpartition(" ")[2]
 
 
+def plain_commands(group: str, noun: str, plural: str, help_: str) -> tuple[Entry, ...]:
+    """The group of a `PlainResource` with its commands. `noun` has its article."""
+    return (
+        Entry(group, "", help_),
+        Entry(f"{group} apply", "plain:apply", f"Create or replace {noun}."),
+        Entry(f"{group} list", "plain:list_", f"List the {plural}."),
+        Entry(f"{group} status", "plain:status", f"Show {noun}."),
+        Entry(f"{group} delete", "plain:delete", f"Delete {noun}."),
+    )
+
+
 TABLE: tuple[Entry, ...] = (
     Entry("agent", "agent:agent", "Run the agent as a server, a node, or both."),
     Entry("config", "", "Check the configuration of agents."),

@@ -1,4 +1,4 @@
-"""What the commands for namespaces and node pools share: they read a specification, and write an example of one."""
+"""What the commands for namespaces, node pools and the like share: reading a specification, and writing an example."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from daemon.cli.framework import option, settings_of
 from daemon.model.errors import Conflict, InvalidInput
 
 if TYPE_CHECKING:
+    from daemon.api.resource import PlainResource
     from daemon.jobspec.diagnostics import Diagnostic
 
 T = TypeVar("T")
@@ -39,6 +40,18 @@ def load(
     for each in warnings:
         console.note(each.summary)
     return spec
+
+
+def read_plain(resource: PlainResource[T], data: bytes, name: str) -> tuple[T, tuple[Diagnostic, ...]]:
+    """The object in a file, and warnings. Raises: InvalidInput."""
+    from daemon.jobspec.scope_file import read_struct
+
+    row, warnings = read_struct(data, name, resource.noun, resource.row)
+    try:
+        resource.validate(row)
+    except InvalidInput as error:
+        raise InvalidInput(f"{name}: {error.message}") from None
+    return row, warnings
 
 
 def write_example(file: str, text: str, group: str, *, quiet: bool) -> None:

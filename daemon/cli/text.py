@@ -162,6 +162,20 @@ def size(count: float) -> str:
     return f"{count:.1f} TiB"
 
 
+def field_text(row: object, field: str) -> str:
+    """A field of a struct, in the form that its type and its unit suggest."""
+    value = getattr(row, field)
+    if field.endswith("_time_ns"):
+        return iso(value) if value else ""
+    if field.endswith("_ns"):
+        return span(value / 1e9)
+    if isinstance(value, dict):
+        return ", ".join(f"{key}={each}" for key, each in value.items())
+    if isinstance(value, tuple):
+        return ", ".join(map(str, value))
+    return str(value).lower() if isinstance(value, bool) else str(value)
+
+
 def many(count: int, noun: str) -> str:
     """`1 node`, `3 nodes`."""
     return f"{count} {noun}" if count == 1 else f"{count} {noun}s"

@@ -15,7 +15,10 @@ from typing import NamedTuple
 from starlette.requests import Request
 from starlette.responses import RedirectResponse, Response
 
+from daemon.api.resource import label_of
+from daemon.api.resources import PLAIN_RESOURCES
 from daemon.http.errors import HttpError
+from daemon.model.base import to_json, wire_name
 
 _ASSETS = "/ui/assets/"
 _TYPES = {".html": "text/html", ".css": "text/css", ".js": "text/javascript", ".svg": "image/svg+xml"}
@@ -69,7 +72,18 @@ def _files() -> dict[str, _File]:
     found = {}
     for path in Path(__file__).with_name("web").iterdir():
         if path.suffix in _TYPES:
-            data = path.read_bytes()
+            data = path.read_bytes().replace(b"const RESOURCES = []", b"const RESOURCES = " + _resources())
             etag = f'W/"{hashlib.sha256(data).hexdigest()[:20]}"'
             found[path.name] = _File(data, gzip.compress(data, 6, mtime=0), _TYPES[path.suffix], etag)
     return found
+
+
+def _resources() -> bytes:
+    """What web/resources.js needs to show the table of each plain resource."""
+    return to_json([
+        {"title": each.title, "plural": each.plural, "path": each.table.replace("_", "-"),
+         "route": str(each.list.http).removeprefix("GET /v1/"),
+         "columns": [{"title": label_of(field), "field": field, "member": wire_name(field)}
+                     for field in (each.key, *each.columns)]}
+        for each in PLAIN_RESOURCES
+    ])  # fmt: skip

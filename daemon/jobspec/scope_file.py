@@ -1,4 +1,4 @@
-"""Reads the file of a namespace or a node pool: HCL, or JSON with the names of the HTTP API.
+"""Reads the file of a namespace, a node pool or a plain resource: HCL, or JSON with the names of the HTTP API.
 
 The limits of size and nesting are those of job files. Pure.
 """
@@ -6,7 +6,7 @@ The limits of size and nesting are those of job files. Pure.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from daemon.jobspec.body import Block, Value
 from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, ordered, render
@@ -15,7 +15,7 @@ from daemon.jobspec.parse import place_problem
 from daemon.jobspec.read import body_of_json, decode_text, is_json, read_plain
 from daemon.jobspec.rules.problem import Problem
 from daemon.jobspec.rules.scopes import check_namespace_spec, check_pool_spec
-from daemon.jobspec.schema.blocks import BlockDef, Child, block, keys
+from daemon.jobspec.schema.blocks import BlockDef, Child, Key, block, keys
 from daemon.jobspec.schema.build import Builder
 from daemon.jobspec.schema.reader import Reader
 from daemon.jobspec.source import Source
@@ -65,6 +65,13 @@ def read_pool(data: bytes, name: str) -> tuple[NodePool, tuple[Diagnostic, ...]]
     return _read(data, name, _POOL, check_pool_spec)
 
 
+def read_struct(data: bytes, name: str, noun: str, struct: Any) -> tuple[Any, tuple[Diagnostic, ...]]:
+    """The same for a struct without inner structs. Each field is a key, and a duration loses its `_ns`."""
+    fields = (each for each in struct.__struct_fields__ if each not in ("create_index", "modify_index"))
+    members = (Key(each.removesuffix("_ns"), field=each) for each in fields)
+    return _read(data, name, block(noun, "", *members, struct=struct), lambda row: [])
+
+
 def _read(
     data: bytes, name: str, definition: BlockDef, check: Callable[[T], list[Problem]]
 ) -> tuple[T, tuple[Diagnostic, ...]]:
@@ -96,7 +103,7 @@ def _block(source: Source, definition: BlockDef, reader: Reader) -> Block | None
     reader.found += document.found
     if document.body is None:
         return None
-    if definition is _NAMESPACE:
+    if not definition.label:
         return Block(definition.name, start, [], document.body)
     blocks = document.body.take_blocks(definition.name, 1)
     if len(blocks) == 1 == len(blocks[0].labels) and len(list(document.body.names())) == 1:

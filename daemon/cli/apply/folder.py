@@ -14,9 +14,11 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from daemon.cli import job_file
+from daemon.api.resource import PlainResource
+from daemon.cli import job_file, spec_file
 from daemon.cli.apply.resources import (
     KINDS,
+    NAMED,
     DeclaredJob,
     HostVolume,
     Key,
@@ -36,7 +38,7 @@ from daemon.model.acl import Policy
 from daemon.model.errors import InvalidInput
 from daemon.model.volume import DynamicVolume
 
-_SPEC = re.compile(r"(.+)\.(namespace|pool|policy|quota|volume)\.(?:hcl|json)")
+_SPEC = re.compile(rf"(.+)\.({'|'.join(NAMED)}|volume)\.(?:hcl|json)")
 _COMPOSE = re.compile(r"(?:(.+)\.)?(?:docker-)?compose\.ya?ml")
 _JOB = re.compile(r"(.+)\.nomad(?:\.hcl|\.json)?")
 _JOB_BLOCK = re.compile(r'^([ \t]*)job\s+["\w]', re.MULTILINE)
@@ -84,7 +86,8 @@ class Folder:
                     self._errors.append(f"{file}: the {key} is also declared in {where}")
                     break
         for file in self._left_out:
-            self.console.warn(clean(f"{file} is left out: policies and quotas need -with-policies"))
+            what = "policies and quotas" if file.suffixes[-2] in (".policy", ".quota") else "such files"
+            self.console.warn(clean(f"{file} is left out: {what} need -with-policies"))
         if self._warnings:
             said = render(self._warnings)
             self.console.note(said.replace(f"{self.root}/", "") if self.root else said)
@@ -259,7 +262,11 @@ class Folder:
             if isinstance(volume, DynamicVolume):
                 return HostVolume(self._key(kind, volume.namespace, volume.name), volume)
             return StorageVolume(self._key(kind, volume.volume.namespace, volume.volume.id), volume)
-        if kind == "policy":
+        resource = NAMED[kind]
+        if isinstance(resource, PlainResource):
+            spec, found = spec_file.read_plain(resource, data, name)
+            self._check(found)
+        elif kind == "policy":
             policy_file.read_policy(data, name)
             spec = Policy(name=stem, rules=self._text(file))
         elif kind == "quota":
@@ -267,7 +274,7 @@ class Folder:
         else:
             spec, found = (scope_file.read_pool if kind == "pool" else scope_file.read_namespace)(data, name)
             self._check(found)
-        return Named(Key(kind, "", "", spec.name), spec)
+        return Named(Key(kind, "", "", resource.key_of(spec)), spec)
 
 
 def _ordered(resources: list[Resource]) -> list[Resource]:

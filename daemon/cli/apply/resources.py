@@ -12,8 +12,9 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from msgspec.structs import asdict, replace
 
-from daemon.api import acl, csi, jobs, namespaces, node_pools, quotas, variables, volumes
-from daemon.api.operation import Operation
+from daemon.api import csi, jobs, variables, volumes
+from daemon.api.resources import RESOURCES
+from daemon.cli import resources
 from daemon.cli.commands import csi as csi_command
 from daemon.cli.commands import volumes as volume_command
 from daemon.cli.session import Session
@@ -31,8 +32,10 @@ if TYPE_CHECKING:
     from daemon.jobspec.csi_volume_file import CSIVolumeFile
 
 CREATE, UPDATE, REMOVE = "create", "update", "remove"
+#: the kinds that a name alone identifies, by the suffix of their files.
+NAMED = {each.suffix: each for each in RESOURCES if each.suffix}
 #: in the order in which they are written.
-KINDS = ("quota", "pool", "namespace", "policy", "volume", "variable", "job")
+KINDS = (*NAMED, "volume", "variable", "job")
 _JOB_S = 60.0
 
 
@@ -90,26 +93,6 @@ class Resource(ABC):
         """Create or update it. Returns the create index, if the object is new; 0: it is unknown."""
 
 
-class _Calls(NamedTuple):
-    get: Operation[Any, Any]
-    got: str
-    put: Operation[Any, Any]
-    given: str
-    delete: Operation[Any, Any]
-
-
-_NAMED = {
-    "quota": _Calls(quotas.QUOTA_GET, "quota", quotas.QUOTA_PUT, "quota", quotas.QUOTA_DELETE),
-    "pool": _Calls(
-        node_pools.NODE_POOL_GET, "node_pool", node_pools.NODE_POOL_PUT, "pool", node_pools.NODE_POOL_DELETE
-    ),
-    "namespace": _Calls(
-        namespaces.NAMESPACE_GET, "namespace", namespaces.NAMESPACE_PUT, "spec", namespaces.NAMESPACE_DELETE
-    ),
-    "policy": _Calls(acl.POLICY_GET, "policy", acl.POLICY_PUT, "policy", acl.POLICY_DELETE),
-}
-
-
 def stored(session: Session, key: Key) -> Any:
     """The object in the cluster; None when there is none. Not for volumes."""
     at = key.at(session) | {"allow_stale": False}
@@ -118,7 +101,7 @@ def stored(session: Session, key: Key) -> Any:
             return session.call(jobs.JOB_GET, id=key.name, **at).job
         if key.kind == "variable":
             return session.call(variables.VARIABLE_GET, path=key.name, **at).variable
-        return getattr(session.call(_NAMED[key.kind].get, name=key.name, **at), _NAMED[key.kind].got)
+        return resources.get(session, NAMED[key.kind], key.name, **at)
     except NotFound:
         return None
 
@@ -140,7 +123,7 @@ def remove(session: Session, key: Key) -> None:
     elif key.kind == "variable":
         session.call(variables.VARIABLE_DELETE, path=key.name, **key.at(session))
     else:
-        session.call(_NAMED[key.kind].delete, name=key.name)
+        resources.delete(session, NAMED[key.kind], key.name)
 
 
 def _changed(old: Any, new: Any, names: Any) -> Difference:
@@ -150,7 +133,7 @@ def _changed(old: Any, new: Any, names: Any) -> Difference:
 
 @dataclass
 class Named(Resource):
-    """A quota, node pool, namespace or policy."""
+    """An object of one of the `NAMED` kinds, such as a namespace."""
 
     spec: Any
 
@@ -173,8 +156,7 @@ class Named(Resource):
 
     def write(self, session: Session) -> int:
         """Replace all its settings."""
-        calls = _NAMED[self.key.kind]
-        session.call(calls.put, **{calls.given: self.spec})
+        resources.put(session, NAMED[self.key.kind], self.spec)
         return int(getattr(stored(session, self.key), "create_index", 0))
 
 

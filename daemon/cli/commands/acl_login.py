@@ -11,6 +11,7 @@ import click
 from msgspec.structs import replace
 
 from daemon.api import login as api
+from daemon.cli import resources
 from daemon.cli.durations import DURATION
 from daemon.cli.framework import command, json_option, option
 from daemon.cli.session import Session
@@ -18,7 +19,7 @@ from daemon.cli.text import clean, iso, pairs, table
 from daemon.cli.with_session import with_session
 from daemon.jobspec.auth_config import plain_method, read_config
 from daemon.model.base import NS_PER_S, to_json
-from daemon.model.login import AuthMethod, BindingRule
+from daemon.model.login import AuthMethod, AuthMethodStub, BindingRule
 
 _Decorator = Callable[[Callable[..., Any]], Callable[..., Any]]
 _TTL_S_MAX = 10**9
@@ -136,7 +137,7 @@ def method_create(session: Session, /, name: str, as_json: bool, **fields: Any) 
 
 
 @command("update", example="encamp acl auth-method update -max-token-ttl 30m ci")
-@click.argument("name")
+@resources.name_argument(api.AUTH_METHODS)
 @_method_options(required=False)
 @with_session
 def method_update(session: Session, /, name: str, as_json: bool, **fields: Any) -> None:
@@ -145,7 +146,7 @@ def method_update(session: Session, /, name: str, as_json: bool, **fields: Any) 
 
 
 @command("info", example="encamp acl auth-method info ci")
-@click.argument("name")
+@resources.name_argument(api.AUTH_METHODS)
 @json_option
 @with_session
 def method_info(session: Session, name: str, as_json: bool) -> None:
@@ -153,28 +154,22 @@ def method_info(session: Session, name: str, as_json: bool) -> None:
     _show_method(session, session.call(api.AUTH_METHOD_GET, name=name).auth_method, as_json)
 
 
-@command("list", example="encamp acl auth-method list")
-@json_option
-@with_session
-def method_list(session: Session, as_json: bool) -> None:
-    """List the auth methods. This needs no token."""
-    methods = [each for page in session.pages(api.AUTH_METHOD_LIST) for each in page.auth_methods]
+def _method_table(methods: list[AuthMethodStub], *, color: bool) -> list[str]:
     rows = [(each.name, each.type, _text(each.default)) for each in methods]
-    if as_json:
-        session.console.json(to_json(methods, indent=2))
-    elif rows:
-        session.console.lines(table(["Name", "Type", "Default"], rows, color=session.console.color))
-    else:
-        session.console.line("No auth methods")
+    return table(["Name", "Type", "Default"], rows, color=color) if rows else ["No auth methods"]
 
 
-@command("delete", example="encamp acl auth-method delete ci")
-@click.argument("name")
-@with_session
-def method_delete(session: Session, name: str) -> None:
-    """Delete an auth method with its binding rules. Its tokens stay valid until they expire."""
-    session.call(api.AUTH_METHOD_DELETE, name=name)
-    session.console.line(f"Deleted the auth method {clean(name)} and its binding rules")
+method_list = resources.list_command(
+    api.AUTH_METHODS, _method_table, "List the auth methods. This needs no token."
+)
+
+
+method_delete = resources.delete_command(
+    api.AUTH_METHODS,
+    "Delete an auth method with its binding rules. Its tokens stay valid until they expire.",
+    example="ci",
+    done="Deleted the auth method {} and its binding rules",
+)
 
 
 # ---- binding rules ----
@@ -257,12 +252,7 @@ def rule_info(session: Session, id_: str, as_json: bool) -> None:
     _show_rule(session, session.call(api.BINDING_RULE_GET, id=id_).binding_rule, as_json)
 
 
-@command("list", example="encamp acl binding-rule list")
-@json_option
-@with_session
-def rule_list(session: Session, as_json: bool) -> None:
-    """List the binding rules."""
-    rules = [each for page in session.pages(api.BINDING_RULE_LIST) for each in page.binding_rules]
+def _rule_table(rules: list[BindingRule], *, color: bool) -> list[str]:
     rows = [
         (
             each.id,
@@ -273,13 +263,11 @@ def rule_list(session: Session, as_json: bool) -> None:
         )
         for each in rules
     ]
-    if as_json:
-        session.console.json(to_json(rules, indent=2))
-    elif rows:
-        header = ["ID", "Description", "Auth Method", "Grants", "Selector"]
-        session.console.lines(table(header, rows, color=session.console.color))
-    else:
-        session.console.line("No binding rules")
+    header = ["ID", "Description", "Auth Method", "Grants", "Selector"]
+    return table(header, rows, color=color) if rows else ["No binding rules"]
+
+
+rule_list = resources.list_command(api.BINDING_RULES, _rule_table, "List the binding rules.")
 
 
 @command("delete", example="encamp acl binding-rule delete ID")

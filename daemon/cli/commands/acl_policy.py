@@ -7,7 +7,7 @@ from click.core import ParameterSource
 from msgspec.structs import replace
 
 from daemon.api import acl as api
-from daemon.cli import complete
+from daemon.cli import complete, resources
 from daemon.cli.framework import command, json_option, option
 from daemon.cli.session import Session
 from daemon.cli.views import acl as view
@@ -27,7 +27,7 @@ _policies_option = option(
     example="encamp acl policy apply shop shop.policy.hcl\n"
     "encamp acl policy apply -namespace shop -job backup reader reader.policy.hcl",
 )
-@click.argument("name", shell_complete=complete.policies)
+@resources.name_argument(api.POLICIES)
 @click.argument("file", type=click.Path(allow_dash=True))
 @_description_option
 @option("-job", "job", default="", metavar="ID", help="Attach the policy to the tasks of this job.")
@@ -68,14 +68,13 @@ def apply(
 
 
 @command("delete", example="encamp acl policy delete shop")
-@click.argument("name", shell_complete=complete.policies)
+@resources.name_argument(api.POLICIES)
 @with_session
 def delete(session: Session, name: str) -> None:
     """Delete a policy. Its tokens lose its rights at once."""
     session.call(api.POLICY_DELETE, name=name)
     session.console.line(f'Deleted the ACL policy "{name}".')
-    roles = [row for page in session.pages(api.ROLE_LIST) for row in page.roles]
-    tokens = [row for page in session.pages(api.TOKEN_LIST) for row in page.tokens]
+    roles, tokens = resources.all_of(session, api.ROLES), resources.all_of(session, api.TOKENS)
     users = [f"role {each.name}" for each in roles if any(link.name == name for link in each.policies)]
     users += [f"token {each.accessor_id[:8]}" for each in tokens if name in each.policies]
     if users:
@@ -86,7 +85,7 @@ def delete(session: Session, name: str) -> None:
 
 
 @command("info", example="encamp acl policy info shop")
-@click.argument("name", shell_complete=complete.policies)
+@resources.name_argument(api.POLICIES)
 @json_option
 @with_session
 def info(session: Session, name: str, as_json: bool) -> None:
@@ -94,13 +93,9 @@ def info(session: Session, name: str, as_json: bool) -> None:
     session.show(session.call(api.POLICY_GET, name=name).policy, view.policy_lines, as_json=as_json)
 
 
-@command("list", example="encamp acl policy list")
-@json_option
-@with_session
-def list_(session: Session, as_json: bool) -> None:
-    """List the policies. A client token sees only its own."""
-    rows = [row for page in session.pages(api.POLICY_LIST) for row in page.policies]
-    session.show(rows, view.policy_list, as_json=as_json)
+list_ = resources.list_command(
+    api.POLICIES, view.policy_list, "List the policies. A client token sees only its own."
+)
 
 
 @command("self", example="encamp acl policy self")
@@ -108,7 +103,7 @@ def list_(session: Session, as_json: bool) -> None:
 @with_session
 def self_(session: Session, as_json: bool) -> None:
     """List the policies of the token in use, which may be a task's identity."""
-    rows = [row for page in session.pages(api.POLICY_SELF) for row in page.policies]
+    rows = api.POLICIES.rows(session.pages(api.POLICY_SELF))
     session.show(rows, view.policy_list, as_json=as_json)
 
 
@@ -129,7 +124,7 @@ def create_role(
 
 
 @command("update", example="encamp acl role update -policy logs shop-developers")
-@click.argument("role", shell_complete=complete.roles)
+@click.argument("role", shell_complete=complete.names(api.ROLES))
 @option("-name", "name", metavar="NAME", help="A new name.")
 @_description_option
 @_policies_option
@@ -160,7 +155,7 @@ def update_role(
 
 
 @command("delete", example="encamp acl role delete shop-developers")
-@click.argument("role", shell_complete=complete.roles)
+@click.argument("role", shell_complete=complete.names(api.ROLES))
 @with_session
 def delete_role(session: Session, role: str) -> None:
     """Delete a role, by its id or its name. Its tokens lose its policies at once."""
@@ -170,7 +165,7 @@ def delete_role(session: Session, role: str) -> None:
 
 
 @command("info", example="encamp acl role info shop-developers")
-@click.argument("role", shell_complete=complete.roles)
+@click.argument("role", shell_complete=complete.names(api.ROLES))
 @option("-by-name", "by_name", is_flag=True, help="Take ROLE as a name, even if it looks like an id.")
 @json_option
 @with_session
@@ -179,13 +174,9 @@ def role_info(session: Session, role: str, by_name: bool, as_json: bool) -> None
     session.show(_role(session, role, by_name=by_name), view.role_lines, as_json=as_json)
 
 
-@command("list", example="encamp acl role list")
-@json_option
-@with_session
-def list_roles(session: Session, as_json: bool) -> None:
-    """List the roles. A client token sees only its own."""
-    rows = [row for page in session.pages(api.ROLE_LIST) for row in page.roles]
-    session.show(rows, view.role_list, as_json=as_json)
+list_roles = resources.list_command(
+    api.ROLES, view.role_list, "List the roles. A client token sees only its own."
+)
 
 
 def _role(session: Session, text: str, *, by_name: bool = False) -> AclRole:

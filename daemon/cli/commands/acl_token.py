@@ -11,6 +11,7 @@ import click
 from msgspec.structs import replace
 
 from daemon.api import acl as api
+from daemon.cli import resources
 from daemon.cli.durations import DURATION
 from daemon.cli.framework import command, json_option, option
 from daemon.cli.session import Session
@@ -170,5 +171,5 @@ def self_(session: Session, as_json: bool) -> None:
 @with_session
 def list_(session: Session, as_json: bool) -> None:
     """List the tokens, without their secrets."""
-    rows = [row for page in session.pages(api.TOKEN_LIST) for row in page.tokens]
+    rows = resources.all_of(session, api.TOKENS)
     session.show(rows, partial(view.token_list, now_ns=time.time_ns()), as_json=as_json)

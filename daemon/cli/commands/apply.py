@@ -15,6 +15,7 @@ from daemon.cli.apply import git, health
 from daemon.cli.apply.changes import Prune, Run
 from daemon.cli.apply.folder import Folder
 from daemon.cli.apply.record import Record
+from daemon.cli.apply.resources import NAMED
 from daemon.cli.apply.sets import ApplySet
 from daemon.cli.apply.watch import Watch
 from daemon.cli.console import Console
@@ -113,7 +114,8 @@ def apply(
     location = str(Path(source).resolve()) if Path(source).exists() or not watch else source
     if watch:
         shown = " ".join(filter(None, (git.without_password(location), branch, path)))
-        skipped = () if with_policies else ("policy", "quota")
+        # a new kind is left out too: an upgrade must not give more rights to those who can push to the repository
+        skipped = () if with_policies else tuple(each for each in NAMED if each not in ("namespace", "pool"))
         # so that the lock is released, and the checkout removed
         signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
         of = ApplySet.of(shown, name, path or location)

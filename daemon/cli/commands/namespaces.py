@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+from functools import partial
 from pathlib import Path
 
 import click
 from msgspec.structs import replace
 
-from daemon.api.namespaces import NAMESPACE_DELETE, NAMESPACE_GET, NAMESPACE_LIST, NAMESPACE_PUT
-from daemon.cli import complete, resolve, spec_file
+from daemon.api.namespaces import NAMESPACE_GET, NAMESPACE_PUT, NAMESPACES
+from daemon.api.quotas import QUOTAS
+from daemon.cli import complete, resolve, resources, spec_file
 from daemon.cli.framework import command, json_option, option
 from daemon.cli.session import Session
 from daemon.cli.text import clean
@@ -50,20 +52,20 @@ _JSON = """\
   }
 }
 """
-_name_argument = click.argument("name", shell_complete=complete.namespaces)
+_name_argument = resources.name_argument(NAMESPACES)
 
 
 @command(
     "apply",
     example='encamp namespace apply -description "The web team" web\nencamp namespace apply namespace.hcl',
 )
-@click.argument("source", metavar="NAME|FILE", shell_complete=complete.namespaces)
+@click.argument("source", metavar="NAME|FILE", shell_complete=complete.names(NAMESPACES))
 @option("-description", metavar="TEXT", help="What the namespace is for.")
 @option(
     "-quota",
     metavar="NAME",
     help="The quota that limits it; `-quota=` removes it.",
-    shell_complete=complete.quotas,
+    shell_complete=complete.names(QUOTAS),
 )
 @spec_file.json_input_option
 @with_session
@@ -89,20 +91,13 @@ def apply(session: Session, source: str, description: str | None, quota: str | N
     session.console.line(f'Applied namespace "{spec.name}".')
 
 
-@command("list", example="encamp namespace list")
-@json_option
-@with_session
-def list_(session: Session, as_json: bool) -> None:
-    """List the namespaces in which you have some right."""
-    rows = [row for page in session.pages(NAMESPACE_LIST) for row in page.namespaces]
-    if as_json:
-        session.console.json(to_json(rows, indent=2))
-    else:
-        session.console.lines(view.listed(rows, "namespaces", color=session.console.color))
+list_ = resources.list_command(
+    NAMESPACES, partial(view.listed, noun="namespaces"), "List the namespaces in which you have some right."
+)
 
 
 def _find(session: Session, typed: str) -> Namespace:
-    rows = [row for page in session.pages(NAMESPACE_LIST, prefix=typed) for row in page.namespaces]
+    rows: list[Namespace] = resources.all_of(session, NAMESPACES, prefix=typed)
     names = [(row.name, row.description) for row in rows]
     return rows[resolve.pick(typed, names, ("Name", "Description"), "namespace", "encamp namespace list")]
 
@@ -113,11 +108,7 @@ def _find(session: Session, typed: str) -> Namespace:
 @with_session
 def status(session: Session, name: str, as_json: bool) -> None:
     """Show a namespace with its limits. A unique prefix of the name is enough."""
-    found = _find(session, name)
-    if as_json:
-        session.console.json(to_json(found, indent=2))
-    else:
-        session.console.lines(view.namespace(found, color=session.console.color))
+    session.show(_find(session, name), view.namespace, as_json=as_json)
 
 
 @command("inspect", example="encamp namespace inspect web")
@@ -129,13 +120,11 @@ def inspect(session: Session, name: str) -> None:
     session.console.json(to_json(_find(session, name), indent=2))
 
 
-@command("delete", example="encamp namespace delete web")
-@_name_argument
-@with_session
-def delete(session: Session, name: str) -> None:
-    """Delete a namespace with its ended jobs. It must have no other jobs, and no variables or volumes."""
-    session.call(NAMESPACE_DELETE, name=name)
-    session.console.line(f'Deleted namespace "{name}".')
+delete = resources.delete_command(
+    NAMESPACES,
+    "Delete a namespace with its ended jobs. It must have no other jobs, and no variables or volumes.",
+    example="web",
+)
 
 
 @command("init", example="encamp namespace init\nencamp namespace apply namespace.hcl")

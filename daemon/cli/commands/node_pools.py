@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 import click
 
 from daemon.api import node_pools as api
-from daemon.cli import complete, resolve, spec_file
+from daemon.cli import resolve, resources, spec_file
 from daemon.cli.framework import command, json_option, option, verbose_option
 from daemon.cli.session import Session
 from daemon.cli.views import scopes as view
@@ -40,7 +42,7 @@ _JSON = """\
   }
 }
 """
-_name_argument = click.argument("name", shell_complete=complete.node_pools)
+_name_argument = resources.name_argument(api.NODE_POOLS)
 
 
 @command("apply", example="encamp node pool apply pool.nomad.hcl")
@@ -57,12 +59,8 @@ def apply(session: Session, file: str, is_json: bool, force: bool) -> None:
     session.console.line(f'Applied node pool "{pool.name}".')
 
 
-def _pools(session: Session, prefix: str = "") -> list[NodePool]:
-    return [row for page in session.pages(api.NODE_POOL_LIST, prefix=prefix) for row in page.node_pools]
-
-
 def _find(session: Session, typed: str) -> NodePool:
-    rows = _pools(session, typed)
+    rows: list[NodePool] = resources.all_of(session, api.NODE_POOLS, prefix=typed)
     if not rows:
         # the servers say whether the pool or the right to read it is missing
         return session.call(api.NODE_POOL_GET, name=typed).node_pool
@@ -70,16 +68,9 @@ def _find(session: Session, typed: str) -> NodePool:
     return rows[resolve.pick(typed, names, ("Name", "Description"), "node pool", "encamp node pool list")]
 
 
-@command("list", example="encamp node pool list")
-@json_option
-@with_session
-def list_(session: Session, as_json: bool) -> None:
-    """List the node pools that you may read."""
-    rows = _pools(session)
-    if as_json:
-        session.console.json(to_json(rows, indent=2))
-    else:
-        session.console.lines(view.listed(rows, "node pools", color=session.console.color))
+list_ = resources.list_command(
+    api.NODE_POOLS, partial(view.listed, noun="node pools"), "List the node pools that you may read."
+)
 
 
 @command("info", example="encamp node pool info gpu")
@@ -88,11 +79,7 @@ def list_(session: Session, as_json: bool) -> None:
 @with_session
 def info(session: Session, name: str, as_json: bool) -> None:
     """Show a node pool with its settings. A unique prefix of the name is enough."""
-    found = _find(session, name)
-    if as_json:
-        session.console.json(to_json(found, indent=2))
-    else:
-        session.console.lines(view.node_pool(found, color=session.console.color))
+    session.show(_find(session, name), view.node_pool, as_json=as_json)
 
 
 @command("jobs", example="encamp node pool jobs gpu\nencamp node pool jobs -namespace '*' gpu")
@@ -133,13 +120,9 @@ def nodes(session: Session, name: str, verbose: bool, as_json: bool) -> None:
         session.console.lines(node_list(rows, verbose=verbose, color=session.console.color))
 
 
-@command("delete", example="encamp node pool delete gpu")
-@_name_argument
-@with_session
-def delete(session: Session, name: str) -> None:
-    """Delete a node pool that has no nodes, and that no job asks for."""
-    session.call(api.NODE_POOL_DELETE, name=name)
-    session.console.line(f'Deleted node pool "{name}".')
+delete = resources.delete_command(
+    api.NODE_POOLS, "Delete a node pool that has no nodes, and that no job asks for.", example="gpu"
+)
 
 
 @command("init", example="encamp node pool init\nencamp node pool apply pool.nomad.hcl")

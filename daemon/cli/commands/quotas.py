@@ -6,17 +6,16 @@ from pathlib import Path
 
 import click
 
-from daemon.api.quotas import QUOTA_DELETE, QUOTA_GET, QUOTA_LIST, QUOTA_PUT, QUOTA_USAGE_GET
+from daemon.api.quotas import QUOTA_GET, QUOTA_PUT, QUOTA_USAGE_GET, QUOTAS
 from daemon.api.regions import REGION_LIST
-from daemon.cli import complete
-from daemon.cli.console import Console
-from daemon.cli.framework import command, json_option, option, settings_of
+from daemon.cli import resources, spec_file
+from daemon.cli.framework import command, json_option, option
 from daemon.cli.session import Session
 from daemon.cli.text import clean
 from daemon.cli.views import quotas as view
 from daemon.cli.with_session import with_session
 from daemon.model.base import to_json
-from daemon.model.errors import Conflict, EncampError
+from daemon.model.errors import EncampError
 from daemon.model.quota import QuotaSpec, QuotaUsage
 
 _HCL = """\
@@ -40,25 +39,19 @@ limit {
   }
 }
 """
-_name_argument = click.argument("name", shell_complete=complete.quotas)
+_name_argument = resources.name_argument(QUOTAS)
 
 
 @command("init", example="encamp quota init\nencamp quota init -json team.json")
 @click.argument("file", default="")
 @option("-json", "as_json", is_flag=True, help="Write the JSON of the HTTP API instead of HCL.")
-@click.pass_context
-def init(ctx: click.Context, /, file: str, as_json: bool) -> None:
+def init(file: str, as_json: bool) -> None:
     """Write an example of a quota to a file, spec.hcl by default."""
     from daemon.jobspec.quota_file import read_quota
 
     path = Path(file or ("spec.json" if as_json else "spec.hcl"))
     text = to_json(read_quota(_HCL, "example"), indent=2).decode() + "\n" if as_json else _HCL
-    try:
-        with path.open("x") as opened:
-            opened.write(text)
-    except FileExistsError:
-        raise Conflict(f"{path} already exists; choose another name") from None
-    Console(settings_of(ctx).color).line(f"Wrote {path}. Submit it with `encamp quota apply {path}`.")
+    spec_file.write_example(str(path), text, "quota", quiet=False)
 
 
 @command("apply", example="encamp quota apply spec.hcl\nencamp quota apply - < spec.json")
@@ -87,16 +80,9 @@ def apply(session: Session, file: str) -> None:
             )
 
 
-@command("list", example="encamp quota list")
-@json_option
-@with_session
-def list_(session: Session, as_json: bool) -> None:
-    """List the quotas. Without quota:read, a token sees those of its namespaces."""
-    rows = [row for page in session.pages(QUOTA_LIST) for row in page.quotas]
-    if as_json:
-        session.console.json(to_json(rows, indent=2))
-    else:
-        session.console.lines(view.quotas(rows, color=session.console.color))
+list_ = resources.list_command(
+    QUOTAS, view.quotas, "List the quotas. Without quota:read, a token sees those of its namespaces."
+)
 
 
 @command("status", example="encamp quota status team-a")
@@ -142,10 +128,9 @@ def _usages(session: Session, quota: QuotaSpec) -> tuple[dict[str, QuotaUsage], 
     return usages, errors
 
 
-@command("delete", example="encamp quota delete team-a")
-@_name_argument
-@with_session
-def delete(session: Session, name: str) -> None:
-    """Delete a quota that no namespace uses."""
-    session.call(QUOTA_DELETE, name=name)
-    session.console.line(f'Successfully deleted quota "{name}"!')
+delete = resources.delete_command(
+    QUOTAS,
+    "Delete a quota that no namespace uses.",
+    example="team-a",
+    done='Successfully deleted quota "{}"!',
+)

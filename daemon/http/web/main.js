@@ -10,6 +10,7 @@ import { account, closed, identify, signIn } from "./login.js";
 import { node } from "./node.js";
 import { overview, servers } from "./overview.js";
 import { go, Page, session, to } from "./page.js";
+import { resourceList, RESOURCES } from "./resources.js";
 import { run } from "./run.js";
 import { service } from "./services.js";
 import { topology } from "./topology.js";
@@ -42,6 +43,7 @@ const ROUTES = [
   ["topology", topology],
   ["servers(?:/.*)?", servers],
   ["settings/tokens", account],
+  ...RESOURCES.map((each) => [each.path, resourceList(each)]),
 ].map(([pattern, view]) => [new RegExp(`^/ui/?${pattern}/?$`), view]);
 
 /** The text, the path, the key after `g`, and the outline of the icon. */
@@ -56,6 +58,7 @@ const SECTIONS = [
   ["Nodes", "clients", "n", "M2 3h12v8H2zM5 14h6M8 11v3"],
   ["Topology", "topology", "t", "M2 2h12v12H2zM2 6h12M2 10h12M7 2v4M10 6v4M5 10v4"],
   ["Servers", "servers", "r", "M2 2.5h12v4.5H2zM2 9h12v4.5H2zM4.5 4.75h1M4.5 11.25h1"],
+  ...RESOURCES.map((each) => [each.title, each.path, "", "M2 4h12M2 8h12M2 12h12"]),
 ];
 const THEME = "encamp.theme";
 const RETRY_MS = 3000;
@@ -108,7 +111,7 @@ function switchTheme() {
 }
 
 function showKeys() {
-  const keys = [...SECTIONS.map(([text, , key]) => [`g ${key}`, text]), ["/", "Search"], ["j k", "Next and previous row"], ["?", "This list"]];
+  const keys = [...SECTIONS.filter(([, , key]) => key).map(([text, , key]) => [`g ${key}`, text]), ["/", "Search"], ["j k", "Next and previous row"], ["?", "This list"]];
   ask(page, { title: "Keys", body: h("dl.keys", keys.map(([key, text]) => [h("dt", key.split(" ").map((each) => h("kbd", each))), h("dd", text)])) });
 }
 

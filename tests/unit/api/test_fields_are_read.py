@@ -7,6 +7,7 @@ from pathlib import Path
 import daemon
 from daemon.api import catalog as api
 from daemon.api.base import Query, Write
+from daemon.api.resource import PlainResource, payload_field
 
 COMMON = {*Query.__struct_fields__, *Write.__struct_fields__}
 
@@ -30,13 +31,24 @@ def read_of(function, name):
     return {each.attr for each in nodes if getattr(each.value, "id", "") == name}
 
 
+def read_by_shared_handlers():
+    """Operation -> the field that the handlers of all resources read with `payload`."""
+    return {
+        operation.name: payload_field(operation.request)
+        for each in api.RESOURCES
+        for operation in (each.get, each.delete, *([each.put] if isinstance(each, PlainResource) else []))
+    }
+
+
 def test_no_field_of_a_request_is_ignored():
-    read, ignored = attributes_read(), set()
+    read, shared, ignored = attributes_read(), read_by_shared_handlers(), set()
     for operation in api.OPERATIONS.values():
         # the pipeline reads the fields that name the target and the caller
         needs = operation.needs
         known = COMMON | {getattr(each, "field", "") for each in (needs, getattr(needs, "of", None))}
-        known = known.union(*(read[kind.__name__] for kind in operation.request.__mro__))
+        known = known.union(
+            {shared.get(operation.name)}, *(read[kind.__name__] for kind in operation.request.__mro__)
+        )
         ignored |= {
             f"{operation.name}: {name}" for name in operation.request.__struct_fields__ if name not in known
         }

@@ -1,0 +1,68 @@
+"""What the commands of all kinds of stored objects share."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from typing import Any, TypeVar
+
+import click
+
+from daemon.api.resource import Resource, payload, with_payload
+from daemon.cli import complete
+from daemon.cli.framework import command, json_option
+from daemon.cli.session import Session
+from daemon.cli.text import clean
+from daemon.cli.with_session import with_session
+
+R = TypeVar("R")
+
+
+def all_of(session: Session, resource: Resource[Any], **fields: Any) -> list[Any]:
+    """The objects of all pages of a list."""
+    return resource.rows(session.pages(resource.list, **fields))
+
+
+def get(session: Session, resource: Resource[R], key: str, **fields: Any) -> R:
+    """One object. Raises: NotFound."""
+    found: R = payload(session.call(resource.get, **with_payload(resource.get.request, key), **fields))
+    return found
+
+
+def put(session: Session, resource: Resource[R], row: R) -> None:
+    """Create or replace an object."""
+    session.call(resource.put, **with_payload(resource.put.request, row))
+
+
+def delete(session: Session, resource: Resource[Any], key: str) -> None:
+    """Raises: NotFound."""
+    session.call(resource.delete, **with_payload(resource.delete.request, key))
+
+
+def name_argument(resource: Resource[Any]) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
+    """The argument NAME, with completion."""
+    return click.argument("name", shell_complete=complete.names(resource))
+
+
+def list_command(resource: Resource[Any], view: Callable[..., Iterable[str]], help_: str) -> click.Command:
+    """`encamp KIND list`. `view` gets the objects."""
+
+    @command("list", help=help_, example=f"encamp {resource.command} list")
+    @json_option
+    @with_session
+    def list_(session: Session, as_json: bool) -> None:
+        session.show(all_of(session, resource), view, as_json=as_json)
+
+    return list_
+
+
+def delete_command(resource: Resource[Any], help_: str, *, example: str, done: str = "") -> click.Command:
+    """`encamp KIND delete NAME`. `example` is a name, and `done` the message, with `{}` for the name."""
+
+    @command("delete", help=help_, example=f"encamp {resource.command} delete {example}")
+    @name_argument(resource)
+    @with_session
+    def delete_(session: Session, name: str) -> None:
+        delete(session, resource, name)
+        session.console.line((done or f'Deleted {resource.noun} "{{}}".').format(clean(name)))
+
+    return delete_
