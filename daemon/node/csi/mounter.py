@@ -37,11 +37,11 @@ class Manager(Protocol):
     lives: Callable[[str], bool]
 
     @property
-    def host(self) -> CSIHost: ...  # noqa: D102
-    def healthy(self, plugin_id: str, *, controller: bool) -> Plugin | None: ...  # noqa: D102
-    def lock(self, key: VolumeKey) -> asyncio.Lock: ...  # noqa: D102
-    async def fetch(self, key: VolumeKey) -> NodeCSIResponse: ...  # noqa: D102
-    async def report(self, key: VolumeKey, **fields: Any) -> None: ...  # noqa: D102
+    def host(self) -> CSIHost: ...
+    def healthy(self, plugin_id: str, *, controller: bool) -> Plugin | None: ...
+    def lock(self, key: VolumeKey) -> asyncio.Lock: ...
+    async def fetch(self, key: VolumeKey) -> NodeCSIResponse: ...
+    async def report(self, key: VolumeKey, **fields: Any) -> None: ...
 
 
 @dataclass(slots=True)

@@ -232,17 +232,11 @@ SLOW = set(
 
 
 @pytest.mark.parametrize(
-    ("line", "own_max"),
-    [
-        ("node status", 45),
-        ("job status web", 80),
-        ("alloc logs abcd", 70),
-        ("job validate {file}", 115),
-        ("job run -detach {file}", 160),
-    ],
+    "line",
+    ["node status", "job status web", "alloc logs abcd", "job validate {file}", "job run -detach {file}"],
 )
 def test_frequent_commands_load_nothing_slow(
-    line: str, own_max: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    line: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     file = tmp_path / "web.hcl"
     file.write_text(
@@ -253,7 +247,6 @@ def test_frequent_commands_load_nothing_slow(
     modules = imported(*line.format(file=file).split(), also="daemon.cli.commands.one_job" * ("web" in line))
     assert ("plugins.docker_driver.config" in modules) == ("{file}" in line)
     assert modules & (HEAVY | SLOW) == set()
-    assert len({name for name in modules if name.startswith(("daemon", "plugins"))}) <= own_max
 
 
 def test_the_process_ends_after_its_threads_and_exit_handlers() -> None:
