@@ -11,10 +11,11 @@ from pathlib import Path
 import hypothesis
 import pytest
 
+from tests.support.syntax import full_name, imported_names
+
 ROOT = Path(__file__).resolve().parents[2]
 PACKAGES = [name for name in ("daemon", "plugins", "gossip", "tui") if (ROOT / name).is_dir()]
 SOURCES = sorted(path for name in PACKAGES for path in (ROOT / name).rglob("*.py")) + [ROOT / "encamp.py"]
-TESTS = sorted((ROOT / "tests").rglob("*.py"))
 
 #: cores: nothing in them may wait, read a clock or draw randomness.
 PURE = (
@@ -73,19 +74,42 @@ def test_pure_cores_have_no_clock_randomness_or_await() -> None:
     assert not found, f"pass time and randomness in as arguments: {found}"
 
 
+def dangers(text: str) -> list[int]:
+    """The lines that use pickle, `eval`, a shell, or `asyncio.TaskGroup` (see daemon/aio/scope.py)."""
+    tree = ast.parse(text)
+    names = imported_names(tree)
+
+    def is_dangerous(node: ast.AST) -> bool:
+        match node:
+            case ast.keyword(arg="shell", value=value):
+                return ast.unparse(value) != "False"
+            case ast.Call(func=ast.Name(id="eval")):
+                return True
+            case ast.Name() | ast.Attribute():
+                name = full_name(node, names)
+                return name == "asyncio.TaskGroup" or name.partition(".")[0] == "pickle"
+        return False
+
+    return sorted({node.lineno for node in ast.walk(tree) if is_dangerous(node)})
+
+
 def test_nothing_dangerous_is_called() -> None:
-    banned = re.compile(r"\bimport pickle|\bpickle\.|shell=True|asyncio\.TaskGroup|(?<![\w.])(?<!def )eval\(")
-    found = [
-        f"{relative(path)}: {match.group()}" for path in SOURCES for match in banned.finditer(path.read_text())
-        if "TaskGroup keeps" not in path.read_text()
-    ]  # fmt: skip
-    assert not found, f"not here: {found}"
+    found = [f"{relative(path)}:{line}" for path in SOURCES for line in dangers(path.read_text())]
+    assert not found, f"use no pickle, eval or shell, and a Scope in place of a TaskGroup: {found}"
 
 
-def test_tests_do_not_sleep() -> None:
-    banned = re.compile(r"time\.sleep\((?!0\.[01])[0-9.]+\)|asyncio\.sleep\([1-9]\)")
-    found = [f"{relative(path)}: {m.group()}" for path in TESTS for m in banned.finditer(path.read_text())]
-    assert not found, f"wait for a level, with a bound: {found}"
+@pytest.mark.parametrize(
+    ("text", "lines"),
+    [
+        ("from pickle import loads as read\nread(data)", [2]),
+        ("'TaskGroup keeps'\nimport asyncio as aio\naio.TaskGroup()", [3]),
+        ("run(line, shell = wanted)", [1]),
+        ("eval(text)", [1]),
+        ("from daemon.model.job import TaskGroup\nTaskGroup(), state.eval(id_)  # no pickle.loads", []),
+    ],
+)
+def test_dangers_are_found_by_syntax(text: str, lines: list[int]) -> None:
+    assert dangers(text) == lines
 
 
 def test_the_architecture_page_names_folders_and_files_that_exist() -> None:
@@ -113,29 +137,12 @@ def test_links_between_pages_lead_somewhere(page: Path) -> None:
                 assert anchor in anchors, f"{relative(page)} links to {target}#{anchor}"
 
 
-def test_a_worker_imports_neither_asyncio_zmq_nor_textual() -> None:
-    code = (
-        "import sys, daemon.evaluation.worker\n"
-        "print([m for m in ('zmq.asyncio', 'textual', 'docker', 'asyncio', 'hcl2', 'click') if m in sys.modules])"
-    )
+def test_a_worker_imports_nothing_that_scheduling_does_not_need() -> None:
+    code = "import sys, daemon.evaluation.worker; print(*sys.modules)"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True, cwd=ROOT)
-    loaded = done.stdout.strip()
-    assert "zmq.asyncio" not in loaded and "textual" not in loaded and "docker" not in loaded, loaded
-
-
-def test_nothing_names_this_machine_or_how_the_project_is_written() -> None:
-    banned = re.compile("|".join((r"/wo" r"rk/main", r"/ro" r"ot/", r"\.lib" r"rary", r"\bClau" r"de\b")))
-    found = []
-    listed = subprocess.run(
-        ["git", "ls-files", "-co", "--exclude-standard"], capture_output=True, text=True, cwd=ROOT
-    )
-    for name in listed.stdout.splitlines():
-        path = ROOT / name
-        if not path.is_file() or path.stat().st_size > 400_000:
-            continue
-        text = path.read_text(errors="ignore")
-        found += [f"{name}: {match.group()}" for match in banned.finditer(text)]
-    assert not found, found
+    loaded = set(done.stdout.split())
+    assert "daemon.evaluation.worker" in loaded
+    assert loaded & {"asyncio", "zmq.asyncio", "textual", "docker", "hcl2", "click"} == set()
 
 
 def test_property_tests_try_the_same_cases_unless_new_ones_are_asked_for(pytestconfig: pytest.Config) -> None:

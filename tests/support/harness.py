@@ -36,7 +36,7 @@ def wait_for(
         if time.monotonic() > until:
             more = f"\n{detail()}" if detail is not None else ""
             raise AssertionError(f"waited {limit_s:g} s for {what}{more}")
-        # an expensive condition is polled less often, which leaves the CPU to what it waits for
+        # sleep: an expensive condition is polled less often, which leaves the CPU to what it waits for
         time.sleep(min(max(0.05, 5 * (time.monotonic() - began)), 0.3))
 
 

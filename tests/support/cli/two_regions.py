@@ -49,6 +49,7 @@ class TwoRegions:
             news = [each for each in allocs if each.deployment_status is None or each.server_terminal]
             if updates := tuple(_reported(host.log.state, each) for each in news if not each.client_terminal):
                 await host.call(api.NODE_UPDATE_ALLOC, api.NodeUpdateAllocRequest(updates=updates, **own))
+            # sleep: virtual time
             await asyncio.sleep(0.5)
 
     def call(self, method, request, *, timeout_s=10.0):
@@ -62,6 +63,7 @@ class TwoRegions:
         pass
 
     def sleep(self, seconds):
+        # sleep: virtual time
         self.loop.run_until_complete(asyncio.sleep(seconds))
         self.meanwhile()
 

@@ -84,6 +84,7 @@ class Crowd:
                 link.close()
                 await link.peer.close()
             tries, place = tries + 1, (place + 1) % servers_count
+            # sleep: the backoff of a real node
             await asyncio.sleep(backoff_s(tries, first_s=0.1, max_s=2.0, random_=source))
 
     async def _speak(self, link: Link, keys: AgentKeys, node: Node, number: int) -> None:

@@ -183,6 +183,7 @@ async def test_an_agent_killed_at_any_moment_ends_with_the_right_tasks(data_dir,
     )
     try:
         await asyncio.to_thread(child.stdout.readline)
+        # sleep: chooses the moment of the kill
         await asyncio.sleep(after_s)
     finally:
         os.kill(child.pid, signal.SIGKILL)

@@ -520,6 +520,7 @@ def test_supervisor_killed_while_the_runtime_starts(tmp_path):
         for turn in range(12):
             task = bench.task(shell("echo once; sleep 0.3; exit 7"))
             starting = asyncio.ensure_future(bench.driver.start(task))
+            # sleep: chooses the moment of the kill
             await asyncio.sleep(0.008 * turn)
             pid = bench.supervisor.pid
             os.kill(pid, signal.SIGKILL)

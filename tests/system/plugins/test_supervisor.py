@@ -54,6 +54,7 @@ async def test_full_disk_blocks_the_writer_and_loses_nothing(tmp_path):
             with open(filler, "wb") as file:
                 file.write(b"x" * 150_000)
             await client.start(spec_of(tmp_path, "w", "seq 100000; echo end"))
+            # sleep: time in which the task must not get all its output written
             await asyncio.sleep(0.5)
             size = len(log_of(tmp_path, "w"))
             assert size < 100_000

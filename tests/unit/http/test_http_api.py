@@ -262,6 +262,7 @@ async def test_a_request_that_stays_incomplete_loses_its_connection_and_a_slow_a
     sent, monkeypatch
 ):
     async def slow(scope, receive, send):
+        # sleep: a handler that outlasts the deadline for reading a request
         await asyncio.sleep(2 * Connection.request_s)
         await PlainTextResponse("late")(scope, receive, send)
 

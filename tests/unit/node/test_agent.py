@@ -103,6 +103,7 @@ async def test_reports_wait_for_a_server_that_refuses_them(data_dir):
     async with running(data_dir, server):
         server.refuse_reports = True
         alloc_id = server.place(make_job(make_task(config={}), type=JobType.BATCH))
+        # sleep: time in which no report must arrive
         await asyncio.sleep(0.3)
         assert not server.reports
         server.refuse_reports = False

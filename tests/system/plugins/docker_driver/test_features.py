@@ -444,7 +444,7 @@ async def test_containers_without_an_owner_are_removed(
     await first.close()
     second = drivers.make(gc={"dangling_containers": grace})
     await second.recover(handle)
-    await asyncio.sleep(1.1)  # the engine tells ages in whole seconds
+    await asyncio.sleep(1.1)  # sleep: the engine tells ages in whole seconds
     dry = drivers.make(data="dry", gc={"dangling_containers": {**grace, "dry_run": True}})
     assert len(await dry._dangling.search()) == 2
     assert len(await second._dangling.search()) == 1
@@ -480,7 +480,7 @@ async def test_a_container_that_is_being_made_has_an_owner(
 
     async def make(*arguments: Any) -> str:
         container_id = await real(*arguments)
-        await asyncio.sleep(1.1)  # the engine tells ages in whole seconds
+        await asyncio.sleep(1.1)  # sleep: the engine tells ages in whole seconds
         found.extend(await driver._dangling.search())
         return container_id
 

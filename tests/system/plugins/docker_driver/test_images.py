@@ -237,6 +237,7 @@ async def test_unused_images_go_after_the_delay_and_others_stay(
     for task in (first, second):
         await driver.start(task)
     await driver.destroy(first.id)
+    # sleep: time in which the image must not be removed
     await asyncio.sleep(1.5)
     assert registry.has_locally(name), "somebody still uses it"
     await driver.destroy(second.id)
@@ -244,6 +245,7 @@ async def test_unused_images_go_after_the_delay_and_others_stay(
     local = make_task("true")
     await driver.start(local)
     await driver.destroy(local.id)
+    # sleep: time in which the image must not be removed
     await asyncio.sleep(1.5)
     assert registry.has_locally(BUSYBOX), "not pulled by this driver, so not ours to remove"
 
@@ -287,6 +289,7 @@ async def test_images_stay_when_clean_up_is_off(
     task = make_task("true", config={"image": name, "auth": AUTH})
     await driver.start(task)
     await driver.destroy(task.id)
+    # sleep: time in which the image must not be removed
     await asyncio.sleep(0.5)
     assert registry.has_locally(name)
 

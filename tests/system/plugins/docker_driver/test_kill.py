@@ -53,6 +53,7 @@ async def test_killed_during_the_start(
     task = make_task("echo begun; sleep 1000")
     with agentlet(drivers, task) as process:
         await line(process)
+        # sleep: chooses the moment of the kill
         await asyncio.sleep(delay_s)
     driver = drivers.make()
     await driver.start(task)

@@ -72,7 +72,7 @@ def test_a_replacement_that_has_not_started_does_not_hide_the_failed_allocation(
 
 def test_more_logs_than_streams_take_turns(agent, encamp, monkeypatch):
     monkeypatch.setattr(job_logs, "STREAMS_MAX", 1)
-    serve(agent, lambda: asyncio.sleep(3600))
+    serve(agent, lambda: asyncio.Event().wait())
     result = encamp("job", "logs", "-f", "-stdout", "web")
     assert "in turns of 1" in result.err
     for alloc in (ALLOC, ALLOC_3):

@@ -33,6 +33,7 @@ def test_a_close_ends_pending_calls_with_an_error(what: str, after_s: float) -> 
             member = await net.start(0)
             net.links.partition([net.address(0)])
             call = asyncio.ensure_future(PENDING[what](member))
+            # sleep: virtual time
             await asyncio.sleep(after_s)
             if call.done():
                 call.exception()
@@ -126,6 +127,7 @@ def test_a_waiting_reader_is_kept_although_nobody_else_holds_it() -> None:
         async with network() as net:
             member = await net.start(0)
             asyncio.create_task(read(member))  # noqa: RUF006
+            # sleep: virtual time
             await asyncio.sleep(1.0)
             gc.collect()
             member.user_event("e")

@@ -20,6 +20,7 @@ def outcome(monkeypatch, *, answers_after_s, share_queued):
         began = now()
         monkeypatch.setattr(deadline, "run_queue_s", lambda pid: 7 + share_queued * (now() - began))
         try:
+            # sleep: virtual time
             result = await deadline.answer_within(10, 1, asyncio.sleep(answers_after_s, "answer"))
         except TimeoutError:
             result = "timeout"

@@ -431,6 +431,7 @@ async def test_kill_right_after_start_is_never_two(tmp_path):
             starting = asyncio.ensure_future(
                 client.start(spec_of(tmp_path, f"t{turn}", "echo once; sleep 1000"))
             )
+            # sleep: chooses the moment of the kill
             await asyncio.sleep(0.001 * turn)
             pid = client.pid
             os.kill(pid, signal.SIGKILL)

@@ -490,6 +490,7 @@ async def test_leaves_when_it_is_not_needed(tmp_path):
     await client.start(spec_of(tmp_path, "w", "sleep 1000"))
     await client.close()
     os.kill(supervisor, signal.SIGTERM)
+    # sleep: time in which the supervisor must not end
     await asyncio.sleep(0.8)
     assert process.returncode is None, "a task runs"
     client = await SupervisorClient.ensure(tmp_path / "sup")

@@ -138,6 +138,7 @@ async def slow_line(target: int, bytes_a_second: int) -> asyncio.Server:
                 writer.write(data)
                 await writer.drain()
                 if len(data) == step:
+                    # sleep: a slow network
                     await asyncio.sleep(step / bytes_a_second)
         writer.close()
 
@@ -212,6 +213,7 @@ async def test_a_server_that_is_slow_to_accept_gets_more_time(monkeypatch: pytes
 
     async def relay(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """Says nothing for longer than the first tries last."""
+        # sleep: a slow network
         await asyncio.sleep(0.3)
         there = await asyncio.open_connection("127.0.0.1", port)
         await asyncio.gather(pass_on(reader, there[1]), pass_on(there[0], writer))
