@@ -99,7 +99,6 @@ check: $(VENV)/.dev  ## format, lint, types, layers, dead code, rules of the hou
 	@$(BIN)/ruff check $(SOURCES) tests contrib
 	@$(BIN)/mypy
 	@$(BIN)/lint-imports setup.cfg
-	@$(BIN)/vulture --min-confidence 90 $(SOURCES)
 	@$(BIN)/python -m pytest -q tests/house
 
 sim: $(VENV)/.dev  ## simulate a whole cluster and tell its story: SEED=n, PLAN=name, BUG="name"

@@ -272,11 +272,6 @@ class PluginManager:
         """Fingerprinter classes of all loaded plugins, by name."""
         return [kind for _, (kind, _) in sorted(self._fingerprinters.items())]
 
-    def task_config_type(self, driver: str) -> type[msgspec.Struct] | None:
-        """The struct of a driver's `config` block; None when no loaded plugin has this driver."""
-        found = self._drivers.get(driver)
-        return found[0].task_config if found else None
-
     def check_task_config(self, driver: str, config: dict[str, Any]) -> configblock.Problems:
         """Problems (path inside config, message) in a task's `config` block, as written in the job file.
 

@@ -122,10 +122,6 @@ class BlockedEvals:
             return []
         return self._wake([e for e in self._blocked.values() if e.triggered_by == Trigger.MAX_PLAN_ATTEMPTS])
 
-    def next_deadline(self) -> int | None:
-        """The time at which `tick` next has something to do."""
-        return self._retry_at_ns or None
-
     def drain_cancelable(self) -> list[Evaluation]:
         """Evaluations that newer ones of the same job have replaced. The caller must store them as canceled."""
         drained, self._cancelable = self._cancelable, []

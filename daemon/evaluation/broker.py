@@ -220,26 +220,7 @@ class Broker:
             else:
                 self._make_ready(entry)
 
-    def next_deadline(self) -> int | None:
-        """The time at which `tick` next has something to do; None: nothing is scheduled."""
-        while self._timers:
-            due, stamp, eval_id = self._timers[0]
-            entry = self._entries.get(eval_id)
-            if entry is not None and entry.stamp == stamp:
-                return due
-            heapq.heappop(self._timers)
-        return None
-
     # -- reading -----------------------------------------------------------------------------------
-
-    def has_ready(self, types: Iterable[str]) -> bool:
-        """True when `dequeue` would return an evaluation."""
-        for kind in types:
-            heap = self._ready.get(kind)
-            self._drop_stale(heap)
-            if heap:
-                return True
-        return False
 
     def deliveries(self, eval_id: str) -> int:
         """How often an evaluation was delivered; 0 for an unknown one."""

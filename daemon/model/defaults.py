@@ -42,11 +42,6 @@ def default_reschedule(job_type: JobType) -> ReschedulePolicy | None:
     return None
 
 
-def default_update(job_type: JobType) -> UpdateStrategy | None:
-    """How changes are rolled out, for job types that have a deployment."""
-    return None if job_type in _BATCH else UpdateStrategy()
-
-
 def canonicalize(job: Job) -> Job:
     """The job with every default filled in: name, pool, update and reschedule of each group.
 

@@ -14,7 +14,7 @@ import msgspec
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
-from daemon.rpc.keys import KEY_BYTES, Keys
+from daemon.rpc.keys import KEY_BYTES
 from daemon.rpc.transport.curve import Credentials, public_key
 
 
@@ -66,11 +66,6 @@ def _derived(key: bytes, label: str) -> bytes:
 def pool_joins(cluster: ClusterSecrets, pool: str) -> tuple[bytes, ...]:
     """The join keys of a node pool. They have the form of any join key, so nodes of every version can use them."""
     return tuple(hmac.digest(key, pool.encode(), "sha256") for key in cluster.pools)
-
-
-def operator_keys(cluster: ClusterSecrets) -> Keys:
-    """The keys that an operator is given."""
-    return Keys(server=_servers(cluster), operator=tuple(cluster.operators.values()))
 
 
 def _servers(cluster: ClusterSecrets) -> tuple[bytes, ...]:

@@ -48,7 +48,6 @@ class Runner:
         self.on_query: QueryHandler | None = None
         self.stopped = asyncio.Event()
         self.send_errors = 0
-        self.handlers_refused = 0
         self._notices = Notices(core.config.name)
         self._waiting: dict[int, asyncio.Future[Any]] = {}
         self._conditions: dict[int, Callable[[], bool]] = {}
@@ -250,7 +249,6 @@ class Runner:
         if self.on_query is None:
             return
         if self._handlers >= _HANDLERS_MAX:
-            self.handlers_refused += 1
             return
         self._handlers += 1
         if self.scope.spawn(self._handle(self.on_query, action), f"query {action.name}") is None:

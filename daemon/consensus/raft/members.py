@@ -19,7 +19,7 @@ from enum import IntEnum
 import msgspec
 
 from daemon.consensus.port import Entry, EntryKind
-from daemon.model.base import Strict, decode, encode
+from daemon.model.base import Strict, decode
 from daemon.model.errors import Conflict, InvalidInput, NotFound
 
 ID_LENGTH_MAX = 128
@@ -128,11 +128,6 @@ def changed(members: Members, change: MemberChange) -> Members:
     else:
         del known[change.id]
     return checked(Members(members=tuple(known[id_] for id_ in sorted(known))))
-
-
-def first_entry(members: Members) -> Entry:
-    """The first entry of a cluster's log: the same on each of its first servers, with the hard state of term 1."""
-    return Entry(index=1, term=1, kind=EntryKind.MEMBERS, data=encode(checked(members)))
 
 
 class MemberHistory:

@@ -9,13 +9,13 @@ from types import SimpleNamespace
 
 from daemon.consensus.port import HardState, Role, SnapshotMark
 from daemon.consensus.raft.core import RaftCore
-from daemon.consensus.raft.members import MemberChange, first_entry, members_of
+from daemon.consensus.raft.members import MemberChange, members_of
 from daemon.consensus.raft.messages import (
     InstallSnapshot,
 )
 from daemon.consensus.raft.options import RaftOptions
 from tests.support.raft.checker import Checker, chained
-from tests.support.raft.world import Disk
+from tests.support.raft.world import Disk, first_entry
 
 
 class Server:

@@ -12,11 +12,12 @@ from collections import deque
 from random import Random
 from types import SimpleNamespace
 
-from daemon.consensus.port import HardState, Role, SnapshotMark
+from daemon.consensus.port import Entry, EntryKind, HardState, Role, SnapshotMark
 from daemon.consensus.raft.core import RaftCore
-from daemon.consensus.raft.members import Config, Members, first_entry, members_of
+from daemon.consensus.raft.members import Config, Members, checked, members_of
 from daemon.consensus.raft.messages import decode_message, encode_message
 from daemon.consensus.raft.options import RaftOptions
+from daemon.model.base import encode
 from tests.support.raft.checker import Checker, chained
 
 TICK = 10
@@ -29,6 +30,11 @@ OPTIONS = RaftOptions(
     apply_entries_max=16,
     promote_lag_entries=20,
 )
+
+
+def first_entry(members):
+    """The first entry of a cluster's log: the same on each of its first servers."""
+    return Entry(index=1, term=1, kind=EntryKind.MEMBERS, data=encode(checked(members)))
 
 
 class Disk:

@@ -70,7 +70,6 @@ def test_only_those_of_failed_plans_are_retried_each_minute() -> None:
     blocked.block(ev("fought", triggered_by=Trigger.MAX_PLAN_ATTEMPTS))
     blocked.block(ev("full"))
     assert blocked.tick(NOW + RETRY_NS - 1) == []
-    assert blocked.next_deadline() == NOW + RETRY_NS
     assert ids(blocked.tick(NOW + RETRY_NS)) == ["fought"]
     assert blocked.tracked("full")
 

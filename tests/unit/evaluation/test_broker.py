@@ -63,7 +63,7 @@ def test_types_are_queues_of_their_own() -> None:
     broker = Broker()
     broker.enqueue(ev("s"), 0)
     assert broker.dequeue(("batch", "system"), 0) is None
-    assert broker.has_ready(("service",)) and not broker.has_ready(("batch",))
+    assert broker.dequeue(("service",), 0) is not None
 
 
 def test_one_evaluation_of_a_job_at_a_time() -> None:
@@ -93,8 +93,8 @@ def test_redelivery_waits_longer_each_time_then_fails() -> None:
         broker.tick(now + delay - 1)
         assert broker.dequeue(ALL, now + delay - 1) is None
         now += delay
-        assert broker.next_deadline() == now
         broker.tick(now)
+        assert broker.stats().ready == 1
     _, token = take(broker, now)
     broker.nack("a", token, now)
     broker.tick(now + 10_000 * SECOND)
@@ -214,11 +214,13 @@ def test_touch_and_pause_hold_the_timer() -> None:
     broker.enqueue(ev("a"), 0)
     _, token = take(broker)
     broker.pause("a", token)
-    assert broker.next_deadline() is None
     broker.tick(1000 * SECOND)
     assert broker.outstanding("a") == token
     broker.touch("a", token, 1000 * SECOND)
-    assert broker.next_deadline() == 1060 * SECOND
+    broker.tick(1060 * SECOND - 1)
+    assert broker.outstanding("a") == token
+    broker.tick(1060 * SECOND)
+    assert broker.outstanding("a") != token
 
 
 def test_waits_and_duplicates() -> None:
@@ -244,7 +246,8 @@ def test_flush_forgets_everything() -> None:
     broker.enqueue(ev("a"), 0)
     _, token = take(broker)
     broker.flush()
-    assert broker.next_deadline() is None
+    broker.tick(1000 * SECOND)
+    assert broker.stats() == Broker().stats()
     with pytest.raises(NotFound):
         broker.ack("a", token, 0)
 

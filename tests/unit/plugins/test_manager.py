@@ -95,8 +95,6 @@ def test_load_one(modules: Any) -> None:
     found.load("toy")
     assert found.loaded() == ["toy"]
     assert found.drivers() == {"toy": Toy}
-    assert found.task_config_type("toy") is Config
-    assert found.task_config_type("nope") is None
     with pytest.raises(PluginError, match=r"no plugin 'nope' is installed \(installed: other, toy\)"):
         found.load("nope")
 
@@ -173,7 +171,7 @@ def test_the_docker_and_fingerprint_plugins_load() -> None:
     found.load("fingerprint")
     kinds: dict[str, type[Driver]] = found.drivers()
     assert kinds == {"docker": DockerDriver}
-    assert found.task_config_type("docker") is DockerConfig
+    assert kinds["docker"].task_config is DockerConfig
     probes: list[type[Fingerprinter]] = found.fingerprinters()
     assert [kind.name for kind in probes] == [
         "cgroups", "cpu", "host", "memory", "network", "signals", "storage",
@@ -217,4 +215,4 @@ def test_plugin_config() -> None:
 def test_commands_check_a_config_with_the_struct_of_its_driver(driver: str, target: str) -> None:
     manager = PluginManager()
     manager.load(driver)
-    assert manager.task_config_type(driver) is pkgutil.resolve_name(target)
+    assert manager.drivers()[driver].task_config is pkgutil.resolve_name(target)

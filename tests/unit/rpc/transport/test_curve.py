@@ -22,7 +22,7 @@ from daemon.consensus.sockets import RaftSockets
 from daemon.model.errors import DeadlineExceeded, InvalidInput, PermissionDenied, Unavailable
 from daemon.rpc.address import parse_address
 from daemon.rpc.client import Client
-from daemon.rpc.cluster_key import ClusterSecrets, derive, new_cluster_key, operator_keys
+from daemon.rpc.cluster_key import ClusterSecrets, derive, new_cluster_key
 from daemon.rpc.dispatch import Call, Dispatcher
 from daemon.rpc.failover import Failover
 from daemon.rpc.keys import Kind, key_text, write_private
@@ -407,8 +407,9 @@ async def test_what_a_stranger_sends_harms_no_one(cluster: ClusterSecrets) -> No
 
 @pytest.fixture
 def key_file(tmp_path: Path, cluster: ClusterSecrets) -> Iterator[Path]:
-    keys, path = operator_keys(cluster), tmp_path / "operator.key"
-    text = "\n".join((key_text(Kind.SERVER, keys.server[0]), key_text(Kind.OPERATOR, keys.operator[0])))
+    server, [operator] = bytes.fromhex(cluster.credentials.servers[0]), cluster.operators.values()
+    path = tmp_path / "operator.key"
+    text = "\n".join((key_text(Kind.SERVER, server), key_text(Kind.OPERATOR, operator)))
     write_private(path, text)
     yield path
 
@@ -418,7 +419,7 @@ async def test_commands_tell_a_wrong_key_from_nobody(cluster: ClusterSecrets, ke
         with Connection.open(address, environment={}, **more) as connection:  # type: ignore[arg-type]
             return connection.call(api.STATUS_LEADER, api.Query()).leader
 
-    operator = public_key(operator_keys(cluster).operator[0])
+    operator = public_key(*cluster.operators.values())
     async with serving(cluster, {operator: Principal(Role.OPERATOR)}.get) as server:
         address = server.listener.address
         assert await asyncio.to_thread(call, address, key_file=str(key_file)) == address
