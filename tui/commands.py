@@ -1,7 +1,7 @@
-"""Runs commands of the command line inside the terminal UI, and returns what they print.
+"""Runs commands of the command line inside the terminal UI, and returns their reports.
 
 Theory: the commands are complete: they check, ask the servers, and explain. Those that the pages use get a session with
-a console that keeps the text. All others run as processes of their own, because they may read or write the terminal.
+a console that keeps the report. All others run as processes of their own, because they may read or write the terminal.
 """
 
 from __future__ import annotations
@@ -26,6 +26,7 @@ from daemon.cli.framework import load
 from daemon.cli.registry import TABLE, Entry
 from daemon.cli.session import ConnectionPort, Session
 from daemon.cli.settings import TLS_OPTIONS, Settings
+from daemon.cli.text import Block, Report, render
 from daemon.model.errors import DeadlineExceeded, EncampError, Unavailable
 from plugins.python_command import python_command
 
@@ -54,24 +55,23 @@ class Failed(EncampError):
 
 
 class Recorder(Console):
-    """Keeps all that a command prints."""
+    """Keeps all that a command prints, as a report."""
 
     def __init__(self) -> None:
-        super().__init__(color=True)
-        self.color = self.color_err = True
-        self.said: list[str] = []
+        super().__init__(color=False)
+        self.said: Report = []
 
-    def lines(self, lines: Iterable[str]) -> None:
-        """Lines of the result."""
-        self.said += lines
+    def lines(self, report: Iterable[Block]) -> None:
+        """A part of the result."""
+        self.said += report
 
     def line(self, line: str = "") -> None:
         """One line of the result."""
         self.said.append(line)
 
-    def progress(self, lines: Iterable[str]) -> None:
+    def progress(self, report: Iterable[Block]) -> None:
         """Progress messages."""
-        self.said += lines
+        self.said += report
 
     def json(self, data: bytes) -> None:
         """A JSON document."""
@@ -105,8 +105,8 @@ class Runner:
         #: those of all threads, to be closed at the end.
         self._open: set[ConnectionPort] = set()
 
-    def call(self, argv: Sequence[str], namespace: str = "") -> str:
-        """The output of a command that uses nothing but its session. `namespace`: that of its object. Blocking.
+    def call(self, argv: Sequence[str], namespace: str = "") -> Report:
+        """The report of a command that uses nothing but its session. `namespace`: that of its object. Blocking.
 
         Raises: EncampError with what went wrong.
         """
@@ -122,13 +122,13 @@ class Runner:
             work = inspect.unwrap(command.callback)
             code = work(self._session(recorder, settings), **context.params)
         if code and isinstance(code, int):
-            raise Failed("\n".join(recorder.said) or f"exit code {code}")
-        return "\n".join(recorder.said)
+            raise Failed("\n".join(render(recorder.said)) or f"exit code {code}")
+        return recorder.said
 
     def _settings(self, namespace: str) -> Settings:
         """A copy, because commands change theirs."""
         settings = copy(self.settings)
-        settings.namespace, settings.color = namespace or settings.namespace, True
+        settings.namespace = namespace or settings.namespace
         return settings
 
     def _session(self, recorder: Recorder, settings: Settings) -> Session:
@@ -141,9 +141,13 @@ class Runner:
             self._open.add(held[1])
         return Session(held[1], settings, recorder)
 
-    async def read(self, argv: Sequence[str], namespace: str = "") -> str:
+    async def report(self, argv: Sequence[str], namespace: str = "") -> Report:
         """The same in a thread."""
         return await self._in_thread(lambda: self.call(argv, namespace))
+
+    async def read(self, argv: Sequence[str], namespace: str = "") -> str:
+        """The same as plain text."""
+        return "\n".join(render(await self.report(argv, namespace)))
 
     async def ask(self, method: Operation[Any, A], namespace: str = "", **fields: Any) -> A:
         """The answer to one call. Raises: EncampError."""

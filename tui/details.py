@@ -4,19 +4,18 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping, Sequence
+from itertools import islice
 
 from rich.text import Text
 from textual.app import ComposeResult
 from textual.containers import Horizontal
 
-from daemon.cli.text import clean
+from daemon.cli.text import Report, Styled, clean
 from daemon.model.errors import EncampError
 from tui import charts
 from tui.formatting import fit, hertz, megabytes, progress
 from tui.host import Host
-from tui.layout import report, wrapped
-from tui.lines import styled_line
-from tui.output import starting_at
+from tui.layout import Entry, arranged, entries, starting_at, wrapped
 from tui.panel import Panel
 from tui.tables import TABLES, Row
 from tui.targets import command_for, target_of
@@ -104,8 +103,8 @@ class Details(Horizontal):
         self._row: Row | None = None
         self._target: Mapping[str, str] = {}
         #: the lines of the status command, and of `job why`.
-        self._preview: Sequence[Text] = ()
-        self._why: Sequence[Text] = ()
+        self._preview: Sequence[Entry] = ()
+        self._why: Sequence[Entry] = ()
         self._index = -1
         self._is_reading = False
         #: the panels still show the row before, until the cursor rests.
@@ -159,23 +158,21 @@ class Details(Horizontal):
 
     async def _read(self) -> None:
         target, row, self._index = self._target, self._row or {}, self.app.index
-        why = await self._text(("job", "why", "--", target["job"])) if target.get("kind") == "job" else ""
-        text = await self._text(command_for(target)) if command_for(target) else ""
+        why = await self._report(("job", "why", "--", target["job"])) if target.get("kind") == "job" else []
+        status = await self._report(command_for(target)) if command_for(target) else []
         if target.get("kind") == "alloc" and row.get("status") in ("failed", "restarting", "pending"):
             # the cause would be below the edge of the panel
-            text = starting_at(text, "Recent Events")
-        self._why, self._preview = (
-            [*map(styled_line, each.splitlines()[:_LINES_MAX])] for each in (why, text)
-        )
+            status = starting_at(status, "Recent Events")
+        self._why, self._preview = ([*islice(entries(each), _LINES_MAX)] for each in (why, status))
         self._is_reading = False
         for panel in self._panels:
             panel.redraw()
 
-    async def _text(self, command: Sequence[str]) -> str:
+    async def _report(self, command: Sequence[str]) -> Report:
         try:
-            return await self.app.runner.read(command, self._target.get("namespace", ""))
+            return await self.app.runner.report(command, self._target.get("namespace", ""))
         except EncampError as error:
-            return f"\x1b[33m{error}\x1b[0m"
+            return [Styled(str(error), "yellow")]
 
     @property
     def _title(self) -> str:
@@ -191,10 +188,10 @@ class Details(Horizontal):
         if self._table != "jobs":
             return self._title, facts(self._table, row, self.app.now_ns(), width)
         bar = [Text(*progress(row["running"], row["wanted"], width - 12)), Text()] if row["wanted"] else []
-        return self._title, bar + [part for line in self._why for part in wrapped(line, width)]
+        return self._title, bar + [part for line in self._why for part in wrapped(line.text, width)]
 
     def _right(self, width: int, height: int) -> tuple[str, Sequence[Text]]:
-        lines = self._preview or [Text("loading ...", "dim")]
+        lines = self._preview or [Entry(Text("loading ...", "dim"))]
         if not self.has_class("text"):
-            return "Status", report(lines, width)
-        return self._title, report([*self._why, *[Text()] * bool(self._why), *lines], width)
+            return "Status", arranged(lines, width)
+        return self._title, arranged([*self._why, *[Entry(Text())] * bool(self._why), *lines], width)

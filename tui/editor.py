@@ -25,6 +25,7 @@ from textual.widget import Widget
 from textual.widgets import TextArea
 
 from daemon.api.jobs import JOB_GET, JOB_SOURCE
+from daemon.cli.views.plan import ADVICE, RUN_COMMAND
 from daemon.model.errors import EncampError, NotFound
 from daemon.model.job import Job, JobSource
 from daemon.model.text import NotText, read_text
@@ -36,8 +37,8 @@ from tui.page_view import NO_ROWS
 from tui.syntax import highlighted
 
 _DIFFERS = "The job differs from its source: it was scaled, or got values from files or from the environment."
-#: a plan ends with this advice and a command, which a key replaces here.
-_ADVICE, _RUN_HINT = "To submit the job only if", "\x1b[1;36mF4\x1b[0m runs the job."
+#: replaces the advice and the command at the end of a plan.
+_RUN_HINT = "\x1b[1;36mF4\x1b[0m runs the job."
 
 
 class JobText(TextArea):
@@ -223,11 +224,7 @@ class EditorPage(Page):
         said.show(f"\x1b[2mencamp job {command} ...\x1b[0m")
         async for lines in self._command(text, command, *options):
             said.add(
-                [
-                    _RUN_HINT if "job run -check-index" in each else each
-                    for each in lines
-                    if _ADVICE not in each
-                ]
+                [_RUN_HINT if each.startswith(RUN_COMMAND) else each for each in lines if each != ADVICE]
             )
 
     async def _command(self, text: str, *args: str) -> AsyncIterator[list[str]]:

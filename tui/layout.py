@@ -1,15 +1,16 @@
-"""Lays out the text of commands for the width of the screen: pairs in columns, sentences wrapped. Pure."""
+"""Lays out the reports of commands for the width of the screen: pairs in columns, sentences wrapped. Pure."""
 
 from __future__ import annotations
 
-import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import groupby, zip_longest
+from typing import NamedTuple
 
 from rich.console import Console
 from rich.text import Text
 
-_PAIR = re.compile(r"(\w[\w .-]{0,60}?) +=(?: |$)")
+from daemon.cli.text import Block, Pairs, Report, Section, Spans, Styled, Table, clean
+
 _GAP = 3
 #: pairs in a column, at least; fewer are easier to read one below the other.
 _COLUMN_MIN = 4
@@ -27,21 +28,69 @@ def wrapped(text: Text, width: int) -> list[Text]:
     ]
 
 
-def report(lines: Sequence[Text], width: int) -> list[Text]:
-    """The output of a command such as `job status`. Its tables stay as they are."""
+class Entry(NamedTuple):
+    """One line of a report, before the width is known. With a `key`, the text is the value of a pair."""
+
+    text: Text
+    key: str | None = None
+    wraps: bool = True
+
+
+def entries(report: Iterable[Block]) -> Iterator[Entry]:
+    """The lines of a report. Its texts are never read as markup or as commands for the terminal."""
+    for block in report:
+        match block:
+            case str():
+                yield from entries([Styled(block, "")])
+            case Styled():
+                yield from (Entry(_text([Styled(line, block.style)])) for line in block.text.split("\n"))
+            case Spans():
+                yield Entry(_text(block.spans), wraps=block.wraps)
+            case Pairs():
+                yield from (Entry(_text([value]), clean(key)) for key, value in block.items)
+            case Table():
+                header = _row(block.header, block.widths)
+                header.stylize("bold")
+                yield Entry(header, wraps=False)
+                yield from (Entry(_row(row, block.widths), wraps=False) for row in block.rows)
+            case Section():
+                yield from entries(["", block.heading, *block.body])
+
+
+def _text(spans: Iterable[Styled]) -> Text:
+    return Text.assemble(*((clean(text.expandtabs(4)), style) for text, style in spans), end="")
+
+
+def _row(cells: Sequence[Styled], widths: Sequence[int]) -> Text:
+    line = Text(end="")
+    for cell, width in zip(cells, widths, strict=True):
+        line.append(cell.text, cell.style).append(" " * (width - len(cell.text) + 2))
+    line.rstrip()
+    return line
+
+
+def starting_at(report: Report, heading: str) -> Report:
+    """The first section whose heading begins like this, and all after it, come first."""
+    for at, block in enumerate(report):
+        if heading and isinstance(block, Section) and block.heading.text.startswith(heading):
+            return [block.heading, *block.body, *report[at + 1 :], "", *report[:at]]
+    return report
+
+
+def arranged(lines: Iterable[Entry], width: int) -> list[Text]:
+    """The lines of a report for this width. Its tables stay as they are."""
     found: list[Text] = []
-    for are_pairs, run in groupby(lines, lambda line: _PAIR.match(line.plain) is not None):
+    for are_pairs, run in groupby(lines, lambda line: line.key is not None):
         if are_pairs:
-            found += _pairs(list(run), width)
+            found += _pairs([(line.key or "", line.text) for line in run], width)
             continue
         for line in run:
-            found += [line] if "  " in line.plain.strip() else wrapped(line, width)
+            found += wrapped(line.text, width) if line.wraps else [line.text]
     return found
 
 
-def _pairs(lines: Sequence[Text], width: int) -> list[Text]:
+def _pairs(pairs: Sequence[tuple[str, Text]], width: int) -> list[Text]:
     """In as many columns as fit."""
-    pairs = [(found[1], line[found.end() :]) for line in lines if (found := _PAIR.match(line.plain))]
     for count in range(min(3, len(pairs) // _COLUMN_MIN), 1, -1):
         height = -(-len(pairs) // count)
         shown = _side_by_side(

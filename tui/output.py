@@ -9,11 +9,12 @@ from typing import Any, Literal, NamedTuple
 from rich.text import Text
 from textual.worker import Worker
 
+from daemon.cli.text import Report, Styled, render
 from daemon.model.errors import DeadlineExceeded, EncampError, NotFound, NotLeader, Unavailable
 from tui.commands import Failed
 from tui.host import Host
-from tui.layout import report
-from tui.lines import Lines, styled_line
+from tui.layout import arranged, entries, starting_at
+from tui.lines import Lines
 
 #: seconds between two readings of a text that may have changed.
 READ_S = 1.5
@@ -39,7 +40,7 @@ class Pane(NamedTuple):
     fallback: tuple[str, ...] = ()
     #: a job file, with syntax colours.
     is_code: bool = False
-    #: the paragraph with this heading, and those after it, come first.
+    #: the section with this heading, and those after it, come first.
     section: str = ""
     #: arranges a fixed text for a width.
     lay_out: Callable[[Sequence[Text], int], list[Text]] | None = None
@@ -54,8 +55,7 @@ class Output(Lines):
         super().__init__(follows=pane.follows)
         self.pane = pane
         self.wraps, self.is_code = pane.is_prose, pane.is_code
-        is_report = pane.command and pane.again != "never" and not pane.is_code
-        self.lay_out = report if is_report else pane.lay_out
+        self.lay_out = pane.lay_out
         self.placeholder = "no output yet" if pane.again == "never" else ""
         self._namespace = namespace
         self._reading: Worker[None] | None = None
@@ -84,28 +84,32 @@ class Output(Lines):
         if self.pane.again == "always" or self._index != app.index:
             self.restart()
 
-    async def _text(self) -> str:
+    async def _report(self) -> Report:
         try:
-            return await self.app.runner.read(self.pane.command, self._namespace)
+            return await self.app.runner.report(self.pane.command, self._namespace)
         except NotFound:
             if not self.pane.fallback:
                 raise
-            return await self.app.runner.read(self.pane.fallback, self._namespace)
+            return await self.app.runner.report(self.pane.fallback, self._namespace)
 
     async def _read(self) -> None:
         self._index = self.app.index
         try:
-            text = await self._text()
+            report = starting_at(await self._report(), self.pane.section)
         except Failed as error:
-            text = str(error)
+            report = [str(error)]
         except (Unavailable, DeadlineExceeded, NotLeader) as error:
             # what was read before is worth more than the error alone
             self._index = None
             self.show_problem(str(error))
             return
         except EncampError as error:
-            text = f"\x1b[31m{error}\x1b[0m"
-        self.show(starting_at(text, self.pane.section))
+            report = [Styled(str(error), "red")]
+        if not self.is_code:
+            lines = list(entries(report))
+            self.lay_out = lambda _, width: arranged(lines, width)
+        # what the user copies is what the command prints
+        self.show("\n".join(render(report)))
 
     def take(self, lines: list[str]) -> bool:
         """Show lines of a command that goes on. Returns whether more are wanted."""
@@ -120,10 +124,3 @@ class Output(Lines):
                     break
         if not self.plain:
             self.add(["\x1b[2mnothing was printed\x1b[0m"])
-
-
-def starting_at(text: str, heading: str) -> str:
-    """The paragraph with this heading, and those after it, come first. Pure."""
-    parts = text.split("\n\n")
-    first = next((at for at, each in enumerate(parts) if styled_line(each[:80]).plain.startswith(heading)), 0)
-    return "\n\n".join(parts[first:] + parts[:first])

@@ -19,7 +19,7 @@ from daemon.api.operation import Operation
 from daemon.api.regions import REGION_LIST, Region
 from daemon.api.views import Capacity, KnownServer, Overview, RecentEvent, ViewFrame, ViewSpec
 from daemon.cli.settings import Settings
-from daemon.cli.text import paint
+from daemon.cli.text import Report, paint, render
 from daemon.model.alloc import Allocation
 from daemon.model.enums import TaskStateName
 from daemon.model.job import Job, JobSource, TaskGroup
@@ -295,16 +295,20 @@ class StageRunner:
         """The environment of a command."""
         return {}
 
-    async def read(self, words: Sequence[str], namespace: str = "") -> str:
-        """The text of a command."""
+    async def report(self, words: Sequence[str], namespace: str = "") -> Report:
+        """The report of a command."""
         self.ran.append(tuple(words))
         if words[:2] == ("alloc", "fs"):
-            return json.dumps(_files())
+            return [json.dumps(_files())]
         if words[:2] == ("job", "inspect"):
-            return SOURCE
+            return [SOURCE]
         if words[:3] in (("alloc", "status", "--"), ("node", "status", "--")):
             return status_of(words[0], words[3])
-        return WHY if "why" in words else "\n".join(["$ encamp " + " ".join(words), "", *WHY.splitlines()])
+        return [WHY] if "why" in words else ["$ encamp " + " ".join(words), "", WHY]
+
+    async def read(self, words: Sequence[str], namespace: str = "") -> str:
+        """The same as text."""
+        return "\n".join(render(await self.report(words, namespace)))
 
     async def ask(self, method: Operation[Any, Any], namespace: str = "", **fields: Any) -> Any:
         """The answer to a call."""

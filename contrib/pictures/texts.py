@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from daemon.cli.text import pairs, table
+from daemon.cli.text import Report, pairs, table
 
 SOURCE = """job "billing" {
   group "group" {
@@ -27,18 +27,16 @@ Group "group": 2 of 4 running, 2 missing
   Its deployment is in progress: 1 of 5 healthy."""
 
 
-def status_of(kind: str, id_: str) -> str:
+def status_of(kind: str, id_: str) -> Report:
     """A short status of a node or an allocation."""
     if kind == "node":
         items = [("Node Pool", "default"), ("Drain", "false"), ("Eligibility", "eligible")]
         rest = table(
-            ("Driver", "Detected", "Healthy"),
-            [(name, "true", "true") for name in ("docker", "exec")],
-            color=True,
+            ("Driver", "Detected", "Healthy"), [(name, "true", "true") for name in ("docker", "exec")]
         )
     else:
         items = [("Client Status", "running"), ("Desired Status", "run"), ("Job Version", "3")]
         events = [("07:41:09", "Started", "Task started by client"), ("07:41:02", "Driver", "Downloading image"),
                   ("07:41:02", "Received", "Task received by client")]  # fmt: skip
-        rest = table(("Time", "Type", "Description"), events, color=True)
-    return "\n".join([*pairs([("ID", id_), *items]), "", *rest])
+        rest = table(("Time", "Type", "Description"), events)
+    return [*pairs([("ID", id_), *items]), "", *rest]

@@ -16,7 +16,7 @@ from typing import TextIO
 
 from daemon.cli import shaping
 from daemon.cli.settings import wants_color
-from daemon.cli.text import harmless, paint, title
+from daemon.cli.text import Block, harmless, paint, render, section
 
 PATIENCE_S = 1.0
 
@@ -36,9 +36,9 @@ class Console:
         #: send progress to stderr, because stdout carries JSON.
         self.progress_to_stderr = False
 
-    def lines(self, lines: Iterable[str]) -> None:
-        """Print lines of the result."""
-        text = "\n".join(lines)
+    def lines(self, report: Iterable[Block]) -> None:
+        """Print a part of the result."""
+        text = "\n".join(render(report, color=self.color))
         if text:
             self.line(text)
 
@@ -46,16 +46,14 @@ class Console:
         """Print one line of the result."""
         sys.stdout.write(f"{harmless(line) if _is_terminal(sys.stdout) else line}\n")
 
-    def section(self, heading: str, lines: Iterable[str]) -> None:
-        """Print a blank line, a heading and a block; print nothing when the block is empty."""
-        block = list(lines)
-        if block:
-            self.lines(["", title(heading, color=self.color), *block])
+    def section(self, heading: str, body: Iterable[Block]) -> None:
+        """Print a blank line, a heading and a body; print nothing when the body is empty."""
+        self.lines(section(heading, body))
 
-    def progress(self, lines: Iterable[str]) -> None:
+    def progress(self, report: Iterable[Block]) -> None:
         """Print progress messages at once."""
         stream = sys.stderr if self.progress_to_stderr else sys.stdout
-        for each in lines:
+        for each in render(report, color=self.color):
             stream.write(f"{harmless(each)}\n")
         stream.flush()
 

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from daemon.cli.session import Session
-from daemon.cli.text import table
+from daemon.cli.text import render, table
 from daemon.model.errors import InvalidInput, NotFound, PermissionDenied
 
 if TYPE_CHECKING:
@@ -32,7 +32,7 @@ def pick(typed: str, found: Sequence[tuple[str, ...]], header: Sequence[str], no
     if not found:
         raise NotFound(f'no {noun} has the id or prefix "{typed}"; `{lister}` lists them')
     if len(found) > 1:
-        rows = table(header, found[:_SHOWN])
+        rows = render(table(header, found[:_SHOWN]))
         more = [f"... and {len(found) - _SHOWN} more"] if len(found) > _SHOWN else []
         listed = "\n".join([*rows, *more])
         raise InvalidInput(f'"{typed}" is the prefix of {len(found)} {noun}s; use a longer prefix:\n{listed}')

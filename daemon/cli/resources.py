@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from typing import Any, TypeVar
 
 import click
@@ -11,7 +11,7 @@ from daemon.api.resource import Resource, payload, with_payload
 from daemon.cli import complete
 from daemon.cli.framework import command, json_option
 from daemon.cli.session import Session
-from daemon.cli.text import clean
+from daemon.cli.text import Report, clean
 from daemon.cli.with_session import with_session
 
 R = TypeVar("R")
@@ -43,7 +43,7 @@ def name_argument(resource: Resource[Any]) -> Callable[[Callable[..., Any]], Cal
     return click.argument("name", shell_complete=complete.names(resource))
 
 
-def list_command(resource: Resource[Any], view: Callable[..., Iterable[str]], help_: str) -> click.Command:
+def list_command(resource: Resource[Any], view: Callable[[list[Any]], Report], help_: str) -> click.Command:
     """`encamp KIND list`. `view` gets the objects."""
 
     @command("list", help=help_, example=f"encamp {resource.command} list")

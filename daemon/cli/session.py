@@ -14,6 +14,7 @@ from daemon.api.base import Write
 from daemon.api.operation import Operation
 from daemon.cli.console import Console
 from daemon.cli.settings import Settings
+from daemon.cli.text import Block
 from daemon.model.base import NS_PER_S, to_json
 from daemon.model.errors import UNKNOWN_METHOD, InvalidInput, NotFound, PermissionDenied, Unavailable
 from daemon.rpc.address import Address
@@ -175,12 +176,12 @@ class Session:
             if not token or token == before:
                 return
 
-    def show(self, value: Any, view: Callable[..., Iterable[str]], *, as_json: bool) -> None:
-        """Print a value as JSON, or as the lines that `view(value, color=...)` makes of it."""
+    def show(self, value: A, view: Callable[[A], Iterable[Block]] | str, *, as_json: bool) -> None:
+        """Print a value as JSON, or else the report that a view makes of it. A sentence may stand for the view."""
         if as_json:
             self.console.json(to_json(value, indent=2))
         else:
-            self.console.lines(view(value, color=self.console.color))
+            self.console.lines([view] if isinstance(view, str) else view(value))
 
     def _aged(self, answer: A) -> A:
         """Print how old a stale answer may be."""

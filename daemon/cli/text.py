@@ -1,7 +1,8 @@
-"""Tables, key/value blocks, times and sizes as text. Pure.
+"""Reports, which are what commands show, and times and sizes as text. Pure.
 
-Theory: a cell is a plain string or a `Styled` one. Widths are computed from the plain text, and colours are added last.
-So a coloured table is aligned like a plain one.
+Theory: a view returns a `Report`: a list of lines, pairs, tables and sections, in which a colour is a `Styled` span.
+`render` turns it into the lines of the console, and `tui/layout.py` lays it out for a screen. Widths are computed from
+the plain text, and colours are added last, so a coloured table is aligned like a plain one.
 """
 
 from __future__ import annotations
@@ -47,7 +48,7 @@ STATUS_STYLE = {
 
 
 class Styled(NamedTuple):
-    """A cell with a colour; `style` is a key of `_CODES` or ""."""
+    """Text with a colour; `style` is a key of `_CODES` or ""."""
 
     text: str
     style: str
@@ -56,34 +57,107 @@ class Styled(NamedTuple):
 Cell = str | Styled
 
 
+class Spans:
+    """A line of several spans. A screen wraps long lines, unless `wraps` is False."""
+
+    def __init__(self, *spans: Cell, wraps: bool = True) -> None:
+        self.spans = [_styled(span) for span in spans]
+        self.wraps = wraps
+
+
+class Pairs:
+    """Keys with their values. On the console, the keys take at least `width` columns."""
+
+    def __init__(self, items: Sequence[tuple[str, Styled]], width: int = 0) -> None:
+        self.items = items
+        self.width = max([width, *(len(key) for key, _ in items)])
+
+
+class Table:
+    """Rows below a header."""
+
+    def __init__(self, header: Sequence[str], rows: Sequence[Sequence[Styled]]) -> None:
+        self.header = [Styled(name, "") for name in header]
+        self.rows = rows
+        self.widths = [
+            max([len(name), *(len(row[at].text) for row in rows)]) for at, name in enumerate(header)
+        ]
+
+
+class Section:
+    """A blank line, a heading, and a body."""
+
+    def __init__(self, heading: Cell, body: Iterable[Block]) -> None:
+        self.heading = _styled(heading)
+        self.body = list(body)
+
+
+Block = Cell | Spans | Pairs | Table | Section
+Report = list[Block]
+
+
 def status(word: str) -> Cell:
     """A status word with its colour."""
     style = STATUS_STYLE.get(word, "")
     return Styled(word, style) if style else word
 
 
-def paint(text: str, style: str, on: bool) -> str:
-    """`text` in a colour, if colours are on."""
-    code = _CODES.get(style, "") if on else ""
-    return f"\x1b[{code}m{text}\x1b[0m" if code else text
+def table(header: Sequence[str], rows: Iterable[Sequence[Cell]]) -> Report:
+    """A table. Empty cells are `<none>`."""
+    return [Table(header, [[_cell(cell) for cell in row] for row in rows])]
 
 
-def table(header: Sequence[str], rows: Iterable[Sequence[Cell]], *, color: bool = False) -> list[str]:
-    """A table with aligned columns, two spaces apart, and a bold header. Empty cells are `<none>`."""
-    body = [[_cell(cell) for cell in row] for row in rows]
-    widths = [max([len(name), *(len(row[at][0]) for row in body)]) for at, name in enumerate(header)]
-    lines = [paint(_join([(name, "") for name in header], widths, False), "bold", color)]
-    lines += [_join(row, widths, color) for row in body]
+def pairs(items: Iterable[tuple[str, Cell]]) -> Report:
+    """Keys with their values; nothing if there are none. Empty values are `<none>`."""
+    listed = [(key, _cell(value)) for key, value in items]
+    return [Pairs(listed)] if listed else []
+
+
+def section(heading: str, body: Iterable[Block]) -> Report:
+    """A section with a bold heading; nothing if its body is empty."""
+    found = Section(title(heading), body)
+    return [found] if found.body else []
+
+
+def title(text: str) -> Styled:
+    """A heading."""
+    return Styled(text, "bold")
+
+
+def _styled(cell: Cell) -> Styled:
+    return cell if isinstance(cell, Styled) else Styled(cell, "")
+
+
+def _cell(cell: Cell) -> Styled:
+    text, style = cell if isinstance(cell, Styled) else (cell, "")
+    return Styled(clean(text) or NONE, style)
+
+
+def render(report: Iterable[Block], *, color: bool = False) -> list[str]:
+    """The lines for the console: `Key = value` with aligned equals signs, and columns two spaces apart."""
+    lines: list[str] = []
+    for block in report:
+        match block:
+            case str():
+                lines.append(block)
+            case Styled():
+                lines.append(paint(*block, color))
+            case Spans():
+                lines.append("".join(paint(*span, color) for span in block.spans))
+            case Pairs():
+                lines += [
+                    f"{key:<{block.width}} ={' ' if value.text else ''}{paint(*value, color)}"
+                    for key, value in block.items
+                ]
+            case Table():
+                lines.append(paint(_join(block.header, block.widths, False), "bold", color))
+                lines += [_join(row, block.widths, color) for row in block.rows]
+            case Section():
+                lines += render(["", block.heading, *block.body], color=color)
     return lines
 
 
-def _cell(cell: Cell) -> tuple[str, str]:
-    """Its text and its style."""
-    text, style = cell if isinstance(cell, Styled) else (cell, "")
-    return clean(text) or NONE, style
-
-
-def _join(row: Sequence[tuple[str, str]], widths: Sequence[int], color: bool) -> str:
+def _join(row: Sequence[Styled], widths: Sequence[int], color: bool) -> str:
     cells = [
         paint(text, style, color) + " " * (width - len(text))
         for (text, style), width in zip(row, widths, strict=True)
@@ -91,16 +165,10 @@ def _join(row: Sequence[tuple[str, str]], widths: Sequence[int], color: bool) ->
     return "  ".join(cells).rstrip()
 
 
-def pairs(items: Iterable[tuple[str, Cell]], *, color: bool = False) -> list[str]:
-    """A block of `Key = value` lines with aligned equals signs."""
-    listed = [(key, _cell(value)) for key, value in items]
-    width = max((len(key) for key, _ in listed), default=0)
-    return [f"{key:<{width}} = {paint(text, style, color)}" for key, (text, style) in listed]
-
-
-def title(text: str, *, color: bool = False) -> str:
-    """The heading of a section."""
-    return paint(text, "bold", color)
+def paint(text: str, style: str, on: bool) -> str:
+    """`text` in a colour, if colours are on."""
+    code = _CODES.get(style, "") if on else ""
+    return f"\x1b[{code}m{text}\x1b[0m" if code else text
 
 
 def clean(text: str) -> str:

@@ -1,7 +1,7 @@
 """Formats a JobDiff as text for `job plan`. Pure.
 
 Theory: `+` means added, `-` deleted, `+/-` edited. These marks have their own column. Nanoseconds are shown as
-durations. Colours are rich's markup in square brackets, and only used on request.
+durations.
 """
 
 from __future__ import annotations
@@ -15,7 +15,6 @@ from daemon.jobspec.schema.tables import JOB
 from daemon.model.base import wire_name
 
 _MARKS = {"Added": "+", "Deleted": "-", "Edited": "+/-", "None": ""}
-_COLOURS = {"Added": "green", "Deleted": "red", "Edited": "yellow", "None": ""}
 #: size of the cache of formatted blocks.
 _REMEMBERED = 1024
 #: (object, field) of the values in nanoseconds. A job, a group or a task is the object "".
@@ -31,27 +30,27 @@ _DURATIONS = {
 _INTERNAL = ("NomadOnly", "FromImage")
 
 
-def render_diff(diff: JobDiff, *, verbose: bool = False, color: bool = False, brief: bool = False) -> str:
-    """The diff as text. `verbose` includes unchanged groups, tasks and fields. `brief` only names a job, group or task
-    that is added or deleted as a whole, because most of its fields are defaults."""
-    return "\n".join(_Printer(verbose, color, brief).job(diff)) + "\n"
+#: the indentation, the mark or "", and the rest of a line.
+MarkedLine = tuple[str, str, str]
+
+
+def marked_lines(diff: JobDiff, *, verbose: bool = False, brief: bool = False) -> Iterator[MarkedLine]:
+    """The lines of a diff. `verbose` includes unchanged groups, tasks and fields. `brief` only names a job, group or
+    task that is added or deleted as a whole, because most of its fields are defaults."""
+    return _Printer(verbose, brief).job(diff)
+
+
+def render_diff(diff: JobDiff, *, verbose: bool = False, brief: bool = False) -> str:
+    """The same as one text."""
+    return "".join(f"{''.join(line)}\n" for line in marked_lines(diff, verbose=verbose, brief=brief))
 
 
 class _Printer:
-    def __init__(self, verbose: bool, color: bool, brief: bool) -> None:
+    def __init__(self, verbose: bool, brief: bool) -> None:
         self.named_only = ("Added", "Deleted") if brief else ()
         self.verbose = verbose
-        self.color = color
         # cached: the groups of a job are similar, and thousands of tasks and blocks may differ only in their names
         self.content = lru_cache(_REMEMBERED)(self._content)
-
-    def mark(self, kind: str, width: int = 0) -> str:
-        """The mark, padded to a width, with its colour."""
-        text = _MARKS[kind]
-        padding = " " * max(0, width - len(text))
-        if not self.color or not text:
-            return text + padding
-        return f"[{_COLOURS[kind]}]{text}[/]{padding}"
 
     def shown(self, kind: str) -> bool:
         """Whether a part with this type of change is printed."""
@@ -64,41 +63,43 @@ class _Printer:
         return self.shown(field.type) or field.name in ("Name", "Label")
 
     def escape(self, text: str) -> str:
-        """A name or a value of the job, so that it is read neither as markup nor as a command for the terminal."""
-        if not text.isprintable():
-            text = "".join(char if char.isprintable() else "\ufffd" for char in text)
-        return text.replace("[", "\\[") if self.color else text
-
-    def line(self, indent: int, kind: str, text: str, width: int = 3) -> str:
-        """One line: indentation, marker, text."""
-        mark = self.mark(kind, width)
+        """A name or a value of the job, so that it is not read as a command for the terminal."""
         return (
-            f"{' ' * indent}{mark} {text}".rstrip() if mark.strip() else f"{' ' * (indent + width + 1)}{text}"
+            text if text.isprintable() else "".join(char if char.isprintable() else "\ufffd" for char in text)
         )
 
-    def job(self, diff: JobDiff) -> Iterator[str]:
+    def line(self, indent: int, kind: str, text: str) -> MarkedLine:
+        """A line whose mark has a column of its own."""
+        mark = _MARKS[kind]
+        rest = f"{' ' * (3 - len(mark))} {text}"
+        return " " * indent, mark, rest.rstrip() if mark else rest
+
+    def head(self, kind: str, text: str) -> MarkedLine:
+        """The first line of a job or a group."""
+        mark = _MARKS[kind]
+        return "", mark, f" {text}" if mark else text
+
+    def job(self, diff: JobDiff) -> Iterator[MarkedLine]:
         """The whole job."""
-        head = f"Job: {self.quote(diff.id)}"
-        yield f"{self.mark(diff.type)} {head}" if diff.type != "None" else head
+        yield self.head(diff.type, f"Job: {self.quote(diff.id)}")
         if diff.type not in self.named_only:
             yield from self.content(0, diff.fields, diff.objects)
         for group in diff.task_groups:
             if self.shown(group.type) or group.updates:
                 yield from self.group(group)
 
-    def group(self, diff: TaskGroupDiff) -> Iterator[str]:
+    def group(self, diff: TaskGroupDiff) -> Iterator[MarkedLine]:
         """A group, with what would happen to its allocations."""
         updates = ", ".join(f"{count} {label}" for label, count in diff.updates.items())
         text = f"Task Group: {self.quote(diff.name)}" + (f" ({updates})" if updates else "")
-        mark = self.mark(diff.type)
-        yield f"{mark} {text}" if mark else text
+        yield self.head(diff.type, text)
         if diff.type not in self.named_only:
             yield from self.content(2, diff.fields, diff.objects)
         for task in diff.tasks:
             if self.shown(task.type):
                 yield from self.task(task)
 
-    def task(self, diff: TaskDiff) -> Iterator[str]:
+    def task(self, diff: TaskDiff) -> Iterator[MarkedLine]:
         """A task, with the consequence of its change."""
         notes = f" ({', '.join(diff.annotations)})" if diff.annotations else ""
         yield self.line(2, diff.type, f"Task: {self.quote(diff.name)}{notes}")
@@ -107,9 +108,9 @@ class _Printer:
 
     def _content(
         self, indent: int, fields: tuple[FieldDiff, ...], objects: tuple[ObjectDiff, ...], owner: str = ""
-    ) -> list[str]:
+    ) -> list[MarkedLine]:
         """The fields, aligned in a column, then the objects. `owner`: the name of the object that has them."""
-        lines: list[str] = []
+        lines: list[MarkedLine] = []
         shown = [field for field in fields if self.is_listed(field)]
         width = max((len(field.name) for field in shown), default=0)
         for field in shown:

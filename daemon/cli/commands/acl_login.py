@@ -15,7 +15,7 @@ from daemon.cli import resources
 from daemon.cli.durations import DURATION
 from daemon.cli.framework import command, json_option, option
 from daemon.cli.session import Session
-from daemon.cli.text import clean, iso, pairs, table
+from daemon.cli.text import Report, clean, iso, pairs, table
 from daemon.cli.with_session import with_session
 from daemon.jobspec.auth_config import plain_method, read_config
 from daemon.model.base import NS_PER_S, to_json
@@ -154,9 +154,9 @@ def method_info(session: Session, name: str, as_json: bool) -> None:
     _show_method(session, session.call(api.AUTH_METHOD_GET, name=name).auth_method, as_json)
 
 
-def _method_table(methods: list[AuthMethodStub], *, color: bool) -> list[str]:
+def _method_table(methods: list[AuthMethodStub]) -> Report:
     rows = [(each.name, each.type, _text(each.default)) for each in methods]
-    return table(["Name", "Type", "Default"], rows, color=color) if rows else ["No auth methods"]
+    return table(["Name", "Type", "Default"], rows) if rows else ["No auth methods"]
 
 
 method_list = resources.list_command(
@@ -252,7 +252,7 @@ def rule_info(session: Session, id_: str, as_json: bool) -> None:
     _show_rule(session, session.call(api.BINDING_RULE_GET, id=id_).binding_rule, as_json)
 
 
-def _rule_table(rules: list[BindingRule], *, color: bool) -> list[str]:
+def _rule_table(rules: list[BindingRule]) -> Report:
     rows = [
         (
             each.id,
@@ -264,7 +264,7 @@ def _rule_table(rules: list[BindingRule], *, color: bool) -> list[str]:
         for each in rules
     ]
     header = ["ID", "Description", "Auth Method", "Grants", "Selector"]
-    return table(header, rows, color=color) if rows else ["No binding rules"]
+    return table(header, rows) if rows else ["No binding rules"]
 
 
 rule_list = resources.list_command(api.BINDING_RULES, _rule_table, "List the binding rules.")

@@ -15,7 +15,7 @@ import click
 
 from daemon.cli.console import Console
 from daemon.cli.framework import command, option, settings_of
-from daemon.cli.text import Cell, pairs
+from daemon.cli.text import Cell, Report, pairs
 from daemon.model.errors import InvalidInput
 
 if TYPE_CHECKING:
@@ -168,7 +168,7 @@ def agent(ctx: click.Context, /, dev: bool, config: tuple[str, ...], **flags: An
     loaded = read()
     for warning in loaded.warnings:
         console.warn(warning)
-    console.progress(banner(loaded, config, color=console.color))
+    console.progress(banner(loaded, config))
     return start(loaded, read)
 
 
@@ -193,7 +193,7 @@ def _web_ui(config: AgentConfig) -> str:
     return url if config.ports.http else "on a free port; `encamp ui` finds it"
 
 
-def banner(config: AgentConfig, files: Sequence[str], *, color: bool = False) -> list[str]:
+def banner(config: AgentConfig, files: Sequence[str]) -> Report:
     """A summary of the configuration, printed before the start."""
     from encamp import __version__
 
@@ -209,4 +209,4 @@ def banner(config: AgentConfig, files: Sequence[str], *, color: bool = False) ->
         ("Log Level", config.log.level),
         ("Files", ", ".join(files)),
     ]
-    return ["==> encamp agent configuration:", "", *pairs(items, color=color), "", "==> The log follows:", ""]
+    return ["==> encamp agent configuration:", "", *pairs(items), "", "==> The log follows:", ""]

@@ -27,7 +27,7 @@ def checks(session: Session, alloc: str, as_json: bool) -> None:
     if as_json:
         session.console.json(to_json(results, indent=2))
     elif results:
-        session.console.lines(view.checks(list(results.values()), color=session.console.color))
+        session.console.lines(view.checks(list(results.values())))
     else:
         session.console.line(
             "No checks are running: the services define none, or their tasks are not running."

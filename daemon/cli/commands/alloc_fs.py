@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any
 
 import click
@@ -13,9 +14,8 @@ from daemon.cli.framework import command, json_option, option
 from daemon.cli.logpump import Source, pump, read_tail
 from daemon.cli.node_stream import NodeStream
 from daemon.cli.session import Session
-from daemon.cli.text import iso, size, table
+from daemon.cli.text import Report, iso, size, table
 from daemon.cli.with_session import with_session
-from daemon.model.base import to_json
 from daemon.model.errors import InvalidInput
 
 
@@ -67,17 +67,14 @@ def fs(
     found = session.call(FS_STAT, **at).files
     if stat or not found or found[0].is_dir:
         listed = found if stat else session.call(FS_LIST, **at).files
-        if as_json:
-            session.console.json(to_json(listed, indent=2))
-        else:
-            session.console.lines(file_table(listed, human=human, color=session.console.color))
+        session.show(listed, partial(file_table, human=human), as_json=as_json)
         return
     if tail and lines is None and count_bytes is None:
         lines = TAIL_LINES
     _content(session, at, follow, lines, count_bytes)
 
 
-def file_table(files: tuple[FileInfo, ...], *, human: bool = False, color: bool = False) -> list[str]:
+def file_table(files: tuple[FileInfo, ...], *, human: bool = False) -> Report:
     """The table of a directory's files: directories first, then by name."""
     rows = [
         [
@@ -88,7 +85,7 @@ def file_table(files: tuple[FileInfo, ...], *, human: bool = False, color: bool 
         ]
         for each in sorted(files, key=lambda each: (not each.is_dir, each.name))
     ]
-    return table(("Mode", "Size", "Modified Time", "Name"), rows, color=color) if rows else ["(empty)"]
+    return table(("Mode", "Size", "Modified Time", "Name"), rows) if rows else ["(empty)"]
 
 
 def _content(

@@ -10,7 +10,7 @@ from daemon.api.allocs import ALLOC_CHECKS, ALLOC_GET, ALLOC_STATS, TaskUsage
 from daemon.cli import complete, resolve
 from daemon.cli.framework import command, json_option, option, short_option, verbose_option
 from daemon.cli.session import Session
-from daemon.cli.text import title
+from daemon.cli.text import Report, Section, Spans, title
 from daemon.cli.views import allocs as view
 from daemon.cli.views.metrics import metric_lines, score_lines
 from daemon.cli.views.services import checks
@@ -40,20 +40,20 @@ def status(session: Session, alloc: str, stats: bool, is_short: bool, verbose: b
     if as_json:
         console.json(to_json(whole, indent=2))
         return
-    color = console.color
-    console.lines(view.alloc_pairs(whole, time.time_ns(), verbose=verbose, color=color))
+    console.lines(view.alloc_pairs(whole, time.time_ns(), verbose=verbose))
     if is_short:
         return
-    console.section("Allocation Addresses", view.addresses(whole, answer.job, color=color))
+    console.section("Allocation Addresses", view.addresses(whole, answer.job))
     console.section("Checks", _checks(session, whole, answer.job))
     usage = _usage(session, whole.id, found.namespace) if stats else None
-    console.lines(view.tasks(whole, answer.job, usage, color=color))
+    console.lines(view.tasks(whole, answer.job, usage))
     if verbose and whole.metrics is not None:
-        lines = [*metric_lines(whole.metrics), *score_lines(whole.metrics)]
-        console.lines(["", title("Placement Metrics", color=color), *(f"  * {line}" for line in lines)])
+        reasons = [f"  * {line}" for line in metric_lines(whole.metrics)]
+        scores = [Spans(f"  * {line}", wraps=False) for line in score_lines(whole.metrics)]
+        console.lines([Section(title("Placement Metrics"), [*reasons, *scores])])
 
 
-def _checks(session: Session, alloc: Allocation, job: Job | None) -> list[str]:
+def _checks(session: Session, alloc: Allocation, job: Job | None) -> Report:
     """The checks of its services, if it has any and its node can be asked."""
     group = job.group(alloc.task_group) if job is not None else None
     if group is None or alloc.client_status != ClientStatus.RUNNING or not group.has_checks:
@@ -62,7 +62,7 @@ def _checks(session: Session, alloc: Allocation, job: Job | None) -> list[str]:
         found = session.call(ALLOC_CHECKS, id=alloc.id, namespace=alloc.namespace).checks
     except EncampError as error:
         return [f"not known: {error}"]
-    return checks(list(found.values()), color=session.console.color) if found else []
+    return checks(list(found.values())) if found else []
 
 
 def _usage(session: Session, alloc_id: str, namespace: str) -> dict[str, TaskUsage]:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 import click
 
 from daemon.api import connect as api
@@ -10,7 +12,6 @@ from daemon.cli.framework import command, json_option, option
 from daemon.cli.session import Session
 from daemon.cli.views import connect as view
 from daemon.cli.with_session import with_session
-from daemon.model.base import to_json
 from daemon.model.connect import Traffic
 from daemon.model.errors import DeadlineExceeded, NotFound, Unavailable
 from daemon.model.intention import parts
@@ -42,10 +43,7 @@ def status(session: Session, service: str, as_json: bool) -> None:
         for row in view.links(answer.upstreams, traffic)
         if service in ("", row.source, row.destination, parts(row.source)[1], parts(row.destination)[1])
     ]
-    if as_json:
-        session.console.json(to_json(rows, indent=2))
-    else:
-        session.console.lines(view.status(rows, session.settings.namespace, color=session.console.color))
+    session.show(rows, partial(view.status, namespace=session.settings.namespace), as_json=as_json)
 
 
 @command("rotate", example="encamp connect rotate")

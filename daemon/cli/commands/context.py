@@ -84,7 +84,7 @@ def list_(ctx: click.Context, as_json: bool) -> None:
         console.json(to_json(listed, indent=2))
     elif rows:
         header = ["Name", "Current", "Address", "Region", "Namespace", "Key File", "Token"]
-        console.lines(table(header, rows, color=console.color))
+        console.lines(table(header, rows))
     else:
         console.line("No contexts. `encamp context set NAME -address ADDR` creates one.")
 

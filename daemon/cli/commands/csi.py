@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING
 
 import click
@@ -42,9 +43,7 @@ def plugin_status(session: Session, plugin: str, verbose: bool, as_json: bool) -
     """List the CSI plugins that run in the cluster, or show one with its tasks."""
     if plugin:
         found = session.call(api.CSI_PLUGIN_GET, id=plugin).plugin
-        session.show(
-            found, lambda value, color: view.plugin(value, verbose=verbose, color=color), as_json=as_json
-        )
+        session.show(found, partial(view.plugin, verbose=verbose), as_json=as_json)
     else:
         session.show(session.call(api.CSI_PLUGIN_LIST).plugins, view.plugins, as_json=as_json)
 
@@ -101,7 +100,7 @@ def show(session: Session, found: api.CSIVolumeResponse, *, verbose: bool, as_js
             to_json({**view.plain(found.status), "Allocations": found.allocations}, indent=2)
         )
     else:
-        session.console.lines(view.whole(found.status, verbose=verbose, color=session.console.color))
+        session.console.lines(view.whole(found.status, verbose=verbose))
 
 
 def delete(session: Session, id_: str, *, detach: bool) -> None:

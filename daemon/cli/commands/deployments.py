@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shlex
+from functools import partial
 from typing import Any
 
 import click
@@ -44,10 +45,7 @@ def list_(session: Session, job: str, status_: str, verbose: bool, as_json: bool
 def _list(session: Session, job: str, status_: str, verbose: bool, as_json: bool) -> None:
     pages = session.pages(DEPLOYMENT_LIST, job=job, status=status_)
     rows = filtered(row for page in pages for row in page.deployments)
-    if as_json:
-        session.console.json(to_json(rows, indent=2))
-        return
-    session.console.lines(view.deployment_list(rows, verbose=verbose, color=session.console.color))
+    session.show(rows, partial(view.deployment_list, verbose=verbose), as_json=as_json)
 
 
 @command(
@@ -84,7 +82,7 @@ def status(session: Session, deployment: str | None, monitor: bool, verbose: boo
         allocs = session.call(DEPLOYMENT_ALLOCS, id=row.id).allocations
         console.json(to_json({"Deployment": row, "Allocations": allocs}, indent=2))
         return 0
-    console.lines(view.whole(row, verbose=verbose, color=console.color))
+    console.lines(view.whole(row, verbose=verbose))
     if row.status != DeploymentStatus.SUCCESSFUL:
         allocs = session.call(DEPLOYMENT_ALLOCS, id=row.id, namespace=row.namespace).allocations
         console.section("Trouble", why_bad(allocs, row.job_version, row.status_description))

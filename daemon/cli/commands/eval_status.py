@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from functools import partial
 
 import click
 
@@ -31,11 +32,7 @@ def list_(session: Session, job: str, status_: str, verbose: bool, as_json: bool
     found = filtered(
         each for page in session.pages(EVAL_LIST, job=job, status=status_) for each in page.evaluations
     )
-    console = session.console
-    if as_json:
-        console.json(to_json(found, indent=2))
-    else:
-        console.lines(view.eval_list(found, verbose=verbose, color=console.color))
+    session.show(found, partial(view.eval_list, verbose=verbose), as_json=as_json)
 
 
 @command("status", example="encamp eval status 5f3a")
@@ -59,14 +56,10 @@ def status(session: Session, evaluation: str, monitor: bool, verbose: bool, as_j
     if as_json:
         console.json(to_json(answer, indent=2))
         return 0
-    console.lines(view.eval_pairs(each, verbose=verbose, color=console.color))
+    console.lines(view.eval_pairs(each, verbose=verbose))
     console.section("Failed Placements", failures(each.failed_tg_allocs, answer.explanations))
-    console.section(
-        "Related Evaluations", view.related_table(answer.related, verbose=verbose, color=console.color)
-    )
+    console.section("Related Evaluations", view.related_table(answer.related, verbose=verbose))
     placed = session.call(ALLOC_LIST, eval=eval_id, namespace=each.namespace).allocations
-    rows = alloc_table(
-        placed, time.time_ns(), by_name=console.is_terminal, verbose=verbose, color=console.color
-    )
+    rows = alloc_table(placed, time.time_ns(), by_name=console.is_terminal, verbose=verbose)
     console.section("Placed Allocations", rows)
     return 0

@@ -89,4 +89,4 @@ def _show(session: Session, answer: GossipKeyringResponse, as_json: bool) -> Non
         [key, f"{count} of {answer.servers}", f"{answer.primary_keys.get(key, 0)} of {answer.servers}"]
         for key, count in answer.keys.items()
     ]
-    session.console.lines(table(["Key", "Accepted By", "Used By"], rows, color=session.console.color))
+    session.console.lines(table(["Key", "Accepted By", "Used By"], rows))

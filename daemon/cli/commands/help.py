@@ -23,7 +23,7 @@ def help_(ctx: click.Context, words: tuple[str, ...]) -> None:
     found = pages()
     if not words:
         rows = [(topic, heading(page.read_text("utf-8"))) for topic, page in found.items()]
-        console.lines(table(("Topic", "Page"), rows, color=console.color))
+        console.lines(table(("Topic", "Page"), rows))
         console.lines(["", "`encamp help TOPIC` shows a page, `encamp --help` lists the commands."])
         return
     if len(words) == 1 and words[0] in found:

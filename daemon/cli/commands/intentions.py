@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any
 
 import click
@@ -12,7 +13,6 @@ from daemon.cli.framework import command, json_option, option
 from daemon.cli.session import Session
 from daemon.cli.views import connect as view
 from daemon.cli.with_session import with_session
-from daemon.model.base import to_json
 from daemon.model.intention import Intention, parts
 
 _source = click.argument("source", shell_complete=complete.services)
@@ -77,10 +77,7 @@ def delete(session: Session, source: str, destination: str) -> None:
 def list_(session: Session, as_json: bool) -> None:
     """List the intentions whose destination is in the namespace."""
     rows = [row for page in session.pages(api.INTENTION_LIST) for row in page.intentions]
-    if as_json:
-        session.console.json(to_json(rows, indent=2))
-    else:
-        session.console.lines(view.intentions(rows, session.settings.namespace, color=session.console.color))
+    session.show(rows, partial(view.intentions, namespace=session.settings.namespace), as_json=as_json)
 
 
 @command("check", example="encamp intention check web db")

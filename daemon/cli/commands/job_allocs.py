@@ -32,7 +32,5 @@ def allocs(session: Session, job: str, all_: bool, verbose: bool, as_json: bool)
     if as_json:
         console.json(to_json(rows, indent=2))
         return
-    table = view.alloc_table(
-        rows, time.time_ns(), by_name=console.is_terminal, verbose=verbose, color=console.color
-    )
+    table = view.alloc_table(rows, time.time_ns(), by_name=console.is_terminal, verbose=verbose)
     console.lines(table or ["No allocations placed"])

@@ -11,9 +11,8 @@ from daemon.api.jobs import JOB_GET, JOB_SOURCE, JOB_VERSIONS
 from daemon.cli import complete, resolve
 from daemon.cli.framework import command, json_option, option
 from daemon.cli.session import Session
-from daemon.cli.text import clean, iso, pairs
+from daemon.cli.text import Pairs, Styled, clean, iso, pairs
 from daemon.cli.with_session import with_session
-from daemon.jobspec.difftypes import JobDiff
 from daemon.model.base import to_json
 from daemon.model.enums import DeploymentStatus
 from daemon.model.errors import NotFound
@@ -100,10 +99,7 @@ def history(
                 items.append(("Tag Description", each.version_tag.description))
         session.console.lines(pairs(items))
         if with_diff and at < len(answer.diffs):
-            session.console.lines(["Diff        =", *_diff(answer.diffs[at], session.console.color)])
+            from daemon.cli.views.plan import diff_lines
 
-
-def _diff(diff: JobDiff, color: bool) -> list[str]:
-    from daemon.cli.views.plan import diff_lines
-
-    return diff_lines(diff, color=color)
+            label = Pairs([("Diff", Styled("", ""))], width=len("Submit Date"))
+            session.console.lines([label, *diff_lines(answer.diffs[at])])

@@ -60,16 +60,12 @@ def plan(ctx: click.Context, /, file: str, diff: bool, json_output: bool, verbos
                 continue
             for warning in answer.warnings:
                 console.warn(warning)
-            shown = file if file == "-" else shlex.quote(file)
-            lines = view.plan(answer, shown, verbose=verbose, color=console.color, with_diff=diff)
             if job.multiregion is None:
-                console.lines(lines)
+                shown = file if file == "-" else shlex.quote(file)
+                console.lines(view.plan(answer, shown, verbose=verbose, with_diff=diff))
             else:
                 # a job has another index in each region
-                cut = next(
-                    (at for at, line in enumerate(lines) if line.startswith("Job Modify Index")), len(lines)
-                )
-                console.section(f'Region "{region}"', lines[:cut])
+                console.section(f'Region "{region}"', view.dry_run(answer, verbose=verbose, with_diff=diff))
     return CHANGES if changes else 0
 
 

@@ -88,6 +88,6 @@ def events(session: Session, job: str, verbose: bool, as_json: bool) -> None:
     ]
     header = ("Task Group", "Count", "PrevCount", "Error", "Message", "Eval ID", "Date")
     if rows:
-        session.console.lines(table(header, rows, color=session.console.color))
+        session.console.lines(table(header, rows))
     else:
         session.console.line("No events found")

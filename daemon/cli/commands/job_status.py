@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 import click
 
 from daemon.api.job_list import JOB_LIST
@@ -11,7 +13,6 @@ from daemon.cli.session import Session
 from daemon.cli.shaping import filtered
 from daemon.cli.views import jobs as view
 from daemon.cli.with_session import with_session
-from daemon.model.base import to_json
 from daemon.model.errors import NotFound
 
 
@@ -59,9 +60,5 @@ def status(
 
 def _list(session: Session, as_json: bool) -> None:
     stubs = filtered(stub for page in session.pages(JOB_LIST) for stub in page.jobs)
-    console = session.console
-    if as_json:
-        console.json(to_json(stubs, indent=2))
-        return
     everywhere = session.settings.namespace == "*"
-    console.lines(view.job_list(stubs, all_namespaces=everywhere, color=console.color))
+    session.show(stubs, partial(view.job_list, all_namespaces=everywhere), as_json=as_json)

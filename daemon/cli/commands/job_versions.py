@@ -64,9 +64,9 @@ def deployments(session: Session, job: str, latest: bool, all_: bool, verbose: b
     if as_json:
         console.json(to_json((rows[0] if rows else None) if latest else rows, indent=2))
     elif latest and rows:
-        console.lines(view.whole(rows[0], verbose=verbose, color=console.color))
+        console.lines(view.whole(rows[0], verbose=verbose))
     else:
-        console.lines(view.deployment_list(rows, verbose=verbose, color=console.color))
+        console.lines(view.deployment_list(rows, verbose=verbose))
 
 
 @command("revert", example="encamp job revert web 3\nencamp job revert -tag good web")

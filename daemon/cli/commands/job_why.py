@@ -8,9 +8,8 @@ from daemon.api.jobs import JOB_WHY
 from daemon.cli import complete, resolve
 from daemon.cli.framework import command, json_option
 from daemon.cli.session import Session
-from daemon.cli.views.why import why as lines
+from daemon.cli.views.why import why as view
 from daemon.cli.with_session import with_session
-from daemon.model.base import to_json
 
 
 @command("why", example="encamp job why web")
@@ -25,7 +24,4 @@ def why(session: Session, job: str, as_json: bool) -> None:
     """
     stub = resolve.job(session, job)
     answer = session.call(JOB_WHY, id=stub.id, namespace=stub.namespace)
-    if as_json:
-        session.console.json(to_json(answer, indent=2))
-    else:
-        session.console.lines(lines(answer, color=session.console.color))
+    session.show(answer, view, as_json=as_json)

@@ -67,7 +67,7 @@ def login(session: Session, name: str, login_token: str, callback: str, as_json:
         session.console.json(to_json(token, indent=2))
     else:
         session.console.lines([f"Logged in with {method.type} and {method.name}", ""])
-        session.console.lines(token_lines(token, color=session.console.color))
+        session.console.lines(token_lines(token))
 
 
 def _method(session: Session, name: str) -> AuthMethodStub:

@@ -9,7 +9,7 @@ from daemon.api.node_meta import NODE_META_APPLY, NODE_META_READ, NodeMetaRespon
 from daemon.cli import complete, resolve
 from daemon.cli.framework import command, json_option, option
 from daemon.cli.session import Session
-from daemon.cli.text import clean, pairs, short, title
+from daemon.cli.text import Report, clean, pairs, short, title
 from daemon.cli.with_session import with_session
 from daemon.model.base import to_json
 from daemon.model.errors import InvalidInput
@@ -76,16 +76,16 @@ def apply(session: Session, items: tuple[str, ...], node: str, unset: tuple[str,
 @with_session
 def read(session: Session, node: str, as_json: bool) -> None:
     """Show the metadata of a node: all of it, what was changed while it ran, and what its configuration says."""
-    found, color = session.call(NODE_META_READ, id=_node_id(session, node)), session.console.color
+    found = session.call(NODE_META_READ, id=_node_id(session, node))
     if as_json:
         session.console.json(_json(found))
         return
-    lines: list[str] = []
+    lines: Report = []
     for heading, meta in (
         ("All Meta", found.meta),
         ("Dynamic Meta", found.dynamic),
         ("Static Meta", found.static),
     ):
         rows = [(clean(key), "<unset>" if value is None else value) for key, value in sorted(meta.items())]
-        lines += ["", title(heading, color=color), *(pairs(rows, color=color) if rows else ["None"])]
+        lines += ["", title(heading), *(pairs(rows) or ["None"])]
     session.console.lines(lines[1:])

@@ -12,7 +12,6 @@ from daemon.cli.framework import command, json_option, option, verbose_option
 from daemon.cli.session import Session
 from daemon.cli.views import scopes as view
 from daemon.cli.with_session import with_session
-from daemon.model.base import to_json
 from daemon.model.scopes import NodePool
 
 _HCL = """\
@@ -93,11 +92,8 @@ def jobs(session: Session, name: str, as_json: bool) -> None:
     rows = [
         row for page in session.pages(api.NODE_POOL_JOBS, name=_find(session, name).name) for row in page.jobs
     ]
-    if as_json:
-        session.console.json(to_json(rows, indent=2))
-    else:
-        everywhere = session.settings.namespace == "*"
-        session.console.lines(job_list(rows, all_namespaces=everywhere, color=session.console.color))
+    everywhere = session.settings.namespace == "*"
+    session.show(rows, partial(job_list, all_namespaces=everywhere), as_json=as_json)
 
 
 @command("nodes", example="encamp node pool nodes gpu")
@@ -114,10 +110,7 @@ def nodes(session: Session, name: str, verbose: bool, as_json: bool) -> None:
         for page in session.pages(api.NODE_POOL_NODES, name=_find(session, name).name)
         for row in page.nodes
     ]
-    if as_json:
-        session.console.json(to_json(rows, indent=2))
-    else:
-        session.console.lines(node_list(rows, verbose=verbose, color=session.console.color))
+    session.show(rows, partial(node_list, verbose=verbose), as_json=as_json)
 
 
 delete = resources.delete_command(

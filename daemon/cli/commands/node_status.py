@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 import click
 
 from daemon.api.node_list import NODE_LIST
@@ -11,7 +13,6 @@ from daemon.cli.session import Session
 from daemon.cli.shaping import filtered
 from daemon.cli.views import nodes as view
 from daemon.cli.with_session import with_session
-from daemon.model.base import to_json
 from daemon.model.errors import InvalidInput
 
 
@@ -45,7 +46,4 @@ def status(
         one_node.print_node(session, resolve.node(session, node).id, stats, verbose, as_json)
         return
     stubs = filtered(stub for page in session.pages(NODE_LIST) for stub in page.nodes)
-    if as_json:
-        session.console.json(to_json(stubs, indent=2))
-    else:
-        session.console.lines(view.node_list(stubs, verbose=verbose, color=session.console.color))
+    session.show(stubs, partial(view.node_list, verbose=verbose), as_json=as_json)

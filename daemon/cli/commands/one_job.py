@@ -61,15 +61,14 @@ def show(
         }
         console.json(to_json(whole, indent=2))
         return
-    color, verbose_color = console.color, {"verbose": verbose, "color": console.color}
-    console.lines(view.job_pairs(answer, color=color))
+    console.lines(view.job_pairs(answer))
     if is_short:
         return
-    console.lines(launch_view.launches(answer, time.time_ns(), color=color))
-    console.section("Launches", launch_view.runs(answer, all_=verbose, color=color))
-    console.section("Summary", view.summary(answer.summary, color=color))
+    console.lines(launch_view.launches(answer, time.time_ns()))
+    console.section("Launches", launch_view.runs(answer, all_=verbose))
+    console.section("Summary", view.summary(answer.summary))
     if with_evals or verbose:
-        console.section("Evaluations", view.eval_table(evals, **verbose_color))
+        console.section("Evaluations", view.eval_table(evals, verbose=verbose))
     blocked = view.placement_failure(evals)
     if blocked is not None and not answer.job.stop:
         explained = session.call(EVAL_GET, id=blocked.id, **at)
@@ -78,11 +77,11 @@ def show(
     if answer.job.multiregion is not None:
         show_regions(session, stub.namespace, stub.id, answer.job.multiregion.names, verbose)
     if latest is not None:
-        console.section("Latest Deployment", deployment_view.whole(latest, **verbose_color))
+        console.section("Latest Deployment", deployment_view.whole(latest, verbose=verbose))
     shown = allocs
     if not all_allocs:
         shown = [each for each in allocs if each.job_version == answer.job.version or not each.terminal]
-    rows = view.alloc_table(shown, time.time_ns(), by_name=console.is_terminal, **verbose_color)
+    rows = view.alloc_table(shown, time.time_ns(), by_name=console.is_terminal, verbose=verbose)
     if hidden := len(allocs) - len(shown):
         rows = [*rows, f"{many(hidden, 'ended allocation')} of older versions: -all-allocs"]
     console.section("Allocations", rows or ["No allocations placed"])
@@ -93,9 +92,7 @@ def show_regions(session: Session, namespace: str, job_id: str, regions: list[st
     from daemon.cli.following import rollout
 
     found = rollout.parts(session, namespace, job_id, regions)
-    session.console.section(
-        "Multiregion Deployment", rollout.lines(found, verbose=verbose, color=session.console.color)
-    )
+    session.console.section("Multiregion Deployment", rollout.lines(found, verbose=verbose))
 
 
 def show_unregistered(session: Session, job_id: str, verbose: bool) -> bool:

@@ -30,22 +30,22 @@ def print_node(session: Session, node_id: str, stats: bool, verbose: bool, as_js
     if stats:
         _stats(session, answer, allocs, verbose)
     shown = allocs if verbose else [each for each in allocs if not each.terminal]
-    rows = alloc_table(shown, time.time_ns(), verbose=verbose, color=console.color, by_node=True)
+    rows = alloc_table(shown, time.time_ns(), verbose=verbose, by_node=True)
     console.section("Allocations", rows or ["No allocations placed"])
 
 
 def _details(session: Session, answer: NodeResponse, verbose: bool) -> None:
-    console, color = session.console, session.console.color
-    console.lines(view.node_pairs(answer.node, volumes=answer.volumes, time_ns=time.time_ns(), color=color))
-    console.section("Drivers", view.drivers(answer.node, color=color))
-    console.section("Devices", devices.devices(answer.node, color=color))
+    console = session.console
+    console.lines(view.node_pairs(answer.node, volumes=answer.volumes, time_ns=time.time_ns()))
+    console.section("Drivers", view.drivers(answer.node))
+    console.section("Devices", devices.devices(answer.node))
     console.section("Plugin Problems", view.plugin_problems(answer.node))
-    console.section("Node Events", view.node_events(answer.node, color=color))
-    console.section("Allocated Resources", view.allocated(answer, color=color))
+    console.section("Node Events", view.node_events(answer.node))
+    console.section("Allocated Resources", view.allocated(answer))
     if verbose:
-        console.section("Device Group Attributes", devices.attributes(answer.node, color=color))
-        console.section("Attributes", view.facts(answer.node.attributes, color=color))
-        console.section("Meta", view.facts(answer.node.meta, color=color))
+        console.section("Device Group Attributes", devices.attributes(answer.node))
+        console.section("Attributes", view.facts(answer.node.attributes))
+        console.section("Meta", view.facts(answer.node.meta))
 
 
 def _stats(session: Session, answer: NodeResponse, allocs: list[Allocation], verbose: bool) -> None:
@@ -55,8 +55,8 @@ def _stats(session: Session, answer: NodeResponse, allocs: list[Allocation], ver
     except EncampError as error:
         console.warn(f"cannot read the resource usage of node {answer.node.id[:8]}: {error}")
         return
-    console.section("Host Resource Utilization", view.host_usage(usage, color=console.color))
-    measured = devices.usage(usage.devices, verbose=verbose, color=console.color)
+    console.section("Host Resource Utilization", view.host_usage(usage))
+    measured = devices.usage(usage.devices, verbose=verbose)
     console.section("Device Resource Utilization", measured)
     rows: list[list[str]] = []
     for alloc in allocs:
@@ -72,6 +72,4 @@ def _stats(session: Session, answer: NodeResponse, allocs: list[Allocation], ver
             for name, used in sorted(tasks.items())
         ]
     header = ("Alloc ID", "Task", "CPU", "Memory", "Processes")
-    console.section(
-        "Allocation Resource Utilization", table(header, rows, color=console.color) if rows else []
-    )
+    console.section("Allocation Resource Utilization", table(header, rows) if rows else [])

@@ -12,7 +12,7 @@ import click
 from daemon.api.audit import AUDIT_LINES_MAX, AUDIT_READ
 from daemon.cli.framework import command, json_option, option
 from daemon.cli.session import Session
-from daemon.cli.text import clean, paint
+from daemon.cli.text import Spans, Styled, clean, render
 from daemon.cli.with_session import with_session
 from daemon.model.errors import DeadlineExceeded, Unavailable
 from daemon.model.scopes import NAMESPACE_LIMIT
@@ -65,7 +65,7 @@ def audit(session: Session, follow: bool, count: int, as_json: bool) -> int:
             text = (
                 line.decode(errors="replace")
                 if as_json
-                else entry_line(json.loads(line), color=console.color)
+                else render([entry_line(json.loads(line))], color=console.color)[0]
             )
             console.write_bytes(f"{text}\n".encode())
         if not follow or (is_first and len(now) == len(servers)):
@@ -75,14 +75,14 @@ def audit(session: Session, follow: bool, count: int, as_json: bool) -> int:
         sleep(POLL_S)
 
 
-def entry_line(entry: dict[str, Any], *, color: bool = False) -> str:
+def entry_line(entry: dict[str, Any]) -> Spans:
     """An entry for people: time, server, outcome, operation, object, caller. Pure."""
     payload = entry.get("payload", {})
     request, auth, response = (payload.get(key, {}) for key in ("request", "auth", "response"))
     head = clean(f"{entry['created_at'][:19]}Z  {request.get('node_meta', {}).get('name', '')}")
     if omitted := payload.get("omitted"):
         counts = ", ".join(f"{who}: {count}" for who, count in omitted.items())
-        return f"{head}  {paint('omitted', 'yellow', color)}  {clean(counts)}"
+        return Spans(f"{head}  ", Styled("omitted", "yellow"), f"  {clean(counts)}")
     outcome, style = {None: ("began", ""), 200: ("ok", "green"), 403: ("refused", "red")}.get(
         response.get("status_code"), ("failed", "yellow")
     )
@@ -98,4 +98,4 @@ def entry_line(entry: dict[str, Any], *, color: bool = False) -> str:
     address = request.get("request_meta", {}).get("remote_address")
     words = (request.get("rpc"), what, "by", auth.get("kind"), *named, address and f"from {address}")
     said = " ".join(filter(None, words)) + (f": {response['error']}" if "error" in response else "")
-    return f"{head}  {paint(f'{outcome:<7}', style, color)}  {clean(said)}"
+    return Spans(f"{head}  ", Styled(f"{outcome:<7}", style), f"  {clean(said)}")

@@ -26,10 +26,7 @@ UNHEALTHY = 2
 def get_config(session: Session, as_json: bool) -> None:
     """Show the settings of the autopilot, which manages the servers."""
     config = session.call(AUTOPILOT_GET_CONFIG).config
-    if as_json:
-        session.console.json(to_json(config, indent=2))
-    else:
-        session.console.lines(view.autopilot(config, color=session.console.color))
+    session.show(config, view.autopilot, as_json=as_json)
 
 
 @command("set-config", example="encamp operator autopilot set-config -min-quorum 5")
@@ -125,7 +122,7 @@ def set_config(
         session.console.json(to_json(answer.config, indent=2))
         return
     session.console.line("Configuration updated!")
-    session.console.lines(view.autopilot(answer.config, color=session.console.color))
+    session.console.lines(view.autopilot(answer.config))
 
 
 @command("health", example="encamp operator autopilot health")
@@ -143,11 +140,10 @@ def health(session: Session, verbose: bool, as_json: bool) -> int:
         }
         session.console.json(to_json(shown, indent=2))
     else:
-        color = session.console.color
         facts = [
             ("Healthy", "true" if answer.healthy else "false"),
             ("FailureTolerance", str(answer.failure_tolerance)),
         ]
-        session.console.lines(pairs(facts, color=color))
-        session.console.section("Servers", view.health(answer.servers, verbose=verbose, color=color))
+        session.console.lines(pairs(facts))
+        session.console.section("Servers", view.health(answer.servers, verbose=verbose))
     return 0 if answer.healthy else UNHEALTHY

@@ -5,6 +5,7 @@ from __future__ import annotations
 import secrets
 import time
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 
 import click
@@ -12,9 +13,8 @@ import click
 from daemon.api.keys import KEY_ADD, KEY_LIST, KEY_REVOKE
 from daemon.cli.framework import command, json_option, option, verbose_option
 from daemon.cli.session import Session
-from daemon.cli.text import Cell, age, clean, short, status, table
+from daemon.cli.text import Cell, Report, age, clean, short, status, table
 from daemon.cli.with_session import with_session
-from daemon.model.base import to_json
 from daemon.model.errors import Conflict
 from daemon.model.key import EnrolledKey
 from daemon.rpc.keys import KEY_BYTES, Kind, key_text, write_private
@@ -27,15 +27,10 @@ from daemon.rpc.keys import KEY_BYTES, Kind, key_text, write_private
 def list_(session: Session, verbose: bool, as_json: bool) -> None:
     """List the keys of nodes and operators, including revoked ones."""
     keys = session.call(KEY_LIST).keys
-    if as_json:
-        session.console.json(to_json(keys, indent=2))
-    else:
-        session.console.lines(key_list(keys, time.time_ns(), verbose=verbose, color=session.console.color))
+    session.show(keys, partial(key_list, now_ns=time.time_ns(), verbose=verbose), as_json=as_json)
 
 
-def key_list(
-    keys: Sequence[EnrolledKey], now_ns: int, *, verbose: bool = False, color: bool = False
-) -> list[str]:
+def key_list(keys: Sequence[EnrolledKey], now_ns: int, *, verbose: bool = False) -> Report:
     """The table of keys. Pure."""
     if not keys:
         return ["No keys: this agent accepts local connections only"]
@@ -50,7 +45,7 @@ def key_list(
         ]
         for key in keys
     ]
-    return table(["Key", "For", "Name", "Node ID", "Enrolled", "Status"], rows, color=color)
+    return table(["Key", "For", "Name", "Node ID", "Enrolled", "Status"], rows)
 
 
 def _purpose(key: EnrolledKey) -> str:
@@ -71,12 +66,11 @@ def revoke(session: Session, key: str, as_json: bool) -> None:
     a machine.
     """
     revoked = session.call(KEY_REVOKE, id=key).key
-    if as_json:
-        session.console.json(to_json(revoked, indent=2))
-    else:
-        session.console.line(
-            f"Revoked the key {short(revoked.id)} of {clean(revoked.name) or revoked.role.value}"
-        )
+    session.show(
+        revoked,
+        f"Revoked the key {short(revoked.id)} of {clean(revoked.name) or revoked.role.value}",
+        as_json=as_json,
+    )
 
 
 @command("create", example="encamp operator keys create alice alice.key")

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 import click
 
 from daemon.api.autopilot import RAFT_REMOVE_PEER, RAFT_TRANSFER, SERVER_MEMBERS
@@ -11,7 +13,6 @@ from daemon.cli.session import Session
 from daemon.cli.text import clean
 from daemon.cli.views import servers as view
 from daemon.cli.with_session import with_session
-from daemon.model.base import to_json
 from daemon.model.errors import InvalidInput
 from daemon.model.server import ServerHealth
 
@@ -29,10 +30,7 @@ _peer_option = option("-peer-id", "peer_id", metavar="ID", help="Id of the serve
 def list_peers(session: Session, verbose: bool, as_json: bool) -> None:
     """List the Raft peers, and which of them are voters."""
     servers = session.call(SERVER_MEMBERS).servers
-    if as_json:
-        session.console.json(to_json(servers, indent=2))
-    else:
-        session.console.lines(view.peers(servers, verbose=verbose, color=session.console.color))
+    session.show(servers, partial(view.peers, verbose=verbose), as_json=as_json)
 
 
 @command("remove-peer", example="encamp operator raft remove-peer server-3")
@@ -49,7 +47,7 @@ def remove_peer(session: Session, server: str | None, peer_id: str | None, as_js
     if not named:
         raise InvalidInput("specify the server to remove; `encamp operator raft list-peers` lists them")
     removed = session.call(RAFT_REMOVE_PEER, id=named, timeout_s=CHANGE_S).server
-    _say(session, removed, f"Removed server {_words(removed)}", as_json)
+    session.show(removed, f"Removed server {_words(removed)}", as_json=as_json)
 
 
 @command("transfer-leadership", example="encamp operator raft transfer-leadership server-2")
@@ -60,15 +58,8 @@ def remove_peer(session: Session, server: str | None, peer_id: str | None, as_js
 def transfer_leadership(session: Session, server: str | None, peer_id: str | None, as_json: bool) -> None:
     """Make another server the leader, for example before maintenance. Without SERVER, the best candidate is chosen."""
     leader = session.call(RAFT_TRANSFER, id=server or peer_id or "", timeout_s=CHANGE_S).server
-    _say(session, leader, f"Server {_words(leader)} is now the leader", as_json)
+    session.show(leader, f"Server {_words(leader)} is now the leader", as_json=as_json)
 
 
 def _words(server: ServerHealth) -> str:
     return f"{clean(server.name)} ({server.id})" if server.name else server.id
-
-
-def _say(session: Session, server: ServerHealth, text: str, as_json: bool) -> None:
-    if as_json:
-        session.console.json(to_json(server, indent=2))
-    else:
-        session.console.line(text)

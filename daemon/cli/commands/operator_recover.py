@@ -46,7 +46,7 @@ def recover(session: Session, yes: bool, as_json: bool) -> None:
 
 def _confirm(session: Session, found: RecoverResponse) -> None:
     console = session.console
-    console.lines(view.survivors(found.servers, color=console.color))
+    console.lines(view.survivors(found.servers))
     console.lines(
         [
             "",

@@ -12,7 +12,7 @@ from daemon.api.operator import SCHEDULER_GET_CONFIG, SCHEDULER_SET_CONFIG
 from daemon.cli.durations import DURATION
 from daemon.cli.framework import command, json_option, option
 from daemon.cli.session import Session
-from daemon.cli.text import pairs, span
+from daemon.cli.text import Report, pairs, span
 from daemon.cli.with_session import with_session
 from daemon.model.base import NS_PER_S, to_json
 from daemon.model.errors import InvalidInput
@@ -31,10 +31,7 @@ def _switch(name: str, help_: str) -> Callable[[Callable[..., Any]], Callable[..
 def get_config(session: Session, as_json: bool) -> None:
     """Show the settings of the scheduler."""
     config = session.call(SCHEDULER_GET_CONFIG).scheduler_config
-    if as_json:
-        session.console.json(to_json(config, indent=2))
-    else:
-        session.console.lines(_lines(config, color=session.console.color))
+    session.show(config, _lines, as_json=as_json)
 
 
 @command(
@@ -152,7 +149,7 @@ def set_config(
         session.console.json(to_json(answer.scheduler_config, indent=2))
         return
     session.console.line("Scheduler configuration updated!")
-    session.console.lines(_lines(answer.scheduler_config, color=session.console.color))
+    session.console.lines(_lines(answer.scheduler_config))
 
 
 def _quarantine(
@@ -168,7 +165,7 @@ def _quarantine(
     return {name: value for name, value in given.items() if value is not None}
 
 
-def _lines(config: SchedulerConfig, *, color: bool) -> list[str]:
+def _lines(config: SchedulerConfig) -> Report:
     preemption = config.preemption_config
     items = [("Scheduler Algorithm", config.scheduler_algorithm)]
     items += [
@@ -186,7 +183,7 @@ def _lines(config: SchedulerConfig, *, color: bool) -> list[str]:
         ("Mass Loss Share", f"{config.mass_loss_share_percent}%"),
         ("Modify Index", str(config.modify_index)),
     ]
-    return pairs(items, color=color)
+    return pairs(items)
 
 
 def _word(value: bool) -> str:

@@ -71,9 +71,9 @@ def inspect(ctx: click.Context, file: Path, as_json: bool) -> None:
         console.json(to_json(facts, indent=2))
         return
     shown = [(key, str(value)) for key, value in facts.items() if key not in ("Tables", "Size")]
-    console.lines(pairs([*shown, ("Size", size(facts["Size"]))], color=console.color))
+    console.lines(pairs([*shown, ("Size", size(facts["Size"]))]))
     rows = [[each["Name"], str(each["Rows"]), size(each["Size"])] for each in facts["Tables"]]
-    console.section("Tables", table(["Name", "Rows", "Size"], rows, color=console.color))
+    console.section("Tables", table(["Name", "Rows", "Size"], rows))
 
 
 def _pieces(file: Path) -> Iterator[bytes]:
@@ -129,7 +129,5 @@ def restore(session: Session, file: Path, yes: bool, as_json: bool) -> None:
     if answer is None:
         raise InvalidInput("the servers did not confirm the restore; check the state of the cluster")
     index = decode(answer, SnapshotRestored).index
-    if as_json:
-        session.console.json(to_json({"Index": index, "SavedIndex": header.index}, indent=2))
-    else:
-        session.console.line(f"Restored the snapshot {iso(header.day_ns)} at index {index}")
+    said = f"Restored the snapshot {iso(header.day_ns)} at index {index}"
+    session.show({"Index": index, "SavedIndex": header.index}, said, as_json=as_json)

@@ -14,7 +14,7 @@ from daemon.cli import resources, spec_file
 from daemon.cli.framework import command, json_option
 from daemon.cli.registry import Entry
 from daemon.cli.session import Session
-from daemon.cli.text import field_text, pairs, table
+from daemon.cli.text import Report, field_text, pairs, table
 from daemon.cli.with_session import with_session
 
 
@@ -43,9 +43,9 @@ def list_(entry: Entry) -> click.Command:
     resource = _resource(entry)
     fields = (resource.key, *resource.columns)
 
-    def view(rows: Sequence[Any], *, color: bool) -> list[str]:
+    def view(rows: Sequence[Any]) -> Report:
         cells = [[field_text(row, field) for field in fields] for row in rows]
-        return table([*map(label_of, fields)], cells, color=color) if rows else [f"No {resource.plural}"]
+        return table([*map(label_of, fields)], cells) if rows else [f"No {resource.plural}"]
 
     return resources.list_command(resource, view, entry.help)
 
@@ -54,10 +54,8 @@ def status(entry: Entry) -> click.Command:
     """`encamp KIND status NAME`."""
     resource = _resource(entry)
 
-    def view(row: Any, *, color: bool) -> list[str]:
-        return pairs(
-            [(label_of(field), field_text(row, field)) for field in row.__struct_fields__], color=color
-        )
+    def view(row: Any) -> Report:
+        return pairs([(label_of(field), field_text(row, field)) for field in row.__struct_fields__])
 
     @command("status", help=entry.help, example=f"encamp {entry.path} example")
     @resources.name_argument(resource)

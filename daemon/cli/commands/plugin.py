@@ -9,7 +9,7 @@ import click
 
 from daemon.cli.console import Console
 from daemon.cli.framework import command, json_option, settings_of
-from daemon.cli.text import Cell, paint, table
+from daemon.cli.text import Cell, Spans, Styled, table
 from daemon.model.base import to_json
 from daemon.model.errors import Conflict, InvalidInput, NotFound
 
@@ -59,7 +59,7 @@ def list_(ctx: click.Context, as_json: bool) -> None:
         ]
         for each in found
     ]
-    console.lines(table(["Name", "From", "Drivers", "Fingerprinters", "Devices"], rows, color=console.color))
+    console.lines(table(["Name", "From", "Drivers", "Fingerprinters", "Devices"], rows))
     for each in found:
         if not (each["Drivers"] or each["Fingerprinters"] or each["Devices"]):
             console.warn(
@@ -96,12 +96,8 @@ def doctor(ctx: click.Context, names: tuple[str, ...]) -> None:
             else findings(name, values[name])
         )
         for finding in found:
-            mark = (
-                paint("wrong", "red", console.color)
-                if finding.problem
-                else paint("ok", "green", console.color)
-            )
-            console.line(f"  {mark}  {finding.about}: {finding.problem or finding.note}")
+            mark = Styled("wrong", "red") if finding.problem else Styled("ok", "green")
+            console.lines([Spans("  ", mark, f"  {finding.about}: {finding.problem or finding.note}")])
             if finding.problem and name not in bad:
                 bad.append(name)
     if bad:

@@ -96,9 +96,9 @@ def status(session: Session, name: str, as_json: bool) -> None:
         console.json(to_json(found.quota, indent=2))
         return
     usages, errors = _usages(session, found.quota)
-    console.lines(view.facts(found.quota, found.namespaces, color=console.color))
-    console.section("Quota Limits", view.limits(found.quota, usages, color=console.color))
-    console.section("Quota Device Limits", view.devices(found.quota, usages, color=console.color))
+    console.lines(view.facts(found.quota, found.namespaces))
+    console.section("Quota Limits", view.limits(found.quota, usages))
+    console.section("Quota Device Limits", view.devices(found.quota, usages))
     for region, error in errors.items():
         console.warn(f"the usage in region {region!r} is unknown: {clean(error)}")
 

@@ -27,7 +27,7 @@ def list_(session: Session, as_json: bool) -> None:
         ]
         for each in answer.regions
     ]
-    session.console.lines(table(["Name", "Servers", "Local"], rows, color=session.console.color))
+    session.console.lines(table(["Name", "Servers", "Local"], rows))
 
 
 @command("accept-authority", example="encamp region accept-authority -region west")

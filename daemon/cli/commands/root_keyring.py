@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 import click
 
 from daemon.api.variables import ROOT_KEY_LIST, ROOT_KEY_REMOVE, ROOT_KEY_ROTATE
@@ -9,7 +11,6 @@ from daemon.cli.framework import command, json_option, option
 from daemon.cli.session import Session
 from daemon.cli.views import variables as view
 from daemon.cli.with_session import with_session
-from daemon.model.base import to_json
 
 
 @command("list", example="encamp operator root keyring list")
@@ -18,10 +19,7 @@ from daemon.model.base import to_json
 def list_(session: Session, as_json: bool) -> None:
     """List the keys that encrypt variables, and how many variables each has encrypted."""
     answer = session.call(ROOT_KEY_LIST)
-    if as_json:
-        session.console.json(to_json(answer.keys, indent=2))
-    else:
-        session.console.lines(view.root_keys(answer.keys, answer.variables, color=session.console.color))
+    session.show(answer.keys, partial(view.root_keys, used=answer.variables), as_json=as_json)
 
 
 @command("remove", example="encamp operator root keyring remove 20aff2a5-b477-43a4-8800-b5c615a7d3d5")

@@ -48,7 +48,4 @@ def join(session: Session, addresses: tuple[str, ...], wan: bool, as_json: bool)
 def force_leave(session: Session, server: str, wan: bool, as_json: bool) -> None:
     """Force a failed server to leave the cluster. SERVER is its name or id."""
     answer = session.call(SERVER_FORCE_LEAVE, id=server, wan=wan)
-    if as_json:
-        session.console.json(to_json(answer, indent=2))
-    else:
-        session.console.line(f"Server {clean(answer.name)} ({answer.id}) has left the cluster")
+    session.show(answer, f"Server {clean(answer.name)} ({answer.id}) has left the cluster", as_json=as_json)

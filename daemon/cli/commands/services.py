@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from functools import partial
 
 import click
 
@@ -13,7 +14,6 @@ from daemon.cli.framework import command, json_option, verbose_option
 from daemon.cli.session import Session
 from daemon.cli.views import services as view
 from daemon.cli.with_session import with_session
-from daemon.model.base import to_json
 from daemon.model.errors import NotFound, PermissionDenied
 
 
@@ -27,11 +27,8 @@ def list_(session: Session, as_json: bool) -> None:
         # over HTTP, the list of a namespace that does not exist is empty, as Traefik expects
         with suppress(PermissionDenied):
             session.call(NAMESPACE_GET, name=session.settings.namespace)
-    if as_json:
-        session.console.json(to_json(rows, indent=2))
-        return
     several = session.settings.namespace == "*"
-    session.console.lines(view.services(rows, several=several, color=session.console.color))
+    session.show(rows, partial(view.services, several=several), as_json=as_json)
 
 
 @command("info", example="encamp service info web\nencamp service info -verbose web")
@@ -48,12 +45,8 @@ def info(session: Session, service: str, verbose: bool, as_json: bool) -> None:
         names = ", ".join(each.service_name for each in known[:5])
         advice = f"; there are: {names}" if names else "; `encamp service list` lists all"
         raise NotFound(f"there is no service {service!r}{advice}")
-    if as_json:
-        session.console.json(to_json(found, indent=2))
-    elif verbose:
-        session.console.lines(view.whole(found, color=session.console.color))
-    else:
-        session.console.lines(view.instances(found, answer.node_names, color=session.console.color))
+    shown = view.whole if verbose else partial(view.instances, node_names=answer.node_names)
+    session.show(found, shown, as_json=as_json)
 
 
 @command("delete", example="encamp service delete web _nomad-task-8a1f...")

@@ -113,7 +113,7 @@ def simulate(
         console.json(to_json(report, indent=2))
     else:
         blocks = _draws_blocks()
-        console.lines(view.report(report, where, verbose=verbose, color=console.color, blocks=blocks))
+        console.lines(view.report(report, where, verbose=verbose, blocks=blocks))
     return 0 if report.fits else MISSING
 
 

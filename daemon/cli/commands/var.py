@@ -120,7 +120,7 @@ def _show(session: Session, variable: Variable, out: str | None) -> None:
     elif form == "hcl":
         session.console.lines(variable_file.hcl(variable))
     elif form == "table":
-        session.console.lines(view.one(variable, color=session.console.color))
+        session.console.lines(view.one(variable))
 
 
 @command("get", example="encamp var get app/db\nencamp var get -item password app/db")
@@ -159,7 +159,7 @@ def list_(session: Session, prefix: str, out: str | None) -> None:
     elif form == "terse":
         session.console.lines(row.path for row in rows)
     else:
-        session.console.lines(view.table_of(rows, color=session.console.color))
+        session.console.lines(view.table_of(rows))
 
 
 @command("purge", example="encamp var purge app/db")

@@ -62,7 +62,7 @@ def import_(
         if as_json:
             console.json(to_json([dict(zip(_HEADER, row, strict=True)) for row in rows], indent=2))
         elif rows:
-            console.lines(table(_HEADER, [(*row[:2], row[2] or "-") for row in rows], color=console.color))
+            console.lines(table(_HEADER, [(*row[:2], row[2] or "-") for row in rows]))
     if not sources:
         console.warn("there is nothing to copy")
     return INCOMPLETE if any(row[1] == "refused" for row in rows) else 0

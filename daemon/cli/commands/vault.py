@@ -71,7 +71,7 @@ def grants(session: Session, as_json: bool) -> None:
     elif rows:
         cells = [(row.namespace, row.policy, row.path, row.job or "<all>", row.name or "-") for row in rows]
         header = ("Namespace", "Policy", "Path", "Job", "Certificate Name")
-        session.console.lines(table(header, cells, color=session.console.color))
+        session.console.lines(table(header, cells))
     else:
         session.console.line("No grants found")
 

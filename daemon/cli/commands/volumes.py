@@ -156,8 +156,8 @@ def _list(session: Session, node: str, kind: str | None, verbose: bool, as_json:
         console.json(to_json([*map(view.plain, hosts), *map(csi_view.plain, others)], indent=2))
         return
     lines, more = (
-        view.volumes(hosts, verbose=verbose, color=console.color),
-        csi_view.volumes(others, color=console.color),
+        view.volumes(hosts, verbose=verbose),
+        csi_view.volumes(others),
     )
     console.lines([*lines, "", *more] if hosts and others else more if others or kind == "csi" else lines)
 
@@ -195,7 +195,7 @@ def status(session: Session, volume: str, kind: str | None, verbose: bool, as_js
         whole = {**view.plain(found.volume), "Allocations": found.allocations, "Claims": found.claims}
         session.console.json(to_json(whole, indent=2))
     else:
-        session.console.lines(view.whole(found, time.time_ns(), verbose=verbose, color=session.console.color))
+        session.console.lines(view.whole(found, time.time_ns(), verbose=verbose))
 
 
 @command("delete", example="encamp volume delete data\nencamp volume delete -force 8a1f03c2")

@@ -12,7 +12,7 @@ from daemon.cli.following.follow import POLL_S, Follower
 from daemon.cli.following.judge import Outcome, Verdict
 from daemon.cli.following.watch import Line
 from daemon.cli.session import Session
-from daemon.cli.text import clean, short, span, status, table
+from daemon.cli.text import Report, clean, render, short, span, status, table
 from daemon.model.errors import EncampError
 from daemon.model.job import Job
 from daemon.model.rollout import Phase
@@ -47,13 +47,13 @@ def parts(session: Session, namespace: str, job_id: str, regions: Sequence[str])
     return found
 
 
-def lines(found: Sequence[Part], *, verbose: bool = False, color: bool = False) -> list[str]:
+def lines(found: Sequence[Part], *, verbose: bool = False) -> Report:
     """A table."""
     rows = [
         (each.region, short(each.deployment_id, verbose), status(each.phase), each.description)
         for each in found
     ]
-    return table(("Region", "ID", "Status", "Description"), rows, color=color)
+    return table(("Region", "ID", "Status", "Description"), rows)
 
 
 def verdict(job_id: str, rollout_id: str, found: Sequence[Part]) -> Verdict | None:
@@ -66,7 +66,9 @@ def verdict(job_id: str, rollout_id: str, found: Sequence[Part]) -> Verdict | No
     if failed and not any(each.phase in (Phase.PENDING, Phase.RUNNING) for each in found):
         advice = f"`encamp job why -region {failed[0]} {shlex.quote(job_id)}` says more."
         return Verdict(
-            Outcome.FAILED, f'Job "{job_id}" has failed in {", ".join(failed)}', (*lines(found), advice)
+            Outcome.FAILED,
+            f'Job "{job_id}" has failed in {", ".join(failed)}',
+            (*render(lines(found)), advice),
         )
     return None
 
@@ -96,5 +98,5 @@ def follow(session: Session, job: Job, rollout_id: str, limit_s: float) -> Verdi
             return follower.end(ended)
         if time.monotonic() > until:
             text = f'Job "{job.id}" is not deployed in all its regions after {span(limit_s)}'
-            return follower.end(Verdict(Outcome.TIMED_OUT, text, tuple(lines(found))))
+            return follower.end(Verdict(Outcome.TIMED_OUT, text, tuple(render(lines(found)))))
         time.sleep(POLL_S / 2)

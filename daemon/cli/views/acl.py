@@ -1,15 +1,15 @@
-"""Policies, roles and tokens as text. Pure."""
+"""Policies, roles and tokens. Pure."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 
 from daemon.api.acl import CheckResponse
-from daemon.cli.text import Cell, Styled, clean, iso, pairs, table, title
+from daemon.cli.text import Cell, Report, Section, Styled, clean, iso, pairs, table, title
 from daemon.model.acl import MANAGEMENT, AclRole, Policy, PolicyStub, Token, TokenStub
 
 
-def token_lines(token: Token, *, color: bool = False) -> list[str]:
+def token_lines(token: Token) -> Report:
     """One token with its secret. Scripts cut the secret from its line, so the widths are Nomad's."""
     is_management = token.type == MANAGEMENT
     items: list[tuple[str, Cell]] = [
@@ -25,10 +25,10 @@ def token_lines(token: Token, *, color: bool = False) -> list[str]:
         ("Policies", "n/a" if is_management else ", ".join(token.policies)),
         ("Roles", "n/a" if is_management else ", ".join(link.name for link in token.roles)),
     ]
-    return pairs(items, color=color)
+    return pairs(items)
 
 
-def token_list(tokens: Sequence[TokenStub], now_ns: int, *, color: bool = False) -> list[str]:
+def token_list(tokens: Sequence[TokenStub], now_ns: int) -> Report:
     """The table of tokens, the oldest first."""
     rows = [
         [
@@ -40,29 +40,25 @@ def token_list(tokens: Sequence[TokenStub], now_ns: int, *, color: bool = False)
         ]
         for each in sorted(tokens, key=lambda each: each.create_index)
     ]
-    return (
-        table(["Name", "Type", "Global", "Accessor ID", "Expired"], rows, color=color)
-        if rows
-        else ["No tokens"]
-    )
+    return table(["Name", "Type", "Global", "Accessor ID", "Expired"], rows) if rows else ["No tokens"]
 
 
-def policy_lines(policy: Policy, *, color: bool = False) -> list[str]:
+def policy_lines(policy: Policy) -> Report:
     """One policy with the text of its rules."""
     items = [("Name", policy.name), ("Description", policy.description)]
     items += [("Attached To", str(policy.job_acl))] if policy.job_acl is not None else []
     items += [("Create Index", str(policy.create_index)), ("Modify Index", str(policy.modify_index))]
     rules = [clean(line.expandtabs(2)) for line in policy.rules.splitlines()]
-    return [*pairs(items, color=color), "", title("Rules", color=color), *rules]
+    return [*pairs(items), Section(title("Rules"), rules)]
 
 
-def policy_list(policies: Sequence[PolicyStub], *, color: bool = False) -> list[str]:
+def policy_list(policies: Sequence[PolicyStub]) -> Report:
     """The table of policies."""
     rows = [[each.name, each.description, str(each.job_acl or "")] for each in policies]
-    return table(["Name", "Description", "Attached To"], rows, color=color) if rows else ["No policies"]
+    return table(["Name", "Description", "Attached To"], rows) if rows else ["No policies"]
 
 
-def role_lines(role: AclRole, *, color: bool = False) -> list[str]:
+def role_lines(role: AclRole) -> Report:
     """One role."""
     items = [
         ("ID", role.id),
@@ -71,20 +67,20 @@ def role_lines(role: AclRole, *, color: bool = False) -> list[str]:
         ("Policies", _names(role)),
     ]
     items += [("Create Index", str(role.create_index)), ("Modify Index", str(role.modify_index))]
-    return pairs(items, color=color)
+    return pairs(items)
 
 
-def role_list(roles: Sequence[AclRole], *, color: bool = False) -> list[str]:
+def role_list(roles: Sequence[AclRole]) -> Report:
     """The table of roles."""
     rows = [[each.id, each.name, each.description, _names(each)] for each in roles]
-    return table(["ID", "Name", "Description", "Policies"], rows, color=color) if rows else ["No roles"]
+    return table(["ID", "Name", "Description", "Policies"], rows) if rows else ["No roles"]
 
 
 def _names(role: AclRole) -> str:
     return ", ".join(link.name for link in role.policies)
 
 
-def verdicts(answer: CheckResponse, *, color: bool = False) -> list[str]:
+def verdicts(answer: CheckResponse) -> Report:
     """What a caller may do: sentences for one operation, a table for several."""
     if len(answer.verdicts) == 1:
         [only] = answer.verdicts
@@ -97,4 +93,4 @@ def verdicts(answer: CheckResponse, *, color: bool = False) -> list[str]:
         [each.operation, Styled("yes", "green") if each.allowed else Styled("no", "red"), each.reason]
         for each in answer.verdicts
     ]
-    return [clean(f"For {answer.caller}:"), *table(["Operation", "Allowed", "Reason"], rows, color=color)]
+    return [clean(f"For {answer.caller}:"), *table(["Operation", "Allowed", "Reason"], rows)]

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from datetime import tzinfo
 
 from daemon.api.allocs import TaskUsage
-from daemon.cli.text import Cell, age, clean, iso, pairs, short, size, status, table, title
+from daemon.cli.text import Cell, Report, Section, age, clean, iso, pairs, short, size, status, table, title
 from daemon.cli.views.devices import of_task
 from daemon.model.alloc import Allocation
 from daemon.model.job import Job
@@ -15,8 +15,8 @@ from daemon.model.tasks import START_FAILURES, EventType, TaskEvent, TaskState
 
 
 def alloc_pairs(
-    alloc: Allocation, now_ns: int, *, verbose: bool = False, color: bool = False, zone: tzinfo | None = None
-) -> list[str]:
+    alloc: Allocation, now_ns: int, *, verbose: bool = False, zone: tzinfo | None = None
+) -> Report:
     """The facts of an allocation."""
 
     def when(at_ns: int) -> str:
@@ -58,7 +58,7 @@ def alloc_pairs(
     events = alloc.reschedule_tracker.events if alloc.reschedule_tracker else ()
     if events:
         items.append(("Reschedules", str(len(events))))
-    return pairs(items, color=color)
+    return pairs(items)
 
 
 def health_word(alloc: Allocation) -> Cell:
@@ -67,7 +67,7 @@ def health_word(alloc: Allocation) -> Cell:
     return status({True: "healthy", False: "unhealthy", None: "unset"}[healthy])
 
 
-def addresses(alloc: Allocation, job: Job | None, *, color: bool = False) -> list[str]:
+def addresses(alloc: Allocation, job: Job | None) -> Report:
     """The ports of an allocation. `Dynamic`: the scheduler has chosen the port."""
     group = job.group(alloc.task_group) if job else None
     static = {port.label for network in (group.networks if group else ()) for port in network.reserved_ports}
@@ -76,7 +76,7 @@ def addresses(alloc: Allocation, job: Job | None, *, color: bool = False) -> lis
         host = f"[{port.host_ip}]" if ":" in port.host_ip else port.host_ip
         to = f" -> {port.to}" if port.to > 0 else ""
         rows.append([port.label, "no" if port.label in static else "yes", f"{host}:{port.value}{to}"])
-    return table(("Label", "Dynamic", "Address"), rows, color=color) if rows else []
+    return table(("Label", "Dynamic", "Address"), rows) if rows else []
 
 
 def tasks(
@@ -84,23 +84,24 @@ def tasks(
     job: Job | None,
     usage: Mapping[str, TaskUsage] | None = None,
     *,
-    color: bool = False,
     zone: tzinfo | None = None,
-) -> list[str]:
+) -> Report:
     """All tasks with their resources, start and end times, and latest events."""
-    lines: list[str] = []
+    lines: Report = []
     for name in _task_names(alloc, job):
         state = alloc.task_states.get(name, TaskState())
         word = "failed" if state.failed else str(state.state)
         extra = f" ({state.state})" if state.failed else ""
-        lines += ["", title(f'Task "{clean(name)}" is "{word}"{extra}', color=color)]
-        lines += _resources(alloc, name, (usage or {}).get(name), color)
-        lines += ["", *_task_times(state, color, zone)]
-        lines += ["", "Recent Events:", *events(state.events, color=color, zone=zone)]
+        resources = _resources(alloc, name, (usage or {}).get(name))
+        lines += [
+            Section(title(f'Task "{clean(name)}" is "{word}"{extra}'), resources),
+            Section("Task Events:", _task_times(state, zone)),
+            Section("Recent Events:", events(state.events, zone=zone)),
+        ]
         if wrote := quoted(state):
             command = f"encamp job logs -stderr -all {shlex.quote(clean(alloc.job_id))}"
             head = f"Last lines of its standard error (`{command}` shows all):"
-            lines += ["", head, *wrote]
+            lines.append(Section(head, wrote))
     return lines
 
 
@@ -110,7 +111,7 @@ def _task_names(alloc: Allocation, job: Job | None) -> list[str]:
     return names + sorted((set(alloc.task_states) | set(alloc.allocated_resources.tasks)) - set(names))
 
 
-def _resources(alloc: Allocation, name: str, used: TaskUsage | None, color: bool) -> list[str]:
+def _resources(alloc: Allocation, name: str, used: TaskUsage | None) -> Report:
     given = alloc.allocated_resources.tasks.get(name)
     if given is None:
         return []
@@ -129,35 +130,31 @@ def _resources(alloc: Allocation, name: str, used: TaskUsage | None, color: bool
     ]
     return [
         "Task Resources:",
-        *table(("CPU", "Memory", "Disk"), [[cpu, memory, disk]], color=color),
+        *table(("CPU", "Memory", "Disk"), [[cpu, memory, disk]]),
         *devices,
         *(of_task(used.devices) if used is not None else ()),
     ]
 
 
-def _task_times(state: TaskState, color: bool, zone: tzinfo | None) -> list[str]:
-    return [
-        "Task Events:",
-        *pairs(
-            [
-                ("Started At", iso(state.started_at_ns, zone) or "N/A"),
-                ("Finished At", iso(state.finished_at_ns, zone) or "N/A"),
-                ("Total Restarts", str(state.restarts)),
-                ("Last Restart", iso(state.last_restart_ns, zone) or "N/A"),
-            ],
-            color=color,
-        ),
-    ]
+def _task_times(state: TaskState, zone: tzinfo | None) -> Report:
+    return pairs(
+        [
+            ("Started At", iso(state.started_at_ns, zone) or "N/A"),
+            ("Finished At", iso(state.finished_at_ns, zone) or "N/A"),
+            ("Total Restarts", str(state.restarts)),
+            ("Last Restart", iso(state.last_restart_ns, zone) or "N/A"),
+        ]
+    )
 
 
-def events(listed: tuple[TaskEvent, ...], *, color: bool = False, zone: tzinfo | None = None) -> list[str]:
+def events(listed: tuple[TaskEvent, ...], *, zone: tzinfo | None = None) -> Report:
     """Events of a task, newest first."""
     rows: list[list[Cell]] = []
     for event in sorted(listed, key=lambda event: event.time_ns)[::-1]:
         first, *rest = event_text(event).splitlines() or [""]
         rows.append([iso(event.time_ns, zone), event.type, first])
         rows += [[" ", " ", line] for line in rest if line]
-    return table(("Time", "Type", "Description"), rows, color=color) if rows else ["(none yet)"]
+    return table(("Time", "Type", "Description"), rows) if rows else ["(none yet)"]
 
 
 def event_text(event: TaskEvent) -> str:

@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Sequence
 
 from daemon.api.connect import IntentionCheckResponse, MeshUpstream
-from daemon.cli.text import Cell, Styled, clean, size, table
+from daemon.cli.text import Cell, Report, Styled, clean, size, table
 from daemon.model.base import Wire
 from daemon.model.connect import Traffic
 from daemon.model.intention import Intention
@@ -72,7 +72,7 @@ def _state(link: Link) -> Cell:
     return Styled(f"{link.healthy} healthy", "green" if link.healthy else "red")
 
 
-def status(rows: Sequence[Link], namespace: str, *, color: bool = False) -> list[str]:
+def status(rows: Sequence[Link], namespace: str) -> Report:
     """A table, then the last error of each link that has one."""
     if not rows:
         return ["No service has an upstream; `encamp help connect` shows how to add one."]
@@ -93,10 +93,10 @@ def status(rows: Sequence[Link], namespace: str, *, color: bool = False) -> list
         for name, each in zip(names, rows, strict=True)
         if each.failed and each.last_error
     ]
-    return table(header, cells, color=color) + (["", *errors] if errors else [])
+    return [*table(header, cells), *(["", *errors] if errors else [])]
 
 
-def intentions(rows: Sequence[Intention], namespace: str, *, color: bool = False) -> list[str]:
+def intentions(rows: Sequence[Intention], namespace: str) -> Report:
     """A table."""
     if not rows:
         return ["No intentions: services may connect within their namespace only."]
@@ -109,7 +109,7 @@ def intentions(rows: Sequence[Intention], namespace: str, *, color: bool = False
         )
         for each in rows
     ]
-    return table(("Source", "Destination", "Action", "Description"), cells, color=color)
+    return table(("Source", "Destination", "Action", "Description"), cells)
 
 
 def verdict(answer: IntentionCheckResponse) -> str:

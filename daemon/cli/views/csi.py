@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from daemon.api.csi import CSIPlugin, CSIVolumeStatus
-from daemon.cli.text import Cell, pairs, short, size, status, table, title
+from daemon.cli.text import Cell, Report, pairs, section, short, size, status, table
 from daemon.model.base import to_plain
 from daemon.model.csi import CSIAttachment, Topology
 
@@ -18,12 +18,12 @@ def _cells(row: CSIVolumeStatus) -> list[Cell]:
     return [volume.id, volume.name, volume.namespace, volume.plugin_id, status(volume.state), str(claims)]
 
 
-def volumes(rows: Sequence[CSIVolumeStatus], *, color: bool) -> list[str]:
+def volumes(rows: Sequence[CSIVolumeStatus]) -> Report:
     """The table of CSI volumes."""
-    return table(_HEADER, map(_cells, rows), color=color) if rows else ["No CSI volumes"]
+    return table(_HEADER, map(_cells, rows)) if rows else ["No CSI volumes"]
 
 
-def whole(found: CSIVolumeStatus, *, verbose: bool, color: bool) -> list[str]:
+def whole(found: CSIVolumeStatus, *, verbose: bool) -> Report:
     """One volume, with its attachments and claims, and what each waits for."""
     volume = found.volume
     items = list(zip(_HEADER[:-1], _cells(found), strict=False))
@@ -33,7 +33,7 @@ def whole(found: CSIVolumeStatus, *, verbose: bool, color: bool) -> list[str]:
     items += [("Capacity", size(volume.capacity_bytes))] if volume.capacity_bytes else []
     items += [("Access Mode", each) for each in volume.access_modes]
     items += [("Topology", _topology(each)) for each in volume.topologies]
-    lines = pairs(items, color=color)
+    lines = pairs(items)
     if not found.attachments:
         return lines
     nodes = [(short(row.node_id, verbose), row.state, reason(row)) for row in found.attachments]
@@ -49,15 +49,9 @@ def whole(found: CSIVolumeStatus, *, verbose: bool, color: bool) -> list[str]:
         for row in found.attachments
         for each in row.claims
     ]
-    lines += [
-        "",
-        title("Attachments", color=color),
-        *table(("Node ID", "State", "Reason"), nodes, color=color),
-    ]
+    lines += section("Attachments", table(("Node ID", "State", "Reason"), nodes))
     header = ("Alloc ID", "Name", "Node ID", "Access", "State", "Reason")
-    return (
-        [*lines, "", title("Claims", color=color), *table(header, claims, color=color)] if claims else lines
-    )
+    return lines + section("Claims", table(header, claims) if claims else [])
 
 
 def reason(row: CSIAttachment) -> str:
@@ -83,14 +77,14 @@ def _health(found: CSIPlugin) -> list[tuple[str, Cell]]:
     ]
 
 
-def plugins(rows: Sequence[CSIPlugin], *, color: bool) -> list[str]:
+def plugins(rows: Sequence[CSIPlugin]) -> Report:
     """The table of `plugin status`."""
     cells = ([row.id, row.provider, *(cell for _, cell in _health(row))] for row in rows)
     header = ("ID", "Provider", "Controllers Healthy", "Nodes Healthy")
-    return table(header, cells, color=color) if rows else ["No CSI plugins"]
+    return table(header, cells) if rows else ["No CSI plugins"]
 
 
-def plugin(found: CSIPlugin, *, verbose: bool, color: bool) -> list[str]:
+def plugin(found: CSIPlugin, *, verbose: bool) -> Report:
     """One plugin with its tasks."""
     items: list[tuple[str, Cell]] = [
         ("ID", found.id),
@@ -109,5 +103,4 @@ def plugin(found: CSIPlugin, *, verbose: bool, color: bool) -> list[str]:
         for each in found.instances
     ]
     header = ("Alloc ID", "Node", "Type", "Health", "Topology", "Reason")
-    tasks = ["", title("Tasks", color=color), *table(header, rows, color=color)] if rows else []
-    return [*pairs([*items, *_health(found)], color=color), *tasks]
+    return pairs([*items, *_health(found)]) + section("Tasks", table(header, rows) if rows else [])

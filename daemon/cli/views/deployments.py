@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from daemon.cli.text import Cell, clean, iso, pairs, short, status, table
+from daemon.cli.text import Cell, Report, Section, clean, iso, pairs, short, status, table
 from daemon.model.alloc import Allocation
 from daemon.model.deployment import Deployment
 
 
-def deployment_list(rows: Sequence[Deployment], *, verbose: bool = False, color: bool = False) -> list[str]:
+def deployment_list(rows: Sequence[Deployment], *, verbose: bool = False) -> Report:
     """The table of deployments, newest first."""
     if not rows:
         return ["No deployments found"]
@@ -24,10 +24,10 @@ def deployment_list(rows: Sequence[Deployment], *, verbose: bool = False, color:
         ]
         for row in rows
     ]
-    return table(header, cells, color=color)
+    return table(header, cells)
 
 
-def deployment_pairs(row: Deployment, *, verbose: bool = False, color: bool = False) -> list[str]:
+def deployment_pairs(row: Deployment, *, verbose: bool = False) -> Report:
     """The facts of one deployment."""
     items: list[tuple[str, Cell]] = [
         ("ID", short(row.id, verbose)),
@@ -41,10 +41,10 @@ def deployment_pairs(row: Deployment, *, verbose: bool = False, color: bool = Fa
         items.append(("Progress By", iso(min(clocks))))
     if verbose:
         items += [("Namespace", row.namespace), ("Created", iso(row.create_time_ns))]
-    return pairs(items, color=color)
+    return pairs(items)
 
 
-def group_table(row: Deployment, *, verbose: bool = False, color: bool = False) -> list[str]:
+def group_table(row: Deployment, *, verbose: bool = False) -> Report:
     """The progress of each group. Columns without content are left out; deadlines appear only with `verbose`."""
     groups = sorted(row.task_groups.items())
     if not groups:
@@ -74,7 +74,7 @@ def group_table(row: Deployment, *, verbose: bool = False, color: bool = False) 
         header.append("Progress Deadline")
         for cell, (_, group) in zip(cells, groups, strict=True):
             cell.append(iso(group.require_progress_by_ns) if row.active else "")
-    return table(header, cells, color=color)
+    return table(header, cells)
 
 
 def unready_canaries(
@@ -100,10 +100,7 @@ def unready_canaries(
     return lines
 
 
-def whole(row: Deployment, *, verbose: bool = False, color: bool = False) -> list[str]:
+def whole(row: Deployment, *, verbose: bool = False) -> Report:
     """The facts of a deployment, and its groups."""
-    groups = group_table(row, verbose=verbose, color=color)
-    return [
-        *deployment_pairs(row, verbose=verbose, color=color),
-        *(["", "Deployed", *groups] if groups else []),
-    ]
+    groups = group_table(row, verbose=verbose)
+    return [*deployment_pairs(row, verbose=verbose), *([Section("Deployed", groups)] if groups else [])]

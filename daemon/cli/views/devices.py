@@ -5,31 +5,31 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from daemon.api.devices import DeviceFigure, DeviceUsage
-from daemon.cli.text import Cell, clean, pairs, status, table
+from daemon.cli.text import Cell, Report, clean, pairs, status, table
 from daemon.model.node import Node
 
 
-def devices(node: Node, *, color: bool = False) -> list[str]:
+def devices(node: Node) -> Report:
     """All instances, and why one gets no new tasks."""
     rows: list[list[Cell]] = [
         [group.key, one.id, status("healthy" if one.healthy else "unhealthy"), one.health_description]
         for group in node.node_resources.devices
         for one in group.instances
     ]
-    return table(("Device Group", "ID", "Health", "Message"), rows, color=color) if rows else []
+    return table(("Device Group", "ID", "Health", "Message"), rows) if rows else []
 
 
-def attributes(node: Node, *, color: bool = False) -> list[str]:
+def attributes(node: Node) -> Report:
     """The facts that constraints of jobs can use, by group."""
     items = [
         (f"{group.key} {name}", value)
         for group in node.node_resources.devices
         for name, value in sorted(group.attributes.items())
     ]
-    return pairs(items, color=color)
+    return pairs(items)
 
 
-def usage(measured: Sequence[DeviceUsage], *, verbose: bool = False, color: bool = False) -> list[str]:
+def usage(measured: Sequence[DeviceUsage], *, verbose: bool = False) -> Report:
     """One line for each device with its most important figure; with `verbose`, one for each figure."""
     rows: list[list[Cell]] = [
         [f"{one.vendor}/{one.type}/{one.name}", one.id, one.pci_bus_id, name, _amount(figure)]
@@ -37,7 +37,7 @@ def usage(measured: Sequence[DeviceUsage], *, verbose: bool = False, color: bool
         for name, figure in sorted(one.figures.items())
         if verbose or name == one.summary
     ]
-    return table(("Device Group", "ID", "PCI Bus ID", "Figure", "Value"), rows, color=color) if rows else []
+    return table(("Device Group", "ID", "PCI Bus ID", "Figure", "Value"), rows) if rows else []
 
 
 def of_task(measured: Sequence[DeviceUsage]) -> list[str]:

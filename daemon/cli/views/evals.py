@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from datetime import tzinfo
 
-from daemon.cli.text import Cell, iso, pairs, short, status, table
+from daemon.cli.text import Cell, Report, iso, pairs, short, status, table
 from daemon.model.evaluation import Evaluation
 
 
-def eval_list(evals: Sequence[Evaluation], *, verbose: bool = False, color: bool = False) -> list[str]:
+def eval_list(evals: Sequence[Evaluation], *, verbose: bool = False) -> Report:
     """The table of evaluations, newest first.
 
     Namespace and node appear only with `verbose`, because the line would be too long.
@@ -32,7 +32,7 @@ def eval_list(evals: Sequence[Evaluation], *, verbose: bool = False, color: bool
         header[4:4] = ["Namespace", "Node ID"]
         for row, each in zip(rows, evals, strict=True):
             row[4:4] = [each.namespace, each.node_id]
-    return table(header, rows, color=color)
+    return table(header, rows)
 
 
 def failures_word(each: Evaluation) -> str:
@@ -42,9 +42,7 @@ def failures_word(each: Evaluation) -> str:
     return "true" if each.failed_tg_allocs else "false"
 
 
-def eval_pairs(
-    each: Evaluation, *, verbose: bool = False, color: bool = False, zone: tzinfo | None = None
-) -> list[str]:
+def eval_pairs(each: Evaluation, *, verbose: bool = False, zone: tzinfo | None = None) -> Report:
     """The facts of one evaluation."""
     items: list[tuple[str, Cell]] = [
         ("ID", each.id),
@@ -71,10 +69,10 @@ def eval_pairs(
     ]
     if each.quota_limit_reached:
         items.append(("Quota Limit Reached", each.quota_limit_reached))
-    return pairs(items, color=color)
+    return pairs(items)
 
 
-def related_table(evals: Sequence[Evaluation], *, verbose: bool = False, color: bool = False) -> list[str]:
+def related_table(evals: Sequence[Evaluation], *, verbose: bool = False) -> Report:
     """Evaluations of the same chain."""
     rows: list[list[Cell]] = [
         [
@@ -86,6 +84,4 @@ def related_table(evals: Sequence[Evaluation], *, verbose: bool = False, color: 
         ]
         for each in evals
     ]
-    return (
-        table(("ID", "Priority", "Triggered By", "Status", "Description"), rows, color=color) if rows else []
-    )
+    return table(("ID", "Priority", "Triggered By", "Status", "Description"), rows) if rows else []

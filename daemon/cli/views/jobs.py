@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from datetime import tzinfo
 from typing import TYPE_CHECKING
 
-from daemon.cli.text import Cell, age, iso, pairs, short, status, table
+from daemon.cli.text import Cell, Report, age, iso, pairs, short, status, table
 from daemon.model.enums import ClientStatus, JobHealth
 from daemon.model.summary import GroupSummary
 
@@ -32,9 +32,7 @@ def status_word(word: str, stop: bool, health: str, groups: Mapping[str, GroupSu
     return status(word) if is_well else str(word)
 
 
-def job_list(
-    stubs: Sequence[JobStub], *, all_namespaces: bool, color: bool = False, zone: tzinfo | None = None
-) -> list[str]:
+def job_list(stubs: Sequence[JobStub], *, all_namespaces: bool, zone: tzinfo | None = None) -> Report:
     """The table of jobs. Children of periodic and parameterized jobs are not listed."""
     shown = [stub for stub in stubs if not stub.parent_id]
     if not shown:
@@ -59,10 +57,10 @@ def job_list(
         header.insert(1, "Namespace")
         for row, stub in zip(rows, shown, strict=True):
             row.insert(1, stub.namespace)
-    return table(header, rows, color=color)
+    return table(header, rows)
 
 
-def job_pairs(answer: JobResponse, *, color: bool = False, zone: tzinfo | None = None) -> list[str]:
+def job_pairs(answer: JobResponse, *, zone: tzinfo | None = None) -> Report:
     """The facts of one job."""
     job = answer.job
     items: list[tuple[str, Cell]] = [
@@ -91,17 +89,17 @@ def job_pairs(answer: JobResponse, *, color: bool = False, zone: tzinfo | None =
         if job.ui.description:
             items.append(("Description", " ".join(job.ui.description.split())))
         items += [("Link", f"{link.label}: {link.url}" if link.label else link.url) for link in job.ui.links]
-    return pairs(items, color=color)
+    return pairs(items)
 
 
-def summary(groups: Mapping[str, GroupSummary], *, color: bool = False) -> list[str]:
+def summary(groups: Mapping[str, GroupSummary]) -> Report:
     """The number of allocations in each state, per group."""
     header = ("Task Group", "Queued", "Starting", "Running", "Failed", "Complete", "Lost", "Unknown")
     rows = [
         [name, *(str(n) for n in (g.queued, g.starting, g.running, g.failed, g.complete, g.lost, g.unknown))]
         for name, g in sorted(groups.items())
     ]
-    return table(header, rows, color=color) if rows else []
+    return table(header, rows) if rows else []
 
 
 def alloc_table(
@@ -109,10 +107,9 @@ def alloc_table(
     now_ns: int,
     *,
     verbose: bool = False,
-    color: bool = False,
     by_node: bool = False,
     by_name: bool = False,
-) -> list[str]:
+) -> Report:
     """Allocations of a job (or of a node, with `by_node`), in the given order. `by_name`: nodes are named."""
     by_name = by_name and not verbose
     header = [
@@ -142,7 +139,7 @@ def alloc_table(
         if verbose:
             row[1:1] = [alloc.eval_id, alloc.node_name]
         rows.append(row)
-    return table(header, rows, color=color) if rows else []
+    return table(header, rows) if rows else []
 
 
 def _status(alloc: Allocation) -> Cell:
@@ -151,7 +148,7 @@ def _status(alloc: Allocation) -> Cell:
     return status("restarting" if between else alloc.client_status)
 
 
-def eval_table(evals: Iterable[Evaluation], *, verbose: bool = False, color: bool = False) -> list[str]:
+def eval_table(evals: Iterable[Evaluation], *, verbose: bool = False) -> Report:
     """Evaluations of one job."""
     rows: list[list[Cell]] = [
         [
@@ -164,7 +161,7 @@ def eval_table(evals: Iterable[Evaluation], *, verbose: bool = False, color: boo
         for each in evals
     ]
     header = ("ID", "Priority", "Triggered By", "Status", "Placement Failures")
-    return table(header, rows, color=color) if rows else []
+    return table(header, rows) if rows else []
 
 
 def placement_failure(evals: Iterable[Evaluation]) -> Evaluation | None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import tzinfo
 
 from daemon.api.jobs import JobResponse
-from daemon.cli.text import Cell, iso, pairs, span, status, table
+from daemon.cli.text import Cell, Report, iso, pairs, span, status, table
 from daemon.model.base import NS_PER_S
 from daemon.model.launch import Run
 
@@ -18,9 +18,7 @@ def next_launch(at_ns: int, now_ns: int, zone: tzinfo | None = None) -> str:
     return f"{iso(at_ns, zone)} ({f'in {span(left_s)}' if left_s > 0 else 'due now'})"
 
 
-def launches(
-    answer: JobResponse, now_ns: int, *, color: bool = False, zone: tzinfo | None = None
-) -> list[str]:
+def launches(answer: JobResponse, now_ns: int, *, zone: tzinfo | None = None) -> Report:
     """The time of the next launch, and the numbers of child jobs."""
     items: list[tuple[str, Cell]] = []
     if answer.job.periodic is not None and answer.job.parameterized_job is None:
@@ -29,12 +27,10 @@ def launches(
         counts = answer.children
         text = f"{counts.pending} pending, {counts.running} running, {counts.dead} dead"
         items.append(("Children Job Summary", text))
-    return pairs(items, color=color) if items else []
+    return pairs(items)
 
 
-def runs(
-    answer: JobResponse, *, all_: bool = False, color: bool = False, zone: tzinfo | None = None
-) -> list[str]:
+def runs(answer: JobResponse, *, all_: bool = False, zone: tzinfo | None = None) -> Report:
     """The last launches, newest first."""
     found = answer.launches.runs if answer.launches is not None else ()
     shown = found if all_ else found[:10]
@@ -48,7 +44,7 @@ def runs(
         ]
         for run in shown
     ]
-    lines = table(("Job", "Launched", "Outcome", "Ended", "Note"), rows, color=color) if rows else []
+    lines = table(("Job", "Launched", "Outcome", "Ended", "Note"), rows) if rows else []
     if len(found) > len(shown):
         lines.append(f"... and {len(found) - len(shown)} older; -verbose shows all that are kept")
     return lines

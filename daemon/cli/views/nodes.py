@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from daemon.api.node_list import NodeStub
-from daemon.cli.text import Cell, clean, iso, pairs, short, size, span, status, table
+from daemon.cli.text import Cell, Report, clean, iso, pairs, short, size, span, status, table
 from daemon.model.node import PLUGIN_PROBLEM, DrainMetadata, Node, NodeQuarantine
 
 if TYPE_CHECKING:
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from daemon.api.nodes import HostStatsResponse, NodeResponse
 
 
-def node_list(stubs: Sequence[NodeStub], *, verbose: bool = False, color: bool = False) -> list[str]:
+def node_list(stubs: Sequence[NodeStub], *, verbose: bool = False) -> Report:
     """The table of nodes."""
     if not stubs:
         return ["No nodes registered"]
@@ -37,7 +37,7 @@ def node_list(stubs: Sequence[NodeStub], *, verbose: bool = False, color: bool =
         header[5:5] = ["Address", "Version"]
         for row, stub in zip(rows, stubs, strict=True):
             row[5:5] = [stub.address, stub.version]
-    return table(header, rows, color=color)
+    return table(header, rows)
 
 
 def _eligibility(stub: NodeStub) -> str:
@@ -49,13 +49,8 @@ def _eligibility(stub: NodeStub) -> str:
 
 
 def node_pairs(
-    node: Node,
-    *,
-    volumes: Sequence[str] = (),
-    time_ns: int = 0,
-    color: bool = False,
-    zone: tzinfo | None = None,
-) -> list[str]:
+    node: Node, *, volumes: Sequence[str] = (), time_ns: int = 0, zone: tzinfo | None = None
+) -> Report:
     """The facts of a node; `volumes` are its dynamic ones, and `time_ns` is the current time."""
     drivers = ",".join(sorted(name for name, info in node.drivers.items() if info.healthy))
     items: list[tuple[str, Cell]] = [
@@ -92,7 +87,7 @@ def node_pairs(
         ("Host Volumes", ",".join(sorted({*node.host_volumes, *volumes}))),
         ("Healthy Drivers", drivers),
     ]
-    return pairs(items, color=color)
+    return pairs(items)
 
 
 def _quarantine(mark: NodeQuarantine, zone: tzinfo | None) -> str:
@@ -109,7 +104,7 @@ def _last_drain(last: DrainMetadata, zone: tzinfo | None) -> str:
     return clean(f"{text} ({notes})" if notes else text)
 
 
-def drivers(node: Node, *, color: bool = False) -> list[str]:
+def drivers(node: Node) -> Report:
     """All drivers, and why a driver is not available."""
     rows: list[list[Cell]] = [
         [
@@ -120,7 +115,7 @@ def drivers(node: Node, *, color: bool = False) -> list[str]:
         ]
         for name, info in sorted(node.drivers.items())
     ]
-    return table(("Driver", "Detected", "Healthy", "Message"), rows, color=color) if rows else []
+    return table(("Driver", "Detected", "Healthy", "Message"), rows) if rows else []
 
 
 def plugin_problems(node: Node) -> list[str]:
@@ -128,16 +123,16 @@ def plugin_problems(node: Node) -> list[str]:
     return [clean(text) for key, text in sorted(node.attributes.items()) if key.startswith(PLUGIN_PROBLEM)]
 
 
-def node_events(node: Node, *, color: bool = False, zone: tzinfo | None = None) -> list[str]:
+def node_events(node: Node, *, zone: tzinfo | None = None) -> Report:
     """The events of a node, newest first."""
     rows: list[list[Cell]] = [
         [iso(event.timestamp_ns, zone), event.subsystem, event.message]
         for event in sorted(node.events, key=lambda event: -event.timestamp_ns)
     ]
-    return table(("Time", "Subsystem", "Message"), rows, color=color) if rows else []
+    return table(("Time", "Subsystem", "Message"), rows) if rows else []
 
 
-def allocated(answer: NodeResponse, *, color: bool = False) -> list[str]:
+def allocated(answer: NodeResponse) -> Report:
     """The resources that allocations use, and the total available to them."""
     total, kept = answer.node.node_resources, answer.node.reserved
     row: list[Cell] = [
@@ -146,10 +141,10 @@ def allocated(answer: NodeResponse, *, color: bool = False) -> list[str]:
         f"{answer.allocated_disk_mb}/{total.disk_mb - kept.disk_mb} MiB",
         str(answer.allocations),
     ]
-    return table(("CPU", "Memory", "Disk", "Alloc Count"), [row], color=color)
+    return table(("CPU", "Memory", "Disk", "Alloc Count"), [row])
 
 
-def host_usage(stats: HostStatsResponse, *, color: bool = False) -> list[str]:
+def host_usage(stats: HostStatsResponse) -> Report:
     """The current resource usage of the machine."""
     row: list[Cell] = [
         f"{stats.cpu_percent:.1f}%",
@@ -157,9 +152,9 @@ def host_usage(stats: HostStatsResponse, *, color: bool = False) -> list[str]:
         f"{size(stats.disk_used_bytes)}/{size(stats.disk_total_bytes)}",
         span(stats.uptime_s),
     ]
-    return table(("CPU", "Memory", "Disk", "Uptime"), [row], color=color)
+    return table(("CPU", "Memory", "Disk", "Uptime"), [row])
 
 
-def facts(items: Mapping[str, str], *, color: bool = False) -> list[str]:
+def facts(items: Mapping[str, str]) -> Report:
     """Attributes or meta values, sorted."""
-    return pairs(sorted(items.items()), color=color)
+    return pairs(sorted(items.items()))

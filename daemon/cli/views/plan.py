@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
 
 from daemon.api.jobs import JobPlanResponse
-from daemon.cli.text import clean, iso, paint, title
+from daemon.cli.text import Report, Spans, Styled, clean, iso, title
 from daemon.cli.views.metrics import failures
 from daemon.jobspec.difftypes import JobDiff
 from daemon.model.annotation import GroupAnnotation
+
+#: the end of a plan. The editor of the terminal UI shows a key instead.
+ADVICE = "To submit the job only if nobody changes it in between, run:"
+RUN_COMMAND = "encamp job run -check-index"
 
 #: field of the annotation, its word, whether it changes running allocations.
 _WORDS = (
@@ -36,48 +39,41 @@ def group_words(each: GroupAnnotation) -> str:
     return ", ".join(f"{getattr(each, name)} {word}" for name, word, _ in _WORDS if getattr(each, name))
 
 
-def plan(
-    answer: JobPlanResponse, file: str, *, verbose: bool = False, color: bool = False, with_diff: bool = True
-) -> list[str]:
+def plan(answer: JobPlanResponse, file: str, *, verbose: bool = False, with_diff: bool = True) -> Report:
     """The whole output of `job plan`."""
-    lines: list[str] = []
+    index = answer.job_modify_index
+    ending = [f"Job Modify Index: {index}", ADVICE, "", f"{RUN_COMMAND} {index} {file}"]
+    return [*dry_run(answer, verbose=verbose, with_diff=with_diff), *ending]
+
+
+def dry_run(answer: JobPlanResponse, *, verbose: bool = False, with_diff: bool = True) -> Report:
+    """The diff, and what the scheduler would do."""
+    lines: Report = []
     if with_diff and answer.diff is not None:
-        lines += [*diff_lines(answer.diff, color=color, verbose=verbose, brief=not verbose), ""]
-    lines += [title("Scheduler dry-run:", color=color)]
+        lines += [*diff_lines(answer.diff, verbose=verbose, brief=not verbose), ""]
+    lines += [title("Scheduler dry-run:")]
     for name in sorted(answer.annotations):
         words = group_words(answer.annotations[name])
         if words:
             lines.append(f'- Task Group "{clean(name)}": {words}')
     if answer.failed_tg_allocs:
-        lines.append(paint("- WARNING: Failed to place all allocations.", "yellow", color))
+        lines.append(Styled("- WARNING: Failed to place all allocations.", "yellow"))
         lines += [f"  {line}" for line in failures(answer.failed_tg_allocs, answer.explanations)]
     else:
-        lines.append(paint("- All tasks successfully allocated.", "green", color))
+        lines.append(Styled("- All tasks successfully allocated.", "green"))
     if answer.next_periodic_launch_ns:
         lines.append(f"- If submitted now, its first launch is at {iso(answer.next_periodic_launch_ns)}.")
-    lines += ["", f"Job Modify Index: {answer.job_modify_index}"]
-    lines += [
-        "To submit the job only if nobody changes it in between, run:",
-        "",
-        f"encamp job run -check-index {answer.job_modify_index} {file}",
-    ]
-    return lines
+    return [*lines, ""]
 
 
-_MARK = re.compile(r"^( *)(\+/-|\+|-)(?= )")
 _MARK_STYLE = {"+": "green", "-": "red", "+/-": "yellow"}
 
 
-def diff_lines(
-    diff: JobDiff, *, color: bool = False, verbose: bool = False, brief: bool = False
-) -> list[str]:
+def diff_lines(diff: JobDiff, *, verbose: bool = False, brief: bool = False) -> Report:
     """The tree of changes."""
-    from daemon.jobspec.render import render_diff
+    from daemon.jobspec.render import marked_lines
 
-    lines = render_diff(diff, verbose=verbose, brief=brief).splitlines()
-    if not color:
-        return lines
     return [
-        _MARK.sub(lambda found: found[1] + paint(found[2], _MARK_STYLE[found[2]], True), line)
-        for line in lines
+        Spans(indent, Styled(mark, _MARK_STYLE.get(mark, "")), rest)
+        for indent, mark, rest in marked_lines(diff, verbose=verbose, brief=brief)
     ]

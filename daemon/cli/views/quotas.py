@@ -4,18 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from daemon.cli.text import Cell, pairs, table
+from daemon.cli.text import Cell, Report, pairs, table
 from daemon.model.quota import DEVICE, FIELDS, QuotaLimit, QuotaSpec, QuotaUsage
 
 
-def quotas(rows: Sequence[QuotaSpec], *, color: bool = False) -> list[str]:
+def quotas(rows: Sequence[QuotaSpec]) -> Report:
     """The list of quotas."""
     if not rows:
         return ["No quotas found"]
-    return table(["Name", "Description"], ([each.name, each.description] for each in rows), color=color)
+    return table(["Name", "Description"], ([each.name, each.description] for each in rows))
 
 
-def facts(quota: QuotaSpec, namespaces: Sequence[str], *, color: bool = False) -> list[str]:
+def facts(quota: QuotaSpec, namespaces: Sequence[str]) -> Report:
     """The head of `quota status`."""
     items: list[tuple[str, Cell]] = [
         ("Name", quota.name),
@@ -23,26 +23,26 @@ def facts(quota: QuotaSpec, namespaces: Sequence[str], *, color: bool = False) -
         ("Limits", str(len(quota.limits))),
         ("Namespaces", ", ".join(namespaces) or "<none>"),
     ]
-    return pairs(items, color=color)
+    return pairs(items)
 
 
-def limits(quota: QuotaSpec, usages: Mapping[str, QuotaUsage], *, color: bool = False) -> list[str]:
+def limits(quota: QuotaSpec, usages: Mapping[str, QuotaUsage]) -> Report:
     """Usage and limit of each resource, by region. `usages`: of the regions that have answered."""
     rows: list[list[Cell]] = [
         [each.region, *(_share(each, usages, dimension) for dimension in FIELDS)] for each in quota.limits
     ]
     header = ["Region", "CPU Usage", "Core Usage", "Memory Usage", "Memory Max Usage"]
-    return table(header, rows, color=color) if rows else []
+    return table(header, rows) if rows else []
 
 
-def devices(quota: QuotaSpec, usages: Mapping[str, QuotaUsage], *, color: bool = False) -> list[str]:
+def devices(quota: QuotaSpec, usages: Mapping[str, QuotaUsage]) -> Report:
     """The same for devices."""
     rows: list[list[Cell]] = [
         [each.region, device.name, _share(each, usages, DEVICE + device.name)]
         for each in quota.limits
         for device in each.region_limit.devices
     ]
-    return table(["Region", "Device Name", "Device Usage"], rows, color=color) if rows else []
+    return table(["Region", "Device Name", "Device Usage"], rows) if rows else []
 
 
 def _share(limit: QuotaLimit, usages: Mapping[str, QuotaUsage], dimension: str) -> str:

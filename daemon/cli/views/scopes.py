@@ -4,19 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from daemon.cli.text import pairs, table, title
+from daemon.cli.text import Report, pairs, section, table
 from daemon.model.scopes import Capabilities, Namespace, NodePool, PoolLimits, PoolSchedulerConfig
 
 _OF_CLUSTER = "as in the cluster"
 
 
-def listed(rows: Sequence[Namespace | NodePool], noun: str, *, color: bool) -> list[str]:
+def listed(rows: Sequence[Namespace | NodePool], noun: str) -> Report:
     """The table of namespaces or node pools."""
     cells = [(row.name, row.description) for row in rows]
-    return table(("Name", "Description"), cells, color=color) if rows else [f"No {noun} that you may read"]
+    return table(("Name", "Description"), cells) if rows else [f"No {noun} that you may read"]
 
 
-def namespace(space: Namespace, *, color: bool) -> list[str]:
+def namespace(space: Namespace) -> Report:
     """One namespace with its limits."""
     may, pools = space.capabilities or Capabilities(), space.node_pool_configuration or PoolLimits()
     items = [
@@ -33,10 +33,10 @@ def namespace(space: Namespace, *, color: bool) -> list[str]:
         ("Allowed Node Pools", "*" if pools.allowed is None else ", ".join(pools.allowed)),
         ("Denied Node Pools", ", ".join(pools.denied)),
     ]
-    return pairs(items, color=color) + _meta(space.meta, color)
+    return pairs(items) + section("Metadata", pairs(sorted(space.meta.items())))
 
 
-def node_pool(pool: NodePool, *, color: bool) -> list[str]:
+def node_pool(pool: NodePool) -> Report:
     """One node pool with its settings."""
     own = pool.scheduler_configuration or PoolSchedulerConfig()
     memory = own.memory_oversubscription_enabled
@@ -47,8 +47,4 @@ def node_pool(pool: NodePool, *, color: bool) -> list[str]:
         ("Scheduler Algorithm", own.scheduler_algorithm or _OF_CLUSTER),
         ("Memory Oversubscription", _OF_CLUSTER if memory is None else str(memory).lower()),
     ]
-    return pairs(items, color=color) + _meta(pool.meta, color)
-
-
-def _meta(meta: dict[str, str], color: bool) -> list[str]:
-    return ["", title("Metadata", color=color), *pairs(sorted(meta.items()), color=color)] if meta else []
+    return pairs(items) + section("Metadata", pairs(sorted(pool.meta.items())))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from daemon.cli.text import Cell, Styled, pairs, short, status, table
+from daemon.cli.text import Cell, Report, Styled, pairs, short, status, table
 from daemon.jobspec.duration import format_duration
 from daemon.model.autopilot import AutopilotConfig
 from daemon.model.server import ServerHealth
@@ -12,9 +12,7 @@ from daemon.model.server import ServerHealth
 _STYLE = {"alive": "green", "failed": "red"}
 
 
-def members(
-    servers: Sequence[ServerHealth], region: str, *, wan: bool = False, verbose: bool, color: bool
-) -> list[str]:
+def members(servers: Sequence[ServerHealth], region: str, *, wan: bool = False, verbose: bool) -> Report:
     """The table of `server members`. `region`: that of servers that name none. `wan`: there are several."""
     header = ["Name", "Address", "Status", "Leader", "Version", "Datacenter"]
     rows: list[list[Cell]] = [
@@ -36,10 +34,10 @@ def members(
         rows = [
             [*row, each.id, each.raft_address, each.gossip] for row, each in zip(rows, servers, strict=True)
         ]
-    return table(header, rows, color=color)
+    return table(header, rows)
 
 
-def peers(servers: Sequence[ServerHealth], *, verbose: bool, color: bool) -> list[str]:
+def peers(servers: Sequence[ServerHealth], *, verbose: bool) -> Report:
     """The table of `operator raft list-peers`."""
     rows: list[list[Cell]] = [
         [
@@ -52,10 +50,10 @@ def peers(servers: Sequence[ServerHealth], *, verbose: bool, color: bool) -> lis
         ]
         for each in servers
     ]
-    return table(["Node", "ID", "Address", "State", "Voter", "Status"], rows, color=color)
+    return table(["Node", "ID", "Address", "State", "Voter", "Status"], rows)
 
 
-def health(servers: Sequence[ServerHealth], *, verbose: bool, color: bool) -> list[str]:
+def health(servers: Sequence[ServerHealth], *, verbose: bool) -> Report:
     """The table of `operator autopilot health`."""
     rows: list[list[Cell]] = [
         [
@@ -72,19 +70,19 @@ def health(servers: Sequence[ServerHealth], *, verbose: bool, color: bool) -> li
         for each in servers
     ]
     header = ["Name", "ID", "Leader", "Voter", "Last Contact", "Last Index", "Health"]
-    return table(header, rows, color=color)
+    return table(header, rows)
 
 
-def survivors(servers: Sequence[ServerHealth], *, color: bool) -> list[str]:
+def survivors(servers: Sequence[ServerHealth]) -> Report:
     """The servers with their status and last index, shown before one server continues alone."""
     rows: list[list[Cell]] = [
         [each.name, short(each.id), _status(each), str(each.last_index) if each.last_index else ""]
         for each in servers
     ]
-    return table(["Name", "ID", "Status", "Index"], rows, color=color)
+    return table(["Name", "ID", "Status", "Index"], rows)
 
 
-def autopilot(config: AutopilotConfig, *, color: bool) -> list[str]:
+def autopilot(config: AutopilotConfig) -> Report:
     """The settings of the autopilot."""
     return pairs(
         [
@@ -96,8 +94,7 @@ def autopilot(config: AutopilotConfig, *, color: bool) -> list[str]:
             ("DeadServerLastContactThreshold", format_duration(config.dead_server_last_contact_threshold_ns)),
             ("MinQuorum", str(config.min_quorum)),
             ("ModifyIndex", str(config.modify_index)),
-        ],
-        color=color,
+        ]
     )
 
 

@@ -6,11 +6,11 @@ from collections.abc import Mapping, Sequence
 
 from daemon.api.allocs import CheckResult
 from daemon.api.services import ServiceStub
-from daemon.cli.text import Cell, clean, pairs, short, status, table
+from daemon.cli.text import Cell, Report, clean, pairs, short, status, table
 from daemon.model.service import Health, ServiceInstance
 
 
-def services(rows: Sequence[ServiceStub], *, several: bool, color: bool) -> list[str]:
+def services(rows: Sequence[ServiceStub], *, several: bool) -> Report:
     """The table of `service list`. `several`: it is about several namespaces."""
     header = ["Service Name", *(["Namespace"] if several else []), "Tags", "Instances"]
     cells: list[list[Cell]] = [
@@ -22,7 +22,7 @@ def services(rows: Sequence[ServiceStub], *, several: bool, color: bool) -> list
         ]
         for row in rows
     ]
-    return table(header, cells, color=color) if rows else ["No services"]
+    return table(header, cells) if rows else ["No services"]
 
 
 def _tags(tags: Sequence[str]) -> str:
@@ -37,7 +37,7 @@ def _counts(counts: Mapping[str, int]) -> str:
     return ", ".join(words)
 
 
-def instances(rows: Sequence[ServiceInstance], node_names: Mapping[str, str], *, color: bool) -> list[str]:
+def instances(rows: Sequence[ServiceInstance], node_names: Mapping[str, str]) -> Report:
     """The table of `service info`."""
     cells: list[list[Cell]] = [
         [
@@ -51,7 +51,7 @@ def instances(rows: Sequence[ServiceInstance], node_names: Mapping[str, str], *,
         ]
         for row in rows
     ]
-    return table(["Job ID", "Address", "Health", "Tags", "Node ID", "Alloc ID", "Node"], cells, color=color)
+    return table(["Job ID", "Address", "Health", "Tags", "Node ID", "Alloc ID", "Node"], cells)
 
 
 def address(row: ServiceInstance) -> str:
@@ -65,9 +65,9 @@ def _health(row: ServiceInstance) -> Cell:
     return status(words.get(row.status, row.status)) if row.status else "-"
 
 
-def whole(rows: Sequence[ServiceInstance], *, color: bool) -> list[str]:
+def whole(rows: Sequence[ServiceInstance]) -> Report:
     """All facts of each instance."""
-    lines: list[str] = []
+    lines: Report = []
     for row in rows:
         items: list[tuple[str, Cell]] = [
             ("ID", row.id),
@@ -82,17 +82,17 @@ def whole(rows: Sequence[ServiceInstance], *, color: bool) -> list[str]:
             ("Tags", _tags(row.tags)),
             *((f"Meta {clean(key)}", clean(value)) for key, value in sorted(row.meta.items())),
         ]
-        lines += [*([""] if lines else []), *pairs(items, color=color)]
+        lines += [*([""] if lines else []), *pairs(items)]
     return lines
 
 
-def checks(rows: Sequence[CheckResult], *, color: bool) -> list[str]:
+def checks(rows: Sequence[CheckResult]) -> Report:
     """The table of an allocation's checks."""
     cells: list[list[Cell]] = [
         [row.service, row.task or "(group)", row.check, row.mode, status(row.status), _output(row)]
         for row in sorted(rows, key=lambda row: (row.service, row.task, row.check))
     ]
-    return table(["Service", "Task", "Name", "Mode", "Status", "Output"], cells, color=color)
+    return table(["Service", "Task", "Name", "Mode", "Status", "Output"], cells)
 
 
 def _output(row: CheckResult) -> str:

@@ -5,33 +5,32 @@ from __future__ import annotations
 from collections.abc import Sequence
 from textwrap import wrap
 
-from daemon.cli.text import Cell, Styled, clean, many, paint, table, title
+from daemon.cli.text import Cell, Report, Styled, clean, many, table, title
 from daemon.cli.views.occupancy import occupancy
 from daemon.cli.views.plan import group_words
-from daemon.simulate.report import NOT_REPLACED, GroupResult, Loss, Machines, Needed, Report
+from daemon.simulate.report import NOT_REPLACED, GroupResult, Loss, Machines, Needed
+from daemon.simulate.report import Report as Outcome
 
 #: moved allocations that are shown without -verbose.
 _MOVES_SHOWN = 20
 _WIDTH = 80
 
 
-def report(
-    answer: Report, by: str, *, verbose: bool = False, color: bool = False, blocks: bool = True
-) -> list[str]:
+def report(answer: Outcome, by: str, *, verbose: bool = False, blocks: bool = True) -> Report:
     """The whole output of `simulate`."""
-    lines: list[str] = []
+    lines: Report = []
     if answer.groups:
-        lines += [title("Placement", color=color), *_groups(answer.groups, verbose, color), ""]
-        lines += _needed(answer.needed, color)
-    lines += [title(f"Occupancy by {by}", color=color)]
-    lines += occupancy(answer.usage, color=color, blocks=blocks)
+        lines += [title("Placement"), *_groups(answer.groups, verbose), ""]
+        lines += _needed(answer.needed)
+    lines += [title(f"Occupancy by {by}")]
+    lines += occupancy(answer.usage, blocks=blocks)
     if answer.loss is not None:
-        lines += ["", *_loss(answer.loss, by, verbose, color, blocks)]
-    lines += ["", _verdict(answer, color)]
+        lines += ["", *_loss(answer.loss, by, verbose, blocks)]
+    lines += ["", _verdict(answer)]
     return lines
 
 
-def _verdict(answer: Report, color: bool) -> str:
+def _verdict(answer: Outcome) -> Styled:
     if answer.fits:
         words = [
             "All allocations are placed, also after the loss."
@@ -43,17 +42,17 @@ def _verdict(answer: Report, color: bool) -> str:
         moves = answer.loss.moves if answer.loss is not None else ()
         if gone := sum(move.note == NOT_REPLACED for move in moves):
             words.append(f"Not replaced, as their jobs specify: {many(gone, 'allocation')}.")
-        return paint(" ".join(words), "yellow" if later or gone else "green", color)
+        return Styled(" ".join(words), "yellow" if later or gone else "green")
     count = sum(group.missing for group in answer.groups)
     if answer.loss is not None:
         lost = sum(group.missing for group in answer.loss.groups)
-        return paint(
-            f"Without a node: {many(count, 'allocation')} before the loss, {lost} after it.", "yellow", color
+        return Styled(
+            f"Without a node: {many(count, 'allocation')} before the loss, {lost} after it.", "yellow"
         )
-    return paint(f"Without a node: {many(count, 'allocation')}.", "yellow", color)
+    return Styled(f"Without a node: {many(count, 'allocation')}.", "yellow")
 
 
-def _groups(groups: Sequence[GroupResult], verbose: bool, color: bool) -> list[str]:
+def _groups(groups: Sequence[GroupResult], verbose: bool) -> Report:
     header = ("Job", "Group", "Type", "Wanted", "Placed", "Missing", "Nodes")
     rows: list[list[Cell]] = [
         [
@@ -67,7 +66,7 @@ def _groups(groups: Sequence[GroupResult], verbose: bool, color: bool) -> list[s
         ]
         for group in groups
     ]
-    lines = table(header, rows, color=color)
+    lines = table(header, rows)
     for group in groups:
         lines += _group(group, verbose)
     return lines
@@ -92,10 +91,10 @@ def _group(group: GroupResult, verbose: bool) -> list[str]:
     return lines
 
 
-def _needed(needed: Needed | None, color: bool) -> list[str]:
+def _needed(needed: Needed | None) -> Report:
     if needed is None:
         return []
-    lines = [title("Machines to add so that all of it fits", color=color)]
+    lines: Report = [title("Machines to add so that all of it fits")]
     lines += [f"{'  or ' if place else ''}{_machines(each)}" for place, each in enumerate(needed.options)]
     if needed.mix:
         lines.append(" and ".join(_machines(each) for each in needed.mix))
@@ -110,9 +109,9 @@ def _machines(machines: Machines) -> str:
     return f"{machines.count} x {clean(machines.kind)} ({size} each)"
 
 
-def _loss(loss: Loss, by: str, verbose: bool, color: bool, blocks: bool) -> list[str]:
+def _loss(loss: Loss, by: str, verbose: bool, blocks: bool) -> Report:
     nodes = many(len(loss.nodes), "node")
-    lines = [title(f"After losing {', '.join(map(clean, loss.lost))} ({nodes})", color=color)]
+    lines: Report = [title(f"After losing {', '.join(map(clean, loss.lost))} ({nodes})")]
     moved = [move for move in loss.moves if move.to_name]
     stay = [move for move in loss.moves if not move.to_name]
     lines.append(f"{many(len(loss.moves), 'allocation')} lost there, {len(moved)} placed elsewhere.")
@@ -126,7 +125,7 @@ def _loss(loss: Loss, by: str, verbose: bool, color: bool, blocks: bool) -> list
             ]
             for move in shown
         ]
-        lines += ["", *table(("Allocation", "From", "To"), rows, color=color)]
+        lines += ["", *table(("Allocation", "From", "To"), rows)]
     if len(shown) < len(loss.moves):
         lines.append(f"... and {len(loss.moves) - len(shown)} more; -verbose shows all")
     for group in loss.groups:
@@ -134,9 +133,9 @@ def _loss(loss: Loss, by: str, verbose: bool, color: bool, blocks: bool) -> list
     return [
         *lines,
         "",
-        *_needed(loss.needed, color),
-        title(f"Occupancy by {by}, after the loss", color=color),
-        *occupancy(loss.usage, color=color, blocks=blocks),
+        *_needed(loss.needed),
+        title(f"Occupancy by {by}, after the loss"),
+        *occupancy(loss.usage, blocks=blocks),
     ]
 
 

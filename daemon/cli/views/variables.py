@@ -4,22 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from daemon.cli.text import Cell, clean, iso, pairs, table, title
+from daemon.cli.text import Cell, Report, Section, clean, iso, pairs, table, title
 from daemon.model.variable import RootKey, Variable, VariableStub
 
 
-def table_of(rows: Sequence[VariableStub], *, color: bool) -> list[str]:
+def table_of(rows: Sequence[VariableStub]) -> Report:
     """The table of `var list`."""
     cells: list[list[Cell]] = [
         [clean(row.namespace), row.path, iso(row.modify_time_ns), "held" if row.lock is not None else "free"]
         for row in rows
     ]
-    return (
-        table(["Namespace", "Path", "Last Updated", "Lock"], cells, color=color) if rows else ["No variables"]
-    )
+    return table(["Namespace", "Path", "Last Updated", "Lock"], cells) if rows else ["No variables"]
 
 
-def one(variable: Variable, *, color: bool) -> list[str]:
+def one(variable: Variable) -> Report:
     """The output of `var get`."""
     facts: list[tuple[str, Cell]] = [
         ("Namespace", clean(variable.namespace)),
@@ -36,10 +34,10 @@ def one(variable: Variable, *, color: bool) -> list[str]:
     items: list[tuple[str, Cell]] = [
         (clean(key), clean(value)) for key, value in sorted(variable.items.items())
     ]
-    return [*pairs(facts, color=color), "", title("Items", color=color), *pairs(items, color=color)]
+    return [*pairs(facts), Section(title("Items"), pairs(items))]
 
 
-def root_keys(keys: Sequence[RootKey], used: Mapping[str, int], *, color: bool) -> list[str]:
+def root_keys(keys: Sequence[RootKey], used: Mapping[str, int]) -> Report:
     """The table of `operator root keyring list`."""
     cells: list[list[Cell]] = [
         [
@@ -51,8 +49,4 @@ def root_keys(keys: Sequence[RootKey], used: Mapping[str, int], *, color: bool) 
         for key in keys
     ]
     header = ["Key", "State", "Create Time", "Variables"]
-    return (
-        table(header, cells, color=color)
-        if keys
-        else ["No keys: the first key is created with the first variable"]
-    )
+    return table(header, cells) if keys else ["No keys: the first key is created with the first variable"]

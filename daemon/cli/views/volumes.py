@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from daemon.api.volumes import VolumeResponse
-from daemon.cli.text import Cell, pairs, short, size, status, table, title
+from daemon.cli.text import Cell, Report, pairs, section, short, size, status, table
 from daemon.cli.views.jobs import alloc_table
 from daemon.model.base import to_plain
 from daemon.model.volume import DynamicVolume
@@ -27,16 +27,12 @@ def _cells(row: DynamicVolume, verbose: bool) -> list[Cell]:
     ]
 
 
-def volumes(rows: Sequence[DynamicVolume], *, verbose: bool, color: bool) -> list[str]:
+def volumes(rows: Sequence[DynamicVolume], *, verbose: bool) -> Report:
     """The table of `volume list`."""
-    return (
-        table(_HEADER, (_cells(row, verbose) for row in rows), color=color)
-        if rows
-        else ["No dynamic host volumes"]
-    )
+    return table(_HEADER, (_cells(row, verbose) for row in rows)) if rows else ["No dynamic host volumes"]
 
 
-def whole(found: VolumeResponse, now_ns: int, *, verbose: bool, color: bool) -> list[str]:
+def whole(found: VolumeResponse, now_ns: int, *, verbose: bool) -> Report:
     """One volume, with its allocations and claims."""
     volume = found.volume
     items = list(zip(_HEADER, _cells(volume, True), strict=True))
@@ -44,17 +40,11 @@ def whole(found: VolumeResponse, now_ns: int, *, verbose: bool, color: bool) -> 
         items.append(("Reason", volume.state_description))
     items += [("Capacity", size(volume.capacity_bytes)), ("Host Path", volume.host_path)]
     items += [("Capability", ", ".join(each)) for each in volume.capabilities]
-    lines = pairs(items, color=color)
-    if found.allocations:
-        lines += ["", title("Allocations", color=color)]
-        lines += alloc_table(found.allocations, now_ns, verbose=verbose, color=color, by_node=True)
+    lines = pairs(items)
+    lines += section("Allocations", alloc_table(found.allocations, now_ns, verbose=verbose, by_node=True))
     if found.claims:
         rows = [(each.job_id, each.task_group, short(each.alloc_id, verbose)) for each in found.claims]
-        lines += [
-            "",
-            title("Claims", color=color),
-            *table(("Job ID", "Task Group", "Alloc ID"), rows, color=color),
-        ]
+        lines += section("Claims", table(("Job ID", "Task Group", "Alloc ID"), rows))
     return lines
 
 

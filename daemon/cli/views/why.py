@@ -3,25 +3,25 @@
 from __future__ import annotations
 
 from daemon.api.jobs import GroupWhy, JobWhyResponse
-from daemon.cli.text import clean, paint, title
+from daemon.cli.text import Report, Section, Spans, Styled, clean, title
 from daemon.cli.views.metrics import metric_lines
 
 
-def why(answer: JobWhyResponse, *, color: bool = False) -> list[str]:
+def why(answer: JobWhyResponse) -> Report:
     """The headline, then the groups with their missing allocations and the reasons."""
     style = "green" if answer.ok and answer.health in ("", "healthy", "complete") else "yellow"
     headline = answer.headline or (
         "all requested allocations are running" if answer.ok else f"status {answer.status}"
     )
-    lines = [f'Job "{clean(answer.id)}": {paint(clean(headline), style, color)}']
+    lines: Report = [Spans(f'Job "{clean(answer.id)}": ', Styled(clean(headline), style))]
     for group in answer.groups:
-        lines += _group(group, color)
+        lines += _group(group)
     if answer.blocked_eval:
         lines += ["", f"Evaluation {answer.blocked_eval[:8]} is blocked until capacity becomes available."]
     return lines
 
 
-def _group(group: GroupWhy, color: bool) -> list[str]:
+def _group(group: GroupWhy) -> Report:
     running = group.running - group.canaries
     heading = f'Group "{clean(group.group)}": {running} of {group.desired} running'
     if group.canaries:
@@ -30,9 +30,7 @@ def _group(group: GroupWhy, color: bool) -> list[str]:
         heading += f", {done} done"
     if group.missing:
         heading += f", {group.missing} missing"
-    lines = ["", title(heading, color=color)]
     reasons = list(group.lines)
     if not reasons and group.metric is not None and group.missing:
         reasons = metric_lines(group.metric)
-    lines += [f"  {clean(reason)}" for reason in reasons]
-    return lines
+    return [Section(title(heading), [f"  {clean(reason)}" for reason in reasons])]

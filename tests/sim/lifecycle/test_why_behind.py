@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from daemon.cli.text import render
 from daemon.cli.views.why import why as lines
 from daemon.config.settings import ServerSettings
 from daemon.model.enums import ClientStatus, DeploymentStatus
@@ -26,7 +27,7 @@ def test_canaries_that_wait_for_promotion_are_named() -> None:
     cluster.run(60)
     text = said(cluster)
     assert "not all of them are at version 1" in text and "encamp deployment promote" in text
-    shown = lines(why(cluster.state, cluster.job(), cluster.state.time_ns))
+    shown = render(lines(why(cluster.state, cluster.job(), cluster.state.time_ns)))
     assert 'Group "web": 3 of 3 running, plus 1 canary' in shown
 
 

@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.cli.commands.agent import banner
+from daemon.cli.text import render
 from daemon.cli.views.allocs import events
 from daemon.cli.views.jobs import alloc_table
 from daemon.config.settings import AgentConfig
@@ -22,15 +23,15 @@ from tests.support.serverkit import make_job
 
 def test_events_of_one_moment_are_listed_newest_first():
     both = tuple(TaskEvent(type=each, time_ns=1) for each in (EventType.TERMINATED, EventType.RESTARTING))
-    assert [line.split()[1] for line in events(both)[1:]] == ["Restarting", "Terminated"]
+    assert [line.split()[1] for line in render(events(both))[1:]] == ["Restarting", "Terminated"]
 
 
 def test_people_see_the_name_of_an_allocations_node():
-    assert make_alloc().node_name in alloc_table([make_alloc()], 0, by_name=True)[1]
+    assert make_alloc().node_name in render(alloc_table([make_alloc()], 0, by_name=True))[1]
 
 
 def test_the_banner_has_the_url_of_the_web_ui():
-    assert "http://127.0.0.1:4646/ui" in "\n".join(banner(AgentConfig(), []))
+    assert "http://127.0.0.1:4646/ui" in "\n".join(render(banner(AgentConfig(), [])))
 
 
 def test_the_http_port_without_a_scheme_is_explained():

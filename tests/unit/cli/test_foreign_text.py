@@ -9,7 +9,7 @@ import pytest
 from daemon.agent.logs import TextFormatter
 from daemon.api.jobs import JobPlanResponse
 from daemon.cli.console import Console
-from daemon.cli.text import paint
+from daemon.cli.text import paint, render
 from daemon.cli.views.plan import plan
 from daemon.jobspec.diff import diff_jobs
 from daemon.model.job import VolumeRequest
@@ -26,7 +26,7 @@ def test_names_in_a_diff(color):
         task={"name": EVIL, "env": {EVIL: "a"}, "config": {EVIL: {EVIL: 1}}},
         group={"volumes": {EVIL: VolumeRequest(name=EVIL)}},
     )
-    lines = plan(JobPlanResponse(diff=diff_jobs(make_job(), job)), "-", verbose=True, color=color)
+    lines = render(plan(JobPlanResponse(diff=diff_jobs(make_job(), job)), "-", verbose=True), color=color)
     assert sum("forged" in each for each in lines) >= 4
     assert all(re.sub(r"\x1b\[[0-3]\d?m", "", each).isprintable() for each in lines)
     assert not any(each.startswith("forged") for each in lines)

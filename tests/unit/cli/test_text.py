@@ -8,25 +8,25 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from daemon.cli.text import Styled, age, clean, iso, many, pairs, size, span, table
+from daemon.cli.text import Styled, age, clean, iso, many, pairs, render, size, span, table
 from tests.support.cli.records import NOW_NS, S
 
 
 def test_table_aligns_and_fills_empty_cells() -> None:
-    lines = table(("ID", "Name"), [("a", ""), ("longer", "x")])
+    lines = render(table(("ID", "Name"), [("a", ""), ("longer", "x")]))
     assert lines == ["ID      Name", "a       <none>", "longer  x"]
 
 
 def test_colours_do_not_move_columns() -> None:
     rows = [(Styled("running", "green"), "x"), ("dead", "y")]
-    plain = table(("Status", "N"), rows)
-    coloured = table(("Status", "N"), rows, color=True)
+    plain = render(table(("Status", "N"), rows))
+    coloured = render(table(("Status", "N"), rows), color=True)
     assert coloured[1] == plain[1].replace("running", "\x1b[32mrunning\x1b[0m")
     assert coloured[2] == plain[2]
 
 
 def test_pairs_line_up() -> None:
-    assert pairs([("ID", "x"), ("Priority", "50"), ("Empty", "")]) == [
+    assert render(pairs([("ID", "x"), ("Priority", "50"), ("Empty", "")])) == [
         "ID       = x",
         "Priority = 50",
         "Empty    = <none>",
@@ -76,7 +76,7 @@ def test_size(count: int, text: str) -> None:
 
 def test_control_characters_never_reach_the_terminal() -> None:
     assert clean("a\x1b[31mb\nc") == "a [31mb c"
-    assert "\x1b" not in "".join(table(("A",), [("\x1b]0;title\x07",)]))
+    assert "\x1b" not in "".join(render(table(("A",), [("\x1b]0;title\x07",)])))
 
 
 def test_many() -> None:

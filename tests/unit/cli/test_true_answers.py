@@ -14,6 +14,7 @@ from daemon.cli import node_stream
 from daemon.cli.following.checks import CheckWatch
 from daemon.cli.following.judge import HealthJudge
 from daemon.cli.following.watch import AllocWatch
+from daemon.cli.text import render
 from daemon.cli.views import allocs, jobs
 from daemon.cli.views.plan import plan
 from daemon.jobspec.diff import diff_jobs
@@ -35,14 +36,14 @@ def texts(lines):
 
 @pytest.mark.parametrize("health", ["pending", "blocked", "failed", "restarting", "idle", "unhealthy", ""])
 def test_a_job_of_which_nothing_runs_is_not_green(health):
-    [_, row] = jobs.job_list([make_stub(health=health)], all_namespaces=False, color=True)
+    [_, row] = render(jobs.job_list([make_stub(health=health)], all_namespaces=False), color=True)
     assert GREEN not in row and health in row
     assert ("running" not in row) == (health in ("pending", "blocked", "failed"))
 
 
 def test_with_an_older_server_the_list_has_its_old_columns():
     stub = make_stub(job_summary={"front": GroupSummary(running=1)})
-    header, row = jobs.job_list([stub], all_namespaces=False, color=True)
+    header, row = render(jobs.job_list([stub], all_namespaces=False), color=True)
     assert "Health" not in header and f"{GREEN}running" in row
 
 
@@ -60,7 +61,7 @@ def test_a_failure_before_the_start_is_reported_when_it_first_occurs(kind):
     line = f'Task "t" of allocation "{ALLOC[:8]}" could not start: a:1:4: no key. Restart within policy'
     assert texts(watch.step([after(1)])) == [line, "    {{ x }}", "       ^"]
     assert texts(watch.step([after(2)])) == [line]
-    source, caret = allocs.events(after(1).task_states["t"].events)[3:5]
+    source, caret = render(allocs.events(after(1).task_states["t"].events))[3:5]
     assert caret.index("^") == source.index("x")
 
 
@@ -89,9 +90,9 @@ def test_a_failing_check_is_reported_once_and_before_the_deadline():
 
 def test_the_plan_of_a_new_job_lists_its_fields_only_on_request():
     answer = api.JobPlanResponse(diff=diff_jobs(None, make_job()))
-    assert [line.split()[1] for line in plan(answer, "f")[:3]] == ["Job:", "Task", "Task:"]
-    assert "KillTimeout" not in str(plan(answer, "f")) and "KillTimeout" in str(
-        plan(answer, "f", verbose=True)
+    assert [line.split()[1] for line in render(plan(answer, "f"))[:3]] == ["Job:", "Task", "Task:"]
+    assert "KillTimeout" not in str(render(plan(answer, "f"))) and "KillTimeout" in str(
+        render(plan(answer, "f", verbose=True))
     )
 
 

@@ -10,7 +10,7 @@ import pytest
 from daemon.jobspec.diff import annotate, diff_jobs
 from daemon.jobspec.difftypes import JobDiff
 from daemon.jobspec.parse import parse_job
-from daemon.jobspec.render import render_diff
+from daemon.jobspec.render import marked_lines, render_diff
 from daemon.jobspec.updates import is_destructive
 from daemon.model.annotation import GroupAnnotation
 from daemon.model.base import to_json
@@ -208,10 +208,10 @@ def test_wire_shape() -> None:
     ]
 
 
-def test_color_escapes_names_that_look_like_markup() -> None:
-    text = render_diff(changed(('["-v"]', '["[red]"]')), color=True)
-    assert "args\\[0]" in text
-    assert "[yellow]+/-[/]" in text
+def test_marks_are_apart_from_the_text_of_the_job() -> None:
+    lines = list(marked_lines(changed(('["-v"]', '["[red]"]'))))
+    assert {mark for _, mark, _ in lines} == {"+/-", ""}
+    assert [mark for _, mark, rest in lines if 'args[0]: "-v" => "[red]"' in rest] == ["+/-"]
 
 
 def test_values_stay_on_one_line() -> None:

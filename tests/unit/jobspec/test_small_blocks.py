@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from daemon.api.jobs import JobResponse
+from daemon.cli import text
 from daemon.cli.views.jobs import job_pairs
 from daemon.jobspec.diagnostics import render
 from daemon.jobspec.diff import diff_jobs
@@ -73,7 +74,7 @@ def test_a_plan_shows_the_policy_of_a_group_with_its_numbers_and_blocks():
 
 
 def test_the_status_of_a_job_has_its_description_and_links():
-    assert job_pairs(JobResponse(job=accepted(job=UI)))[-2:] == [
+    assert text.render(job_pairs(JobResponse(job=accepted(job=UI))))[-2:] == [
         "Description = The shop",
         "Link        = Docs: https://docs.example",
     ]

@@ -5,6 +5,7 @@ from __future__ import annotations
 import msgspec
 import pytest
 
+from daemon.cli.text import render
 from daemon.cli.views.simulation import report as shown
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus
@@ -194,10 +195,10 @@ def test_batch_work_that_is_done_does_not_come_again() -> None:
 def test_what_comes_later_or_never_again_is_said() -> None:
     state, _ = settled(make_world(), make_job(count=2))
     report = simulate(World(state), [make_job(count=5, cpu=150, group="update {\n canary = 1\n }")])
-    text = "\n".join(shown(report, "node"))
+    text = "\n".join(render(shown(report, "node")))
     assert report.fits and "web/g: 3 of 5 allocations would be placed later" in text
     assert "Not simulated: 3 allocations that would be placed later." in text
     stays = 'disconnect {\n lost_after = "1h"\n replace = false\n }'
     report = simulate(make_world(), [make_job(count=2, group=stays)], lose=["small-01", "small-02"])
-    text = "\n".join(shown(report, "node"))
+    text = "\n".join(render(shown(report, "node")))
     assert report.fits and "Not replaced, as their jobs specify: 1 allocation." in text

@@ -401,7 +401,7 @@ async def test_what_is_measured_is_read_again_and_stays_when_the_agent_fails(mon
         await hands.settle()
         assert len(hands.app.runner.ran) == 1, "nothing has changed"
         await hands.press("3", "enter")
-        monkeypatch.setattr(hands.app.runner, "read", fails)
+        monkeypatch.setattr(hands.app.runner, "report", fails)
         hands.app.page.content.refresh_if_stale()
         await hands.settle()
         assert hands.lines[3] == "the node does not answer" and "alloc status -stats" in hands.lines[4]

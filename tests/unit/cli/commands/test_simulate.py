@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from daemon.cli.text import render
 from daemon.cli.views.occupancy import occupancy
 from daemon.simulate.report import NodeUse
 from tests.support.cli.scripted_agent import Encamp
@@ -111,13 +112,13 @@ def use(name: str, cpu_used: int, **facts: object) -> NodeUse:
 
 
 def test_a_bar_is_full_only_when_the_machine_is() -> None:
-    _, nearly, full, little, down = occupancy(
-        [use("a", 999), use("b", 1000), use("c", 1), use("d", 0, status="down")], blocks=False
+    _, nearly, full, little, down = render(
+        occupancy([use("a", 999), use("b", 1000), use("c", 1), use("d", 0, status="down")], blocks=False)
     )
     assert nearly.count("#") == 15 and full.count("#") == 16 and little.count("#") == 1
     assert down == "d     down"
 
 
 def test_machines_of_one_place_share_a_bar_and_colour_is_asked_for() -> None:
-    lines = occupancy([use("a", 500, place="r1"), use("b", 1000, place="r1")], color=True)
+    lines = render(occupancy([use("a", 500, place="r1"), use("b", 1000, place="r1")]), color=True)
     assert len(lines) == 2 and "75%" in lines[1] and "2 on 2" in lines[1] and "\x1b[33m" in lines[1]

@@ -12,6 +12,7 @@ from daemon.api.jobs import GroupWhy, JobPlanResponse, JobResponse, JobWhyRespon
 from daemon.api.node_list import NodeStub
 from daemon.api.nodes import HostStatsResponse, NodeResponse
 from daemon.cli.restart_plan import batches, restarted
+from daemon.cli.text import render
 from daemon.cli.views import allocs, devices, evals, jobs, nodes
 from daemon.cli.views.metrics import score_lines
 from daemon.cli.views.plan import changes, group_words, plan
@@ -58,18 +59,18 @@ def test_job_list() -> None:
         make_stub(id="nightly", type="batch", status="dead", stop=True),
         make_stub(parent_id="web"),
     ]
-    lines = jobs.job_list(stubs, all_namespaces=False, zone=UTC)
+    lines = render(jobs.job_list(stubs, all_namespaces=False, zone=UTC))
     assert lines == [
         "ID       Type     Priority  Status          Submit Date",
         "web      service  50        running         2026-01-02T03:04:05Z",
         "nightly  batch    50        dead (stopped)  2026-01-02T03:04:05Z",
     ]
-    assert "Namespace" in jobs.job_list(stubs, all_namespaces=True)[0]
-    assert jobs.job_list([], all_namespaces=False) == ["No running jobs"]
+    assert "Namespace" in render(jobs.job_list(stubs, all_namespaces=True))[0]
+    assert render(jobs.job_list([], all_namespaces=False)) == ["No running jobs"]
 
 
 def test_one_job() -> None:
-    assert jobs.job_pairs(JobResponse(job=make_job()), zone=UTC) == [
+    assert render(jobs.job_pairs(JobResponse(job=make_job()), zone=UTC)) == [
         "ID          = web",
         "Name        = web",
         "Submit Date = 2026-01-02T03:04:05Z",
@@ -81,7 +82,7 @@ def test_one_job() -> None:
         "Version     = 0",
         "Status      = pending",
     ]
-    summary = jobs.summary({"front": GroupSummary(running=2, failed=1)})
+    summary = render(jobs.summary({"front": GroupSummary(running=2, failed=1)}))
     assert summary == [
         "Task Group  Queued  Starting  Running  Failed  Complete  Lost  Unknown",
         "front       0       0         2        1       0         0     0",
@@ -94,33 +95,33 @@ def test_allocation_table_fits_even_when_it_is_old() -> None:
         failed(desired_status="stop", job_version=99, create_time_ns=NOW_NS - 35999 * S),
         make_alloc(client_status="complete", modify_time_ns=NOW_NS - 599 * S),
     ]
-    lines = jobs.alloc_table(rows, NOW_NS)
+    lines = render(jobs.alloc_table(rows, NOW_NS))
     assert lines[:2] == [
         "ID        Node ID   Task Group  Version  Desired  Status    Created    Modified",
         "8a1f0000  3c9e0000  front       0        run      pending   1m5s ago   5s ago",
     ]
     assert fits(lines)
-    assert NODE in jobs.alloc_table(rows, NOW_NS, verbose=True)[1]
-    assert jobs.alloc_table([], NOW_NS) == []
-    assert "restarting" in jobs.alloc_table([crashing()], NOW_NS)[1]
+    assert NODE in render(jobs.alloc_table(rows, NOW_NS, verbose=True))[1]
+    assert render(jobs.alloc_table([], NOW_NS)) == []
+    assert "restarting" in render(jobs.alloc_table([crashing()], NOW_NS))[1]
 
 
 def test_evaluations() -> None:
-    lines = evals.eval_list([make_eval(), make_eval(status="blocked")])
+    lines = render(evals.eval_list([make_eval(), make_eval(status="blocked")]))
     assert lines == [
         "ID        Priority  Triggered By  Job ID  Status    Placement Failures",
         "5f3a0000  50        job-register  web     complete  false",
         "5f3a0000  50        job-register  web     blocked   N/A - In Progress",
     ]
     assert fits(lines)
-    assert EVAL in evals.eval_pairs(make_eval())[0]
+    assert EVAL in render(evals.eval_pairs(make_eval()))[0]
 
 
 def test_what_a_task_was_given_by_the_piece_is_shown() -> None:
     device = AllocatedDevice(vendor="nvidia", type="gpu", name="t4", device_ids=("0", "2"))
     task = AllocatedTask(cpu_shares=4000, memory_mb=64, reserved_cores=(1, 3), devices=(device,))
     given = AllocatedResources(tasks={"server": task}, shared=AllocatedShared(disk_mb=300))
-    assert allocs.tasks(failed(allocated_resources=given), make_job(), zone=UTC)[2:6] == [
+    assert render(allocs.tasks(failed(allocated_resources=given), make_job(), zone=UTC))[2:6] == [
         "Task Resources:",
         "CPU                   Memory  Disk",
         "4000 MHz (cores 1,3)  64 MiB  300 MiB",
@@ -140,13 +141,18 @@ def test_devices_and_what_they_are_doing() -> None:
         ),
     )
     node = Node(id=NODE, node_resources=NodeResources(devices=(group,)))
-    assert devices.devices(node) == [
+    assert render(devices.devices(node)) == [
         "Device Group   ID  Health     Message",
         "nvidia/gpu/t4  0   healthy    <none>",
         "nvidia/gpu/t4  1   unhealthy  too hot",
     ]
-    assert devices.attributes(node) == ["nvidia/gpu/t4 memory = 15109 MiB"]
-    assert devices.devices(Node(id=NODE)) == devices.attributes(Node(id=NODE)) == devices.usage(()) == []
+    assert render(devices.attributes(node)) == ["nvidia/gpu/t4 memory = 15109 MiB"]
+    assert (
+        render(devices.devices(Node(id=NODE)))
+        == render(devices.attributes(Node(id=NODE)))
+        == render(devices.usage(()))
+        == []
+    )
     figures = {
         "Memory state": DeviceFigure(value=12, limit=15109, unit="MiB"),
         "Temperature": DeviceFigure(value=34.5, unit="C"),
@@ -161,14 +167,16 @@ def test_devices_and_what_they_are_doing() -> None:
         figures=figures,
         summary="Memory state",
     )
-    assert devices.usage([used]) == [
+    assert render(devices.usage([used])) == [
         "Device Group   ID  PCI Bus ID  Figure        Value",
         "nvidia/gpu/t4  0   0:65        Memory state  12/15109 MiB",
     ]
-    assert len(devices.usage([used], verbose=True)) == 4
+    assert len(render(devices.usage([used], verbose=True))) == 4
     given = AllocatedResources(tasks={"server": AllocatedTask(memory_mb=64)})
-    lines = allocs.tasks(
-        make_alloc(allocated_resources=given), make_job(), {"server": TaskUsage(devices=(used,))}
+    lines = render(
+        allocs.tasks(
+            make_alloc(allocated_resources=given), make_job(), {"server": TaskUsage(devices=(used,))}
+        )
     )
     assert "Device 0: ECC L1 errors 0, Memory state 12/15109 MiB, Temperature 34.5 C" in lines
 
@@ -181,14 +189,14 @@ def test_allocation_facts_and_tasks() -> None:
         ),
     )
     alloc = failed(allocated_resources=given, followup_eval_id=EVAL)
-    facts = allocs.alloc_pairs(alloc, NOW_NS)
+    facts = render(allocs.alloc_pairs(alloc, NOW_NS))
     assert "Client Status        = failed" not in facts and any("= failed" in line for line in facts)
     assert any(line.startswith("Reschedule Eval ID") for line in facts)
-    assert allocs.addresses(alloc, make_job()) == [
+    assert render(allocs.addresses(alloc, make_job())) == [
         "Label  Dynamic  Address",
         "http   yes      127.0.0.1:21000 -> 80",
     ]
-    assert allocs.tasks(alloc, make_job(), zone=UTC) == [
+    assert render(allocs.tasks(alloc, make_job(), zone=UTC)) == [
         "",
         'Task "server" is "failed" (dead)',
         "Task Resources:",
@@ -219,7 +227,7 @@ def test_last_words_name_the_cause_not_what_followed() -> None:
 
 
 def test_a_task_that_has_not_begun_is_shown_from_the_job() -> None:
-    lines = allocs.tasks(make_alloc(), make_job())
+    lines = render(allocs.tasks(make_alloc(), make_job()))
     assert 'Task "server" is "pending"' in lines
     assert "(none yet)" in lines
 
@@ -228,7 +236,7 @@ def test_nodes() -> None:
     stub = NodeStub(
         id=NODE, name="node-1", datacenter="dc1", node_class="", node_pool="default", status="ready"
     )
-    lines = nodes.node_list([stub])
+    lines = render(nodes.node_list([stub]))
     assert lines == [
         "ID        Node Pool  DC   Name    Class   Drain  Eligibility  Status",
         "3c9e0000  default    dc1  node-1  <none>  false  eligible     ready",
@@ -242,18 +250,18 @@ def test_nodes() -> None:
         node_resources=NodeResources(cpu_shares=4000, memory_mb=8000, disk_mb=90000),
         events=(NodeEvent(message="registered", subsystem="Cluster", timestamp_ns=NOW_NS),),
     )
-    assert nodes.drivers(node) == [
+    assert render(nodes.drivers(node)) == [
         "Driver    Detected  Healthy  Message",
         "docker    false     false    no engine answers at /var/run/docker.sock",
         "raw_exec  true      true     <none>",
     ]
-    assert nodes.node_events(node, zone=UTC)[1] == "2026-01-02T03:04:05Z  Cluster    registered"
+    assert render(nodes.node_events(node, zone=UTC))[1] == "2026-01-02T03:04:05Z  Cluster    registered"
     answer = NodeResponse(node=node, allocated_cpu=500, allocated_memory_mb=256, allocations=1)
-    assert nodes.allocated(answer)[1] == "500/4000 MHz  256/8000 MiB  0/90000 MiB  1"
+    assert render(nodes.allocated(answer))[1] == "500/4000 MHz  256/8000 MiB  0/90000 MiB  1"
     usage = HostStatsResponse(
         cpu_percent=12.34, memory_total_bytes=8 << 30, memory_used_bytes=1 << 30, uptime_s=99
     )
-    assert nodes.host_usage(usage)[1].startswith("12.3%  1.0 GiB/8.0 GiB")
+    assert render(nodes.host_usage(usage))[1].startswith("12.3%  1.0 GiB/8.0 GiB")
 
 
 def test_why() -> None:
@@ -275,7 +283,7 @@ def test_why() -> None:
         ),
         blocked_eval=EVAL,
     )
-    assert why(answer) == [
+    assert render(why(answer)) == [
         'Job "web": 1 of 3 allocations is not placed',
         "",
         'Group "front": 2 of 3 running, 1 missing',
@@ -291,7 +299,7 @@ def test_plan_shows_the_diff_as_it_came_over_the_wire() -> None:
     annotations = {"front": GroupAnnotation(place=1, ignore=1)}
     diff = annotate(diff_jobs(make_job(), after), make_job(), after, annotations)
     answer = JobPlanResponse(diff=diff, annotations=annotations, job_modify_index=7)
-    lines = plan(decode(encode(answer), JobPlanResponse), "web.hcl")
+    lines = render(plan(decode(encode(answer), JobPlanResponse), "web.hcl"))
     assert lines[:4] == [
         '+/- Job: "web"',
         '+/- Task Group: "front" (1 create, 1 ignore)',
@@ -308,7 +316,7 @@ def test_plan_shows_the_diff_as_it_came_over_the_wire() -> None:
         "",
         "encamp job run -check-index 7 web.hcl",
     ]
-    assert plan(answer, "web.hcl", color=True)[0] == '\x1b[33m+/-\x1b[0m Job: "web"'
+    assert render(plan(answer, "web.hcl"), color=True)[0] == '\x1b[33m+/-\x1b[0m Job: "web"'
 
 
 @pytest.mark.parametrize(

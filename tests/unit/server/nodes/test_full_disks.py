@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.api.node_list import node_stub
+from daemon.cli.text import render
 from daemon.cli.views.nodes import node_list, node_pairs
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.node import DISK_PROBLEM
@@ -99,8 +100,8 @@ async def test_the_node_shows_it_and_has_one_event_for_each_change(site):
     await fill(site, site.first)
     await fill(site, site.first)
     node = site.state.node(site.first.id)
-    assert node_status(node) == "disk-full" and "disk-full" in node_list([node_stub(node)])[1]
-    assert FULL in "".join(node_pairs(node))
+    assert node_status(node) == "disk-full" and "disk-full" in render(node_list([node_stub(node)]))[1]
+    assert FULL in "".join(render(node_pairs(node)))
     await site.returns()
     events = [each.message for each in site.state.node(node.id).events if each.subsystem == "Storage"]
     assert events == [f"Node takes no new work: {FULL}", "Node has free disk space again"]
