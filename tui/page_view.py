@@ -9,9 +9,11 @@ from msgspec.structs import replace
 from rich.text import Text
 from textual.app import ComposeResult
 from textual.containers import Container
+from textual.events import Key
 from textual.screen import Screen
+from textual.suggester import SuggestFromList
 from textual.widget import Widget
-from textual.widgets import Static
+from textual.widgets import Input, Static
 
 from daemon.api.views import ViewFrame, ViewSpec
 from tui import frame as draw
@@ -21,7 +23,6 @@ from tui.grid import MARGIN, Grid
 from tui.host import Host
 from tui.lines import Lines
 from tui.output import Output, Pane
-from tui.prompt import Prompt
 from tui.tables import TABLES, Row
 from tui.targets import target_of
 from tui.usage import CANDIDATES, MEASURED, by_usage
@@ -307,3 +308,45 @@ class PageView(Screen[None]):
             self.app.run_worker(changes.run_with_input(self.app, by_id(id_), self.target), group="actions")
         else:
             (changes.drain if id_ == "drain" else changes.run)(self.app, by_id(id_), self.targets, done)
+
+
+class Prompt(Input):
+    """Hidden until it is opened."""
+
+    DEFAULT_CSS = """
+    Prompt, Prompt:focus {
+        display: none; height: 3; padding: 0 1; background: $background; background-tint: 0%;
+        border: round $primary; border-title-color: $primary; border-title-style: bold;
+    }
+    Prompt.open, Prompt.open:focus { display: block; }
+    """
+
+    def __init__(self) -> None:
+        super().__init__(select_on_focus=False)
+        #: what is being typed: search or command; "" while it is closed.
+        self.kind = ""
+
+    def open(self, kind: str, hint: str, value: str = "", known: Sequence[str] = ()) -> None:
+        """Show it, and take the keys. `known`: what it suggests."""
+        self.kind, self.border_title, self.placeholder, self.value = kind, kind.title(), hint, value
+        self.suggester = SuggestFromList(known, case_sensitive=False) if known else None
+        self.cursor_position = len(value)
+        self.add_class("open")
+        # `focus` would do it later, after keys that have come already
+        self.screen.set_focus(self)
+
+    def close(self) -> None:
+        """Hide it, and give the keys back to the page."""
+        self.kind = ""
+        self.remove_class("open")
+        self.screen.query_one(".body").children[0].focus()
+
+    def on_key(self, event: Key) -> None:
+        """Escape closes it; the tab key takes what is suggested."""
+        if event.key in ("escape", "tab"):
+            event.stop()
+            event.prevent_default()
+            if event.key == "tab":
+                self.action_cursor_right()
+            else:
+                self.close()

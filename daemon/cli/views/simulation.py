@@ -5,15 +5,16 @@ from __future__ import annotations
 from collections.abc import Sequence
 from textwrap import wrap
 
-from daemon.cli.text import Cell, Report, Styled, clean, many, table, title
-from daemon.cli.views.occupancy import occupancy
+from daemon.cli.text import Cell, Report, Spans, Styled, clean, many, table, title
 from daemon.cli.views.plan import group_words
-from daemon.simulate.report import NOT_REPLACED, GroupResult, Loss, Machines, Needed
+from daemon.simulate.report import NOT_REPLACED, GroupResult, Loss, Machines, Needed, NodeUse
 from daemon.simulate.report import Report as Outcome
 
 #: moved allocations that are shown without -verbose.
 _MOVES_SHOWN = 20
 _WIDTH = 80
+_NAME_MAX = 18
+_BAR = 16
 
 
 def report(answer: Outcome, by: str, *, verbose: bool = False, blocks: bool = True) -> Report:
@@ -145,3 +146,41 @@ def _wrapped(text: str) -> list[str]:
 
 def _cut(text: str, width: int) -> str:
     return text if len(text) <= width else f"{text[: width - 1]}~"
+
+
+def occupancy(usage: Sequence[NodeUse], *, blocks: bool = True) -> Report:
+    """Bars of CPU and memory for each place, sorted by name. Nodes that are down do not count."""
+    places: dict[str, list[NodeUse]] = {}
+    for use in usage:
+        places.setdefault(use.place or "(none)", []).append(use)
+    if not places:
+        return ["There are no machines"]
+    shown = {place: _cut(clean(place), _NAME_MAX) for place in places}
+    width = max(4, *(len(name) for name in shown.values()))
+    alone = all(len(uses) == 1 for uses in places.values())
+    lines: Report = []
+    for place in sorted(places):
+        up = [use for use in places[place] if use.status != "down"]
+        name = f"{shown[place]:<{width}}"
+        if not up:
+            lines.append(Spans(name, "  ", Styled("down", "red")))
+            continue
+        cpu = _bar("cpu", sum(u.cpu_used for u in up), sum(u.cpu for u in up), blocks)
+        memory = _bar("mem", sum(u.memory_used_mb for u in up), sum(u.memory_mb for u in up), blocks)
+        allocs = sum(use.allocations for use in up)
+        count = "" if alone else f" on {len(up)}"
+        lines.append(Spans(name, "  ", *cpu, "  ", *memory, f"  {allocs}{count}"))
+    tail = "allocations" if alone else "allocations on nodes"
+    return [f"{'':<{width}}  {'cpu':<{_BAR + 9}}  {'memory':<{_BAR + 9}}  {tail}", *lines]
+
+
+def _bar(label: str, used: int, total: int, blocks: bool) -> list[Cell]:
+    share = used / total if total > 0 else 0.0
+    filled = min(_BAR, round(share * _BAR))
+    # any usage is visible, and only a full machine has a full bar.
+    filled = max(filled, 1) if used > 0 else 0
+    filled = min(filled, _BAR - 1) if share < 1 else filled
+    full, empty = ("█", "░") if blocks else ("#", ".")
+    style = "red" if share >= 0.9 else "yellow" if share >= 0.7 else "green"
+    bar = Styled(full * filled, style) if filled else ""
+    return [f"{label} ", bar, f"{empty * (_BAR - filled)} {share:>4.0%}"]

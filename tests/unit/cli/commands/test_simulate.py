@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from daemon.cli.text import render
-from daemon.cli.views.occupancy import occupancy
+from daemon.cli.views.simulation import occupancy
 from daemon.simulate.report import NodeUse
 from tests.support.cli.scripted_agent import Encamp
 from tests.support.simkit import FLEET
