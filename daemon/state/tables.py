@@ -11,6 +11,12 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, NamedTuple, Protocol, TypeVar
 
+from daemon.api.acl import POLICIES, ROLES, TOKENS
+from daemon.api.login import AUTH_METHODS, BINDING_RULES
+from daemon.api.namespaces import NAMESPACES
+from daemon.api.node_pools import NODE_POOLS
+from daemon.api.quotas import QUOTAS
+from daemon.api.resource import Resource
 from daemon.api.resources import PLAIN_RESOURCES
 from daemon.model.acl import AclRole, Bootstrapped, ParsedPolicy, SealedToken
 from daemon.model.authority import Authority
@@ -159,22 +165,22 @@ class Tables:
 
     def _declare_tables(self) -> None:
         """Name, row type, key and topic of each table. Snapshots, drafts and blocking queries follow from them."""
-        table, indexed = self._table, self._indexed
+        table, of, indexed = self._table, self._table_of, self._indexed
         # fmt: off
         self.servers = table("servers", ServerRecord, lambda row: row.id, "cluster", _FEW)
         self.copied_from = table("copied_from", AuthorityRecord, lambda row: "", "cluster", _FEW)
-        self.namespaces = table("namespaces", Namespace, lambda row: row.name, "settings", _FEW)
-        self.node_pools = table("node_pools", NodePool, lambda row: row.name, "settings", _FEW)
-        self.quotas = table("quotas", StoredQuota, lambda row: row.name, "settings", _FEW)
+        self.namespaces = of(NAMESPACES, Namespace)
+        self.node_pools = of(NODE_POOLS, NodePool)
+        self.quotas = of(QUOTAS, StoredQuota)
         self.quota_usage = table("quota_usage", QuotaUsed, lambda row: row.name, "quota_usage", _FEW)
-        self.policies = table("acl_policies", ParsedPolicy, lambda row: row.name, "policies", _FEW)
-        self.roles = table("acl_roles", AclRole, lambda row: row.id, "policies", _FEW)
+        self.policies = of(POLICIES, ParsedPolicy)
+        self.roles = of(ROLES, AclRole)
         self.tokens = TokenTable()
-        indexed("acl_tokens", SealedToken, self.tokens, "tokens",
+        indexed(TOKENS.table, SealedToken, self.tokens, TOKENS.topic,
                 lambda tables, row: tables.tokens.put(row.accessor_id, row))
         self.bootstrapped = table("acl_bootstrap", Bootstrapped, lambda row: "", "tokens", _FEW)
-        self.auth_methods = table("acl_auth_methods", SealedAuthMethod, lambda row: row.name, "policies", _FEW)
-        self.binding_rules = table("acl_binding_rules", BindingRule, lambda row: row.id, "policies", _FEW)
+        self.auth_methods = of(AUTH_METHODS, SealedAuthMethod)
+        self.binding_rules = of(BINDING_RULES, BindingRule)
         self.vault_grants = table("vault_grants", VaultGrant, lambda row: row.key, "policies", _FEW)
         self.authorities = table("authorities", Authority, lambda row: row.name, "authorities", _FEW)
         self.csi_volumes = table("csi_volumes", CSIVolume, lambda row: "/".join(row.key), "csi", _FEW)
@@ -190,7 +196,7 @@ class Tables:
         self.variables = table("variables", SealedVariable, lambda row: row.key, "variables")
         self.intentions = table("intentions", Intention, lambda row: row.key, "intentions")
         for resource in PLAIN_RESOURCES:
-            table(resource.table, resource.row, resource.key_of, resource.topic, _FEW)
+            of(resource, resource.row)
         self.jobs = table("jobs", Job, lambda row: row.key, "jobs", load=Tables.put_job)
         #: earlier versions, newest first, without the latest.
         self.old_versions = table("old_versions", tuple[Job, ...], lambda row: row[0].key, "jobs")
@@ -241,6 +247,10 @@ class Tables:
         rows.key_of = key
         self._indexed(name, row_type, rows, topic, load or (lambda tables, row: rows.put(key(row), row)))
         return rows
+
+    def _table_of(self, resource: Resource[Any], row_type: type[V]) -> Table[str, V]:
+        """Declare the table of a resource. Its rows may have more fields than clients get."""
+        return self._table(resource.table, row_type, resource.key_of, resource.topic, _FEW)
 
     def _indexed(self, name: str, row_type: Any, rows: Table[Any, Any], topic: str, load: Load | None,
                  dump: Callable[[Any, Any], Any] = lambda key, row: row) -> None:  # fmt: skip
