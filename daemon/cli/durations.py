@@ -2,24 +2,19 @@
 
 from __future__ import annotations
 
-import re
 import time
 from typing import Any
 
 import click
 
-_UNITS = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0, "d": 86400.0}
-_PART = re.compile(r"(\d+(?:\.\d+)?)(ms|s|m|h|d)")
+from plugins.durations import seconds_of
 
 
 def seconds(text: str) -> float | None:
     """The duration in seconds, or None when the text is not a duration."""
     if text.replace(".", "", 1).isdigit():
         return float(text)
-    parts = _PART.findall(text)
-    if not parts or "".join(number + unit for number, unit in parts) != text:
-        return None
-    return sum(float(number) * _UNITS[unit] for number, unit in parts)
+    return seconds_of(text, ("ms", "s", "m", "h", "d"))
 
 
 class _Duration(click.ParamType[float]):

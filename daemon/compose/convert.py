@@ -14,8 +14,8 @@ from daemon.compose.service import Service
 from daemon.compose.storage import Needs, Storage
 from daemon.compose.writer import Writer
 from daemon.jobspec.diagnostics import Diagnostic, nearest, warning
-from daemon.jobspec.duration import format_duration
 from daemon.model.base import NS_PER_S
+from plugins.durations import format_duration
 
 _CONDITIONS = {
     "service_started": "started",

@@ -13,7 +13,7 @@ from typing import Any, NoReturn
 
 from daemon.jobspec.body import Value, wrap
 from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, error, nearest
-from daemon.jobspec.duration import parse_duration
+from plugins.durations import parse_duration
 
 #: takes a value and the folder of its file. Raises: DiagnosticError.
 Form = Callable[[Value, str], Any]

@@ -17,10 +17,10 @@ from daemon.aio.signal import Signal
 from daemon.api.consul import CatalogResponse
 from daemon.consul.catalog import ALL, Catalog
 from daemon.consul.routes import Refusal, Route, View, find_route
-from daemon.jobspec.duration import parse_duration
 from daemon.model.consul import LocalAgent
 from daemon.node.consul.clients import Clients
 from daemon.node.services.loopback import substitutes
+from plugins.durations import parse_duration
 
 #: how long a blocking query waits by default, and at most.
 _WAIT_S, _WAIT_MAX_S = 300.0, 600.0

@@ -9,7 +9,6 @@ from typing import NamedTuple
 
 from daemon.dependencies.conditions import Unmet, unmet
 from daemon.dependencies.reverts import was_done_before
-from daemon.jobspec.duration import format_duration
 from daemon.jobspec.rules.dependencies import Vertex, targets
 from daemon.model.alloc import Allocation
 from daemon.model.dependency import Dependency
@@ -17,6 +16,7 @@ from daemon.model.enums import JobType
 from daemon.model.job import Job, TaskGroup
 from daemon.model.plan import Hold
 from daemon.state.state import State
+from plugins.durations import format_duration
 
 #: links of a chain that are shown: the first ones, and the last.
 _SHOWN = 4

@@ -8,8 +8,8 @@ from urllib.parse import quote, unquote
 
 from daemon.api.base import Answer
 from daemon.http.errors import HttpError
-from daemon.jobspec.duration import parse_duration
 from daemon.model.selector import BOOLEANS
+from plugins.durations import parse_duration
 
 NEXT_PAGE = "X-Nomad-NextToken"
 #: more may not fit into the 64 bits of a message.

@@ -14,7 +14,7 @@ from daemon.model.base import NS_PER_S
 from daemon.model.capabilities import IMPLIED_MARK, KINDS
 from daemon.model.login import AuthConfig, AuthMethod, AuthMethodStub, BindingRule
 from daemon.nomad_json.shapes import shape
-from daemon.nomad_json.write import duration_text
+from plugins.durations import format_duration
 
 _TIMES = ("create_time_ns", "modify_time_ns")
 _LISTS_OF_RULES = {"namespace": "Namespaces", "host_volume": "HostVolumes", "node_pool": "NodePools"}
@@ -32,7 +32,7 @@ def _finish_token(token: TokenStub, found: dict[str, Any]) -> None:
         found["Policies"] = []
     if isinstance(token, Token):
         ttl_s = round((token.expiration_time_ns - token.create_time_ns) / NS_PER_S)
-        found["ExpirationTTL"] = duration_text(ttl_s * NS_PER_S) if token.expiration_time_ns else ""
+        found["ExpirationTTL"] = format_duration(ttl_s * NS_PER_S) if token.expiration_time_ns else ""
 
 
 def rules_json(rules: Iterable[Rule]) -> dict[str, Any]:

@@ -11,7 +11,8 @@ from daemon.model.scheduler_config import PreemptionConfig, SchedulerConfig
 from daemon.model.server import UNOPENED_ADDRESS, ServerHealth
 from daemon.model.variable import RootKey
 from daemon.nomad_json.shapes import shape
-from daemon.nomad_json.write import ZERO_TIME, duration_text, time_text
+from daemon.nomad_json.write import ZERO_TIME, time_text
+from plugins.durations import format_duration
 
 #: the index that is shown for settings that were never written. Nomad writes its defaults at its start, so clients
 #: take 0 and 1 for stale. No write has this index: it belongs to the entries with which a cluster begins.
@@ -82,7 +83,7 @@ def health_json(server: ServerHealth) -> dict[str, Any]:
         "SerfStatus": server.gossip or server.status,
         "Version": server.version,
         "Leader": server.leader,
-        "LastContact": duration_text(server.last_contact_ns),
+        "LastContact": format_duration(server.last_contact_ns),
         "LastTerm": max(0, server.last_term),
         "LastIndex": server.last_index,
         "Healthy": server.healthy,

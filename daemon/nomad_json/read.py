@@ -14,11 +14,11 @@ from typing import Any, TypeVar
 import msgspec
 from msgspec import inspect
 
-from daemon.jobspec.duration import parse_duration
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import InvalidInput
 from daemon.nomad_json.shapes import shape_of
 from daemon.nomad_json.write import EPOCH, ZERO_TIME, keys_of
+from plugins.durations import parse_duration
 
 T = TypeVar("T")
 

@@ -11,6 +11,7 @@ import msgspec
 
 from daemon.model.base import NS_PER_S
 from daemon.nomad_json.shapes import Shape, shape_of
+from plugins.durations import format_duration
 
 #: Go's zero time, for keys that clients read as a time that cannot be `null`.
 ZERO_TIME = "0001-01-01T00:00:00Z"
@@ -39,18 +40,6 @@ def time_text(time_ns: int | None) -> str | None:
     return f"{EPOCH + timedelta(seconds=seconds):%Y-%m-%dT%H:%M:%S}{fraction}Z"
 
 
-def duration_text(duration_ns: int) -> str:
-    """A duration as Go prints it: "1h0m0s", "1.5s", "200ms"."""
-    sign, size = "-" if duration_ns < 0 else "", abs(duration_ns)
-    for unit, name in ((1, "ns"), (10**3, "µs"), (10**6, "ms")):
-        if 0 < size < unit * 1000:
-            return f"{sign}{size / unit:.6f}".rstrip("0").rstrip(".") + name
-    minutes, rest = divmod(size, 60 * NS_PER_S)
-    hours, minutes = divmod(minutes, 60)
-    larger = f"{hours}h{minutes}m" if hours else f"{minutes}m" if minutes else ""
-    return f"{sign}{larger}" + f"{rest / NS_PER_S:.9f}".rstrip("0").rstrip(".") + "s"
-
-
 def keys_of(kind: type[msgspec.Struct]) -> dict[str, str]:
     """Field -> key, for the fields that are in the JSON."""
     form = shape_of(kind)
@@ -62,7 +51,7 @@ def _conversion(form: Shape, name: str) -> Callable[[Any], Any] | None:
     if name in form.times:
         return time_text
     if name in form.durations:
-        return duration_text
+        return format_duration
     if name in form.null_if_unset:
         return lambda value: to_nomad(value) or None
     return to_nomad if name in form.never_null else None

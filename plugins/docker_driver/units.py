@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from typing import Final
 
-_UNITS_S: Final = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0}
-_DURATION: Final = re.compile(r"(\d+(?:\.\d+)?)(ns|us|µs|ms|s|m|h)")
+from plugins.durations import seconds_of
+
 _SIZE: Final = re.compile(r"(\d+)\s*([kmgt]?)(i?b)?", re.IGNORECASE)
 _SIZES: Final = {"": 1, "k": 2**10, "m": 2**20, "g": 2**30, "t": 2**40}
 DEFAULT_TAG: Final = "latest"
@@ -17,15 +17,8 @@ HUB_HOSTS: Final = ("docker.io", "index.docker.io", "registry-1.docker.io")
 
 def duration_s(text: str) -> float:
     """Seconds of a duration such as `3m` or `1h30m`. Raises ValueError."""
-    if text == "0":
-        return 0.0
-    position, total = 0, 0.0
-    for match in _DURATION.finditer(text):
-        if match.start() != position:
-            break
-        total += float(match[1]) * _UNITS_S[match[2]]
-        position = match.end()
-    if not text or position != len(text):
+    total = 0.0 if text == "0" else seconds_of(text)
+    if total is None:
         raise ValueError(f'expected a duration such as "30s" or "5m", found {text!r}')
     return total
 

@@ -3,12 +3,9 @@
 Durations have the form `1h2m3.5s` or `200ms`, or are a number of nanoseconds.
 """
 
-import re
-
 import msgspec
 
-_PART = re.compile(r"(\d+(?:\.\d+)?)(ns|us|µs|ms|s|m|h)")
-_UNIT_S = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0}
+from plugins.durations import seconds_of
 
 
 def seconds(text: str) -> float:
@@ -18,10 +15,10 @@ def seconds(text: str) -> float:
         return 0.0
     if text.isdecimal():
         return int(text) / 1e9
-    parts = _PART.findall(text)
-    if not parts or "".join(number + unit for number, unit in parts) != text:
+    total = seconds_of(text)
+    if total is None:
         raise ValueError(f"{text!r} is not a duration such as 10s or 1m30s")
-    return sum(float(number) * _UNIT_S[unit] for number, unit in parts)
+    return total
 
 
 def _bad_durations(block: msgspec.Struct, names: tuple[str, ...]) -> list[tuple[str, str]]:

@@ -9,10 +9,10 @@ from collections.abc import Iterator
 from msgspec import NODEFAULT
 
 from daemon.cli.reference.entries import Entry, Section
-from daemon.jobspec.duration import format_duration
 from daemon.jobspec.schema.blocks import BlockDef, Child, Key
 from daemon.jobspec.support import Support
 from daemon.model.base import NS_PER_S
+from plugins.durations import format_duration
 
 _TYPES = {"int": "integer", "strings": "list of strings", "map": "map of strings"}
 

@@ -10,13 +10,13 @@ from daemon.http.errors import HttpError
 from daemon.http.exchange import Exchange
 from daemon.http.listing import listed
 from daemon.http.route import route, serve
-from daemon.jobspec.duration import parse_duration
 from daemon.model.acl import AclRole, Token
 from daemon.model.errors import NotFound
 from daemon.model.login import AuthMethod, BindingRule
 from daemon.nomad_json.acl import rules_json
 from daemon.nomad_json.read import member
 from daemon.nomad_json.write import time_text, to_nomad
+from plugins.durations import parse_duration
 
 _NO_TOKEN, _NO_POLICY, _NO_ROLE, _NO_METHOD, _NO_RULE = (
     f"ACL {each} not found" for each in ("token", "policy", "role", "auth-method", "binding rule")

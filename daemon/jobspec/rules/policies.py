@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from daemon.jobspec.diagnostics import nearest
-from daemon.jobspec.duration import format_duration
 from daemon.jobspec.rules.problem import Report
 from daemon.model.defaults import default_reschedule
 from daemon.model.enums import JobType
@@ -15,6 +14,7 @@ from daemon.model.policies import (
     RestartPolicy,
     UpdateStrategy,
 )
+from plugins.durations import format_duration
 
 _RECONCILE = ("best_score", "keep_original", "keep_replacement", "longest_running")
 _FUNCTIONS = ("constant", "exponential", "fibonacci")

@@ -11,7 +11,6 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.api.access import refuse
-from daemon.jobspec.duration import format_duration
 from daemon.model.acl import MANAGEMENT, Link, SealedToken, Token, TokenStub, as_kind, check_name, check_text
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import InvalidInput, NotFound
@@ -20,6 +19,7 @@ from daemon.server.auth.tokens import TokenStore
 from daemon.server.config import ServerConfig
 from daemon.server.context import ServerContext
 from daemon.server.endpoints.resource import ResourceEndpoints
+from plugins.durations import format_duration
 
 #: in the leader's data directory; with the reset index as its content, it allows another bootstrap.
 RESET_FILE = "acl-bootstrap-reset"

@@ -10,7 +10,6 @@ from msgspec.structs import replace
 from daemon.aio.threads import in_thread
 from daemon.api import catalog as api
 from daemon.config.settings import AclSettings
-from daemon.jobspec.duration import format_duration
 from daemon.model.acl import as_kind, check_name
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import InvalidInput
@@ -28,6 +27,7 @@ from daemon.server.auth.tokens import TokenStore
 from daemon.server.context import ServerContext
 from daemon.server.endpoints.resource import ResourceEndpoints
 from daemon.state.commands import BindingRulePut
+from plugins.durations import format_duration
 
 
 class AuthMethodEndpoints(ResourceEndpoints):

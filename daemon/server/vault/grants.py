@@ -8,11 +8,11 @@ from ipaddress import ip_network
 from typing import TYPE_CHECKING
 
 from daemon.api.vault import VaultGrantRequest
-from daemon.jobspec.duration import parse_duration
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import InvalidInput
 from daemon.model.variable import check_path, path_of_secret
 from daemon.model.vault import ISSUE_ARGUMENTS, VaultGrant, is_address, is_host_name, listed, mount_of_issue
+from plugins.durations import parse_duration
 
 if TYPE_CHECKING:
     from daemon.server.authorities.signing import Names

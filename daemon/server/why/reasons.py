@@ -11,7 +11,6 @@ from msgspec.structs import replace
 
 from daemon.api.jobs import GroupWhy
 from daemon.fleet.deltas import DISK_FULL, STATE_WORDS, state_of
-from daemon.jobspec.duration import format_duration
 from daemon.model.alloc import Allocation
 from daemon.model.base import NS_PER_S
 from daemon.model.deployment import Deployment, GroupDeployment
@@ -28,6 +27,7 @@ from daemon.server.deployments.fail_fast import cause_of
 from daemon.server.deployments.rules import finished
 from daemon.server.mass_loss.rules import losses, release_times
 from daemon.state.state import State
+from plugins.durations import format_duration
 
 #: unhealthy allocations that are named for one group.
 UNHEALTHY_MAX = 3

@@ -4,20 +4,15 @@ from __future__ import annotations
 
 import re
 from datetime import UTC, datetime, timedelta
-from decimal import Decimal
 from typing import Any
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from daemon.template.calls import Functions
 from daemon.template.functions.times import Time, parsed, written
 from daemon.template.values import Object, is_integer, type_name
+from plugins.durations import format_duration, nanoseconds_of
 
 _SECOND_NS = 10**9
-_UNITS_NS = {
-    "ns": 1, "us": 10**3, "µs": 10**3, "μs": 10**3, "ms": 10**6, "s": _SECOND_NS, "m": 60 * _SECOND_NS,
-    "h": 3600 * _SECOND_NS,
-}  # fmt: skip
-_TERM = re.compile(rf"([0-9]{{1,20}}(?:\.[0-9]{{0,20}})?|\.[0-9]{{1,20}})({'|'.join(_UNITS_NS)})")
 _ROUNDED_S = {"y": 365 * 86400, "mo": 30 * 86400, "d": 86400, "h": 3600, "m": 60, "s": 1}
 _HTML_DATE = "2006-01-02"
 
@@ -72,11 +67,7 @@ class Clock:
 
 def _nanoseconds(text: str) -> int | None:
     """The length of a duration such as `-1h30m`, or None if the text is not a duration."""
-    terms = text[1:] if text[:1] in ("+", "-") else text
-    if terms != "0" and (not terms or _TERM.sub("", terms)):
-        return None
-    total = int(sum(Decimal(number) * _UNITS_NS[unit] for number, unit in _TERM.findall(terms)))
-    return -total if text.startswith("-") else total
+    return nanoseconds_of(text, number=r"[0-9]{1,20}(?:\.[0-9]{0,20})?|\.[0-9]{1,20}")
 
 
 def duration(seconds: Any) -> str:
@@ -84,10 +75,7 @@ def duration(seconds: Any) -> str:
     is_number = is_integer(seconds) or (
         isinstance(seconds, str) and re.fullmatch(r"[-+]?[0-9]{1,18}", seconds)
     )
-    total = int(seconds) if is_number else 0
-    minutes, rest = divmod(abs(total), 60)
-    hours = f"{minutes // 60}h" if minutes >= 60 else ""
-    return f"{'-' if total < 0 else ''}{hours}{f'{minutes % 60}m' if minutes else ''}{rest}s"
+    return format_duration(int(seconds) * _SECOND_NS if is_number else 0)
 
 
 def _time(value: Any) -> datetime:

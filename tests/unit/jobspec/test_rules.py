@@ -8,7 +8,6 @@ import msgspec
 import pytest
 
 from daemon.jobspec.diagnostics import to_json as diagnostics_json
-from daemon.jobspec.duration import format_duration, parse_duration
 from daemon.jobspec.parse import parse_job
 from daemon.jobspec.rules.policies import delays
 from daemon.jobspec.schema.blocks import BlockDef
@@ -24,6 +23,7 @@ from daemon.model.policies import (
     UpdateStrategy,
 )
 from daemon.model.resources import Resources
+from plugins.durations import format_duration, parse_duration
 
 
 def make_task(**changes: Any) -> Task:

@@ -6,8 +6,8 @@ import re
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 
-from daemon.jobspec.duration import parse_duration
 from daemon.jobspec.hcl.functions.registry import function
+from plugins.durations import parse_duration
 
 
 def _read(text: str) -> datetime:

@@ -10,7 +10,8 @@ import pytest
 from daemon.http.route import PARAMETER
 from daemon.http.routes import all_routes
 from daemon.nomad_json.read import time_ns
-from daemon.nomad_json.write import duration_text, time_text
+from daemon.nomad_json.write import time_text
+from plugins.durations import format_duration
 from tests.support.httpkit import HttpKit
 from tests.support.serverkit import Kit
 
@@ -65,7 +66,7 @@ async def test_no_route_crashes_on_an_unknown_object_or_a_wrong_body(http, body)
     ],
 )
 def test_durations_are_written_as_in_go(ns, text):
-    assert duration_text(ns) == text
+    assert format_duration(ns) == text
 
 
 def test_a_time_keeps_its_nanoseconds():
