@@ -19,6 +19,7 @@ import msgspec
 from daemon.agent.http_channel import Channel
 from daemon.agent.http_setup import HttpSetup
 from daemon.agent.socket_claim import WellKnownName, socket_path
+from daemon.aio.activation import Activation
 from daemon.aio.scope import Scope
 from daemon.api.access import Role
 from daemon.config.http import sent_headers
@@ -31,8 +32,7 @@ from plugins.python_command import python_command
 
 log = logging.getLogger("encamp.http")
 
-#: time until another process may start after one has ended by itself, and for the end of one.
-_AGAIN_S = 5.0
+#: time for the end of a process.
 _END_S = 5.0
 _LOOPBACK = "127.0.0.1"
 
@@ -42,7 +42,7 @@ class HttpListener:
 
     def __init__(self, config: AgentConfig) -> None:
         self._config = config
-        self._sockets: list[socket.socket] = []
+        self._activation = Activation("the HTTP process", log)
         self._dispatcher = Dispatcher()
         self._rpc_path = Path()
         #: the socket over which the process calls the agent.
@@ -52,11 +52,8 @@ class HttpListener:
         #: port of the API; 0: it is not served.
         self.port = 0
         self._addresses: list[str] = []
-        self.channel = Channel(self._wake)
+        self.channel = Channel(self._activation.wake)
         self._tls = config.tls
-        self._is_waiting = False
-        #: a task has asked while no process could be started.
-        self._is_wanted = False
 
     def page_url(self) -> str:
         """Where the web page is served; "" if it is not."""
@@ -98,51 +95,19 @@ class HttpListener:
                     "configuration"
                 ) from error
             log.info("metrics are served at %s://%s:%d/v1/metrics", scheme, metrics.address, at)
-        self._wait()
+        self._scope.spawn(self._activation.run(self._run, ended=self.channel.disconnect), "process")
 
     def _listen(self, address: str, port: int) -> int:
         family = socket.AF_INET6 if ":" in address else socket.AF_INET
         listening = socket.create_server((address, port), family=family, backlog=4096)
         listening.setblocking(False)
-        self._sockets.append(listening)
-        return int(listening.getsockname()[1])
+        return self._activation.add(listening)
 
     def use_tls(self, tls: TlsSettings) -> None:
         """Read the certificates again; connections that are open stay as they are."""
         if tls.http or self._tls.http:
             self._tls = tls
             self.channel.use_tls(tls)
-
-    def _wait(self) -> None:
-        """Start a process as soon as somebody connects."""
-        self._is_waiting = True
-        for each in self._sockets:
-            asyncio.get_running_loop().add_reader(each, self._wake)
-        if self._is_wanted:
-            self._wake()
-
-    def _wake(self) -> None:
-        self._is_wanted = not self._is_waiting
-        if self._is_waiting:
-            self._stop_waiting()
-            self._scope.spawn(self._serve(), "process")
-
-    def _stop_waiting(self) -> None:
-        self._is_waiting = False
-        for each in self._sockets:
-            asyncio.get_running_loop().remove_reader(each)
-
-    async def _serve(self) -> None:
-        try:
-            code = await self._run()
-        except (OSError, Unavailable) as error:
-            log.error("the HTTP process failed to start, and will be retried: %s", error)
-        else:
-            log.error("the HTTP process exited with %d; the next request starts a new one", code)
-        self._is_wanted = False
-        self.channel.disconnect()
-        await asyncio.sleep(_AGAIN_S)
-        self._wait()
 
     async def _rpc_socket(self) -> str:
         """Path of the socket for the process, which is bound on first use. Raises: Unavailable."""
@@ -154,7 +119,7 @@ class HttpListener:
     async def _run(self) -> int:
         """Run one process to its end. Returns its exit code. Raises: OSError, Unavailable."""
         config = self._config
-        numbers, agent = tuple(each.fileno() for each in self._sockets), await self._rpc_socket()
+        numbers, agent = self._activation.descriptors(), await self._rpc_socket()
         with self.channel.connect() as channel:
             setup = HttpSetup(
                 agent=agent,
@@ -190,7 +155,6 @@ class HttpListener:
 
     async def close(self) -> None:
         """End the process and stop listening. Idempotent."""
-        self._stop_waiting()
         await self._scope.close()
         self.channel.close()
         process, self._process = self._process, None
@@ -203,5 +167,4 @@ class HttpListener:
                 await process.wait()
         if self._rpc is not None:
             await self._rpc.close()
-        while self._sockets:
-            self._sockets.pop().close()
+        self._activation.close()

@@ -12,6 +12,7 @@ import socket
 from collections.abc import AsyncIterator, Callable
 from contextlib import suppress
 
+from daemon.aio.activation import Activation
 from daemon.aio.scope import Scope
 from daemon.aio.signal import Signal
 from daemon.api.consul import CatalogResponse
@@ -23,16 +24,13 @@ from plugins.python_command import python_command
 
 log = logging.getLogger("encamp.consul")
 
-#: time until another process may start after one has ended by itself.
-_AGAIN_S = 5.0
-
 
 class ApiListener:
     """`run` is its loop. `catalog`: starts to follow the catalog."""
 
     def __init__(self, catalog: Callable[[], AsyncIterator[CatalogResponse]]) -> None:
         self._catalog = catalog
-        self._sockets: list[socket.socket] = []
+        self._activation = Activation("the process of Consul's API", log)
         self._containers = Containers()
         #: notified when the sockets or the containers have changed.
         self._changed = Signal()
@@ -45,9 +43,8 @@ class ApiListener:
             why = error.strerror
             log.info("cannot serve Consul's API at %s:%d: %s; set consul.http_port", address, port, why)
             return 0
-        self._sockets.append(listening)
+        port = self._activation.add(listening)
         self._changed.notify()
-        port = int(listening.getsockname()[1])
         log.info("Consul API listening on http://%s:%d", address, port)
         return port
 
@@ -58,39 +55,11 @@ class ApiListener:
 
     async def run(self, agent: LocalAgent) -> None:
         """Serve until cancelled."""
-        while True:
-            await self._first_client()
-            try:
-                code = await self._serve(agent)
-            except OSError as error:
-                log.error("the process of Consul's API failed to start, and will be retried: %s", error)
-            else:
-                if code is None:
-                    continue
-                log.error(
-                    "the process of Consul's API exited with %d; the next request starts a new one", code
-                )
-            await asyncio.sleep(_AGAIN_S)
-
-    async def _first_client(self) -> None:
-        loop, is_wanted = asyncio.get_running_loop(), asyncio.Event()
-
-        def connected() -> None:
-            is_wanted.set()
-            self._changed.notify()
-
-        try:
-            while not is_wanted.is_set():
-                for each in self._sockets:
-                    loop.add_reader(each, connected)
-                await self._changed.wait_past(self._changed.value)
-        finally:
-            for each in self._sockets:
-                loop.remove_reader(each)
+        await self._activation.run(lambda: self._serve(agent))
 
     async def _serve(self, agent: LocalAgent) -> int | None:
         """Run one process. Returns its exit code; None: it was ended because it lacks a new socket."""
-        numbers = tuple(each.fileno() for each in self._sockets)
+        numbers = self._activation.descriptors()
         process = await asyncio.create_subprocess_exec(
             *python_command("daemon.consul"), stdin=asyncio.subprocess.PIPE, pass_fds=numbers
         )
@@ -107,7 +76,7 @@ class ApiListener:
             with suppress(ProcessLookupError):
                 process.kill()
             code = await process.wait()
-        return code if len(numbers) == len(self._sockets) else None
+        return code if len(numbers) == len(self._activation.descriptors()) else None
 
     async def _send_catalog(self, pipe: asyncio.StreamWriter) -> None:
         with suppress(ConnectionError):
@@ -117,7 +86,7 @@ class ApiListener:
 
     async def _send_containers(self, pipe: asyncio.StreamWriter, sockets: int) -> None:
         with suppress(ConnectionError):
-            while len(self._sockets) == sockets:
+            while len(self._activation.descriptors()) == sockets:
                 seen = self._changed.value
                 pipe.write(framed(Update(containers=self._containers)))
                 await pipe.drain()
@@ -125,5 +94,4 @@ class ApiListener:
 
     def close(self) -> None:
         """Stop listening, after `run` has ended. Idempotent."""
-        while self._sockets:
-            self._sockets.pop().close()
+        self._activation.close()

@@ -193,7 +193,7 @@ async def test_what_it_does_not_answer(site):
 
 
 async def test_a_process_that_dies_is_replaced(site, monkeypatch):
-    monkeypatch.setattr("daemon.agent.http_listener._AGAIN_S", 0.0)
+    monkeypatch.setattr("daemon.aio.activation._AGAIN_S", 0.0)
     assert site.door._process is None, "nobody has asked yet"
     await site.read("/v1/services")
     os.kill(site.door._process.pid, signal.SIGKILL)
@@ -208,7 +208,7 @@ async def test_a_process_that_dies_is_replaced(site, monkeypatch):
 
 
 async def test_a_process_that_could_not_be_started_is_started_later(site, monkeypatch):
-    monkeypatch.setattr("daemon.agent.http_listener._AGAIN_S", 0.0)
+    monkeypatch.setattr("daemon.aio.activation._AGAIN_S", 0.0)
     start = asyncio.create_subprocess_exec
 
     async def fail_once(*words, **options):
