@@ -10,9 +10,9 @@ from collections.abc import Iterator
 from functools import lru_cache
 
 from daemon.jobspec.difftypes import FieldDiff, JobDiff, ObjectDiff, TaskDiff, TaskGroupDiff
-from daemon.jobspec.duration import format_duration
 from daemon.jobspec.schema.tables import JOB
 from daemon.model.base import wire_name
+from plugins.durations import format_duration
 
 _MARKS = {"Added": "+", "Deleted": "-", "Edited": "+/-", "None": ""}
 #: size of the cache of formatted blocks.

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from daemon.cli.text import Cell, Report, Styled, pairs, short, status, table
-from daemon.jobspec.duration import format_duration
 from daemon.model.autopilot import AutopilotConfig
 from daemon.model.server import ServerHealth
+from plugins.durations import format_duration
 
 _STYLE = {"alive": "green", "failed": "red"}
 
