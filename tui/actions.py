@@ -242,5 +242,4 @@ def name_of(action: Action) -> str:
 
 
 def by_id(id_: str) -> Action:
-    """One action."""
     return next(action for action in ACTIONS if action.id == id_)

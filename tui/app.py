@@ -25,7 +25,7 @@ from tui.commands import Runner
 from tui.dialogs import Confirm, Menu, keys_of
 from tui.frame import counts_of
 from tui.grid import Grid
-from tui.help import help_page
+from tui.help import PALETTE_CSS, Actions, help_page
 from tui.keyboard import Keyboard
 from tui.keymap import read_keys
 from tui.lines import Lines
@@ -34,7 +34,6 @@ from tui.output import Pane
 from tui.overview import OverviewPage
 from tui.page import Page
 from tui.pages import LISTS, list_page, page_of
-from tui.palette import PALETTE_CSS, Actions
 from tui.switching import choose_namespace, choose_region, choose_server, use_context
 from tui.theme import DARK, LIGHT, ON_DARK, ON_LIGHT
 from tui.usage import ROUND_S, Meter

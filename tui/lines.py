@@ -139,11 +139,9 @@ class Lines(ScrollView, can_focus=True):
         self.scroll_to(y=self.scroll_offset.y + lines, animate=False, immediate=True)
 
     def action_line_down(self) -> None:
-        """One line down."""
         self._scroll(1)
 
     def action_line_up(self) -> None:
-        """One line up."""
         self._scroll(-1)
 
     def action_view_down(self) -> None:
@@ -164,11 +162,9 @@ class Lines(ScrollView, can_focus=True):
         self.scroll_end(animate=False, immediate=True)
 
     def action_left(self) -> None:
-        """To the left."""
         self.scroll_to(x=max(0, self.scroll_offset.x - 20), animate=False, immediate=True)
 
     def action_right(self) -> None:
-        """To the right."""
         self.scroll_to(x=self.scroll_offset.x + 20, animate=False, immediate=True)
 
     def action_wrap(self) -> None:

@@ -49,7 +49,6 @@ class Page(PageView):
         self.begin()
 
     async def action_next_tab(self) -> None:
-        """The next tab."""
         await self._switch_tab(1)
 
     async def action_previous_tab(self) -> None:

@@ -146,7 +146,6 @@ class PageView(Screen[None]):
         self.draw()
 
     def show_rows(self, grid: Grid, frame: ViewFrame) -> None:
-        """Show the rows of a frame."""
         rows = [dict(zip(frame.columns, row, strict=False)) for row in frame.rows]
         note = frame.problem or ("nothing matches" if self.spec.search else "there is nothing here yet")
         self._note = draw.counted(frame)

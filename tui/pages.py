@@ -26,7 +26,6 @@ def list_page(table: str) -> Page:
 
 
 def job_page(target: Mapping[str, str]) -> Page:
-    """One job."""
     job, of_job = target["job"], {"job": target["job"]}
     return ObjectPage(
         job,
@@ -62,7 +61,6 @@ def alloc_page(target: Mapping[str, str]) -> Page:
 
 
 def node_page(target: Mapping[str, str]) -> Page:
-    """One node."""
     node = target["node"]
     return ObjectPage(
         target.get("node_name", node[:8]),

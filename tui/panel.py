@@ -34,7 +34,6 @@ class Panel(Widget):
             self.refresh()
 
     def render_line(self, y: int) -> Strip:
-        """One line."""
         _, lines, is_old = self._shown
         # `render` ignores the style of the text itself
         text = Text().append_text(lines[y]) if y < len(lines) else Text()

@@ -180,7 +180,6 @@ class Cards(Widget):
         return super().render_lines(crop)
 
     def render_line(self, y: int) -> Strip:
-        """One line."""
         text = self._lines[y] if y < len(self._lines) else Text()
         strip = Strip(text.render(self.app.console)).crop_extend(0, self.size.width, Style())
         return strip.apply_style(self.rich_style + Style(dim=bool(self.app.lost) or None))
@@ -270,11 +269,9 @@ class TopologyPage(Page):
         self._map.lay_out()
 
     def action_line_down(self) -> None:
-        """One line down."""
         self._move(1, 0)
 
     def action_line_up(self) -> None:
-        """One line up."""
         self._move(-1, 0)
 
     def action_left(self) -> None:

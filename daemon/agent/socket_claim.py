@@ -38,7 +38,6 @@ class WellKnownName:
 
     @property
     def path(self) -> Path:
-        """The well-known path."""
         return self._link
 
     def claim(self) -> bool:

@@ -74,9 +74,7 @@ class ConnectionPort(Protocol):
         """Whether the agent has closed the connection since this was first asked."""
         ...
 
-    def close(self) -> None:
-        """Close the connection."""
-        ...
+    def close(self) -> None: ...
 
 
 class Session:

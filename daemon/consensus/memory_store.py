@@ -69,7 +69,6 @@ class MemoryStore:
         truncate_from: int = 0,
         cluster_id: str = "",
     ) -> None:
-        """Store all of it."""
         last = min(self.last_index, truncate_from - 1) if truncate_from else self.last_index
         if last < self.first_index - 1:
             raise StoreBroken(f"memory: what was compacted cannot be truncated (from {truncate_from})")

@@ -41,7 +41,6 @@ class Catalog:
         return self._indexes.get(topic) or self._removed_index or 1
 
     def named(self, name: str) -> list[ServiceInstance]:
-        """The instances of a service."""
         return [each for row in self._services.get(name.lower(), {}).values() for each in row]
 
     def instances(self) -> Iterator[ServiceInstance]:

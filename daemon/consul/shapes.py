@@ -18,7 +18,6 @@ _WEIGHTS = {"Passing": 1, "Warning": 1}
 
 
 def node(member: CatalogMember) -> Json:
-    """A node."""
     return {
         "ID": member.id,
         "Node": member.name,

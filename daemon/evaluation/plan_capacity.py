@@ -15,9 +15,8 @@ import numpy as np
 from daemon.fleet.columns import Ints
 from daemon.fleet.deltas import amounts
 from daemon.fleet.fleet import Fleet
-from daemon.fleet.holders import count_holders
+from daemon.fleet.holders import count_holders, ports_of
 from daemon.fleet.units import UnitBook, units_of
-from daemon.fleet.usage import ports_of
 from daemon.model.alloc import Allocation
 from daemon.model.enums import DesiredStatus
 from daemon.model.plan import Plan

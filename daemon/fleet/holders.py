@@ -10,6 +10,8 @@ from collections import Counter
 from collections.abc import Iterable
 from typing import Any, TypeVar
 
+from daemon.model.alloc import Allocation
+
 K = TypeVar("K", int, str)
 
 
@@ -37,3 +39,8 @@ def listed(*tables: dict[K, int] | None) -> list[K]:
 def counted(things: Iterable[K]) -> dict[K, int]:
     """The counts for a list as `listed` makes it."""
     return dict(Counter(things))
+
+
+def ports_of(alloc: Allocation) -> tuple[int, ...]:
+    """The host ports that the allocation uses."""
+    return tuple(port.value for port in alloc.allocated_resources.shared.ports if port.value)

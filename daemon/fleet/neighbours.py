@@ -6,8 +6,8 @@ from collections.abc import Iterable
 
 import msgspec
 
+from daemon.fleet.holders import ports_of
 from daemon.fleet.units import units_of
-from daemon.fleet.usage import ports_of
 from daemon.model.alloc import Allocation
 from daemon.model.job import Job
 from daemon.model.plan import EvalInput, Neighbour

@@ -10,8 +10,8 @@ import numpy as np
 
 from daemon.fleet.columns import Ints, true_rows, upright
 from daemon.fleet.deltas import amounts
+from daemon.fleet.holders import ports_of
 from daemon.fleet.units import units_of
-from daemon.fleet.usage import ports_of
 from daemon.model.alloc import AllocBlock
 from daemon.model.plan import Plan
 from daemon.model.resources import usage_of

@@ -16,10 +16,9 @@ import numpy as np
 from daemon.fleet.columns import Ints, cells, grown, true_rows
 from daemon.fleet.deltas import FleetDelta, NodeFacts, amounts, facts_of
 from daemon.fleet.fleet import Fleet
-from daemon.fleet.holders import count_holders, listed
+from daemon.fleet.holders import count_holders, listed, ports_of
 from daemon.fleet.reservations import Reservation, block_ports, block_positions, block_rows, reservation_of
 from daemon.fleet.units import units_of
-from daemon.fleet.usage import ports_of
 from daemon.model.alloc import Allocation, AllocBlock
 from daemon.model.node import Node
 from daemon.model.plan import Plan

@@ -78,7 +78,6 @@ class Range(Struct, frozen=True, eq=False, gc=False):
 
     @property
     def text(self) -> str:
-        """The text of the range."""
         return self.source.text[self.start : self.end]
 
     def to(self, other: Range) -> Range:

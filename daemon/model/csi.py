@@ -156,7 +156,6 @@ class CSIAttachment(Strict, frozen=True, kw_only=True):
 
     @property
     def key(self) -> VolumeKey:
-        """The key of the volume."""
         return (self.namespace, self.volume_id)
 
     def is_usable_by(self, alloc_id: str) -> bool:
@@ -187,7 +186,6 @@ class ControllerCall(Strict, frozen=True, kw_only=True):
 
     @property
     def key(self) -> VolumeKey:
-        """The key of the volume."""
         return (self.namespace, self.volume_id)
 
 

@@ -223,7 +223,6 @@ class TaskGroup(Wire, frozen=True, kw_only=True):
         return self.shutdown_delay_ns + tasks + 30 * NS_PER_S
 
     def task(self, name: str) -> Task | None:
-        """The task of that name."""
         return next((task for task in self.tasks if task.name == name), None)
 
     @property
@@ -360,7 +359,6 @@ class Job(Wire, frozen=True, kw_only=True):
         return not {name, name.rpartition("[")[0]} & {*self.denied_host_volumes}
 
     def group(self, name: str) -> TaskGroup | None:
-        """The task group of that name."""
         if len(self.task_groups) > _FEW:
             return _by_name(_Groups(self.task_groups)).get(name)
         return next((group for group in self.task_groups if group.name == name), None)

@@ -69,7 +69,6 @@ class QuotaSpec(Wire, frozen=True, kw_only=True):
     modify_index: int = 0
 
     def limit_in(self, region: str) -> QuotaLimit | None:
-        """The limits in a region."""
         return next((each for each in self.limits if each.region == region), None)
 
 

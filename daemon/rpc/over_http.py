@@ -186,7 +186,6 @@ class HttpConnection(Calls):
         return self._is_lost
 
     def close(self) -> None:
-        """Close the connection."""
         self._is_lost = True
         self._socket.close()
 

@@ -211,7 +211,6 @@ class Connection(Calls):
         self.close()
 
     def close(self) -> None:
-        """Close the connection."""
         self._socket.close()
 
     def was_closed(self) -> bool:

@@ -10,9 +10,8 @@ from daemon.model.plan import AllocStop, Attempt, EvalInput, InPlaceUpdate
 from daemon.scheduler.ids import Ids
 from daemon.scheduler.outcome import Outcome
 from daemon.scheduler.place import Placer
-from daemon.scheduler.reconcile.decision import GroupDecision, Stop
+from daemon.scheduler.reconcile.decision import MIGRATING, GroupDecision, Stop
 from daemon.scheduler.reconcile.reconciler import Reconciler
-from daemon.scheduler.reconcile.stop_reasons import MIGRATING
 
 
 def stop_record(stop: Stop) -> AllocStop:

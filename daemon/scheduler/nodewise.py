@@ -23,8 +23,7 @@ from daemon.model.enums import ClientStatus, JobType
 from daemon.model.job import Job, TaskGroup
 from daemon.model.plan import NodeView
 from daemon.scheduler.reconcile.classify import Fate, fate, lost_after_ns
-from daemon.scheduler.reconcile.decision import GroupDecision, Stop
-from daemon.scheduler.reconcile.stop_reasons import ASKED, NODE_LOST, NOT_TARGETED
+from daemon.scheduler.reconcile.decision import ASKED, NODE_LOST, NOT_TARGETED, GroupDecision, Stop
 
 
 @dataclass

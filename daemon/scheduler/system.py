@@ -33,10 +33,9 @@ from daemon.scheduler.place_group import GroupPlacer, Placed
 from daemon.scheduler.rank.ranker import Ranker
 from daemon.scheduler.rank.take import take
 from daemon.scheduler.reconcile.classify import stuck_on_lost_nodes
-from daemon.scheduler.reconcile.decision import GroupDecision, Replace, Stop
+from daemon.scheduler.reconcile.decision import NODE_LOST, UPDATED, GroupDecision, Replace, Stop
 from daemon.scheduler.reconcile.deployments import DeploymentLimits, Deployments
 from daemon.scheduler.reconcile.reconciler import Reconciler, stop_all
-from daemon.scheduler.reconcile.stop_reasons import NODE_LOST, UPDATED
 
 
 def system_attempt(input_: EvalInput, fleet: Fleet) -> Attempt:

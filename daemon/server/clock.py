@@ -12,7 +12,7 @@ import time
 from collections.abc import Callable
 
 from daemon.model.base import NS_PER_S
-from daemon.state.commands.clock import CalendarStep
+from daemon.state.commands.cluster import CalendarStep
 from daemon.state.state import State
 
 #: longest time without a log entry while there is a leader.

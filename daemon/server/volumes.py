@@ -25,7 +25,6 @@ class VolumesByNode:
         self._found: dict[str, list[DynamicVolume]] = {}
 
     def of(self, node_id: str) -> tuple[DynamicVolume, ...]:
-        """The volumes of a node."""
         now = (self._state.table_index("volumes"), self._state.restored_index)
         if now != self._made_at:
             self._made_at, self._found = now, {}

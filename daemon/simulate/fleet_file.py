@@ -70,7 +70,6 @@ class FleetFile:
 
 
 def read_fleet(data: bytes, name: str) -> FleetFile:
-    """Read a fleet file."""
     document = read_file(data, name)
     if document.body is None:
         return FleetFile((), ordered(document.found))

@@ -19,7 +19,6 @@ class DeploymentTable:
         self._active: dict[str, None] = {}
 
     def get(self, deployment_id: str) -> Deployment | None:
-        """One deployment."""
         return self.rows.get(deployment_id)
 
     def put(self, row: Deployment) -> None:

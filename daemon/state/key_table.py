@@ -14,7 +14,6 @@ class KeyTable:
         self._of_node: dict[str, str] = {}
 
     def get(self, key_id: str) -> EnrolledKey | None:
-        """One key."""
         return self.rows.get(key_id)
 
     def of_node(self, node_id: str) -> EnrolledKey | None:

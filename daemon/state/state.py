@@ -132,7 +132,6 @@ class State:
         return sorted(self._tables.servers.values(), key=lambda server: server.id)
 
     def server(self, server_id: str) -> ServerRecord | None:
-        """One server."""
         return self._tables.servers.get(server_id)
 
     def take_over(self, other: State) -> None:
@@ -218,7 +217,6 @@ class State:
     # nodes ---------------------------------------------------------------------------------------------
 
     def node(self, node_id: str) -> Node | None:
-        """One node."""
         return self._tables.nodes.get(node_id)
 
     @property
@@ -275,7 +273,6 @@ class State:
         return (latest, *(self._tables.old_versions.get((namespace, job_id)) or ())) if latest else ()
 
     def job_version(self, namespace: str, job_id: str, version: int) -> Job | None:
-        """One version of a job."""
         versions = self.job_versions(namespace, job_id)
         return next((job for job in versions if job.version == version), None)
 
@@ -291,7 +288,6 @@ class State:
     # evaluations ---------------------------------------------------------------------------------------
 
     def eval(self, eval_id: str) -> Evaluation | None:
-        """One evaluation."""
         return self._tables.evals.get(eval_id)
 
     def evals(self) -> Iterator[Evaluation]:
@@ -305,7 +301,6 @@ class State:
     # deployments ---------------------------------------------------------------------------------------
 
     def deployment(self, deployment_id: str) -> Deployment | None:
-        """One deployment."""
         return self._tables.deployments.get(deployment_id)
 
     def deployments(self) -> Iterator[Deployment]:
@@ -332,7 +327,6 @@ class State:
         return self._tables.allocs.count
 
     def alloc(self, alloc_id: str) -> Allocation | None:
-        """One allocation."""
         return self._tables.allocs.get(alloc_id)
 
     def allocs_by_id(self, ids: list[str]) -> list[Allocation | None]:
@@ -456,7 +450,6 @@ class Variables:
         self._tables = tables
 
     def get(self, namespace: str, path: str) -> SealedVariable | None:
-        """One variable."""
         return self._tables.variables.get((namespace, path))
 
     def below(self, prefix: str, namespace: str | None = None) -> list[SealedVariable]:

@@ -21,7 +21,6 @@ class Volumes:
 
     @property
     def csi(self) -> CSITables:
-        """The CSI volumes."""
         return CSITables(self._tables)
 
     def all(self) -> list[DynamicVolume]:

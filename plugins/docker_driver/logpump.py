@@ -72,7 +72,6 @@ class PositionFile:
         os.pwrite(self._fd, msgspec.json.encode(position).ljust(256) + b"\n", 0)
 
     def close(self) -> None:
-        """Close the file."""
         if self._fd >= 0:
             os.close(self._fd)
             self._fd = -1

@@ -156,7 +156,6 @@ def _host_path(
 def _mount(
     task: TaskConfig, block: MountBlock, settings: DockerSettings, ways: tuple[Resolve, Hold]
 ) -> dict[str, Any]:
-    """One mount block."""
     mount: dict[str, Any] = {"Type": block.type, "Target": block.target, "ReadOnly": block.readonly}
     if block.type == "bind":
         what = f"mount of {block.target}"

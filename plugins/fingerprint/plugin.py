@@ -3,12 +3,9 @@
 from __future__ import annotations
 
 from plugins.fingerprint.base import Fingerprinter
-from plugins.fingerprint.cgroup import CgroupProbe
 from plugins.fingerprint.cpu import CpuProbe
-from plugins.fingerprint.host import HostProbe
-from plugins.fingerprint.memory import MemoryProbe
+from plugins.fingerprint.host import CgroupProbe, HostProbe, MemoryProbe, SignalProbe
 from plugins.fingerprint.network import NetworkProbe
-from plugins.fingerprint.signals import SignalProbe
 from plugins.fingerprint.storage import StorageProbe
 from plugins.spec import hookimpl
 

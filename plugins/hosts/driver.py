@@ -283,7 +283,6 @@ class HostedDriver(Driver):
         await self.plugin.hosts.here(self.plugin.process.next_change())
 
     async def start(self, task: TaskConfig) -> TaskHandle:
-        """Start a task."""
         return await self.plugin.hosts.here(self._start(task))
 
     async def recover(self, handle: TaskHandle) -> None:
@@ -299,7 +298,6 @@ class HostedDriver(Driver):
         return await self.plugin.hosts.here(self._wait(task_id))
 
     async def stop(self, task_id: str, signal: str, timeout_s: float) -> None:
-        """Stop a task."""
         await self.plugin.hosts.here(self._stop(task_id, signal, timeout_s))
 
     async def destroy(self, task_id: str) -> None:

@@ -34,7 +34,6 @@ class LogWriter:
             self._files.popitem()[1].close()
 
     def __enter__(self) -> LogWriter:
-        """For `with`."""
         return self
 
     def __exit__(self, *_: object) -> None:

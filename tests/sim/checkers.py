@@ -11,7 +11,7 @@ import contextlib
 from collections import Counter
 from zlib import crc32
 
-from daemon.fleet.usage import ports_of
+from daemon.fleet.holders import ports_of
 from daemon.model.base import encode
 from daemon.model.enums import ClientStatus, JobType, Trigger
 from daemon.model.errors import EncampError

@@ -59,7 +59,6 @@ def policy_list(policies: Sequence[PolicyStub]) -> Report:
 
 
 def role_lines(role: AclRole) -> Report:
-    """One role."""
     items = [
         ("ID", role.id),
         ("Name", role.name),

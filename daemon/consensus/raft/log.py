@@ -92,7 +92,6 @@ class RaftLog:
         return sum(len(entry.data) for entry in self._entries[max(0, index - self.mark_index) :])
 
     def append(self, entries: Sequence[Entry]) -> None:
-        """Append entries."""
         if entries:
             check(entries[0].index == self.last_index + 1, "no gap in the log", index=entries[0].index)
             self._entries.extend(entries)

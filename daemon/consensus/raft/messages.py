@@ -120,7 +120,6 @@ _decoder: msgspec.msgpack.Decoder[AnyMessage] = msgspec.msgpack.Decoder(AnyMessa
 
 
 def encode_message(message: AnyMessage) -> bytes:
-    """Encode a message."""
     return _encoder.encode(message)
 
 

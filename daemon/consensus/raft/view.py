@@ -22,7 +22,6 @@ class CoreView:
 
     @property
     def server_id(self) -> str:
-        """The id of this server."""
         return self._context.server_id
 
     @property

@@ -1,19 +1,30 @@
-"""Allocations and evaluations, as the servers know them."""
+"""Allocations and evaluations as the servers know them, and the running tasks of an allocation."""
 
 from __future__ import annotations
 
 from typing import Any
 
-from daemon.api.allocs import ALLOC_GET, ALLOC_LIST, ALLOC_STOP, EVAL_GET, EVAL_LIST
+from daemon.api.allocs import (
+    ALLOC_CHECKS,
+    ALLOC_GET,
+    ALLOC_LIST,
+    ALLOC_RESTART,
+    ALLOC_SIGNAL,
+    ALLOC_STATS,
+    ALLOC_STOP,
+    EVAL_GET,
+    EVAL_LIST,
+    CheckResult,
+)
 from daemon.api.deployments import DEPLOYMENT_ALLOCS
-from daemon.http.errors import HttpError
+from daemon.http.errors import UNKNOWN_ALLOCATION, HttpError
 from daemon.http.exchange import Exchange
 from daemon.http.listing import in_turns, listed
 from daemon.http.route import route, serve
 from daemon.model.alloc import Allocation
 from daemon.model.errors import NotFound
 from daemon.model.evaluation import Evaluation
-from daemon.nomad_json.allocs import alloc_json, alloc_stub, eval_stub
+from daemon.nomad_json.allocs import alloc_json, alloc_stub, eval_stub, usage_json
 from daemon.nomad_json.write import to_nomad
 
 
@@ -108,3 +119,35 @@ async def evaluation(exchange: Exchange) -> dict[str, Any]:
     return (
         found | {"RelatedEvals": list(map(eval_stub, answer.related))} if exchange.flag("related") else found
     )
+
+
+@route(ALLOC_STATS, missing=UNKNOWN_ALLOCATION)
+async def stats(exchange: Exchange) -> dict[str, Any]:
+    """The resource usage of the running tasks of an allocation, or of one `task`."""
+    tasks, only = (await exchange.look_up(ALLOC_STATS, **exchange.path)).tasks, exchange.query.get("task")
+    return usage_json({name: used for name, used in tasks.items() if not only or name == only})
+
+
+@route(ALLOC_CHECKS, missing=UNKNOWN_ALLOCATION)
+@route(ALLOC_CHECKS, "GET /v1/allocation/{id}/checks", missing=UNKNOWN_ALLOCATION)
+async def checks(exchange: Exchange) -> dict[str, CheckResult] | None:
+    """The latest results of the checks of an allocation, by their ids."""
+    return (await exchange.look_up(ALLOC_CHECKS, **exchange.path)).checks or None
+
+
+@route(ALLOC_RESTART, missing=UNKNOWN_ALLOCATION)
+async def restart(exchange: Exchange) -> dict[str, int]:
+    """Restart the running tasks of an allocation, the one in `TaskName`, or with `AllTasks` also those that have
+    ended."""
+    fields = exchange.given("TaskName")
+    fields["task"] = exchange.member("TaskName", str) or fields.get("task", "")
+    await exchange.ask(ALLOC_RESTART, **fields)
+    return {"Index": 0}
+
+
+@route(ALLOC_SIGNAL, missing=UNKNOWN_ALLOCATION)
+async def signal(exchange: Exchange) -> dict[str, int]:
+    """Send a `Signal` to one `Task` of an allocation, or to all of them."""
+    exchange.require_body()
+    await exchange.ask(ALLOC_SIGNAL, **{name: value for name, value in exchange.given().items() if value})
+    return {"Index": 0}

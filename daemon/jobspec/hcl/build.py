@@ -195,7 +195,6 @@ class _Builder:
         return n.Literal(place, unescape(text, self.source, place.start + 2))
 
     def rule_heredoc_template(self, tree: Any) -> n.Node:
-        """A heredoc."""
         place = self.place(tree)
 
         def read(start: int, end: int) -> n.Node:
@@ -225,7 +224,6 @@ class _Builder:
         return n.ObjectNode(self.place(tree), items)
 
     def rule_function_call(self, tree: Any) -> n.Node:
-        """A call."""
         parts = self.operands(tree)
         names = [each for each in parts if each.data == "identifier"]
         arguments = next((each for each in parts if each.data == "arguments"), None)

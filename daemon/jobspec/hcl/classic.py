@@ -200,7 +200,6 @@ class _Walker:
         return Value(items, opened.range.to(closed.range))
 
     def object(self, opened: Token, depth: int) -> Value:
-        """`{ a = 1 }` as a value."""
         body = Body(opened.range, loose=True)
         self.items(body, "RIGHTBRACE", depth + 1)
         seen: set[str] = set()

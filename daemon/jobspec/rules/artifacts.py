@@ -18,7 +18,6 @@ _HEADER = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+")
 
 
 def check_artifacts(task: Task, report: Report) -> None:
-    """Check all artifacts of a task."""
     for at, artifact in enumerate(task.artifacts):
         _check(task, artifact, report.below(f"artifact[{at}]"))
 

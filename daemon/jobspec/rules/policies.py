@@ -61,7 +61,6 @@ def delays(policy: ReschedulePolicy) -> list[int]:
 
 
 def check_reschedule(policy: ReschedulePolicy, job_type: JobType, report: Report) -> None:
-    """Check a reschedule policy."""
     one_of(report, "delay_function", policy.delay_function, _FUNCTIONS)
     report.need(policy.attempts >= 0, "attempts", "attempts cannot be negative")
     if policy.attempts <= 0 and not policy.unlimited:

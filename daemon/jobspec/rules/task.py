@@ -27,7 +27,6 @@ _PROPAGATION = ("private", "host-to-task", "bidirectional")
 
 
 def check_task(task: Task, group: TaskGroup, report: Report) -> None:
-    """Check one task of a group."""
     _check_name(task, report)
     if not task.driver:
         report.error("driver", "a task needs a driver", 'e.g. driver = "docker"')
@@ -194,7 +193,6 @@ _NAME = re.compile(r"[A-Za-z0-9_-]{1,128}")
 
 
 def check_identities(task: Task, report: Report) -> None:
-    """Check all identities of a task."""
     seen = Counter(identity.name for identity in task.identities)
     for at, identity in enumerate(task.identities):
         inner = report.below(f"identity[{at}]")

@@ -23,7 +23,6 @@ _MODES = ("restart", "signal", "script", "noop")
 
 
 def check_templates(task: Task, report: Report) -> None:
-    """Check all templates of a task."""
     seen = Counter(template.destination for template in task.templates)
     for at, template in enumerate(task.templates):
         inner = report.below(f"template[{at}]")

@@ -139,7 +139,6 @@ class Reader:
 
     @staticmethod
     def first(body: Body, name: str) -> Attribute | None:
-        """The first attribute with this name."""
         return next((each for each in body.attributes if each.name == name), None)
 
     def stray_key(self, definition: BlockDef, attribute: Attribute) -> None:

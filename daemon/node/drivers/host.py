@@ -35,7 +35,6 @@ class DriverHost:
 
     @property
     def loop(self) -> asyncio.AbstractEventLoop:
-        """The drivers' loop."""
         return self._loop
 
     def start(self) -> None:

@@ -58,7 +58,6 @@ class RemoteDriver:
         return await self._host.call(self._driver.wait(task_id))
 
     async def stop(self, task_id: str, signal: str, timeout_s: float) -> None:
-        """Stop a task."""
         if not signal and self.capabilities.fs_isolation != "image":
             signal = "SIGINT"  # an image names its own signal; for commands, Nomad's users expect SIGINT
         await self._host.call(self._driver.stop(task_id, signal, timeout_s), timeout_s=timeout_s + _SHORT_S)

@@ -53,7 +53,6 @@ def _fields(kind: type) -> dict[int, _Field]:
 
 
 def encode(message: Message) -> bytes:
-    """The bytes of a message."""
     parts = []
     for number, field in _fields(type(message)).items():
         value = getattr(message, field.name)

@@ -1,4 +1,4 @@
-"""Tracks the results of an allocation's checks, and derives the status of each check and service. Pure.
+"""Tracks the results of an allocation's checks, derives the status of checks and services, and judges restarts. Pure.
 
 Theory: only the newest result of a check counts. A check that has not run yet is pending, unless the agent was
 restarted: then the status before the restart holds until there is a new result, so that nothing changes for others.
@@ -11,11 +11,35 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 
-from daemon.model.service import Check, Health, check_title
+from daemon.model.service import Check, CheckRestart, Health, check_title
 from daemon.node.runner.inputs import CheckFailed
-from daemon.node.services.check_restart import RestartCounter
 from daemon.node.services.probes import Result
 from daemon.node.services.registrations import ServiceCheck
+
+# Decides when a failing check restarts its task (`check_restart`).
+#
+# Not here: the restart. `daemon/node/runner/hooks/services.py` posts `CheckFailed`, and the task counts as failed.
+
+
+@dataclass(slots=True)
+class RestartCounter:
+    """Counts the consecutive failures of one check after its grace period."""
+
+    began_ns: int
+    failures: int = 0
+
+    def should_restart(self, rule: CheckRestart | None, result: Health, now_ns: int) -> bool:
+        """Record a result of the check, and return whether the limit is reached."""
+        if rule is None or not rule.limit or now_ns - self.began_ns < rule.grace_ns:
+            return False
+        passed = result == Health.PASSING or (result == Health.WARNING and rule.ignore_warnings)
+        self.failures = 0 if passed else self.failures + 1
+        if self.failures < rule.limit:
+            return False
+        # the restarted task gets a new grace period
+        self.failures, self.began_ns = 0, now_ns
+        return True
+
 
 _WORST_FIRST = (Health.FAILING, Health.PENDING, Health.WARNING, Health.UNCHECKED, Health.PASSING)
 

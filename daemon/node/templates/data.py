@@ -100,7 +100,6 @@ class Data:
         return list(map(_service, sorted(usable, key=lambda each: rank(each, key))[:count]))
 
     def service_tags(self) -> Mapping[str, Sequence[str]]:
-        """All services with their tags."""
         found = self._find(SourceKind.SERVICES, "", self.namespace, self.region)
         return found.tags if found is not None else {}
 

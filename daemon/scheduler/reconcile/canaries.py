@@ -11,10 +11,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from daemon.model.alloc import Allocation
-from daemon.scheduler.reconcile.decision import Stop
+from daemon.scheduler.reconcile.decision import CANARY_MOVED, NOT_PROMOTED, Stop
 from daemon.scheduler.reconcile.deployments import DeploymentLimits
 from daemon.scheduler.reconcile.facts import GroupFacts
-from daemon.scheduler.reconcile.stop_reasons import CANARY_MOVED, NOT_PROMOTED
 
 
 def stop_stale(at: GroupFacts) -> None:

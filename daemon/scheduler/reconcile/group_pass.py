@@ -17,13 +17,7 @@ from daemon.model.job import Job, TaskGroup
 from daemon.scheduler.reconcile import canaries
 from daemon.scheduler.reconcile.away import set_apart
 from daemon.scheduler.reconcile.classify import Sets, classify, stuck_on_lost_nodes
-from daemon.scheduler.reconcile.decision import GroupDecision, Replace, Stop
-from daemon.scheduler.reconcile.facts import GroupFacts, JobFacts
-from daemon.scheduler.reconcile.failures import Ended
-from daemon.scheduler.reconcile.fatal import hold_back
-from daemon.scheduler.reconcile.once import without_outdated
-from daemon.scheduler.reconcile.reconnect import settle
-from daemon.scheduler.reconcile.stop_reasons import (
+from daemon.scheduler.reconcile.decision import (
     ASKED,
     MIGRATING,
     NODE_LOST,
@@ -31,7 +25,15 @@ from daemon.scheduler.reconcile.stop_reasons import (
     RESCHEDULED,
     TAKEN_OVER,
     UPDATED,
+    GroupDecision,
+    Replace,
+    Stop,
 )
+from daemon.scheduler.reconcile.facts import GroupFacts, JobFacts
+from daemon.scheduler.reconcile.failures import Ended
+from daemon.scheduler.reconcile.fatal import hold_back
+from daemon.scheduler.reconcile.once import without_outdated
+from daemon.scheduler.reconcile.reconnect import settle
 from daemon.scheduler.reconcile.surplus import take_surplus, taken_over
 
 

@@ -16,11 +16,17 @@ from daemon.model.enums import ClientStatus, JobType
 from daemon.model.job import Job, TaskGroup
 from daemon.model.plan import EvalInput, NodeView
 from daemon.scheduler.reconcile.classify import node_lost
-from daemon.scheduler.reconcile.decision import GroupDecision, Stop
+from daemon.scheduler.reconcile.decision import (
+    GROUP_GONE,
+    NODE_LOST,
+    NOT_NEEDED,
+    STOPPED,
+    GroupDecision,
+    Stop,
+)
 from daemon.scheduler.reconcile.deployments import Deployments
 from daemon.scheduler.reconcile.facts import JobFacts
 from daemon.scheduler.reconcile.group_pass import GroupPass
-from daemon.scheduler.reconcile.stop_reasons import GROUP_GONE, NODE_LOST, NOT_NEEDED, STOPPED
 
 
 @dataclass

@@ -9,7 +9,7 @@ from daemon.model.errors import NotFound
 from daemon.model.login import REDACTED, AuthMethod, SealedAuthMethod
 from daemon.server.auth.tokens import TokenStore
 from daemon.server.context import ServerContext
-from daemon.state.commands.login import AuthMethodPut
+from daemon.state.commands.acl import AuthMethodPut
 
 TABLE = "acl_auth_methods"
 

@@ -21,7 +21,7 @@ from daemon.model.base import NS_PER_S
 from daemon.model.errors import Conflict, NotFound
 from daemon.server.context import ServerContext
 from daemon.server.variables.encrypter import Encrypter
-from daemon.state.commands.authorities import AuthorityPut
+from daemon.state.commands.keys import AuthorityPut
 
 if TYPE_CHECKING:
     from daemon.server.authorities.signing import Names, Signed, Signer

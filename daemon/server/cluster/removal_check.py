@@ -17,7 +17,7 @@ from daemon.model.errors import EncampError
 from daemon.server.clock import Clock
 from daemon.server.cluster.clock_check import ClockCheck
 from daemon.server.cluster.peers import Peers
-from daemon.state.commands.clock import CalendarStep
+from daemon.state.commands.cluster import CalendarStep
 
 log = logging.getLogger("encamp.cluster")
 

@@ -13,7 +13,7 @@ from daemon.server.authorities.store import Authorities
 from daemon.server.config import ServerConfig
 from daemon.server.context import ServerContext
 from daemon.server.endpoints.acl_policies import PolicyEndpoints, RoleEndpoints
-from daemon.server.endpoints.acl_tokens import TokenEndpoints
+from daemon.server.endpoints.acl_tokens import OneTimeEndpoints, TokenEndpoints
 from daemon.server.endpoints.allocs import AllocEndpoints
 from daemon.server.endpoints.auth_methods import AuthMethodEndpoints, BindingRuleEndpoints
 from daemon.server.endpoints.connect import ConnectEndpoints
@@ -33,12 +33,10 @@ from daemon.server.endpoints.login import LoginEndpoints
 from daemon.server.endpoints.namespaces import NamespaceEndpoints
 from daemon.server.endpoints.node_pools import NodePoolEndpoints
 from daemon.server.endpoints.nodes import NodeEndpoints
-from daemon.server.endpoints.one_time_tokens import OneTimeEndpoints
 from daemon.server.endpoints.operator import OperatorEndpoints
 from daemon.server.endpoints.quotas import QuotaEndpoints
 from daemon.server.endpoints.resource import PlainEndpoints, ResourceEndpoints
-from daemon.server.endpoints.scaling import ScalingEndpoints
-from daemon.server.endpoints.scaling_policies import ScalingPolicyEndpoints
+from daemon.server.endpoints.scaling import ScalingEndpoints, ScalingPolicyEndpoints
 from daemon.server.endpoints.search import SearchEndpoints
 from daemon.server.endpoints.services import ServiceEndpoints
 from daemon.server.endpoints.templates import TemplateEndpoints

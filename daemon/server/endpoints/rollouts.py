@@ -25,7 +25,7 @@ from daemon.server.multiregion.rules import Step, own_step
 from daemon.server.queries import blocking, namespace_of
 from daemon.server.routing.to_region import RegionRouter
 from daemon.state.commands import DeploymentStatusUpdate
-from daemon.state.commands.rollouts import RolloutStage
+from daemon.state.commands.deployments import RolloutStage
 from daemon.state.write_table import Repeated
 
 A = TypeVar("A")

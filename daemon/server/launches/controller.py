@@ -21,7 +21,7 @@ from daemon.server.controller import Controller
 from daemon.server.launches.periodic import Due, due, is_launched, next_ns, periodic_child, replanned
 from daemon.state.changes import Changes, Launched
 from daemon.state.commands import PeriodicLaunch
-from daemon.state.commands.clock import LaunchesReplan
+from daemon.state.commands.cluster import LaunchesReplan
 
 log = logging.getLogger("encamp.launcher")
 

@@ -16,7 +16,7 @@ from daemon.server.launches.periodic import next_ns
 from daemon.server.multiregion.rules import ABSENT, SILENT, Step, next_step, own_step
 from daemon.server.routing.to_region import RegionRouter
 from daemon.state.changes import Changes
-from daemon.state.commands.rollouts import RolloutAdvance
+from daemon.state.commands.deployments import RolloutAdvance
 
 POLL_S = 1.0
 _CALL_S = 5.0

@@ -19,8 +19,8 @@ from daemon.rpc.timeouts import SILENT_S
 from daemon.server.context import ServerContext
 from daemon.server.controller import Controller
 from daemon.server.nodes import evals
-from daemon.server.nodes.arrivals import Arrivals
 from daemon.server.nodes.duplicate_agents import DuplicateAgents
+from daemon.server.nodes.grace import Arrivals
 from daemon.server.nodes.heartbeat import Heartbeats
 from daemon.server.nodes.liveness import is_excused, status_of_silent
 from daemon.state.changes import Changes

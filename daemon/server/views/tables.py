@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import heapq
 from collections import Counter
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Generator, Sequence
 from itertools import islice
 from typing import Any, NamedTuple
 
@@ -28,7 +28,6 @@ from daemon.model.resources import Usage, usage_of
 from daemon.model.service import Health
 from daemon.model.summary import JobSummary
 from daemon.server.job_health import counts_of, health_of
-from daemon.server.views.search import matcher
 from daemon.state.job_index import JobKey
 from daemon.state.state import State
 
@@ -342,3 +341,25 @@ TABLES = {
         "read-job", _deployments,
     ),
 }  # fmt: skip
+
+
+def matcher(search: str) -> Callable[[Sequence[object]], bool]:
+    """Whether the text is found in a row, as a regular expression if it is one."""
+    if search.isascii() and search.replace("-", "").isalnum():
+        # the usual search, which is much faster without a regular expression
+        word = search.lower()
+        return lambda row: any(isinstance(cell, str) and word in cell.lower() for cell in row)
+    import re2
+
+    options = re2.Options()
+    options.case_sensitive = False
+    options.log_errors = False
+    try:
+        pattern = re2.compile(search, options)
+    except re2.error:
+        pattern = re2.compile(re2.escape(search), options)
+
+    def matches(row: Sequence[object]) -> bool:
+        return any(isinstance(cell, str) and pattern.search(cell) is not None for cell in row)
+
+    return matches

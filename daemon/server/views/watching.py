@@ -36,8 +36,7 @@ from daemon.server.leader import Leader
 from daemon.server.views.capacity import allocs_on, capacity_of
 from daemon.server.views.overview import FRESH_NS, Counts
 from daemon.server.views.recent import RecentEvents
-from daemon.server.views.search import matcher
-from daemon.server.views.tables import TABLES, Row
+from daemon.server.views.tables import TABLES, Row, matcher
 from daemon.state.changes import Changes
 
 R = TypeVar("R")

@@ -14,8 +14,7 @@ from daemon.model.base import NS_PER_S
 from daemon.server.clock import TICK_S
 from daemon.server.context import ServerContext
 from daemon.server.controller import Controller
-from daemon.state.commands.clock import CalendarStep
-from daemon.state.commands.cluster import Noop
+from daemon.state.commands.cluster import CalendarStep, Noop
 
 log = logging.getLogger("encamp.clock")
 

@@ -77,7 +77,6 @@ Row = Patch | Packed
 
 
 def slot_shard(slot: int) -> int:
-    """Shard of a slot."""
     return slot % SLOT_SHARDS
 
 

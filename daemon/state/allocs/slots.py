@@ -34,7 +34,6 @@ class AllocSlots:
         return self._waiting_rows + len(self._by_id)
 
     def add(self, block: StoredBlock) -> None:
-        """Add a block."""
         self._waiting.append(block)
         self._waiting_rows += block.facts.count
         if self._waiting_rows >= _WAITING_MAX:

@@ -1,14 +1,23 @@
-"""Apply: policies, roles and tokens. Pure."""
+"""Apply: policies, roles, tokens, auth methods and binding rules. Pure."""
 
 from __future__ import annotations
 
 from msgspec.structs import replace
 
 from daemon.model.acl import Bootstrapped, Sealed, already_bootstrapped
-from daemon.model.errors import Conflict, EncampError, NotFound, Unavailable
+from daemon.model.errors import Conflict, EncampError, InvalidInput, NotFound, Unavailable
 from daemon.state.acl import AclTables
 from daemon.state.apply.draft import Draft, applies
-from daemon.state.commands.acl import AclDelete, PolicyPut, RolePut, SecretsReseal, TokenPut
+from daemon.state.commands.acl import (
+    AclDelete,
+    AuthMethodDelete,
+    AuthMethodPut,
+    BindingRulePut,
+    PolicyPut,
+    RolePut,
+    SecretsReseal,
+    TokenPut,
+)
 
 
 @applies(PolicyPut)
@@ -74,3 +83,39 @@ def apply_reseal(draft: Draft, command: SecretsReseal) -> None:
         row = table.get(key)
         if row is not None and row.secret == old and key_fault(draft, new) is None:
             draft.put(table, replace(row, secret=new))
+
+
+@applies(AuthMethodPut)
+def apply_method(draft: Draft, command: AuthMethodPut) -> None:
+    """Create or replace an auth method. Only one can be the default."""
+    method, methods = command.method, draft.tables.auth_methods
+    other = next((each.name for each in methods.values() if each.default and each.name != method.name), "")
+    draft.changes.result = key_fault(draft, method.secret)
+    if method.default and other:
+        draft.changes.result = Conflict(
+            f"the auth method {other!r} is the default already; "
+            f"run `encamp acl auth-method update -default=false {other}` first"
+        )
+    if draft.changes.result is None:
+        draft.upsert(methods, method)
+
+
+@applies(AuthMethodDelete)
+def apply_method_delete(draft: Draft, command: AuthMethodDelete) -> None:
+    """Remove an auth method with its rules: a later method of the same name must not inherit them."""
+    draft.remove(draft.tables.auth_methods, command.name)
+    rules = draft.tables.binding_rules
+    for id_ in sorted(rule.id for rule in rules.values() if rule.auth_method == command.name):
+        draft.remove(rules, id_)
+
+
+@applies(BindingRulePut)
+def apply_rule(draft: Draft, command: BindingRulePut) -> None:
+    """Create or replace a rule of an auth method that exists."""
+    rule = command.rule
+    if command.is_update and rule.id not in draft.tables.binding_rules:
+        draft.changes.result = NotFound(f"ACL binding rule not found: {rule.id!r}")
+    elif rule.auth_method not in draft.tables.auth_methods:
+        draft.changes.result = InvalidInput(f"ACL auth method not found: {rule.auth_method!r}")
+    else:
+        draft.upsert(draft.tables.binding_rules, rule)

@@ -1,4 +1,4 @@
-"""Apply: what nodes report about their allocations, and requests to move or replace allocations. Pure.
+"""Apply: reports of nodes about allocations, requests to move or replace them, evaluations and services. Pure.
 
 Theory: a node may change only the client status, its description, task states, health and network status. The status of
 an allocation that has ended does not change any more, and health counts only for the deployment that it was judged for.
@@ -12,8 +12,10 @@ from msgspec.structs import replace
 
 from daemon.model.alloc import Allocation, AllocHealth, DesiredTransition
 from daemon.model.enums import ClientStatus, EvalStatus
+from daemon.model.errors import NotFound
 from daemon.state.apply.draft import Draft, applies
-from daemon.state.commands import AllocClientUpdate, AllocTransition, ClientUpdate, JobsPurge
+from daemon.state.commands import AllocClientUpdate, AllocTransition, ClientUpdate, EvalsUpsert, JobsPurge
+from daemon.state.commands.allocs import ServiceDelete
 
 
 @applies(AllocClientUpdate)
@@ -139,3 +141,25 @@ def _merged(stored: DesiredTransition, asked: DesiredTransition) -> DesiredTrans
         no_shutdown_delay=stored.no_shutdown_delay or asked.no_shutdown_delay,
         migrate_disable_placement=stored.migrate_disable_placement or asked.migrate_disable_placement,
     )
+
+
+@applies(EvalsUpsert)
+def apply_evals(draft: Draft, command: EvalsUpsert) -> None:
+    """Create or replace evaluations; ended ones are not reopened."""
+    for evaluation in command.evaluations:
+        draft.put_eval(evaluation)
+
+
+@applies(ServiceDelete)
+def apply_service_delete(draft: Draft, command: ServiceDelete) -> None:
+    """Remove a service's instance by hand. All other changes of instances are reported by nodes."""
+    services = draft.tables.services
+    named = services.registered(command.namespace, command.name)
+    found = next((each for each in named if (each.service_name, each.id) == (command.name, command.id)), None)
+    if found is None:
+        draft.changes.result = NotFound(
+            f"service {command.name!r} has no instance {command.id!r}; `encamp service info {command.name}` lists them"
+        )
+        return
+    rest = [each for each in services.of_alloc(found.alloc_id) if each.id != found.id]
+    draft.put_services(found.alloc_id, rest)

@@ -1,4 +1,4 @@
-"""Apply: the start of a cluster, its servers, and their settings. Pure."""
+"""Apply: the start of a cluster, its servers, their settings, and changes of the time of day. Pure."""
 
 from __future__ import annotations
 
@@ -9,8 +9,10 @@ from daemon.state.apply.draft import Draft, applies
 from daemon.state.commands import AuthoritySet
 from daemon.state.commands.cluster import (
     AutopilotConfigSet,
+    CalendarStep,
     ClusterInit,
     FeatureLevelSet,
+    LaunchesReplan,
     MembersSet,
     Noop,
     ServersForget,
@@ -101,3 +103,22 @@ def apply_authority(draft: Draft, command: AuthoritySet) -> None:
         draft.remove(draft.tables.copied_from, "")
     else:
         draft.put(draft.tables.copied_from, command.authority)
+
+
+@applies(CalendarStep)
+def apply_calendar_step(draft: Draft, command: CalendarStep) -> None:
+    """From that time on, people see times with another offset."""
+    draft.tables.calendar = draft.tables.calendar.since(command.from_ns, command.ahead_ns)
+
+
+@applies(LaunchesReplan)
+def apply_launches_replan(draft: Draft, command: LaunchesReplan) -> None:
+    """Launches with a time that is now in the future must not delay what is due now."""
+    for namespace, job_id, next_ns in command.jobs:
+        row = draft.tables.launches.get((namespace, job_id))
+        if row is not None and row.next_ns:
+            last_ns = min(row.last_ns, command.day_ns)
+            draft.put(
+                draft.tables.launches,
+                replace(row, last_ns=last_ns, next_ns=next_ns, modify_index=draft.index),
+            )

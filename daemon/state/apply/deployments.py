@@ -22,6 +22,7 @@ from daemon.state.apply.jobs import add_version
 from daemon.state.apply.tags import set_stable
 from daemon.state.changes import DeploymentChanged
 from daemon.state.commands import DeploymentHealth, DeploymentPromote, DeploymentStatusUpdate
+from daemon.state.commands.deployments import DeploymentWait
 from daemon.state.job_versions import newest_stable, repeated, same_spec
 
 NEWER = "superseded by a newer version of the job"
@@ -261,3 +262,19 @@ def _answer(draft: Draft, row: Deployment, evaluation: Evaluation | None, revert
         draft.put_eval(replace(evaluation, job_modify_index=job.job_modify_index))
         stored = evaluation.id
     draft.changes.result = DeploymentChanged(deployment_id=row.id, eval_id=stored, reverted_version=reverted)
+
+
+@applies(DeploymentWait)
+def apply_deployment_wait(draft: Draft, command: DeploymentWait) -> None:
+    """Pause and restart progress deadlines."""
+    row = draft.tables.deployments.get(command.deployment_id)
+    if row is None or not row.active:
+        draft.drop(command.deployment_id, "the deployment has ended")
+        return
+    groups = dict(row.task_groups)
+    for name, group in row.task_groups.items():
+        if (waits := name in command.groups) != group.waiting:
+            runs = not waits and group.progress_deadline_ns and row.status == DeploymentStatus.RUNNING
+            by_ns = draft.time_ns + group.progress_deadline_ns if runs else 0
+            groups[name] = replace(group, waiting=waits, require_progress_by_ns=by_ns)
+    draft.put_deployment(replace(row, task_groups=groups))

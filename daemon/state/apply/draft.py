@@ -70,7 +70,6 @@ class Draft(PlainDraft):
                 self.pair(services.rows, *(((), row) if node.status == NodeStatus.READY else (row, ())))
 
     def remove_node(self, node: Node) -> None:
-        """Remove a node."""
         _note(self._nodes, node.id, node, None)
         self.tables.pop_node(node.id)
 

@@ -1,4 +1,4 @@
-"""Apply: the keys of nodes and operators. Pure.
+"""Apply: the keys of nodes and operators, and certificate authorities. Pure.
 
 Theory: a revoked key is never forgotten; otherwise it could be enrolled again. A node has one valid key. If it is lost,
 an operator must revoke it before the node can get another.
@@ -9,9 +9,10 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from daemon.model.errors import Conflict, NotFound, PermissionDenied
+from daemon.state.apply.acl import key_fault
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.apply.nodes import lock_out
-from daemon.state.commands.keys import KeyEnrol, KeysRevoke
+from daemon.state.commands.keys import AuthorityPut, KeyEnrol, KeysRevoke
 from daemon.state.scopes import Scopes
 
 
@@ -57,3 +58,18 @@ def apply_revoke(draft: Draft, command: KeysRevoke) -> None:
     for key in found.values():
         if key is not None and not key.revoked:
             draft.put_key(replace(key, revoked_at_ns=draft.time_ns))
+
+
+@applies(AuthorityPut)
+def apply_authority(draft: Draft, command: AuthorityPut) -> None:
+    """Write an authority, unless somebody else was faster: certificates of the other's root may be in use already."""
+    authority = command.authority
+    before = draft.tables.authorities.get(authority.name)
+    if (before.modify_index if before else 0) != authority.modify_index:
+        draft.changes.result = Conflict(
+            f"the certificate authority {authority.name!r} was changed meanwhile; try again"
+        )
+    elif (fault := key_fault(draft, authority.secret)) is not None:
+        draft.changes.result = fault
+    else:
+        draft.upsert(draft.tables.authorities, authority)

@@ -17,7 +17,7 @@ from daemon.model.launch import RUNS_KEPT, Launches, Run
 from daemon.state.apply.draft import Draft, applies
 from daemon.state.changes import Launched
 from daemon.state.commands import JobDispatch, PeriodicLaunch
-from daemon.state.commands.clock import CalendarStep
+from daemon.state.commands.cluster import CalendarStep
 
 
 def plan_launches(draft: Draft, before: Job | None, job: Job, next_ns: int) -> None:

@@ -13,7 +13,7 @@ from daemon.state.apply.draft import Draft, applies
 from daemon.state.apply.jobs import apply_register
 from daemon.state.changes import JobRegistered
 from daemon.state.commands import DeploymentStatusUpdate, JobRegister
-from daemon.state.commands.rollouts import RolloutAdvance, RolloutStage
+from daemon.state.commands.deployments import RolloutAdvance, RolloutStage
 
 _STATUS = {
     Phase.BLOCKED: DeploymentStatus.BLOCKED,

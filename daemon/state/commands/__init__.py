@@ -14,23 +14,18 @@ from typing import TYPE_CHECKING
 from daemon.model.base import Strict
 from daemon.state.commands.acl import *
 from daemon.state.commands.allocs import *
-from daemon.state.commands.authorities import *
 from daemon.state.commands.base import Command as Command
-from daemon.state.commands.clock import *
 from daemon.state.commands.cluster import *
 from daemon.state.commands.csi import *
 from daemon.state.commands.deployments import *
 from daemon.state.commands.intentions import *
 from daemon.state.commands.jobs import *
 from daemon.state.commands.keys import *
-from daemon.state.commands.login import *
 from daemon.state.commands.nodes import *
 from daemon.state.commands.plans import *
 from daemon.state.commands.quotas import *
 from daemon.state.commands.resources import PLAIN_COMMANDS as PLAIN_COMMANDS
-from daemon.state.commands.rollouts import *
 from daemon.state.commands.scopes import *
-from daemon.state.commands.services import *
 from daemon.state.commands.variables import *
 from daemon.state.commands.vault import *
 from daemon.state.commands.volumes import *

@@ -1,4 +1,4 @@
-"""Commands about allocations. Pure."""
+"""Commands about allocations and their services. Pure."""
 
 from __future__ import annotations
 
@@ -43,3 +43,13 @@ class AllocTransition(Command, frozen=True, kw_only=True):
 
     transitions: dict[str, DesiredTransition]
     evaluations: tuple[Evaluation, ...] = ()
+
+
+class ServiceDelete(Command, frozen=True, kw_only=True):
+    """Remove one instance by hand. It comes back when its node reports a change of it."""
+
+    since: ClassVar[int] = 2
+
+    namespace: str
+    name: str
+    id: str

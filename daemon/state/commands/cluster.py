@@ -1,4 +1,4 @@
-"""Commands about the cluster itself: its id, its servers, and what they can read. Pure."""
+"""Commands about the cluster itself: its id, its servers, what they can read, and its clock. Pure."""
 
 from __future__ import annotations
 
@@ -91,3 +91,22 @@ class AuthoritySet(Command, frozen=True, kw_only=True):
     since: ClassVar[int] = 4
 
     authority: AuthorityRecord | None = None
+
+
+class CalendarStep(Command, frozen=True, kw_only=True):
+    """From `from_ns` of the cluster's time on, the time of day is `ahead_ns` ahead of it."""
+
+    since: ClassVar[int] = 2
+
+    from_ns: int
+    ahead_ns: int
+
+
+class LaunchesReplan(Command, frozen=True, kw_only=True):
+    """The time of day was set back: these periodic jobs have new due times, computed from `day_ns` on."""
+
+    since: ClassVar[int] = 2
+
+    day_ns: int
+    #: (namespace, job id, when it is due next).
+    jobs: tuple[tuple[str, str, int], ...]

@@ -1,7 +1,10 @@
-"""Commands about keys of nodes and operators. Pure."""
+"""Commands about keys of nodes and operators, and about certificate authorities. Pure."""
 
 from __future__ import annotations
 
+from typing import ClassVar
+
+from daemon.model.authority import Authority
 from daemon.model.key import EnrolledKey
 from daemon.state.commands.base import Command
 
@@ -16,3 +19,11 @@ class KeysRevoke(Command, frozen=True, kw_only=True):
     """Revokes keys. If one of them is unknown, none is revoked."""
 
     ids: tuple[str, ...]
+
+
+class AuthorityPut(Command, frozen=True, kw_only=True):
+    """Create or replace an authority, if the stored one still has its `modify_index`; 0: there must be none."""
+
+    since: ClassVar[int] = 3
+
+    authority: Authority

@@ -8,9 +8,8 @@ import msgspec
 
 from daemon.api.resource import PlainResource, Resource
 from daemon.api.resources import PLAIN_RESOURCES
-from daemon.state.commands.acl import AclDelete
+from daemon.state.commands.acl import AclDelete, AuthMethodDelete
 from daemon.state.commands.base import Command
-from daemon.state.commands.login import AuthMethodDelete
 from daemon.state.commands.quotas import QuotaDelete
 from daemon.state.commands.scopes import NamespaceDelete, NodePoolDelete
 

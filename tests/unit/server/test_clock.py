@@ -10,8 +10,7 @@ from daemon.model.tasks import TaskEvent, TaskState
 from daemon.server.clock import Clock, resume
 from daemon.server.wall_time.convert import shown
 from daemon.state.calendar import STEPS_KEPT, Calendar, Step
-from daemon.state.commands.clock import CalendarStep
-from daemon.state.commands.cluster import FeatureLevelSet, Noop
+from daemon.state.commands.cluster import CalendarStep, FeatureLevelSet, Noop
 from daemon.state.state import State
 
 HOUR_S = 3600

@@ -10,13 +10,10 @@ from typing import Any
 import pytest
 
 from plugins.fingerprint.base import ProbeContext
-from plugins.fingerprint.cgroup import CgroupProbe
 from plugins.fingerprint.files import cpu_list
-from plugins.fingerprint.host import HostProbe, os_release
-from plugins.fingerprint.memory import MemoryProbe
+from plugins.fingerprint.host import CgroupProbe, HostProbe, MemoryProbe, SignalProbe, os_release
 from plugins.fingerprint.network import NetworkProbe, default_devices, ordered
 from plugins.fingerprint.plugin import encamp_fingerprinters
-from plugins.fingerprint.signals import SignalProbe
 from plugins.fingerprint.storage import StorageProbe, volume_of
 from tests.support.sysfs_trees import tree
 

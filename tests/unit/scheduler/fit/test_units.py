@@ -19,7 +19,7 @@ from daemon.model.node_class import computed_class
 from daemon.model.plan import Attempt, EvalInput
 from daemon.model.policies import Affinity, Constraint, Spread
 from daemon.model.resources import DeviceRequest, Resources
-from daemon.scheduler.fit.device_values import device_holds
+from daemon.scheduler.fit.unit_ask import device_holds
 from daemon.scheduler.schedule import schedule
 from tests.support.fleetkit import (
     MiniWorld,
