@@ -57,10 +57,13 @@ class Console:
             stream.write(f"{harmless(each)}\n")
         stream.flush()
 
-    def json(self, data: bytes) -> None:
-        """Print a JSON document."""
-        sys.stdout.write(shaping.formatted(data))
-        sys.stdout.write("\n")
+    def json(self, value: object, indent: int = 2) -> None:
+        """Print a value as a JSON document. Later progress messages go to stderr."""
+        # `help` and `version` start faster without msgspec
+        from daemon.model.base import to_json
+
+        sys.stdout.write(f"{shaping.formatted(to_json(value, indent=indent))}\n")
+        self.progress_to_stderr = True
 
     def write_bytes(self, data: bytes) -> None:
         """Write raw output of a task at once."""

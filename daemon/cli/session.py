@@ -15,7 +15,7 @@ from daemon.api.operation import Operation
 from daemon.cli.console import Console
 from daemon.cli.settings import Settings
 from daemon.cli.text import Block
-from daemon.model.base import NS_PER_S, to_json
+from daemon.model.base import NS_PER_S
 from daemon.model.errors import UNKNOWN_METHOD, InvalidInput, NotFound, PermissionDenied, Unavailable
 from daemon.rpc.address import Address
 
@@ -177,7 +177,7 @@ class Session:
     def show(self, value: A, view: Callable[[A], Iterable[Block]] | str, *, as_json: bool) -> None:
         """Print a value as JSON, or else the report that a view makes of it. A sentence may stand for the view."""
         if as_json:
-            self.console.json(to_json(value, indent=2))
+            self.console.json(value)
         else:
             self.console.lines([view] if isinstance(view, str) else view(value))
 

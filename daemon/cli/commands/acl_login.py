@@ -18,7 +18,7 @@ from daemon.cli.session import Session
 from daemon.cli.text import Report, clean, iso, pairs, table
 from daemon.cli.with_session import with_session
 from daemon.jobspec.auth_config import plain_method, read_config
-from daemon.model.base import NS_PER_S, to_json
+from daemon.model.base import NS_PER_S
 from daemon.model.login import AuthMethod, AuthMethodStub, BindingRule
 
 _Decorator = Callable[[Callable[..., Any]], Callable[..., Any]]
@@ -92,7 +92,7 @@ def _put_method(session: Session, before: AuthMethod, fields: dict[str, Any], as
 def _show_method(session: Session, method: AuthMethod, as_json: bool) -> None:
     plain = plain_method(method)
     if as_json:
-        session.console.json(to_json(plain, indent=2))
+        session.console.json(plain)
         return
     items = [
         ("Name", method.name),
@@ -204,7 +204,7 @@ def _put_rule(session: Session, before: BindingRule, fields: dict[str, Any], as_
 
 def _show_rule(session: Session, rule: BindingRule, as_json: bool) -> None:
     if as_json:
-        session.console.json(to_json(rule, indent=2))
+        session.console.json(rule)
         return
     items = [
         ("ID", rule.id),

@@ -7,7 +7,6 @@ from daemon.cli.framework import command, json_option
 from daemon.cli.session import Session
 from daemon.cli.text import pairs
 from daemon.cli.with_session import with_session
-from daemon.model.base import to_json
 
 
 @command("agent-info", example="encamp agent-info")
@@ -17,7 +16,7 @@ def agent_info(session: Session, as_json: bool) -> None:
     """Show the version, the roles and the current figures of the agent that this command connects to."""
     answer, console = session.call(AGENT_SELF), session.console
     if as_json:
-        console.json(to_json(answer, indent=2))
+        console.json(answer)
         return
     roles = ", ".join(name for name, has in (("server", answer.server), ("node", answer.client)) if has)
     console.lines(pairs([("Name", answer.name), ("Version", answer.version), ("Roles", roles)]))

@@ -10,7 +10,6 @@ from daemon.cli.framework import command, json_option
 from daemon.cli.session import Session
 from daemon.cli.views import services as view
 from daemon.cli.with_session import with_session
-from daemon.model.base import to_json
 
 
 @command("checks", example="encamp alloc checks 8a1f")
@@ -25,7 +24,7 @@ def checks(session: Session, alloc: str, as_json: bool) -> None:
     found = resolve.allocation(session, alloc)
     results = session.call(ALLOC_CHECKS, id=found.id, namespace=found.namespace).checks
     if as_json:
-        session.console.json(to_json(results, indent=2))
+        session.console.json(results)
     elif results:
         session.console.lines(view.checks(list(results.values())))
     else:

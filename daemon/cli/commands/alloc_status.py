@@ -16,7 +16,6 @@ from daemon.cli.views.metrics import metric_lines, score_lines
 from daemon.cli.views.services import checks
 from daemon.cli.with_session import with_session
 from daemon.model.alloc import Allocation
-from daemon.model.base import to_json
 from daemon.model.enums import ClientStatus
 from daemon.model.errors import EncampError
 from daemon.model.job import Job
@@ -38,7 +37,7 @@ def status(session: Session, alloc: str, stats: bool, is_short: bool, verbose: b
     answer = session.call(ALLOC_GET, id=found.id, namespace=found.namespace)
     console, whole = session.console, answer.allocation
     if as_json:
-        console.json(to_json(whole, indent=2))
+        console.json(whole)
         return
     console.lines(view.alloc_pairs(whole, time.time_ns(), verbose=verbose))
     if is_short:

@@ -12,7 +12,6 @@ from daemon.cli.console import Console
 from daemon.cli.framework import command, json_option, settings_of
 from daemon.cli.settings import CONTEXT_FIELDS, contexts_path
 from daemon.cli.text import Cell, table
-from daemon.model.base import to_json
 
 
 @command(
@@ -81,7 +80,7 @@ def list_(ctx: click.Context, as_json: bool) -> None:
         for each in listed
     ]
     if as_json:
-        console.json(to_json(listed, indent=2))
+        console.json(listed)
     elif rows:
         header = ["Name", "Current", "Address", "Region", "Namespace", "Key File", "Token"]
         console.lines(table(header, rows))

@@ -17,7 +17,7 @@ from daemon.cli.session import Session
 from daemon.cli.text import clean
 from daemon.cli.views import csi as view
 from daemon.cli.with_session import with_session
-from daemon.model.base import NS_PER_S, to_json
+from daemon.model.base import NS_PER_S
 from daemon.model.csi import AttachmentState
 from daemon.model.errors import Conflict, DeadlineExceeded, NotFound
 from daemon.model.volume import DELETING, PENDING, READY
@@ -96,9 +96,7 @@ def put(session: Session, wanted: CSIVolumeFile, *, detach: bool) -> None:
 def show(session: Session, found: api.CSIVolumeResponse, *, verbose: bool, as_json: bool) -> None:
     """Print one volume."""
     if as_json:
-        session.console.json(
-            to_json({**view.plain(found.status), "Allocations": found.allocations}, indent=2)
-        )
+        session.console.json({**view.plain(found.status), "Allocations": found.allocations})
     else:
         session.console.lines(view.whole(found.status, verbose=verbose))
 

@@ -25,7 +25,6 @@ from daemon.cli.session import Session
 from daemon.cli.shaping import filtered
 from daemon.cli.views import deployments as view
 from daemon.cli.with_session import with_session
-from daemon.model.base import to_json
 from daemon.model.enums import DeploymentStatus
 from daemon.model.errors import InvalidInput
 
@@ -80,7 +79,7 @@ def status(session: Session, deployment: str | None, monitor: bool, verbose: boo
         return Follower(session, row.namespace, verbose=verbose).deployment(row.id).exit_code
     if as_json:
         allocs = session.call(DEPLOYMENT_ALLOCS, id=row.id).allocations
-        console.json(to_json({"Deployment": row, "Allocations": allocs}, indent=2))
+        console.json({"Deployment": row, "Allocations": allocs})
         return 0
     console.lines(view.whole(row, verbose=verbose))
     if row.status != DeploymentStatus.SUCCESSFUL:
@@ -124,8 +123,7 @@ def promoted(
         lines = view.unready_canaries(row, allocs, groups, verbose)
         raise InvalidInput("\n".join([error.message, *lines]), **error.details) from error
     if as_json:
-        session.console.json(to_json(answer, indent=2))
-        session.console.progress_to_stderr = True
+        session.console.json(answer)
     if detach:
         if not as_json:
             session.console.line(f"Evaluation ID: {answer.eval_id}")
@@ -144,7 +142,7 @@ def _steered(
     row = resolve.deployment(session, deployment)
     answer = session.call(method, deployment_id=row.id, namespace=row.namespace, **fields)
     if as_json:
-        session.console.json(to_json(answer, indent=2))
+        session.console.json(answer)
         return
     session.console.line(f'Deployment "{row.id[:8]}" of job "{row.job_id}" {word}')
     if answer.reverted_job_version is not None:

@@ -17,7 +17,6 @@ from daemon.cli.views import evals as view
 from daemon.cli.views.jobs import alloc_table
 from daemon.cli.views.metrics import failures
 from daemon.cli.with_session import with_session
-from daemon.model.base import to_json
 
 
 @command("list", example="encamp eval list -job web -status blocked")
@@ -54,7 +53,7 @@ def status(session: Session, evaluation: str, monitor: bool, verbose: bool, as_j
     answer = session.call(EVAL_GET, id=eval_id)
     console, each = session.console, answer.evaluation
     if as_json:
-        console.json(to_json(answer, indent=2))
+        console.json(answer)
         return 0
     console.lines(view.eval_pairs(each, verbose=verbose))
     console.section("Failed Placements", failures(each.failed_tg_allocs, answer.explanations))

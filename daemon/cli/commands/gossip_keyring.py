@@ -13,7 +13,6 @@ from daemon.cli.framework import command, json_option, wan_option
 from daemon.cli.session import Session
 from daemon.cli.text import Cell, table
 from daemon.cli.with_session import with_session
-from daemon.model.base import to_json
 from daemon.rpc.keys import KEY_BYTES
 
 #: seconds to wait: silent servers are asked several times.
@@ -83,7 +82,7 @@ def _step(session: Session, step: str, key: str, wan: bool, as_json: bool) -> No
 
 def _show(session: Session, answer: GossipKeyringResponse, as_json: bool) -> None:
     if as_json:
-        session.console.json(to_json(answer, indent=2))
+        session.console.json(answer)
         return
     rows: list[list[Cell]] = [
         [key, f"{count} of {answer.servers}", f"{answer.primary_keys.get(key, 0)} of {answer.servers}"]

@@ -12,7 +12,6 @@ from daemon.cli.framework import command, json_option, option, verbose_option
 from daemon.cli.session import Session
 from daemon.cli.views import jobs as view
 from daemon.cli.with_session import with_session
-from daemon.model.base import to_json
 
 
 @command("allocs", example="encamp job allocs web\nencamp job allocs -all web")
@@ -30,7 +29,7 @@ def allocs(session: Session, job: str, all_: bool, verbose: bool, as_json: bool)
     ]
     console = session.console
     if as_json:
-        console.json(to_json(rows, indent=2))
+        console.json(rows)
         return
     table = view.alloc_table(rows, time.time_ns(), by_name=console.is_terminal, verbose=verbose)
     console.lines(table or ["No allocations placed"])

@@ -16,7 +16,6 @@ from daemon.cli.following.judge import Outcome
 from daemon.cli.framework import command, json_option, option, verbose_option
 from daemon.cli.session import Session
 from daemon.cli.with_session import with_session
-from daemon.model.base import to_json
 from daemon.model.errors import InvalidInput
 from daemon.model.payload import PAYLOAD_BYTES_MAX
 
@@ -93,8 +92,7 @@ def dispatch(
         priority=priority or 0,
     )
     if as_json:
-        session.console.json(to_json(answer, indent=2))
-        session.console.progress_to_stderr = True
+        session.console.json(answer)
     else:
         session.console.line(f"Dispatched Job ID = {answer.dispatched_job_id}")
         session.console.line(f"Evaluation ID     = {answer.eval_id or '<none>'}")
@@ -127,8 +125,7 @@ def force(session: Session, job: str, detach: bool, verbose: bool, as_json: bool
     stub = resolve.job(session, job)
     answer = session.call(PERIODIC_FORCE, job_id=stub.id, namespace=stub.namespace)
     if as_json:
-        session.console.json(to_json(answer, indent=2))
-        session.console.progress_to_stderr = True
+        session.console.json(answer)
     else:
         session.console.line(f"Launched Job ID = {answer.job_id}")
         session.console.line(f"Evaluation ID   = {answer.eval_id or '<none>'}")

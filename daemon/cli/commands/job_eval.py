@@ -10,7 +10,6 @@ from daemon.cli.following import follow
 from daemon.cli.framework import command, json_option, option, verbose_option
 from daemon.cli.session import Session
 from daemon.cli.with_session import with_session
-from daemon.model.base import to_json
 
 
 @command("eval", example="encamp job eval -force-reschedule web")
@@ -25,8 +24,7 @@ def evaluate(session: Session, job: str, force: bool, detach: bool, verbose: boo
     stub = resolve.job(session, job)
     answer = session.call(JOB_EVALUATE, id=stub.id, namespace=stub.namespace, force_reschedule=force)
     if as_json:
-        session.console.json(to_json(answer, indent=2))
-        session.console.progress_to_stderr = True
+        session.console.json(answer)
     if detach or not answer.eval_id:
         if not as_json:
             session.console.line(f"Evaluation ID: {answer.eval_id}")

@@ -13,7 +13,6 @@ from daemon.cli.framework import command, json_option, option
 from daemon.cli.session import Session
 from daemon.cli.text import Pairs, Styled, clean, iso, pairs
 from daemon.cli.with_session import with_session
-from daemon.model.base import to_json
 from daemon.model.enums import DeploymentStatus
 from daemon.model.errors import NotFound
 from daemon.model.job import Job
@@ -40,7 +39,7 @@ def inspect(session: Session, job: str, version: int | None, as_source: bool, as
             )
         return
     found = session.call(JOB_GET, **at).job if version is None else _version(session, at, version)
-    session.console.json(to_json({"Job": found}, indent=2))
+    session.console.json({"Job": found})
 
 
 def _version(session: Session, at: dict[str, Any], version: int) -> Job:
@@ -71,7 +70,7 @@ def history(
         if not listed:
             raise NotFound(f'job "{stub.id}" has no version {version}')
     if as_json or full:
-        session.console.json(to_json([each for _, each in listed], indent=2))
+        session.console.json([each for _, each in listed])
         return
     deployments = session.call(JOB_DEPLOYMENTS, id=stub.id, namespace=stub.namespace).deployments
     latest = {each.job_version: each for each in sorted(deployments, key=lambda each: each.create_index)}

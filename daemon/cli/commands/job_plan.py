@@ -16,7 +16,6 @@ from daemon.cli.framework import command, option, settings_of, verbose_option
 from daemon.cli.session import Session
 from daemon.cli.text import clean
 from daemon.cli.views import plan as view
-from daemon.model.base import to_json
 from daemon.model.job import Job, TaskGroup
 
 if TYPE_CHECKING:
@@ -56,7 +55,7 @@ def plan(ctx: click.Context, /, file: str, diff: bool, json_output: bool, verbos
             answer = session.call(JOB_PLAN, job=job, diff=diff or json_output, timeout_s=PLAN_S, **at)
             changes = changes or bool(view.changes(answer.annotations) or answer.failed_tg_allocs)
             if json_output:
-                console.json(to_json(answer, indent=2))
+                console.json(answer)
                 continue
             for warning in answer.warnings:
                 console.warn(warning)

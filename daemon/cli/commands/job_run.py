@@ -20,7 +20,6 @@ from daemon.cli.following.watch import Line
 from daemon.cli.framework import command, option, settings_of, verbose_option
 from daemon.cli.session import Session
 from daemon.cli.views.launches import next_launch
-from daemon.model.base import to_json
 from daemon.model.enums import JobStatus, JobType
 from daemon.model.errors import DeadlineExceeded, NotLeader, Unavailable
 from daemon.model.job import Job, JobSource
@@ -93,7 +92,7 @@ def run(ctx: click.Context, /, file: str, output: bool, **wishes: Any) -> int:
     given = {name: wishes.pop(name) for name in job_file.OPTIONS}
     job, source, needs = job_file.load(console, settings, file=file, **given)
     if output:
-        console.json(to_json({"Job": job}, indent=2))
+        console.json({"Job": job})
         return 0
     with connect.session(settings, console) as session:
         if needs is not None:
@@ -150,7 +149,7 @@ def _submit(
             )
             raise
     if json_output:
-        session.console.json(to_json(_result(session, job, answer, verdict), indent=2))
+        session.console.json(_result(session, job, answer, verdict))
     return verdict.exit_code
 
 

@@ -11,7 +11,6 @@ from daemon.cli.framework import command, json_option, option, verbose_option
 from daemon.cli.session import Session
 from daemon.cli.text import clean, iso, short, table
 from daemon.cli.with_session import with_session
-from daemon.model.base import to_json
 from daemon.model.errors import InvalidInput
 
 
@@ -51,8 +50,7 @@ def scale(
         message=message,
     )
     if as_json:
-        session.console.json(to_json(answer, indent=2))
-        session.console.progress_to_stderr = True
+        session.console.json(answer)
     else:
         session.console.line(f"Job scale successful; version {answer.version}")
         session.console.line(f"Evaluation ID: {answer.eval_id or '<none>'}")
@@ -71,7 +69,7 @@ def events(session: Session, job: str, verbose: bool, as_json: bool) -> None:
     stub = resolve.job(session, job)
     answer = session.call(JOB_SCALE_STATUS, id=stub.id, namespace=stub.namespace)
     if as_json:
-        session.console.json(to_json(answer, indent=2))
+        session.console.json(answer)
         return
     rows = [
         [

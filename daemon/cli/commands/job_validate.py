@@ -11,7 +11,6 @@ from daemon.cli import job_file
 from daemon.cli.console import Console
 from daemon.cli.framework import command, option, settings_of
 from daemon.cli.text import many
-from daemon.model.base import to_json
 
 
 @command("validate", example="encamp job validate -var count=3 web.hcl")
@@ -32,7 +31,7 @@ def validate(ctx: click.Context, /, file: str, json_output: bool, **given: Any) 
     if json_output:
         from daemon.jobspec.diagnostics import to_json as findings
 
-        console.json(to_json({"Valid": good, "Diagnostics": findings(result.diagnostics)}, indent=2))
+        console.json({"Valid": good, "Diagnostics": findings(result.diagnostics)})
         return 0 if good else 1
     if result.diagnostics:
         job_file.show(console, result)

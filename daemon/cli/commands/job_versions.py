@@ -17,7 +17,6 @@ from daemon.cli.framework import command, json_option, option, verbose_option
 from daemon.cli.session import Session
 from daemon.cli.views import deployments as view
 from daemon.cli.with_session import with_session
-from daemon.model.base import to_json
 from daemon.model.enums import JobType
 from daemon.model.errors import InvalidInput, NotFound
 
@@ -62,7 +61,7 @@ def deployments(session: Session, job: str, latest: bool, all_: bool, verbose: b
         rows = tuple(row for row in rows if row.job_create_index == stub.create_index)
     console = session.console
     if as_json:
-        console.json(to_json((rows[0] if rows else None) if latest else rows, indent=2))
+        console.json((rows[0] if rows else None) if latest else rows)
     elif latest and rows:
         console.lines(view.whole(rows[0], verbose=verbose))
     else:
@@ -142,8 +141,7 @@ def _bring_back(
     at: dict[str, Any] = {"namespace": stub.namespace}
     answer = session.call(JOB_REVERT, job_id=stub.id, job_version=version, enforce_prior_version=prior, **at)
     if as_json:
-        session.console.json(to_json(answer, indent=2))
-        session.console.progress_to_stderr = True
+        session.console.json(answer)
     session.console.progress([f'Job "{stub.id}": version {version} is restored as version {answer.version}'])
     if detach or not answer.eval_id:
         if not as_json:

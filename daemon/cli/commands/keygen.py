@@ -5,7 +5,6 @@ from __future__ import annotations
 from pathlib import Path
 
 import click
-import msgspec
 
 from daemon.cli.console import Console
 from daemon.cli.framework import command, json_option, option, settings_of
@@ -54,7 +53,7 @@ def keygen(
         )
     texts = key_files(Path(source) if source else None, add=add, pool=pool)
     if as_json:
-        console.json(msgspec.json.encode(texts))
+        console.json(texts, indent=0)
         return
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     taken = [str(directory / name) for name in texts if (directory / name).exists()]

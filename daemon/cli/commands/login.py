@@ -15,7 +15,6 @@ from daemon.cli.text import clean
 from daemon.cli.views.acl import token_lines
 from daemon.cli.with_session import with_session
 from daemon.model.acl import Token
-from daemon.model.base import to_json
 from daemon.model.errors import NotFound, PermissionDenied
 from daemon.model.login import AuthMethodStub
 
@@ -64,7 +63,7 @@ def login(session: Session, name: str, login_token: str, callback: str, as_json:
     else:
         token = _with_browser(session, method.name, callback)
     if as_json:
-        session.console.json(to_json(token, indent=2))
+        session.console.json(token)
     else:
         session.console.lines([f"Logged in with {method.type} and {method.name}", ""])
         session.console.lines(token_lines(token))

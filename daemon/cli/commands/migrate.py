@@ -12,7 +12,6 @@ from daemon.cli.framework import command, json_option, option, settings_of
 from daemon.cli.migration.copier import Copier, Item
 from daemon.cli.migration.source import Nomad
 from daemon.cli.text import table
-from daemon.model.base import to_json
 from daemon.model.errors import InvalidInput
 from plugins.tls import client_context
 
@@ -60,7 +59,7 @@ def migrate(
         finally:
             header = ("Kind", "Name", "Outcome", "Remark")
             if as_json:
-                console.json(to_json([dict(zip(header, item, strict=True)) for item in items], indent=2))
+                console.json([dict(zip(header, item, strict=True)) for item in items])
             elif items:
                 console.lines(table(header, [(*item[:3], item.why or "-") for item in items]))
     if any(item.kind == "job" and item.why.startswith("stopped") for item in items) and not is_dry:

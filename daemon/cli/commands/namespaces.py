@@ -16,7 +16,6 @@ from daemon.cli.session import Session
 from daemon.cli.text import clean
 from daemon.cli.views import scopes as view
 from daemon.cli.with_session import with_session
-from daemon.model.base import to_json
 from daemon.model.errors import NotFound
 from daemon.model.scopes import Namespace
 
@@ -117,7 +116,7 @@ def status(session: Session, name: str, as_json: bool) -> None:
 @with_session
 def inspect(session: Session, name: str) -> None:
     """Print a namespace as JSON, which `namespace apply` can read."""
-    session.console.json(to_json(_find(session, name), indent=2))
+    session.console.json(_find(session, name))
 
 
 delete = resources.delete_command(

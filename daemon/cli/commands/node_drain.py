@@ -15,7 +15,7 @@ from daemon.cli.following import drain_follow
 from daemon.cli.framework import command, json_option, option, verbose_option
 from daemon.cli.session import Session
 from daemon.cli.with_session import with_session
-from daemon.model.base import NS_PER_S, to_json
+from daemon.model.base import NS_PER_S
 from daemon.model.errors import InvalidInput
 
 DEADLINE_S = 3600.0
@@ -130,8 +130,7 @@ def _say(
     session: Session, node: NodeStub, answer: NodeDrainResponse, as_json: bool, *, enable: bool, keep: bool
 ) -> None:
     if as_json:
-        session.console.json(to_json(answer, indent=2))
-        session.console.progress_to_stderr = True
+        session.console.json(answer)
     elif enable:
         session.console.line(f'Node "{node.id}" drain strategy set')
     else:

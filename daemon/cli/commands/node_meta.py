@@ -11,7 +11,6 @@ from daemon.cli.framework import command, json_option, option
 from daemon.cli.session import Session
 from daemon.cli.text import Report, clean, pairs, short, title
 from daemon.cli.with_session import with_session
-from daemon.model.base import to_json
 from daemon.model.errors import InvalidInput
 
 _node_option = option(
@@ -24,8 +23,8 @@ _node_option = option(
 )
 
 
-def _json(found: NodeMetaResponse) -> bytes:
-    return to_json({"Meta": found.meta, "Dynamic": found.dynamic, "Static": found.static}, indent=2)
+def _json(found: NodeMetaResponse) -> dict[str, object]:
+    return {"Meta": found.meta, "Dynamic": found.dynamic, "Static": found.static}
 
 
 def _node_id(session: Session, typed: str) -> str:

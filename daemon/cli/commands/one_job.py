@@ -19,7 +19,6 @@ from daemon.cli.views import deployments as deployment_view
 from daemon.cli.views import jobs as view
 from daemon.cli.views import launches as launch_view
 from daemon.cli.views.metrics import failures
-from daemon.model.base import to_json
 from daemon.model.errors import EncampError
 
 
@@ -59,7 +58,7 @@ def show(
             "Allocations": allocs,
             "Evaluations": evals,
         }
-        console.json(to_json(whole, indent=2))
+        console.json(whole)
         return
     console.lines(view.job_pairs(answer))
     if is_short:

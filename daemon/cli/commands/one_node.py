@@ -12,7 +12,6 @@ from daemon.cli.views import devices
 from daemon.cli.views import nodes as view
 from daemon.cli.views.jobs import alloc_table
 from daemon.model.alloc import Allocation
-from daemon.model.base import to_json
 from daemon.model.errors import EncampError
 
 
@@ -24,7 +23,7 @@ def print_node(session: Session, node_id: str, stats: bool, verbose: bool, as_js
     ]
     console = session.console
     if as_json:
-        console.json(to_json({"Node": answer.node, "Allocations": allocs}, indent=2))
+        console.json({"Node": answer.node, "Allocations": allocs})
         return
     _details(session, answer, verbose)
     if stats:

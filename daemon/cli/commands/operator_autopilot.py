@@ -14,7 +14,7 @@ from daemon.cli.session import Session
 from daemon.cli.text import pairs
 from daemon.cli.views import servers as view
 from daemon.cli.with_session import with_session
-from daemon.model.base import NS_PER_S, to_json
+from daemon.model.base import NS_PER_S
 from daemon.model.errors import InvalidInput
 
 UNHEALTHY = 2
@@ -119,7 +119,7 @@ def set_config(
         modify_index=config.modify_index if check is None else check,
     )
     if as_json:
-        session.console.json(to_json(answer.config, indent=2))
+        session.console.json(answer.config)
         return
     session.console.line("Configuration updated!")
     session.console.lines(view.autopilot(answer.config))
@@ -138,7 +138,7 @@ def health(session: Session, verbose: bool, as_json: bool) -> int:
             "FailureTolerance": answer.failure_tolerance,
             "Servers": answer.servers,
         }
-        session.console.json(to_json(shown, indent=2))
+        session.console.json(shown)
     else:
         facts = [
             ("Healthy", "true" if answer.healthy else "false"),

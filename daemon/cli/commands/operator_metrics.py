@@ -9,7 +9,6 @@ from daemon.api.agent import AGENT_METRICS
 from daemon.cli.framework import command, option
 from daemon.cli.session import Session
 from daemon.cli.with_session import with_session
-from daemon.model.base import to_json
 
 
 @command("metrics", example="encamp operator metrics\nencamp operator metrics -format prometheus")
@@ -36,4 +35,4 @@ def metrics(session: Session, format_: str) -> None:
         ]
         for kind in ("gauge", "counter")
     }
-    session.console.json(to_json({"Timestamp": answer.timestamp_ns, **found}, indent=2))
+    session.console.json({"Timestamp": answer.timestamp_ns, **found})

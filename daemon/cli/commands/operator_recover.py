@@ -13,7 +13,6 @@ from daemon.cli.session import Session
 from daemon.cli.text import age, iso
 from daemon.cli.views import servers as view
 from daemon.cli.with_session import with_session
-from daemon.model.base import to_json
 from daemon.model.errors import InvalidInput
 
 RECOVER_S = 120.0
@@ -33,7 +32,7 @@ def recover(session: Session, yes: bool, as_json: bool) -> None:
         _confirm(session, session.call(OPERATOR_RECOVER, timeout_s=RECOVER_S))
     answer = session.call(OPERATOR_RECOVER, confirmed=True, timeout_s=RECOVER_S)
     if as_json:
-        session.console.json(to_json(answer, indent=2))
+        session.console.json(answer)
         return
     session.console.lines(
         [

@@ -14,7 +14,7 @@ from daemon.cli.framework import command, json_option, option
 from daemon.cli.session import Session
 from daemon.cli.text import Report, pairs, span
 from daemon.cli.with_session import with_session
-from daemon.model.base import NS_PER_S, to_json
+from daemon.model.base import NS_PER_S
 from daemon.model.errors import InvalidInput
 from daemon.model.scheduler_config import ALGORITHMS, QUARANTINE_MODES, SchedulerConfig
 
@@ -146,7 +146,7 @@ def set_config(
         modify_index=config.modify_index if check is None else check,
     )
     if as_json:
-        session.console.json(to_json(answer.scheduler_config, indent=2))
+        session.console.json(answer.scheduler_config)
         return
     session.console.line("Scheduler configuration updated!")
     session.console.lines(_lines(answer.scheduler_config))

@@ -17,7 +17,7 @@ from daemon.cli.text import iso, pairs, size, table
 from daemon.cli.with_session import with_session
 from daemon.consensus.snapshot_archive import read_backup
 from daemon.consensus.snapshot_file import FileWriter
-from daemon.model.base import decode, to_json
+from daemon.model.base import decode
 from daemon.model.errors import InvalidInput
 from daemon.state.snapshots.summary import Contents
 
@@ -46,7 +46,7 @@ def save(session: Session, file: Path | None, stale: bool, as_json: bool) -> Non
             writer.add(piece)
         writer.finish()
     if as_json:
-        session.console.json(to_json(_facts(path, contents), indent=2))
+        session.console.json(_facts(path, contents))
     else:
         session.console.line(f"State at index {contents.header.index} written to {path}")
 
@@ -68,7 +68,7 @@ def inspect(ctx: click.Context, file: Path, as_json: bool) -> None:
     console = Console(settings_of(ctx).color)
     facts = _facts(file, _checked(file))
     if as_json:
-        console.json(to_json(facts, indent=2))
+        console.json(facts)
         return
     shown = [(key, str(value)) for key, value in facts.items() if key not in ("Tables", "Size")]
     console.lines(pairs([*shown, ("Size", size(facts["Size"]))]))

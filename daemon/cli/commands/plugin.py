@@ -10,7 +10,6 @@ import click
 from daemon.cli.console import Console
 from daemon.cli.framework import command, json_option, settings_of
 from daemon.cli.text import Cell, Spans, Styled, table
-from daemon.model.base import to_json
 from daemon.model.errors import Conflict, InvalidInput, NotFound
 
 
@@ -47,7 +46,7 @@ def list_(ctx: click.Context, as_json: bool) -> None:
     for problem in usurpers().values():
         console.warn(problem)
     if as_json:
-        console.json(to_json(found, indent=2))
+        console.json(found)
         return
     rows: list[list[Cell]] = [
         [

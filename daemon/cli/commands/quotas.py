@@ -93,7 +93,7 @@ def status(session: Session, name: str, as_json: bool) -> None:
     """Show a quota, its namespaces, and its usage in each region."""
     console, found = session.console, session.call(QUOTA_GET, name=name)
     if as_json:
-        console.json(to_json(found.quota, indent=2))
+        console.json(found.quota)
         return
     usages, errors = _usages(session, found.quota)
     console.lines(view.facts(found.quota, found.namespaces))
@@ -111,10 +111,10 @@ def inspect(session: Session, name: str, as_json: bool) -> None:
     """Print a quota and its usage in each region as JSON."""
     quota = session.call(QUOTA_GET, name=name).quota
     if as_json:
-        session.console.json(to_json(quota, indent=2))
+        session.console.json(quota)
         return
     usages, errors = _usages(session, quota)
-    session.console.json(to_json({"Spec": quota, "Usages": usages, "UsageLookupErrors": errors}, indent=2))
+    session.console.json({"Spec": quota, "Usages": usages, "UsageLookupErrors": errors})
 
 
 def _usages(session: Session, quota: QuotaSpec) -> tuple[dict[str, QuotaUsage], dict[str, str]]:

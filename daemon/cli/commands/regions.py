@@ -7,7 +7,6 @@ from daemon.cli.framework import command, json_option
 from daemon.cli.session import Session
 from daemon.cli.text import Cell, table
 from daemon.cli.with_session import with_session
-from daemon.model.base import to_json
 
 
 @command("list", example="encamp region list")
@@ -17,7 +16,7 @@ def list_(session: Session, as_json: bool) -> None:
     """List the regions that the server knows, including its own. `-region NAME` sends any command to one of them."""
     answer = session.call(REGION_LIST)
     if as_json:
-        session.console.json(to_json(answer.regions, indent=2))
+        session.console.json(answer.regions)
         return
     rows: list[list[Cell]] = [
         [

@@ -10,7 +10,6 @@ from daemon.cli.framework import command, json_option, wan_option
 from daemon.cli.session import Session
 from daemon.cli.text import clean
 from daemon.cli.with_session import with_session
-from daemon.model.base import to_json
 from daemon.model.errors import Unavailable
 
 #: seconds to wait; a dead address alone takes several.
@@ -31,7 +30,7 @@ def join(session: Session, addresses: tuple[str, ...], wan: bool, as_json: bool)
     """
     answer = session.call(SERVER_JOIN, addresses=addresses, wan=wan, timeout_s=JOIN_S)
     if as_json:
-        session.console.json(to_json(answer, indent=2))
+        session.console.json(answer)
     failures = [f"{clean(address)}: {clean(problem)}" for address, problem in answer.failures.items()]
     if not answer.joined:
         raise Unavailable(f"no server was joined; {'; '.join(failures)}")

@@ -15,7 +15,6 @@ from daemon.cli.console import Console
 from daemon.cli.framework import command, json_option, option, settings_of, verbose_option
 from daemon.cli.settings import Settings
 from daemon.cli.text import many
-from daemon.model.base import to_json
 from daemon.model.errors import InvalidInput
 
 if TYPE_CHECKING:
@@ -110,7 +109,7 @@ def simulate(
     where = target_of(by) if by is not None else _by(world)
     report = run(world, jobs, lose=lose, kinds=kinds, by=where)
     if as_json:
-        console.json(to_json(report, indent=2))
+        console.json(report)
     else:
         blocks = _draws_blocks()
         console.lines(view.report(report, where, verbose=verbose, blocks=blocks))

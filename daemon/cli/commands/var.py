@@ -14,7 +14,6 @@ from daemon.cli.framework import command, option, settings_of
 from daemon.cli.session import Session
 from daemon.cli.views import variables as view
 from daemon.cli.with_session import with_session
-from daemon.model.base import to_json
 from daemon.model.errors import Conflict, InvalidInput, NotFound
 from daemon.model.variable import Variable
 
@@ -116,7 +115,7 @@ def _read(session: Session, path: str, namespace: str) -> Variable:
 def _show(session: Session, variable: Variable, out: str | None) -> None:
     form = out or ("table" if sys.stdout.isatty() else "json")
     if form == "json":
-        session.console.json(to_json(variable, indent=2))
+        session.console.json(variable)
     elif form == "hcl":
         session.console.lines(variable_file.hcl(variable))
     elif form == "table":
@@ -155,7 +154,7 @@ def list_(session: Session, prefix: str, out: str | None) -> None:
     rows = [row for page in session.pages(VARIABLE_LIST, prefix=prefix) for row in page.variables]
     form = out or ("table" if sys.stdout.isatty() else "json")
     if form == "json":
-        session.console.json(to_json(rows, indent=2))
+        session.console.json(rows)
     elif form == "terse":
         session.console.lines(row.path for row in rows)
     else:

@@ -15,7 +15,6 @@ from daemon.cli.session import Session
 from daemon.cli.text import table
 from daemon.cli.with_session import with_session
 from daemon.config.vault import is_url
-from daemon.model.base import to_json
 from daemon.model.errors import Conflict, InvalidInput, NotFound, PermissionDenied
 from daemon.model.variable import JOBS, check_items, check_path
 from daemon.model.vault import VaultSettings
@@ -60,7 +59,7 @@ def import_(
             rows.append((source.path, *_copy(session, source, jobs, force=force, is_dry=is_dry)))
     finally:
         if as_json:
-            console.json(to_json([dict(zip(_HEADER, row, strict=True)) for row in rows], indent=2))
+            console.json([dict(zip(_HEADER, row, strict=True)) for row in rows])
         elif rows:
             console.lines(table(_HEADER, [(*row[:2], row[2] or "-") for row in rows]))
     if not sources:

@@ -9,7 +9,6 @@ from daemon.cli.framework import command, json_option, option
 from daemon.cli.session import Session
 from daemon.cli.text import table
 from daemon.cli.with_session import with_session
-from daemon.model.base import to_json
 
 
 @command(
@@ -67,7 +66,7 @@ def grants(session: Session, as_json: bool) -> None:
     """List the grants of a namespace."""
     rows = [row for page in session.pages(VAULT_GRANT_LIST) for row in page.grants]
     if as_json:
-        session.console.json(to_json(rows, indent=2))
+        session.console.json(rows)
     elif rows:
         cells = [(row.namespace, row.policy, row.path, row.job or "<all>", row.name or "-") for row in rows]
         header = ("Namespace", "Policy", "Path", "Job", "Certificate Name")

@@ -19,7 +19,7 @@ from daemon.cli.text import clean, short
 from daemon.cli.views import csi as csi_view
 from daemon.cli.views import volumes as view
 from daemon.cli.with_session import with_session
-from daemon.model.base import NS_PER_S, to_json
+from daemon.model.base import NS_PER_S
 from daemon.model.errors import Conflict, DeadlineExceeded, InvalidInput, NotFound, PermissionDenied
 from daemon.model.volume import READY, DynamicVolume
 
@@ -153,7 +153,7 @@ def _list(session: Session, node: str, kind: str | None, verbose: bool, as_json:
                 if row.node_id.startswith(node)
             ]
     if as_json:
-        console.json(to_json([*map(view.plain, hosts), *map(csi_view.plain, others)], indent=2))
+        console.json([*map(view.plain, hosts), *map(csi_view.plain, others)])
         return
     lines, more = (
         view.volumes(hosts, verbose=verbose),
@@ -193,7 +193,7 @@ def status(session: Session, volume: str, kind: str | None, verbose: bool, as_js
     found = session.call(VOLUME_GET, id=volume)
     if as_json:
         whole = {**view.plain(found.volume), "Allocations": found.allocations, "Claims": found.claims}
-        session.console.json(to_json(whole, indent=2))
+        session.console.json(whole)
     else:
         session.console.lines(view.whole(found, time.time_ns(), verbose=verbose))
 

@@ -305,7 +305,6 @@ def _send(udp: socket.socket, answer: bytes, client: tuple[str, int]) -> None:
 
 
 # Remembers answers for as long as their data is valid, because building one takes ten times as long as sending it.
-#
 
 _QUERIES_MAX = 4096
 #: all answers are dropped this often, so that those which nobody asks for again take no memory.
