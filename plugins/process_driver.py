@@ -81,7 +81,6 @@ class ProcessDriver(SupervisedDriver):
         return Fingerprint(attributes={attribute: "1"})
 
     async def start(self, task: TaskConfig) -> TaskHandle:
-        """Start the command."""
         try:
             config = configblock.decode(self.task_config, task.config)
         except ConfigError as error:

@@ -66,15 +66,12 @@ class Recorder(Console):
         self.said += report
 
     def line(self, line: str = "") -> None:
-        """One line of the result."""
         self.said.append(line)
 
     def progress(self, report: Iterable[Block]) -> None:
-        """Progress messages."""
         self.said += report
 
     def json(self, data: bytes) -> None:
-        """A JSON document."""
         self.said += data.decode().splitlines()
 
     def write_bytes(self, data: bytes) -> None:
@@ -82,11 +79,9 @@ class Recorder(Console):
         self.said += data.decode(errors="replace").splitlines()
 
     def warn(self, text: str) -> None:
-        """A warning."""
         self.said.append(f"Warning: {text}")
 
     def note(self, text: str) -> None:
-        """A remark."""
         self.said.append(text)
 
     @contextmanager

@@ -88,7 +88,6 @@ class Ask(Dialog[str | None]):
             yield Static(_answers(("enter", "continue"), ("esc", "cancel")))
 
     def on_input_submitted(self, event: Input.Submitted) -> None:
-        """The answer."""
         self.answer(event.value.strip())
 
     def action_cancel(self) -> None:
@@ -122,7 +121,6 @@ class Menu(Dialog[str]):
             yield OptionList(*(Option(Text(label), id=id_) for id_, label in self._choices))
 
     def on_option_list_option_selected(self, event: OptionList.OptionSelected) -> None:
-        """The choice."""
         self.answer(event.option_id or "")
 
     def action_nothing(self) -> None:
@@ -130,11 +128,9 @@ class Menu(Dialog[str]):
         self.answer("")
 
     def action_down(self) -> None:
-        """One line down."""
         self.query_one(OptionList).action_cursor_down()
 
     def action_up(self) -> None:
-        """One line up."""
         self.query_one(OptionList).action_cursor_up()
 
 

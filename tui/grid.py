@@ -203,19 +203,15 @@ class Grid(ScrollView, can_focus=True):
             self.post_message(self.Needs(max(0, top - MARGIN)))
 
     def action_line_down(self) -> None:
-        """One row down."""
         self.move_to(self.cursor + 1)
 
     def action_line_up(self) -> None:
-        """One row up."""
         self.move_to(self.cursor - 1)
 
     def action_view_down(self) -> None:
-        """One screen down."""
         self.move_to(self.cursor + max(1, self.size.height - 2))
 
     def action_view_up(self) -> None:
-        """One screen up."""
         self.move_to(self.cursor - max(1, self.size.height - 2))
 
     def action_top(self) -> None:

@@ -145,11 +145,9 @@ class Lines(ScrollView, can_focus=True):
         self._scroll(-1)
 
     def action_view_down(self) -> None:
-        """One screen down."""
         self._scroll(max(1, self.size.height - 2))
 
     def action_view_up(self) -> None:
-        """One screen up."""
         self._scroll(-max(1, self.size.height - 2))
 
     def action_top(self) -> None:

@@ -120,7 +120,6 @@ class LogsPage(Page):
         self._note = "stdout and stderr"
 
     def body(self) -> Widget:
-        """The lines."""
         return self._lines
 
     def begin(self) -> None:

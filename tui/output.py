@@ -63,7 +63,6 @@ class Output(Lines):
         self._index: int | None = None
 
     def on_mount(self) -> None:
-        """Begin."""
         self.show(self.pane.text)
         self.restart()
         if self.pane.command and self.pane.again != "never":

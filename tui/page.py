@@ -52,7 +52,6 @@ class Page(PageView):
         await self._switch_tab(1)
 
     async def action_previous_tab(self) -> None:
-        """The tab before."""
         await self._switch_tab(-1)
 
     async def _switch_tab(self, step: int) -> None:

@@ -48,7 +48,6 @@ def job_page(target: Mapping[str, str]) -> Page:
 
 
 def alloc_page(target: Mapping[str, str]) -> Page:
-    """One allocation."""
     alloc = target["alloc"]
     return ObjectPage(
         target.get("name", alloc[:8]),

@@ -275,11 +275,9 @@ class TopologyPage(Page):
         self._move(-1, 0)
 
     def action_left(self) -> None:
-        """One cell to the left."""
         self._move(0, -1)
 
     def action_right(self) -> None:
-        """One cell to the right."""
         self._move(0, 1)
 
     def action_choose(self) -> None:

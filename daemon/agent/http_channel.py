@@ -95,7 +95,6 @@ class Channel:
             loop.add_reader(self._tasks[number], self._hand_over, number)
 
     def close(self) -> None:
-        """Close all sockets."""
         self.disconnect()
         for number in list(self._tasks):
             self._remove(number)

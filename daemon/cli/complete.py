@@ -22,7 +22,6 @@ _MOST = 200
 
 
 def jobs(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
-    """Ids of jobs."""
     from daemon.api.job_list import JOB_LIST
 
     return _ids(ctx, JOB_LIST, "jobs", incomplete)
@@ -43,21 +42,18 @@ def evals(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[s
 
 
 def deployments(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
-    """Ids of deployments."""
     from daemon.api.deployments import DEPLOYMENT_LIST
 
     return _ids(ctx, DEPLOYMENT_LIST, "deployments", incomplete)
 
 
 def nodes(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
-    """Ids of nodes."""
     from daemon.api.node_list import NODE_LIST
 
     return _ids(ctx, NODE_LIST, "nodes", incomplete)
 
 
 def services(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
-    """Names of services."""
     from daemon.api.services import SERVICE_LIST
 
     return _ids(ctx, SERVICE_LIST, "services", incomplete, key="service_name")
@@ -72,7 +68,6 @@ def volumes(ctx: click.Context, param: click.Parameter, incomplete: str) -> list
 
 
 def variables(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[str]:
-    """Paths of variables."""
     from daemon.api.variables import VARIABLE_LIST
 
     return _ids(ctx, VARIABLE_LIST, "variables", incomplete, key="path")

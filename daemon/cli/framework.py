@@ -362,7 +362,6 @@ def load(entry: Entry) -> click.Command:
 def command(
     name: str, *, example: str = "", error_code: int = 1, **settings: Any
 ) -> Callable[[Callable[..., Any]], click.Command]:
-    """Declare a command."""
     return click.command(name, cls=Command, example=example, error_code=error_code, **settings)
 
 

@@ -39,9 +39,7 @@ class StreamPort(Protocol):
         """Whether `send` need not wait."""
         ...
 
-    def send(self, data: bytes) -> None:
-        """Send one frame."""
-        ...
+    def send(self, data: bytes) -> None: ...
 
     def close_sending(self) -> None:
         """Tell the other side that no more data will be sent."""
@@ -66,9 +64,7 @@ class ConnectionPort(Protocol):
         """Call a unary method."""
         ...
 
-    def stream(self, method: Operation[Q, Any], request: Q) -> StreamPort:
-        """Open a stream."""
-        ...
+    def stream(self, method: Operation[Q, Any], request: Q) -> StreamPort: ...
 
     def was_closed(self) -> bool:
         """Whether the agent has closed the connection since this was first asked."""
@@ -164,7 +160,6 @@ class Session:
         return self._connection.stream(method, self._request(method, fields))
 
     def pages(self, method: Operation[Any, A], **fields: Any) -> Iterator[A]:
-        """All pages of a list."""
         fields.setdefault("namespace", self.settings.namespace)
         token = ""
         while True:

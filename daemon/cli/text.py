@@ -120,7 +120,6 @@ def section(heading: str, body: Iterable[Block]) -> Report:
 
 
 def title(text: str) -> Styled:
-    """A heading."""
     return Styled(text, "bold")
 
 

@@ -103,7 +103,6 @@ class Engine:
         self._quiet_until_s: dict[str, float] = {}
 
     def start(self) -> None:
-        """Start the tasks of the engine."""
         self._scope.spawn(self.disk.run(), "disk")
         self._scope.spawn(self.applier.run(), "applier")
         self._scope.spawn(self._tick(), "ticks")

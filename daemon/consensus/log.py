@@ -133,7 +133,6 @@ class Log:
 
     @property
     def term(self) -> int:
-        """The current term."""
         return self.membership.engine.core.term if self.membership.engine is not None else 0
 
     @property

@@ -43,7 +43,6 @@ class MemoryStore:
                 raise StoreCorrupt(f"memory: entry {entry.index} is damaged", index=entry.index)
 
     def term(self, index: int) -> int:
-        """Term of an entry."""
         if index == self.first_index - 1:
             return self._compacted_term
         if not self.first_index <= index <= self.last_index:
@@ -129,7 +128,6 @@ class _Sink:
         self._pieces: list[bytes] = []
 
     def add(self, piece: bytes) -> None:
-        """Add the next piece."""
         self._pieces.append(piece)
 
     def finish(self) -> None:

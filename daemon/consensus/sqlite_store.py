@@ -170,7 +170,6 @@ class SqliteStore:
     # reading -------------------------------------------------------------------------------------------
 
     def term(self, index: int) -> int:
-        """Term of an entry."""
         if index == self.first_index - 1:
             return self._compacted_term
         row = self._db().execute("SELECT term FROM log WHERE idx = ?", (index,)).fetchone()
@@ -415,7 +414,6 @@ class SyncedMark:
 
     @property
     def exists(self) -> bool:
-        """True when the file exists."""
         return self.path.exists()
 
     def create(self, store_id: bytes, index: int) -> None:
@@ -447,7 +445,6 @@ class SyncedMark:
             os.fdatasync(self._descriptor)
 
     def close(self) -> None:
-        """Close the file."""
         if self._descriptor >= 0:
             os.close(self._descriptor)
             self._descriptor = -1

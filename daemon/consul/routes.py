@@ -154,7 +154,6 @@ class View:
         return [each | {"Service": each["Service"] | proxy} for each in self.health()]
 
     def checks(self) -> Any:
-        """The checks of one service."""
         return _checks((), self._placed(self._catalog.named(self._name)))
 
     def node_checks(self) -> Any:

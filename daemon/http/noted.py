@@ -51,7 +51,6 @@ class NotedBody(dict[str, Any]):
         return super().__getitem__(key)
 
     def items(self) -> Any:
-        """All members."""
         self._read.update(self)
         return super().items()
 

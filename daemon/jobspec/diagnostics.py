@@ -49,12 +49,10 @@ def printable(text: str) -> str:
 
 
 def error(summary: str, range_: Range | None, *, detail: str = "", suggestion: str = "") -> Diagnostic:
-    """Create an error."""
     return Diagnostic(Severity.ERROR, printable(summary), detail, range_, printable(suggestion))
 
 
 def warning(summary: str, range_: Range | None, *, detail: str = "", suggestion: str = "") -> Diagnostic:
-    """Create a warning."""
     return Diagnostic(Severity.WARNING, printable(summary), detail, range_, printable(suggestion))
 
 

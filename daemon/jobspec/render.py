@@ -80,7 +80,6 @@ class _Printer:
         return "", mark, f" {text}" if mark else text
 
     def job(self, diff: JobDiff) -> Iterator[MarkedLine]:
-        """The whole job."""
         yield self.head(diff.type, f"Job: {self.quote(diff.id)}")
         if diff.type not in self.named_only:
             yield from self.content(0, diff.fields, diff.objects)

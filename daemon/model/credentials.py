@@ -55,11 +55,9 @@ class Identity(Wire, frozen=True, kw_only=True):
 
     @property
     def variable(self) -> str:
-        """Name of its variable."""
         return "NOMAD_TOKEN" if self.name == "default" else f"NOMAD_TOKEN_{self.name}"
 
     @property
     def path(self) -> str:
-        """Path of its file."""
         own = "nomad_token" if self.name == "default" else f"nomad_{self.name}.jwt"
         return self.filepath or f"secrets/{own}"

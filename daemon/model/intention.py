@@ -42,7 +42,6 @@ class Intention(Wire, frozen=True, kw_only=True):
         )
 
     def __str__(self) -> str:
-        """For messages."""
         destination, source = self.key
         return f"{source} => {destination} ({self.action})"
 

@@ -82,7 +82,6 @@ class VolumeRequest(Wire, frozen=True, kw_only=True):
 
     @property
     def mount_flags(self) -> tuple[str, ...]:
-        """The flags of its mount options."""
         return self.mount_options.mount_flags if self.mount_options is not None else ()
 
     @property

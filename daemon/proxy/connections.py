@@ -174,7 +174,6 @@ class Connections:
             log.warning("%s failed (%d so far): %s", what, counters.failed, counters.last_error)
 
     def traffic(self) -> Iterator[Traffic]:
-        """The counters."""
         for (direction, source, destination), each in self._counters.items():
             yield Traffic(
                 alloc_id=self._alloc_id,

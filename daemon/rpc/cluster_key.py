@@ -19,7 +19,6 @@ from daemon.rpc.transport.curve import Credentials, public_key
 
 
 def new_cluster_key() -> bytes:
-    """A new random cluster key."""
     return secrets.token_bytes(KEY_BYTES)
 
 

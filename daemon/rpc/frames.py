@@ -107,7 +107,6 @@ def check_size(method: str, body: bytes) -> None:
 
 
 def encode_header(header: Header) -> bytes:
-    """The encoded header."""
     return _encoder.encode(header)
 
 

@@ -49,7 +49,6 @@ class CSITables:
         return sorted(self._tables.csi_volumes.values(), key=lambda row: row.key)
 
     def get(self, key: VolumeKey) -> CSIVolume | None:
-        """One volume."""
         return self._tables.csi_volumes.get(row_key(key))
 
     def records(self, key: VolumeKey) -> VolumeRecords | None:

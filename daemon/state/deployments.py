@@ -31,7 +31,6 @@ class DeploymentTable:
             self._active.pop(row.id, None)
 
     def pop(self, row: Deployment) -> None:
-        """Remove."""
         self.rows.pop(row.id)
         self._active.pop(row.id, None)
         key = (row.namespace, row.job_id)

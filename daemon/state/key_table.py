@@ -34,7 +34,6 @@ class KeyTable:
             del self._of_node[key.node_id]
 
     def pop(self, key: EnrolledKey) -> None:
-        """Remove."""
         self.rows.pop(key.id)
         if self._of_node.get(key.node_id) == key.id:
             del self._of_node[key.node_id]

@@ -167,12 +167,10 @@ class State:
 
     @property
     def scheduler_config(self) -> SchedulerConfig:
-        """The settings of all schedulers."""
         return self._tables.scheduler_config
 
     @property
     def autopilot(self) -> AutopilotConfig:
-        """The settings of the autopilot."""
         return self._tables.autopilot
 
     @property

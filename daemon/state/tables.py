@@ -270,7 +270,6 @@ class Tables:
         self.jobs.put(job.key, job)
 
     def pop_job(self, key: JobKey) -> None:
-        """Remove."""
         self.job_index.changed(self.jobs.pop(key), None)
 
     def put_node(self, node: Node) -> None:
@@ -279,7 +278,6 @@ class Tables:
         self.codes.set_epoch(node.id, node.epoch)
 
     def pop_node(self, node_id: str) -> None:
-        """Remove."""
         self.nodes.pop(node_id)
         self.codes.set_epoch(node_id, GONE)
 
@@ -294,7 +292,6 @@ class Tables:
         found.open += int(not after.terminal) - int(before is not None and not before.terminal)
 
     def pop_eval(self, evaluation: Evaluation) -> None:
-        """Remove."""
         self.evals.pop(evaluation.id)
         key = (evaluation.namespace, evaluation.job_id)
         found = self._job_evals[key]

@@ -305,7 +305,6 @@ class HostedDriver(Driver):
         await self.plugin.hosts.here(self._destroy(task_id))
 
     async def signal(self, task_id: str, signal: str) -> None:
-        """Send a signal to a task."""
         await self.plugin.hosts.here(self._ask_about(task_id, "signal", type(None), signal))
 
     async def stats(self, task_id: str) -> TaskStats:

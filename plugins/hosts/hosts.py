@@ -193,7 +193,6 @@ class Hosts:
 
     @property
     def is_closed(self) -> bool:
-        """Whether it was closed."""
         return self._loop.is_closed()
 
     def close(self) -> None:

@@ -162,5 +162,4 @@ class NvidiaPlugin(DevicePlugin):
         return found
 
     async def close(self) -> None:
-        """Close the library."""
         self._shut()

@@ -70,7 +70,6 @@ class RawExecDriver(ProcessDriver):
         return Fingerprint(attributes={"driver.raw_exec": "1"}, description=note)
 
     async def start(self, task: TaskConfig) -> TaskHandle:
-        """Start the command."""
         if not (self.context.dev or self._config.enabled):
             raise DriverError("driver 'raw_exec' is disabled on this node")
         try:

@@ -40,7 +40,6 @@ def figure(name: str, value: float, *labels: object) -> Figure:
 
 
 def of_process(pulse: LoopLag, started_s: float) -> Iterator[Figure]:
-    """The agent as a process."""
     now_s = time.monotonic()
     used = resource.getrusage(resource.RUSAGE_SELF)
     pages = int(Path("/proc/self/statm").read_text().split()[1])

@@ -27,7 +27,6 @@ class Other(NamedTuple):
     source: str
 
     def __str__(self) -> str:
-        """For messages."""
         return str(self.place._replace(kind="set", name=self.place.name.removeprefix(PREFIX)))
 
 
@@ -42,7 +41,6 @@ class Others:
     silent: list[str] = field(default_factory=list)
 
     def __post_init__(self) -> None:
-        """Read them."""
         for region in self.own.regions:
             try:
                 if region.name == self.own.home or region.alive:

@@ -48,7 +48,6 @@ class Key(NamedTuple):
     name: str
 
     def __str__(self) -> str:
-        """For messages."""
         where = f' in namespace "{self.namespace}"' if self.namespace not in ("", "default") else ""
         return f'{self.kind} "{self.name}"{where}' + (f' of region "{self.region}"' if self.region else "")
 

@@ -48,7 +48,6 @@ def parts(session: Session, namespace: str, job_id: str, regions: Sequence[str])
 
 
 def lines(found: Sequence[Part], *, verbose: bool = False) -> Report:
-    """A table."""
     rows = [
         (each.region, short(each.deployment_id, verbose), status(each.phase), each.description)
         for each in found

@@ -35,7 +35,6 @@ class Page(NamedTuple):
     sections: Callable[[], Iterable[Section]]
 
     def markdown(self) -> str:
-        """The whole page."""
         lines = [
             f"# {self.title}",
             "",

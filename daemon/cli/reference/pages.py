@@ -96,7 +96,6 @@ def index() -> Iterator[tuple[str, Page, Section, Entry | None]]:
 
 
 def write(directory: Path) -> None:
-    """Write all pages."""
     for page in PAGES:
         (directory / f"{page.topic}.md").write_text(page.markdown())
 

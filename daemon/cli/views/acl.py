@@ -53,7 +53,6 @@ def policy_lines(policy: Policy) -> Report:
 
 
 def policy_list(policies: Sequence[PolicyStub]) -> Report:
-    """The table of policies."""
     rows = [[each.name, each.description, str(each.job_acl or "")] for each in policies]
     return table(["Name", "Description", "Attached To"], rows) if rows else ["No policies"]
 
@@ -70,7 +69,6 @@ def role_lines(role: AclRole) -> Report:
 
 
 def role_list(roles: Sequence[AclRole]) -> Report:
-    """The table of roles."""
     rows = [[each.id, each.name, each.description, _names(each)] for each in roles]
     return table(["ID", "Name", "Description", "Policies"], rows) if rows else ["No roles"]
 

@@ -97,7 +97,6 @@ def status(rows: Sequence[Link], namespace: str) -> Report:
 
 
 def intentions(rows: Sequence[Intention], namespace: str) -> Report:
-    """A table."""
     if not rows:
         return ["No intentions: services may connect within their namespace only."]
     cells = [

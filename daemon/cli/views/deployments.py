@@ -28,7 +28,6 @@ def deployment_list(rows: Sequence[Deployment], *, verbose: bool = False) -> Rep
 
 
 def deployment_pairs(row: Deployment, *, verbose: bool = False) -> Report:
-    """The facts of one deployment."""
     items: list[tuple[str, Cell]] = [
         ("ID", short(row.id, verbose)),
         ("Job ID", row.job_id),

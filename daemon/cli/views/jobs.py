@@ -61,7 +61,6 @@ def job_list(stubs: Sequence[JobStub], *, all_namespaces: bool, zone: tzinfo | N
 
 
 def job_pairs(answer: JobResponse, *, zone: tzinfo | None = None) -> Report:
-    """The facts of one job."""
     job = answer.job
     items: list[tuple[str, Cell]] = [
         ("ID", job.id),

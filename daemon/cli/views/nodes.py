@@ -16,7 +16,6 @@ if TYPE_CHECKING:
 
 
 def node_list(stubs: Sequence[NodeStub], *, verbose: bool = False) -> Report:
-    """The table of nodes."""
     if not stubs:
         return ["No nodes registered"]
     header = ["ID", "Node Pool", "DC", "Name", "Class", "Drain", "Eligibility", "Status"]

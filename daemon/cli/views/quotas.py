@@ -9,7 +9,6 @@ from daemon.model.quota import DEVICE, FIELDS, QuotaLimit, QuotaSpec, QuotaUsage
 
 
 def quotas(rows: Sequence[QuotaSpec]) -> Report:
-    """The list of quotas."""
     if not rows:
         return ["No quotas found"]
     return table(["Name", "Description"], ([each.name, each.description] for each in rows))
@@ -36,7 +35,6 @@ def limits(quota: QuotaSpec, usages: Mapping[str, QuotaUsage]) -> Report:
 
 
 def devices(quota: QuotaSpec, usages: Mapping[str, QuotaUsage]) -> Report:
-    """The same for devices."""
     rows: list[list[Cell]] = [
         [each.region, device.name, _share(each, usages, DEVICE + device.name)]
         for each in quota.limits

@@ -83,7 +83,6 @@ def survivors(servers: Sequence[ServerHealth]) -> Report:
 
 
 def autopilot(config: AutopilotConfig) -> Report:
-    """The settings of the autopilot."""
     return pairs(
         [
             ("CleanupDeadServers", _word(config.cleanup_dead_servers)),

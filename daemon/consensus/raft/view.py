@@ -31,7 +31,6 @@ class CoreView:
 
     @property
     def term(self) -> int:
-        """The current term."""
         return self._context.term
 
     @property

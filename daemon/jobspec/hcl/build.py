@@ -135,7 +135,6 @@ class _Builder:
     # Expressions
 
     def expression(self, tree: Any) -> n.Node:
-        """Any expression."""
         self.level += 1
         if self.level > DEPTH_MAX * 2:
             raise DiagnosticError(error("this expression is nested too deep", self.place(tree)))
@@ -185,7 +184,6 @@ class _Builder:
         return n.Name(self.place(tree), self.word(tree))
 
     def rule_string(self, tree: Any) -> n.Node:
-        """A quoted string."""
         return self.string(tree)
 
     def rule_template_string(self, tree: Any) -> n.Node:
@@ -205,7 +203,6 @@ class _Builder:
     rule_heredoc_template_trim = rule_heredoc_template
 
     def rule_tuple(self, tree: Any) -> n.Node:
-        """A list."""
         return n.TupleNode(self.place(tree), [self.expression(each) for each in self.operands(tree)])
 
     def rule_object(self, tree: Any) -> n.Node:
@@ -240,7 +237,6 @@ class _Builder:
         return n.Index(self.place(tree), self.expression(target), self.index_key(index))
 
     def index_key(self, index: Any) -> n.Node:
-        """The key of an index rule."""
         if index.data == "short_index":
             token = index.children[1]
             return n.Literal(self.place(token), int(token))

@@ -101,7 +101,6 @@ class _Walker:
         return self.tokens[min(self.at + ahead, len(self.tokens) - 1)]
 
     def take(self) -> Token:
-        """The next token."""
         token = self.peek()
         self.at += 1
         return token

@@ -133,7 +133,6 @@ class _Plain:
         return node
 
     def number(self) -> n.Node:
-        """Read a number."""
         start = self.at
         text = self.take(_NUMBER).group()
         value = float(text) if "." in text else int(text)
@@ -166,7 +165,6 @@ class _Plain:
             pieces.append(Piece("text", Range(self.source, start, end), text))
 
     def heredoc(self) -> n.Node:
-        """Read a heredoc."""
         start = self.at
         marker = self.take(_HEREDOC).group(1)
         closing = re.compile(rf"^[ \t]*{re.escape(marker)}[ \t]*$", re.MULTILINE).search(self.text, self.at)

@@ -101,7 +101,6 @@ def _fitting(policy: ReschedulePolicy) -> int:
 
 
 def check_update(update: UpdateStrategy, job_type: JobType, report: Report) -> None:
-    """Check an update block."""
     if job_type not in (JobType.SERVICE, JobType.SYSTEM):
         report.error("", f'a job of type "{job_type}" cannot have an update block', "remove it")
         return
@@ -111,7 +110,6 @@ def check_update(update: UpdateStrategy, job_type: JobType, report: Report) -> N
 
 
 def check_migrate(migrate: MigrateStrategy, job_type: JobType, report: Report) -> None:
-    """Check a migrate block."""
     if job_type is not JobType.SERVICE:
         if migrate == MigrateStrategy():
             report.warn(
@@ -129,7 +127,6 @@ def check_migrate(migrate: MigrateStrategy, job_type: JobType, report: Report) -
 
 
 def check_disconnect(disconnect: DisconnectStrategy, job_type: JobType, report: Report) -> None:
-    """Check a disconnect block."""
     one_of(report, "reconcile", disconnect.reconcile, _RECONCILE)
     report.need(disconnect.lost_after_ns >= 0, "lost_after", "lost_after cannot be negative")
     stop_ns = disconnect.stop_on_client_after_ns

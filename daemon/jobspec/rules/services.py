@@ -20,7 +20,6 @@ _ON_UPDATE = ("require_healthy", "ignore_warnings", "ignore")
 
 
 def port_labels(group: TaskGroup) -> set[str]:
-    """The labels of a group's ports."""
     return {port.label for each in group.networks for port in (*each.reserved_ports, *each.dynamic_ports)}
 
 

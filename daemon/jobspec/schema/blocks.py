@@ -113,11 +113,9 @@ class BlockDef(Struct, frozen=True, dict=True, eq=False):
     update: Update | None = None
 
     def key(self, name: str) -> Key | None:
-        """The attribute with this name."""
         return self._keys_by_name.get(name)
 
     def child(self, name: str) -> Child | None:
-        """The inner block with this name."""
         return self._children_by_name.get(name)
 
     @property

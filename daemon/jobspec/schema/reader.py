@@ -84,7 +84,6 @@ class Reader:
         return self.block(definition, Block(definition.name, body.range.source.range(0, 0), [], body), ())
 
     def block(self, definition: BlockDef, block: Block, path: Path) -> Fields:
-        """Read one block."""
         body = block.body
         result = Fields(path, block.range, list(block.labels))
         place = block.labels[0][1] if block.labels else block.range
@@ -106,7 +105,6 @@ class Reader:
     # Attributes
 
     def attribute(self, definition: BlockDef, attribute: Attribute, body: Body, result: Fields) -> None:
-        """Read one attribute."""
         name = attribute.name
         if attribute.value.data is None:
             # null means the same as a missing key
@@ -178,7 +176,6 @@ class Reader:
             self.unknown(definition, block.type, block.range, "block")
 
     def unknown(self, definition: BlockDef, name: str, place: Range, what: str) -> None:
-        """Report an unknown name."""
         known = [each.name for each in definition.keys if not each.hidden]
         known += [each.name for each in definition.children if not each.hidden]
         advice = nearest(name, [*known, *self.support.names(definition.name)])

@@ -55,7 +55,6 @@ class RemotePlugin:
         return max(1.0, (self._plugin or self._kind).period_s)
 
     def start(self) -> None:
-        """Start the thread."""
         self._host.start()
 
     async def fingerprint(self) -> tuple[DeviceGroup, ...]:

@@ -38,7 +38,6 @@ class DriverHost:
         return self._loop
 
     def start(self) -> None:
-        """Start the thread."""
         self._thread.start()
 
     def _run(self) -> None:

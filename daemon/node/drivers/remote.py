@@ -31,7 +31,6 @@ class RemoteDriver:
 
     @property
     def capabilities(self) -> Capabilities:
-        """The driver's capabilities."""
         return self._driver.capabilities
 
     @property
@@ -67,7 +66,6 @@ class RemoteDriver:
         await self._host.call(self._driver.destroy(task_id), timeout_s=_SHORT_S)
 
     async def signal(self, task_id: str, signal: str) -> None:
-        """Send a signal to a task."""
         await self._host.call(self._driver.signal(task_id, signal), timeout_s=_SHORT_S)
 
     async def stats(self, task_id: str) -> TaskStats:

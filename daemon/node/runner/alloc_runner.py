@@ -107,7 +107,6 @@ class AllocRunner:
 
     @property
     def alloc_id(self) -> str:
-        """Id of the allocation."""
         return self.placed.alloc.id
 
     @property
@@ -392,7 +391,6 @@ class Timers:
             handle.cancel()
 
     def close(self) -> None:
-        """Cancel all timers."""
         for handle in self._armed.values():
             handle.cancel()
         self._armed.clear()

@@ -277,6 +277,5 @@ class TimeIndex:
         return self[at][0] if at > 0 else 0
 
     def close(self) -> None:
-        """Close the file."""
         if self._fd >= 0:
             os.close(self._fd)

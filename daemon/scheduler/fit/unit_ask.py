@@ -41,7 +41,6 @@ class UnitAsk:
 
     @property
     def core_count(self) -> int:
-        """Cores of all tasks."""
         return sum(count for _, count in self.cores)
 
     @property

@@ -117,7 +117,6 @@ def request_of(state: State, call: Call, request: Any) -> dict[str, Any]:
 
 
 def response_of(call: Call, error: BaseException | None, answer: bytes) -> dict[str, Any]:
-    """The outcome."""
     if isinstance(error, EncampError):
         said = error.message[:_ERROR_CHARS_MAX] if isinstance(error, PermissionDenied) else error.code
         if limits := error.details.get("limits"):

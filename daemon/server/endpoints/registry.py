@@ -74,7 +74,6 @@ class Parts:
 
     @property
     def authorities(self) -> Authorities:
-        """The certificate authorities."""
         return Authorities(self.context, self.encrypter, lambda: self.leader().key_rotation.ensure_key())
 
 

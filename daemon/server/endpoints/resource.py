@@ -72,7 +72,6 @@ class ResourceEndpoints(ABC):
         )
 
     async def get(self, request: Query, call: Call) -> Any:
-        """One object."""
         return await blocking(
             self._context,
             request,

@@ -73,7 +73,6 @@ class RegionRouter:
         return tuple(each for each in known if each.region not in ("", self.own))
 
     def others(self) -> list[str]:
-        """The names of the other regions."""
         return sorted({each.region for each in self.servers()})
 
     def cluster_id(self, region: str) -> str:

@@ -55,7 +55,6 @@ class BlockIds:
         return NO_SLOT
 
     def with_prefix(self, prefix: str) -> Iterator[str]:
-        """Ids that begin with the prefix."""
         digits = prefix.replace("-", "")[:16]
         if all(char in "0123456789abcdef" for char in digits):
             for slot in self._slots.between(int(digits.ljust(16, "0"), 16), int(digits.ljust(16, "f"), 16)):

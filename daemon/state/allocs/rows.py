@@ -86,7 +86,6 @@ def whole(alloc: Allocation) -> Packed:
 
 
 def without_states(alloc: Allocation) -> Allocation:
-    """The allocation without its task states."""
     return replace(alloc, task_states={}) if alloc.task_states else alloc
 
 

@@ -413,7 +413,6 @@ class RowOrder:
         self._indexes: list[int] = []
 
     def add(self, alloc: Allocation) -> None:
-        """Insert."""
         ids = self._ids.get(alloc.create_index)
         if ids is None:
             ids = self._ids[alloc.create_index] = {}
@@ -424,7 +423,6 @@ class RowOrder:
         ids[alloc.id] = None
 
     def discard(self, alloc: Allocation) -> None:
-        """Remove."""
         ids = self._ids.get(alloc.create_index)
         if ids is not None:
             ids.pop(alloc.id, None)

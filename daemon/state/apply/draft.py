@@ -107,7 +107,6 @@ class Draft(PlainDraft):
         self.touch((row.namespace, row.job_id))
 
     def remove_deployment(self, row: Deployment) -> None:
-        """Forget a deployment."""
         _note(self._deployments, row.id, row, None)
         self.tables.deployments.pop(row)
         self.touch((row.namespace, row.job_id))
@@ -149,7 +148,6 @@ class Draft(PlainDraft):
         self._write_eval(evaluation, after)
 
     def remove_eval(self, evaluation: Evaluation) -> None:
-        """Forget an evaluation."""
         _note(self._evals, evaluation.id, evaluation, None)
         self.tables.pop_eval(evaluation)
         self._touched[(evaluation.namespace, evaluation.job_id)] = True

@@ -100,7 +100,6 @@ class PlainDraft:
         self.note(self.tables.keys.rows, (key.id,))
 
     def remove_key(self, key: EnrolledKey) -> None:
-        """Forget a key."""
         self.tables.keys.pop(key)
         self.note(self.tables.keys.rows, (key.id,))
 
@@ -113,7 +112,6 @@ class PlainDraft:
             self.pair(services.rows, before, services.offered(alloc_id))
 
     def set_cluster_id(self, cluster_id: str) -> None:
-        """Set the cluster's id."""
         self.tables.cluster_id = cluster_id
         self.written.add("cluster")
 

@@ -32,7 +32,6 @@ class ApiSocketHook(TaskHook):
             self._listen()
 
     async def stop(self) -> None:
-        """Stop listening."""
         if self._close is not None:
             self._close()
             self._close = None

@@ -136,7 +136,6 @@ class TaskContext:
         save(self.layout, self.name, self.delivered)
 
     def emit(self, event: TaskEvent) -> None:
-        """Add an event to the task."""
         self.post(i.ForTask(task=self.name, input=i.Note(event=event)))
 
     def note(self, text: str, event_type: str = EventType.TEMPLATE) -> None:

@@ -17,5 +17,4 @@ class SecretHook(TaskHook):
         start.delivered.first += renderer.values()
 
     async def stop(self) -> None:
-        """Stop watching them."""
         self.context.shared(Renderer).close()

@@ -89,7 +89,6 @@ class ServiceHook:
         return self._instances if self._registrations else None
 
     def _is_registered(self, registration: Registration) -> bool:
-        """Whether the service is registered now."""
         record = self._core.record
         if registration.instance.task:
             is_due = self._core.tasks[registration.instance.task].record.phase == Phase.RUNNING
