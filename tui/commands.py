@@ -27,6 +27,7 @@ from daemon.cli.registry import TABLE, Entry
 from daemon.cli.session import ConnectionPort, Session
 from daemon.cli.settings import TLS_OPTIONS, Settings
 from daemon.cli.text import Block, Report, render
+from daemon.model.base import to_json
 from daemon.model.errors import DeadlineExceeded, EncampError, Unavailable
 from plugins.python_command import python_command
 
@@ -62,7 +63,6 @@ class Recorder(Console):
         self.said: Report = []
 
     def lines(self, report: Iterable[Block]) -> None:
-        """A part of the result."""
         self.said += report
 
     def line(self, line: str = "") -> None:
@@ -71,8 +71,8 @@ class Recorder(Console):
     def progress(self, report: Iterable[Block]) -> None:
         self.said += report
 
-    def json(self, data: bytes) -> None:
-        self.said += data.decode().splitlines()
+    def json(self, value: object, indent: int = 2) -> None:
+        self.said += to_json(value, indent=indent).decode().splitlines()
 
     def write_bytes(self, data: bytes) -> None:
         """Raw output of a task."""

@@ -82,6 +82,18 @@ filter_option = option(
     expose_value=False,
     callback=shaping.keep,
 )
+eval_priority_option = option(
+    "-eval-priority",
+    "priority",
+    type=click.IntRange(1, 100),
+    help="Priority of the evaluation. Default: the job's.",
+)
+check_settings_option = option(
+    "-check-index",
+    "check",
+    type=click.IntRange(min=0),
+    help="Change the settings only if their modify index has this value.",
+)
 short_option = option("-short", "is_short", is_flag=True, help="Show only the first section.")
 verbose_option = option("-verbose", "verbose", is_flag=True, help="Print full ids and all details.")
 

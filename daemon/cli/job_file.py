@@ -44,25 +44,31 @@ class BadJobFile(EncampError):
     code = "invalid"
 
 
+var_option = option(
+    "-var", "variables", multiple=True, metavar="NAME=VALUE", help="Value of a variable. Can be repeated."
+)
+var_file_option = option(
+    "-var-file",
+    "var_files",
+    multiple=True,
+    metavar="FILE",
+    help="File with values of variables. Can be repeated.",
+)
+
+
 def file_options(function: Callable[..., Any]) -> Callable[..., Any]:
     """The options of all commands that read a job file."""
     for wrap in (
         option("-hcl1", "hcl1", is_flag=True, help="Parse the file in the classic dialect (HCL1)."),
         option("-json", "json_input", is_flag=True, help="Parse the file as JSON."),
-        option(
-            "-var-file",
-            "var_files",
-            multiple=True,
-            metavar="FILE",
-            help="File with values of variables. Can be repeated.",
-        ),
+        var_file_option,
     ):
         function = wrap(function)
     return compose_options(function)
 
 
 def compose_options(function: Callable[..., Any]) -> Callable[..., Any]:
-    """Those of them that apply to a Compose file."""
+    """The options of `file_options` that apply to a Compose file."""
     repeated: dict[str, Any] = {"multiple": True, "metavar": "FILE"}
     for wrap in (
         option(
@@ -86,13 +92,7 @@ def compose_options(function: Callable[..., Any]) -> Callable[..., Any]:
             help="Compose: name of the project, and so of the job.",
         ),
         option("-f", "overrides", help="Compose: a file that overrides FILE. Can be repeated.", **repeated),
-        option(
-            "-var",
-            "variables",
-            multiple=True,
-            metavar="NAME=VALUE",
-            help="Value of a variable. Can be repeated.",
-        ),
+        var_option,
         click.argument("file", metavar="FILE", shell_complete=_complete_file),
     ):
         function = wrap(function)

@@ -9,7 +9,7 @@ import click
 
 from daemon.api.alloc_files import FS_LIST, FS_STAT, FS_STREAM, FileInfo
 from daemon.cli import alloc_choice, complete
-from daemon.cli.commands.alloc_logs import TAIL_LINES
+from daemon.cli.commands.alloc_logs import TAIL_LINES, bytes_option, job_option, lines_option, tail_option
 from daemon.cli.framework import command, json_option, option
 from daemon.cli.logpump import Source, pump, read_tail
 from daemon.cli.node_stream import NodeStream
@@ -25,22 +25,10 @@ from daemon.model.errors import InvalidInput
 @option("-stat", "stat", is_flag=True, help="Show information about the path, not its content.")
 @option("-H", "human", is_flag=True, help="Show sizes in KiB, MiB and GiB.")
 @option("-f", "follow", is_flag=True, help="Continue to print what is added to the file.")
-@option(
-    "-tail",
-    "tail",
-    is_flag=True,
-    help="Print only the end: the last 10 lines, or the amount set by -n or -c.",
-)
-@option("-n", "lines", type=click.IntRange(min=0), default=None, help="Print only the last N lines.")
-@option("-c", "count_bytes", type=click.IntRange(min=0), default=None, help="Print only the last N bytes.")
-@option(
-    "-job",
-    "job",
-    default="",
-    metavar="JOB",
-    help="Use the newest allocation of this job, preferably a running one.",
-    shell_complete=complete.jobs,
-)
+@tail_option
+@lines_option
+@bytes_option
+@job_option
 @json_option
 @with_session
 def fs(

@@ -21,6 +21,18 @@ from daemon.cli.with_session import with_session
 from daemon.model.errors import InvalidInput
 
 TAIL_LINES = 10
+tail_option = option(
+    "-tail", is_flag=True, help="Print only the end: the last 10 lines, or the amount set by -n or -c."
+)
+lines_option = option("-n", "lines", type=click.IntRange(min=0), help="Print only the last N lines.")
+bytes_option = option("-c", "count_bytes", type=click.IntRange(min=0), help="Print only the last N bytes.")
+job_option = option(
+    "-job",
+    default="",
+    metavar="JOB",
+    help="Use the newest allocation of this job, preferably a running one.",
+    shell_complete=complete.jobs,
+)
 timestamps_option = option(
     "-timestamps", is_flag=True, help="Put the time at which it was written before each line."
 )
@@ -44,22 +56,10 @@ since_option = option(
 )
 @option("-stdout", "stdout", is_flag=True, help="Print standard output. This is the default.")
 @option("-stderr", "stderr", is_flag=True, help="Print standard error.")
-@option(
-    "-tail",
-    "tail",
-    is_flag=True,
-    help="Print only the end: the last 10 lines, or the amount set by -n or -c.",
-)
-@option("-n", "lines", type=click.IntRange(min=0), default=None, help="Print only the last N lines.")
-@option("-c", "count_bytes", type=click.IntRange(min=0), default=None, help="Print only the last N bytes.")
-@option(
-    "-job",
-    "job",
-    default="",
-    metavar="JOB",
-    help="Use the newest allocation of this job, preferably a running one.",
-    shell_complete=complete.jobs,
-)
+@tail_option
+@lines_option
+@bytes_option
+@job_option
 @option("-group", "group", default="", help="With -job: use an allocation of this group.")
 @option("-task", "task", default="", help="Task to use, if the allocation has several.")
 @timestamps_option

@@ -17,7 +17,7 @@ from daemon.cli.durations import DURATION
 from daemon.cli.following import follow
 from daemon.cli.following.judge import Outcome, Verdict
 from daemon.cli.following.watch import Line
-from daemon.cli.framework import command, option, settings_of, verbose_option
+from daemon.cli.framework import command, eval_priority_option, option, settings_of, verbose_option
 from daemon.cli.session import Session
 from daemon.cli.views.launches import next_launch
 from daemon.model.enums import JobStatus, JobType
@@ -59,13 +59,7 @@ FOLLOW_S = 24 * 3600.0
     metavar="TIME",
     help="Longest time to follow the job, for example 5m. Default: 24h.",
 )
-@option(
-    "-eval-priority",
-    "priority",
-    type=click.IntRange(1, 100),
-    default=None,
-    help="Priority of the evaluation. Default: the job's.",
-)
+@eval_priority_option
 @option("-preserve-counts", "preserve_counts", is_flag=True, help="Keep the current counts of the groups.")
 @option("-output", "output", is_flag=True, help="Print the job as JSON, and do not submit it.")
 @option(

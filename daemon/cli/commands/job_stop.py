@@ -12,7 +12,7 @@ from daemon.api.allocs import ALLOC_LIST
 from daemon.api.jobs import JOB_DEREGISTER, JOB_GET
 from daemon.cli import complete, resolve
 from daemon.cli.following import follow
-from daemon.cli.framework import command, option, verbose_option
+from daemon.cli.framework import command, eval_priority_option, option, verbose_option
 from daemon.cli.session import Session
 from daemon.cli.text import many
 from daemon.cli.with_session import with_session
@@ -28,13 +28,7 @@ from daemon.model.job import Job
 @option("-yes", "yes", is_flag=True, help="Do not ask for confirmation if JOB is only a prefix of the id.")
 @option("-global", "everywhere", is_flag=True, help="Stop a multiregion job in all its regions.")
 @option("-no-shutdown-delay", "no_delay", is_flag=True, help="Skip the job's shutdown_delay.")
-@option(
-    "-eval-priority",
-    "priority",
-    type=click.IntRange(1, 100),
-    default=None,
-    help="Priority of the evaluation. Default: the job's.",
-)
+@eval_priority_option
 @verbose_option
 @with_session
 def stop(

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from daemon.api.autopilot import AUTOPILOT_GET_CONFIG, AUTOPILOT_SET_CONFIG, SERVER_HEALTH
 from daemon.cli.durations import DURATION
-from daemon.cli.framework import command, json_option, option, verbose_option
+from daemon.cli.framework import check_settings_option, command, json_option, option, verbose_option
 from daemon.cli.session import Session
 from daemon.cli.text import pairs
 from daemon.cli.views import servers as view
@@ -73,13 +73,7 @@ def get_config(session: Session, as_json: bool) -> None:
     type=click.IntRange(0),
     help="Minimum number of voters to keep when removing servers; never fewer than 3.",
 )
-@option(
-    "-check-index",
-    "check",
-    type=click.IntRange(min=0),
-    default=None,
-    help="Change the settings only if their modify index has this value.",
-)
+@check_settings_option
 @json_option
 @with_session
 def set_config(

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from daemon.api.operator import SCHEDULER_GET_CONFIG, SCHEDULER_SET_CONFIG
 from daemon.cli.durations import DURATION
-from daemon.cli.framework import command, json_option, option
+from daemon.cli.framework import check_settings_option, command, json_option, option
 from daemon.cli.session import Session
 from daemon.cli.text import Report, pairs, span
 from daemon.cli.with_session import with_session
@@ -82,13 +82,7 @@ def get_config(session: Session, as_json: bool) -> None:
     help="Largest share of nodes, in percent, whose allocations are replaced per minute when nodes are lost; 0: "
     "no limit.",
 )
-@option(
-    "-check-index",
-    "check",
-    type=click.IntRange(min=0),
-    default=None,
-    help="Change the settings only if their modify index has this value.",
-)
+@check_settings_option
 @json_option
 @with_session
 def set_config(

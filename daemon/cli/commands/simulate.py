@@ -62,16 +62,8 @@ encamp simulate -lose meta.rack=r1"""
     default=0,
     help="Seed for breaking ties between nodes. Default: 0.",
 )
-@option(
-    "-var", "variables", multiple=True, metavar="NAME=VALUE", help="Value of a variable. Can be repeated."
-)
-@option(
-    "-var-file",
-    "var_files",
-    multiple=True,
-    metavar="FILE",
-    help="File with values of variables. Can be repeated.",
-)
+@job_file.var_option
+@job_file.var_file_option
 @verbose_option
 @json_option
 @click.pass_context
