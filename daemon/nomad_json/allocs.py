@@ -1,12 +1,9 @@
-"""The shapes of allocations, evaluations and deployments, and of what nodes report about tasks. Pure."""
+"""The shapes of allocations, evaluations and deployments. Pure."""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
 from typing import Any
 
-from daemon.api.alloc_files import FileInfo
-from daemon.api.allocs import TaskUsage
 from daemon.model.alloc import Allocation, AllocHealth, DesiredTransition, NetworkStatus
 from daemon.model.deployment import Deployment, GroupDeployment
 from daemon.model.evaluation import Evaluation
@@ -14,7 +11,6 @@ from daemon.model.job import Job
 from daemon.model.metrics import NO_CLASS, AllocMetric
 from daemon.model.resources import AllocatedResources, AllocatedShared, AllocatedTask, Resources
 from daemon.model.tasks import TaskEvent, TaskState
-from daemon.nomad_json.nodes import device_stats_json
 from daemon.nomad_json.shapes import shape
 from daemon.nomad_json.write import to_nomad
 
@@ -147,34 +143,3 @@ shape(Evaluation, times=("wait_until_ns",), omit_empty=True)
 shape(Deployment, constants={"IsMultiregion": False})
 shape(GroupDeployment, times=("require_progress_by_ns",))
 # fmt: on
-
-
-shape(FileInfo, times=("mod_time_ns",))
-
-
-def usage_json(tasks: Mapping[str, TaskUsage]) -> dict[str, Any]:
-    """The resource usage of an allocation, and that of each of its tasks."""
-    each = {name: _total([used]) | {"Pids": None} for name, used in tasks.items()}
-    return _total(tasks.values()) | {"Tasks": each}
-
-
-def _total(tasks: Collection[TaskUsage]) -> dict[str, Any]:
-    rss, cache = sum(each.memory_rss_bytes for each in tasks), sum(each.memory_cache_bytes for each in tasks)
-    memory = dict.fromkeys(("Swap", "MappedFile", "KernelUsage", "KernelMaxUsage"), 0) | {
-        "RSS": rss,
-        "Cache": cache,
-        "Usage": rss + cache,
-        "MaxUsage": sum(each.memory_max_usage_bytes for each in tasks),
-        "Measured": ["RSS", "Cache", "Usage", "Max Usage"],
-    }
-    cpu = dict.fromkeys(("SystemMode", "UserMode", "ThrottledPeriods", "ThrottledTime"), 0) | {
-        "Percent": sum(each.cpu_percent for each in tasks),
-        "TotalTicks": sum(each.cpu_mhz for each in tasks),
-        "Measured": ["Percent"],
-    }
-    time_ns = max((each.timestamp_ns for each in tasks), default=0)
-    devices = device_stats_json(tuple(device for each in tasks for device in each.devices), time_ns)
-    return {
-        "ResourceUsage": {"MemoryStats": memory, "CpuStats": cpu, "DeviceStats": devices or None},
-        "Timestamp": time_ns,
-    }

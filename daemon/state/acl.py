@@ -1,13 +1,11 @@
-"""Reads policies, roles and tokens, and indexes tokens by the hash of their secrets. Pure."""
+"""Reads policies, roles and tokens. Pure."""
 
 from __future__ import annotations
 
-import hashlib
 from collections.abc import Iterator
 from typing import Any
 
-from daemon.model.acl import AclRole, ParsedPolicy, Sealed, SealedToken, TokenStub
-from daemon.state.table import ID_SHARDS, Table, id_shard
+from daemon.model.acl import AclRole, ParsedPolicy, Sealed, TokenStub
 from daemon.state.tables import Tables
 
 
@@ -28,6 +26,7 @@ class AclTables:
         return done.modify_index if done is not None else 0
 
     def role_named(self, name: str) -> AclRole | None:
+        """One role."""
         return next((role for role in self.roles.values() if role.name == name), None)
 
     def roles_of(self, token: TokenStub) -> list[AclRole]:
@@ -44,36 +43,3 @@ class AclTables:
         for table in self._tables.with_secrets:
             rows: Iterator[Any] = table.values()
             yield from ((table.name, table.key_of(row), row.secret) for row in rows if row.secret is not None)
-
-
-def hash_of(secret: str) -> bytes:
-    """What a token is found by. Secrets are random, so a fast hash is enough."""
-    return hashlib.sha256(secret.encode(errors="replace")).digest()
-
-
-class TokenTable(Table[str, SealedToken]):
-    """Rows by accessor."""
-
-    __slots__ = ("_by_hash",)
-
-    def __init__(self) -> None:
-        super().__init__(ID_SHARDS, id_shard)
-        self.key_of = lambda row: row.accessor_id
-        self._by_hash: dict[bytes, SealedToken] = {}
-
-    def with_hash(self, hash_: bytes) -> SealedToken | None:
-        """The token whose secret has this hash."""
-        return self._by_hash.get(hash_)
-
-    def put(self, key: str, value: SealedToken) -> None:
-        """Insert or replace."""
-        self.pop(key)
-        super().put(key, value)
-        self._by_hash[value.hash] = value
-
-    def pop(self, key: str) -> SealedToken | None:
-        """Remove and return the row, or None."""
-        row = super().pop(key)
-        if row is not None:
-            del self._by_hash[row.hash]
-        return row

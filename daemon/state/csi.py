@@ -1,9 +1,8 @@
-"""The tables of CSI attachments and controller calls, and reads of volumes, attachments and plugins. Pure."""
+"""Reads CSI volumes, their attachments and their plugins. Pure."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -24,7 +23,6 @@ from daemon.model.csi import (
 from daemon.model.enums import NodeStatus
 from daemon.model.job import Job
 from daemon.model.node import CSIPluginInfo, Node
-from daemon.state.table import Table, name_shard
 from daemon.state.tables import Tables
 
 
@@ -49,6 +47,7 @@ class CSITables:
         return sorted(self._tables.csi_volumes.values(), key=lambda row: row.key)
 
     def get(self, key: VolumeKey) -> CSIVolume | None:
+        """One volume."""
         return self._tables.csi_volumes.get(row_key(key))
 
     def records(self, key: VolumeKey) -> VolumeRecords | None:
@@ -60,6 +59,7 @@ class CSITables:
         return VolumeRecords(volume, tables.csi_attachments.of_volume(key), call)
 
     def attachments_on(self, node_id: str) -> tuple[CSIAttachment, ...]:
+        """The attachments of a node."""
         return self._tables.csi_attachments.of_node(node_id)
 
     def calls_of(self, node_id: str) -> tuple[ControllerCall, ...]:
@@ -118,45 +118,3 @@ class CSITables:
             for plugin_id in sorted({each.volume.plugin_id for each in volumes.values()})
         }
         return CSIView(volumes=volumes, plugins=plugins) if volumes else None
-
-
-Key = tuple[str, str, str]
-R = TypeVar("R", bound=CSIAttachment | ControllerCall)
-
-
-class VolumeNodeTable(Table[Key, R]):
-    """Rows by namespace, volume and node."""
-
-    __slots__ = ("_by_node", "_by_volume")
-
-    def __init__(self) -> None:
-        super().__init__(64, name_shard)
-        self.key_of = lambda row: (row.namespace, row.volume_id, row.node_id)
-        self._by_volume: dict[VolumeKey, dict[str, R]] = {}
-        self._by_node: dict[str, dict[VolumeKey, R]] = {}
-
-    def of_volume(self, key: VolumeKey) -> dict[str, R]:
-        """The rows of a volume by node, in the order of the nodes' ids."""
-        return dict(sorted(self._by_volume.get(key, {}).items()))
-
-    def of_node(self, node_id: str) -> tuple[R, ...]:
-        """The rows of a node, in the order of their volumes."""
-        rows = self._by_node.get(node_id)
-        return tuple(rows[key] for key in sorted(rows)) if rows else ()
-
-    def put(self, key: Key, value: R) -> None:
-        """Insert or replace."""
-        super().put(key, value)
-        self._by_volume.setdefault(value.key, {})[value.node_id] = value
-        self._by_node.setdefault(value.node_id, {})[value.key] = value
-
-    def pop(self, key: Key) -> R | None:
-        """Remove and return the row, or None."""
-        row = super().pop(key)
-        if row is not None:
-            del self._by_volume[row.key][row.node_id], self._by_node[row.node_id][row.key]
-            if not self._by_volume[row.key]:
-                del self._by_volume[row.key]
-            if not self._by_node[row.node_id]:
-                del self._by_node[row.node_id]
-        return row

@@ -42,17 +42,17 @@ from daemon.model.variable import RootKey, SealedVariable
 from daemon.model.vault import VaultGrant
 from daemon.model.volume import DynamicVolume, VolumeClaim
 from daemon.model.write import Written
-from daemon.state.acl import TokenTable
 from daemon.state.allocs.node_codes import GONE, NodeCodes
 from daemon.state.allocs.rows import Patch, Row, StoredBlock
 from daemon.state.allocs.table import AllocTable, JobKey
 from daemon.state.calendar import Calendar
-from daemon.state.csi import VolumeNodeTable
+from daemon.state.csi_table import VolumeNodeTable
 from daemon.state.deployments import DeploymentTable
 from daemon.state.job_index import JobIndex
 from daemon.state.key_table import KeyTable
 from daemon.state.service_table import ServiceTable
 from daemon.state.table import ID_SHARDS, Table, id_shard, name_shard, one_shard
+from daemon.state.token_table import TokenTable
 from daemon.state.write_table import WriteTable
 
 K = TypeVar("K")

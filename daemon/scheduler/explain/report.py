@@ -18,8 +18,8 @@ from daemon.model.job import Job
 from daemon.model.metrics import NO_CLASS, AllocMetric, NearestMiss, NodeScore
 from daemon.scheduler.explain.unit_lack import unit_checks
 from daemon.scheduler.fit.feasible import Check, Suited, cached
+from daemon.scheduler.rank.parts import parts_of
 from daemon.scheduler.rank.ranker import Ranker
-from daemon.scheduler.rank.score import parts_of
 from daemon.scheduler.rank.score_cache import ORDER
 from daemon.scheduler.working import Working
 

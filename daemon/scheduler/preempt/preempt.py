@@ -26,8 +26,9 @@ from daemon.model.scopes import RESTRICTED_PRIORITY_MAX
 from daemon.scheduler.explain.report import GroupView, distinct_checks
 from daemon.scheduler.fit.unit_ask import UnitAsk, choose_units, healthy, serves
 from daemon.scheduler.preempt.victims import choose_victims, preemption_score
+from daemon.scheduler.rank.parts import parts_of
 from daemon.scheduler.rank.ranker import Ranker
-from daemon.scheduler.rank.score import parts_of, steps
+from daemon.scheduler.rank.score import steps
 from daemon.scheduler.working import Working
 
 PREEMPTION = "preemption"

@@ -17,9 +17,6 @@ import numpy as np
 from numpy.typing import NDArray
 
 from daemon.fleet.columns import Ints, true_rows
-from daemon.scheduler.fit.unit_ask import DEVICES
-from daemon.scheduler.rank.preferences import BOOST
-from daemon.scheduler.rank.ranker import Ranker
 
 Floats = NDArray[np.float32]
 Doubles = NDArray[np.float64]
@@ -229,50 +226,3 @@ def share_numbers(ties: Ints, shares: int) -> Ints:
     """For each row, the number of the share that it belongs to. All workers compute the same numbers."""
     rows = (ties & ROW_MASK).astype(np.uint64)
     return ((rows * np.uint64(0x9E3779B97F4A7C15)) >> np.uint64(40)).astype(np.int64) % shares
-
-
-PACKING = "binpack"
-
-
-def parts_of(ranker: Ranker, rows: list[int], freed: tuple[int, int] = (0, 0)) -> list[dict[str, float]]:
-    """For each row, the parts of its score for one more allocation. The score is their mean.
-
-    `freed`: cpu and memory that would become free.
-    """
-    if ranker.only_packs and freed == (0, 0):
-        return [{PACKING: pack} for pack in _packs(ranker, rows)]
-    working, spreads = ranker.working, ranker.spreads
-    used = working.used
-    present_on = None if working.untouched(ranker.group) else ranker.present
-    counts = spreads.counts(working) if spreads is not None and rows else []
-    by_devices = bool(ranker.units) and ranker.units.weight > 0
-    found = []
-    for row in rows:
-        ask = ranker.ask_at(row)
-        cpu, memory = used.item(0, row) + ask[0] - freed[0], used.item(1, row) + ask[1] - freed[1]
-        parts = {PACKING: ranker.packed(row, cpu, memory)}
-        present = 0 if present_on is None else present_on.item(row)
-        if present:
-            parts["job-anti-affinity"] = anti_affinity(present, ranker.desired)
-        parts.update((name, column.item(row)) for name, column in ranker.preferences.parts.items())
-        if by_devices and (assigned := ranker.assigned(row)) is not None:
-            parts[DEVICES] = assigned.score
-        if spreads is not None:
-            boost = spreads.boost(counts, spreads.combination.item(row))
-            if steps(boost):
-                parts[BOOST] = boost
-        found.append(parts)
-    return found
-
-
-def _packs(ranker: Ranker, rows: list[int]) -> list[float]:
-    """The packing part of each row, for one more allocation of a group that asks for no cores."""
-    used, capacity, rate = ranker.working.used.item, ranker.working.fleet.capacity.item, ranker.rate
-    cpu, memory = ranker.ask[0], ranker.ask[1]
-    return [
-        rate(
-            1.0 - (used(0, row) + cpu) / whole if (whole := capacity(0, row)) > 0 else 0.0,
-            1.0 - (used(1, row) + memory) / whole if (whole := capacity(1, row)) > 0 else 0.0,
-        )
-        for row in rows
-    ]

@@ -23,8 +23,8 @@ from daemon.model.errors import EncampError, PermissionDenied
 from daemon.model.scopes import NAMESPACE_LIMIT
 from daemon.rpc.dispatch import Call
 from daemon.server.audit.subjects import details_of, field_of, object_of
-from daemon.state.acl import hash_of
 from daemon.state.state import State
+from daemon.state.token_table import hash_of
 
 RECEIVED, COMPLETE = "OperationReceived", "OperationComplete"
 _STATUS = {

@@ -24,9 +24,9 @@ from daemon.rpc.dispatch import Call
 from daemon.server.auth.authorize import authorize
 from daemon.server.context import ServerContext
 from daemon.server.variables.tokens import verify
-from daemon.state.acl import hash_of
 from daemon.state.changes import Changes
 from daemon.state.commands.acl import TokenPut
+from daemon.state.token_table import hash_of
 
 #: how long an unknown token may be on its way from the leader, or from the authoritative region.
 ARRIVAL_S = 0.5

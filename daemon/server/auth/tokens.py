@@ -14,8 +14,8 @@ from daemon.model.errors import NotFound
 from daemon.server.context import ServerContext
 from daemon.server.controller import Controller
 from daemon.server.variables.encrypter import Encrypter
-from daemon.state.acl import hash_of
 from daemon.state.commands.acl import AclDelete, TokenPut
+from daemon.state.token_table import hash_of
 
 _DELETED_AT_ONCE = 4096
 

@@ -19,8 +19,8 @@ from daemon.server.auth.tokens import TokenStore
 from daemon.server.config import ServerConfig
 from daemon.server.context import ServerContext
 from daemon.server.endpoints.resource import ResourceEndpoints
+from daemon.state.token_table import hash_of
 from plugins.durations import format_duration
-from daemon.state.acl import hash_of
 
 #: in the leader's data directory; with the reset index as its content, it allows another bootstrap.
 RESET_FILE = "acl-bootstrap-reset"

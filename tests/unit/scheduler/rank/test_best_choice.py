@@ -16,7 +16,7 @@ from daemon.model.resources import Network, Port
 from daemon.model.scheduler_config import SchedulerConfig
 from daemon.scheduler.ids import Ids
 from daemon.scheduler.place import Placer
-from daemon.scheduler.rank.score import parts_of
+from daemon.scheduler.rank.parts import parts_of
 from daemon.scheduler.schedule import schedule
 from tests.support.banks import examples
 from tests.support.fleetkit import make_eval, make_fleet, make_group, make_job, make_node
