@@ -85,7 +85,7 @@ def test_every_built_in_plugin_is_listed_with_its_own_structs() -> None:
 
 
 def test_every_variable_that_the_node_sets_is_listed_and_no_other() -> None:
-    text = source("daemon/node/env/taskenv.py", "daemon/model/template.py", "plugins/nvidia/gpus.py")
+    text = source("daemon/node/env/taskenv.py", "daemon/model/credentials.py", "plugins/nvidia/gpus.py")
     text += source("daemon/node/runner/hooks/vault.py")
     found = {
         re.sub(r"\{[^}]*\}", "<>", each) for each in re.findall(r'"((?:NOMAD|NVIDIA|VAULT)_[^" ]+)"', text)
@@ -95,7 +95,7 @@ def test_every_variable_that_the_node_sets_is_listed_and_no_other() -> None:
 
 def test_every_attribute_that_the_node_sets_is_listed_and_no_other() -> None:
     text = source(
-        *(f"plugins/fingerprint/{name}.py" for name in "cgroup cpu host memory network signals storage".split()),
+        *(f"plugins/fingerprint/{name}.py" for name in "cpu host network storage".split()),
         "plugins/*/facts.py", "plugins/*/driver.py", "plugins/*/jvm.py", "daemon/node/fingerprint.py",
         "daemon/node/network/networks.py", "daemon/node/env/interpolate.py", "daemon/model/levels.py",
         "daemon/node/consul/front.py", "daemon/model/consul.py",
