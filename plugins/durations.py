@@ -24,12 +24,16 @@ GO_UNITS = ("ns", "us", "µs", "μs", "ms", "s", "m", "h")
 _DRIVER_UNITS = ("ns", "us", "µs", "ms", "s", "m", "h")
 #: the largest int64 of nanoseconds: about 292 years.
 MAX_NS = 2**63 - 1
+#: a longer text is not a duration.
+LENGTH_MAX = 1000
 
 
 def _terms(text: str, number: str, units: Collection[str]) -> list[tuple[str, str]]:
     """The numbers with their units; none, unless the whole text consists of them."""
-    terms = re.findall(f"({number})({'|'.join(units)})", text)
-    return terms if "".join(map("".join, terms)) == text else []
+    term = f"({number})({'|'.join(units)})"
+    # a search in a text that does not match would try every start
+    is_duration = len(text) <= LENGTH_MAX and re.fullmatch(f"(?:{term})+", text)
+    return re.findall(term, text) if is_duration else []
 
 
 def seconds_of(text: str, units: Collection[str] = _DRIVER_UNITS) -> float | None:
