@@ -15,7 +15,7 @@ INSTALL := $(BIN)/python -m pip install --quiet --disable-pip-version-check --no
 PLUGINS := --disable-plugin-autoload -p asyncio -p xdist -p randomly -p timeout -p hypothesispytest
 PYTEST = $(BIN)/python -m pytest $(PLUGINS) -q -n $(JOBS) --dist loadgroup -rsfE
 
-.PHONY: help demo cluster test test-system test-interop test-lowest test-guest test-pythons long check sim soak bench docs browser pictures screens format clean
+.PHONY: help demo cluster test test-system test-interop test-lowest test-guest test-pythons long check sim soak mutate bench docs browser pictures screens format clean
 
 help:  ## what can be made
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /  make \1\t/'
@@ -106,6 +106,10 @@ sim: $(VENV)/.dev  ## simulate a whole cluster and tell its story: SEED=n, PLAN=
 
 soak: $(VENV)/.dev  ## simulate clusters from new seeds: MINUTES=10, PLAN=name
 	@$(BIN)/python -m tests.sim $(if $(MINUTES),--minutes $(MINUTES)) $(if $(PLAN),--plan $(PLAN))
+
+mutate: $(VENV)/.test  ## show which small mistakes in a pure core its tests miss: FILE=path, TESTS="paths"
+	@test -x $(BIN)/cosmic-ray || $(INSTALL) -e '.[mutate]'
+	@contrib/dev/mutate "$(FILE)" $(TESTS)
 
 bench: $(VENV)/.dev $(if $(filter web,$(or $(NAME),web)),browser)  ## measure: NAME=c1m for one workload, SCALE=0.1 for a quick look, OUT=FILE for JSON
 	@ENCAMP_TEST_CACHE="$(CACHE)" $(BIN)/python -m tests.meta.bench $(if $(NAME),--name $(NAME)) $(if $(SCALE),--scale $(SCALE)) $(if $(OUT),--out $(OUT))
