@@ -6,16 +6,12 @@ closed the pipe; the last prints no message. `job plan` and `job run` have addit
 
 from __future__ import annotations
 
-import atexit
 import codecs
 import gc
 import io
 import os
 import sys
 from collections.abc import Sequence
-from contextlib import suppress
-
-from daemon.cli import libraries
 
 OLDEST_PYTHON = (3, 11)
 INTERRUPTED = 130
@@ -33,26 +29,12 @@ def main(args: Sequence[str] | None = None) -> int:
     # a command creates little garbage: collections during imports and at the end would take a fifth of the time of a
     # short command
     gc.set_threshold(50_000, 10, 10)
-    codes: list[int] = []
-    # registered first, so it runs last
-    atexit.register(_skip_cleanup, codes)
     try:
-        libraries.load()
-        codes.append(_guarded(sys.argv[1:]))
+        return _guarded(sys.argv[1:])
     except KeyboardInterrupt:
         return _interrupted()
     finally:
         gc.freeze()
-    return codes[0]
-
-
-def _skip_cleanup(codes: list[int]) -> None:
-    """End the process after its threads and exit handlers: freeing each object would take a twentieth of a command."""
-    if codes:
-        with suppress(OSError, ValueError):
-            sys.stdout.flush()
-            sys.stderr.flush()
-            os._exit(codes[0])
 
 
 def _guarded(args: Sequence[str]) -> int:
