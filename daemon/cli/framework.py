@@ -30,11 +30,6 @@ GLOBAL_HELP = (
 class Option(click.Option):
     """An option that the help shows with a single dash."""
 
-    def __init__(self, *args: Any, help: str | None = None, **settings: Any) -> None:
-        super().__init__(*args, **settings)
-        # click would import `inspect` to remove indentation, which these texts do not have
-        self.help = help
-
     def get_help_record(self, ctx: click.Context) -> tuple[str, str] | None:
         """Both columns of the option's help, without the `--name` form."""
         record = super().get_help_record(ctx)
@@ -148,12 +143,6 @@ def _global_params() -> list[click.Parameter]:
     ]
 
 
-def _show_help(ctx: click.Context, _: click.Parameter, value: bool) -> None:
-    if value and not ctx.resilient_parsing:
-        click.echo(ctx.get_help(), color=ctx.color)
-        ctx.exit()
-
-
 def _show_version(ctx: click.Context, _: click.Parameter, value: bool) -> None:
     if value and not ctx.resilient_parsing:
         ctx.invoke(load(next(entry for entry in child("") if entry.name == "version")))
@@ -171,20 +160,6 @@ class _Common(click.Command):
     def __init__(self, *args: Any, **settings: Any) -> None:
         super().__init__(*args, **settings)
         self.global_params = _global_params()
-        self._own_help: click.Option | None = None
-
-    def get_help_option(self, ctx: click.Context) -> click.Option | None:
-        """The help option. Click's own one would import `inspect`, in every command."""
-        if self._own_help is None:
-            self._own_help = click.Option(
-                [*self.get_help_option_names(ctx), "_help"],
-                is_flag=True,
-                is_eager=True,
-                expose_value=False,
-                callback=_show_help,
-            )
-            self._own_help.help = "Show this message and exit."
-        return self._own_help
 
     def get_params(self, ctx: click.Context) -> list[click.Parameter]:
         """The command's own parameters, then the global ones."""
@@ -250,7 +225,6 @@ class _Common(click.Command):
             record
             for param in self.get_params(ctx)
             if (show_all or param not in self.global_params)
-            and param.name != "help"
             and (record := param.get_help_record(ctx)) is not None
         ]
         if rows:
