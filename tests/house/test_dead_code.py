@@ -19,7 +19,7 @@ REGISTERING = ["@applies", "@command", "@function", "@handles", "@hookimpl", "@h
 #: who uses it -> patterns of `file:name`.
 USED_ELSEWHERE = {
     "Python": ["encamp.py:__*__"],
-    "click": ["daemon/cli/framework.py:format_*", "daemon/cli/framework.py:get_help_option"],
+    "click": ["daemon/cli/framework.py:format_*"],
     "http.server": [
         f"daemon/cli/oidc_callback.py:{name}" for name in ("do_GET", "log_message", "handle_error")
     ],

@@ -8,7 +8,6 @@ network, and at the gateways of container engines and CNI networks. An address t
 from __future__ import annotations
 
 import hashlib
-import logging
 import re
 from collections.abc import Mapping
 from urllib.parse import urlsplit
@@ -30,8 +29,6 @@ from daemon.node.network.networks import AllocNetwork
 from daemon.node.network.view import NameServers
 from daemon.node.ports import ServerPort
 from daemon.node.services.loopback import substitutes
-
-log = logging.getLogger("encamp.consul")
 
 _GATEWAY = re.compile(r"driver\.([\w-]+)\.bridge_ip")
 
