@@ -19,7 +19,7 @@ from daemon.cli import complain, shaping
 from daemon.cli.console import Console, PipeClosed
 from daemon.cli.registry import ALIASES, MISSING, Entry, child
 from daemon.cli.settings import TLS_OPTIONS, Settings
-from daemon.model.errors import EncampError
+from daemon.model.errors import EncampError, InvalidInput
 
 GLOBAL_HELP = (
     "Global options: -context -address -key-file -token -region -namespace -stale -no-color -force-color; "
@@ -91,6 +91,26 @@ check_settings_option = option(
 )
 short_option = option("-short", "is_short", is_flag=True, help="Show only the first section.")
 verbose_option = option("-verbose", "verbose", is_flag=True, help="Print full ids and all details.")
+
+
+def meta_of(pairs: Iterable[str]) -> dict[str, str]:
+    """The values of a repeated `-meta KEY=VALUE`. Raises: InvalidInput."""
+    meta = {}
+    for pair in pairs:
+        key, equals, value = pair.partition("=")
+        if not equals or not key:
+            raise InvalidInput(f"-meta {pair!r}: write KEY=VALUE")
+        meta[key] = value
+    return meta
+
+
+def changes_to(settings: Any, options: dict[str, Any]) -> dict[str, Any]:
+    """The options that were given and are named after a field of this struct. Durations become nanoseconds."""
+    return {
+        name: int(value * 1e9) if name.endswith("_ns") else value
+        for name, value in options.items()
+        if value is not None and name in settings.__struct_fields__
+    }
 
 
 @cache

@@ -6,8 +6,8 @@ Each function imports only the messages that it needs, so that commands start fa
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import TYPE_CHECKING
+from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING, TypeVar
 
 from daemon.cli.session import Session
 from daemon.cli.text import render, table
@@ -19,24 +19,26 @@ if TYPE_CHECKING:
     from daemon.model.alloc import Allocation
     from daemon.model.deployment import Deployment
 
+T = TypeVar("T")
 _SHOWN = 20
 _LOOKED_AT = 1000
 _UUID_CHARS = 36
 
 
-def pick(typed: str, found: Sequence[tuple[str, ...]], header: Sequence[str], noun: str, lister: str) -> int:
-    """The position of the candidate (id first) that the user means. Pure."""
-    exact = [at for at, row in enumerate(found) if row[0] == typed]
+def pick(typed: str, found: Sequence[T], columns: Mapping[str, str], noun: str, lister: str) -> T:
+    """The candidate that the user means. `columns`: heading -> field, with the id first. Pure."""
+    cells = [[str(getattr(each, field)) for field in columns.values()] for each in found]
+    exact = [each for each, row in zip(found, cells, strict=True) if row[0] == typed]
     if len(exact) == 1:
         return exact[0]
     if not found:
         raise NotFound(f'no {noun} has the id or prefix "{typed}"; `{lister}` lists them')
     if len(found) > 1:
-        rows = render(table(header, found[:_SHOWN]))
+        rows = render(table(list(columns), cells[:_SHOWN]))
         more = [f"... and {len(found) - _SHOWN} more"] if len(found) > _SHOWN else []
         listed = "\n".join([*rows, *more])
         raise InvalidInput(f'"{typed}" is the prefix of {len(found)} {noun}s; use a longer prefix:\n{listed}')
-    return 0
+    return found[0]
 
 
 def check_prefix(typed: str, noun: str) -> None:
@@ -61,14 +63,8 @@ def job(session: Session, typed: str) -> JobStub:
     if len(exact) > 1:
         names = ", ".join(stub.namespace for stub in exact)
         raise InvalidInput(f'job "{typed}" exists in the namespaces {names}; select one with -namespace')
-    at = pick(
-        typed,
-        [(stub.id, stub.type, stub.status, stub.namespace) for stub in found],
-        ("ID", "Type", "Status", "Namespace"),
-        "job",
-        "encamp job status",
-    )
-    return found[at]
+    columns = {"ID": "id", "Type": "type", "Status": "status", "Namespace": "namespace"}
+    return pick(typed, found, columns, "job", "encamp job status")
 
 
 def _exact_job(session: Session, typed: str) -> JobStub:
@@ -100,14 +96,8 @@ def allocation(session: Session, typed: str) -> Allocation:
 
     check_prefix(typed, "allocation")
     found = [each for page in session.pages(ALLOC_LIST, prefix=typed) for each in page.allocations]
-    at = pick(
-        typed,
-        [(each.id, each.job_id, each.task_group, each.client_status) for each in found],
-        ("ID", "Job", "Task Group", "Status"),
-        "allocation",
-        "encamp job status JOB",
-    )
-    return found[at]
+    columns = {"ID": "id", "Job": "job_id", "Task Group": "task_group", "Status": "client_status"}
+    return pick(typed, found, columns, "allocation", "encamp job status JOB")
 
 
 def eval_id(session: Session, typed: str) -> str:
@@ -118,14 +108,8 @@ def eval_id(session: Session, typed: str) -> str:
         return typed
     check_prefix(typed, "evaluation")
     found = [each for page in session.pages(EVAL_LIST, prefix=typed) for each in page.evaluations]
-    at = pick(
-        typed,
-        [(each.id, each.job_id, each.triggered_by, each.status) for each in found],
-        ("ID", "Job", "Triggered By", "Status"),
-        "evaluation",
-        "encamp eval list",
-    )
-    return found[at].id
+    columns = {"ID": "id", "Job": "job_id", "Triggered By": "triggered_by", "Status": "status"}
+    return pick(typed, found, columns, "evaluation", "encamp eval list").id
 
 
 def deployment(session: Session, typed: str) -> Deployment:
@@ -134,14 +118,8 @@ def deployment(session: Session, typed: str) -> Deployment:
 
     check_prefix(typed, "deployment")
     found = [row for page in session.pages(DEPLOYMENT_LIST, prefix=typed) for row in page.deployments]
-    at = pick(
-        typed,
-        [(row.id, row.job_id, str(row.job_version), row.status) for row in found],
-        ("ID", "Job", "Version", "Status"),
-        "deployment",
-        "encamp deployment list",
-    )
-    return found[at]
+    columns = {"ID": "id", "Job": "job_id", "Version": "job_version", "Status": "status"}
+    return pick(typed, found, columns, "deployment", "encamp deployment list")
 
 
 def node(session: Session, typed: str) -> NodeStub:
@@ -152,11 +130,5 @@ def node(session: Session, typed: str) -> NodeStub:
     found = [stub for page in session.pages(NODE_LIST, prefix=typed) for stub in page.nodes]
     if not found:
         found = [stub for page in session.pages(NODE_LIST) for stub in page.nodes if stub.name == typed]
-    at = pick(
-        typed,
-        [(stub.id, stub.name, stub.datacenter, stub.status) for stub in found],
-        ("ID", "Name", "DC", "Status"),
-        "node",
-        "encamp node status",
-    )
-    return found[at]
+    columns = {"ID": "id", "Name": "name", "DC": "datacenter", "Status": "status"}
+    return pick(typed, found, columns, "node", "encamp node status")

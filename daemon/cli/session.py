@@ -7,7 +7,7 @@ Lists are always read page by page, so that a large cluster neither needs one hu
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, Protocol, TypeVar
 
 from daemon.api.base import Write
@@ -169,12 +169,16 @@ class Session:
             if not token or token == before:
                 return
 
-    def show(self, value: A, view: Callable[[A], Iterable[Block]] | str, *, as_json: bool) -> None:
-        """Print a value as JSON, or else the report that a view makes of it. A sentence may stand for the view."""
+    def show(
+        self, value: A, view: Callable[[A], Iterable[Block]] | Sequence[Block] | str, *, as_json: bool
+    ) -> None:
+        """Print a value as JSON, or else a sentence, a report, or the report that a view makes of the value."""
         if as_json:
             self.console.json(value)
+        elif isinstance(view, str):
+            self.console.lines([view])
         else:
-            self.console.lines([view] if isinstance(view, str) else view(value))
+            self.console.lines(view(value) if callable(view) else view)
 
     def _aged(self, answer: A) -> A:
         """Print how old a stale answer may be."""

@@ -203,9 +203,6 @@ def _put_rule(session: Session, before: BindingRule, fields: dict[str, Any], as_
 
 
 def _show_rule(session: Session, rule: BindingRule, as_json: bool) -> None:
-    if as_json:
-        session.console.json(rule)
-        return
     items = [
         ("ID", rule.id),
         ("Description", rule.description),
@@ -218,7 +215,7 @@ def _show_rule(session: Session, rule: BindingRule, as_json: bool) -> None:
         ("Create Index", str(rule.create_index)),
         ("Modify Index", str(rule.modify_index)),
     ]
-    session.console.lines(pairs(items))
+    session.show(rule, pairs(items), as_json=as_json)
 
 
 @command(

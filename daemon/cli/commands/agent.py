@@ -14,9 +14,8 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from daemon.cli.console import Console
-from daemon.cli.framework import command, option, settings_of
+from daemon.cli.framework import command, meta_of, option, settings_of
 from daemon.cli.text import Cell, Report, pairs
-from daemon.model.errors import InvalidInput
 
 if TYPE_CHECKING:
     from daemon.config.settings import AgentConfig
@@ -59,12 +58,7 @@ def overrides(region: str, meta: Sequence[str], servers: Sequence[str], **flags:
         said["client.servers"] = [
             each.strip() for text in servers for each in text.split(",") if each.strip()
         ]
-    for text in meta:
-        key, equals, value = text.partition("=")
-        if not equals or not key:
-            raise InvalidInput(f"-meta {text!r}: write it as KEY=VALUE")
-        said[f"client.meta.{key}"] = value
-    return said
+    return said | {f"client.meta.{key}": value for key, value in meta_of(meta).items()}
 
 
 @command(
@@ -185,7 +179,7 @@ def start(config: AgentConfig, read_again: Callable[[], AgentConfig]) -> int:
 
 
 def _web_ui(config: AgentConfig) -> str:
-    from daemon.rpc.address import host_port
+    from daemon.model.addresses import host_port
 
     if not (config.http.enabled and config.http.serves_ui):
         return "off"

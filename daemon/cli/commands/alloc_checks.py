@@ -23,11 +23,5 @@ def checks(session: Session, alloc: str, as_json: bool) -> None:
     """
     found = resolve.allocation(session, alloc)
     results = session.call(ALLOC_CHECKS, id=found.id, namespace=found.namespace).checks
-    if as_json:
-        session.console.json(results)
-    elif results:
-        session.console.lines(view.checks(list(results.values())))
-    else:
-        session.console.line(
-            "No checks are running: the services define none, or their tasks are not running."
-        )
+    none = "No checks are running: the services define none, or their tasks are not running."
+    session.show(results, view.checks(list(results.values())) if results else none, as_json=as_json)

@@ -95,10 +95,8 @@ def put(session: Session, wanted: CSIVolumeFile, *, detach: bool) -> None:
 
 def show(session: Session, found: api.CSIVolumeResponse, *, verbose: bool, as_json: bool) -> None:
     """Print one volume."""
-    if as_json:
-        session.console.json({**view.plain(found.status), "Allocations": found.allocations})
-    else:
-        session.console.lines(view.whole(found.status, verbose=verbose))
+    whole = {**view.plain(found.status), "Allocations": found.allocations}
+    session.show(whole, view.whole(found.status, verbose=verbose), as_json=as_json)
 
 
 def delete(session: Session, id_: str, *, detach: bool) -> None:

@@ -81,11 +81,8 @@ def _step(session: Session, step: str, key: str, wan: bool, as_json: bool) -> No
 
 
 def _show(session: Session, answer: GossipKeyringResponse, as_json: bool) -> None:
-    if as_json:
-        session.console.json(answer)
-        return
     rows: list[list[Cell]] = [
         [key, f"{count} of {answer.servers}", f"{answer.primary_keys.get(key, 0)} of {answer.servers}"]
         for key, count in answer.keys.items()
     ]
-    session.console.lines(table(["Key", "Accepted By", "Used By"], rows))
+    session.show(answer, table(["Key", "Accepted By", "Used By"], rows), as_json=as_json)

@@ -13,7 +13,7 @@ from daemon.cli import complete, resolve
 from daemon.cli.durations import DURATION
 from daemon.cli.following import follow
 from daemon.cli.following.judge import Outcome
-from daemon.cli.framework import command, json_option, option, verbose_option
+from daemon.cli.framework import command, json_option, meta_of, option, verbose_option
 from daemon.cli.session import Session
 from daemon.cli.with_session import with_session
 from daemon.model.errors import InvalidInput
@@ -86,16 +86,16 @@ def dispatch(
         job_id=stub.id,
         namespace=stub.namespace,
         payload=_payload(payload),
-        meta=_meta(meta),
+        meta=meta_of(meta),
         id_prefix_template=prefix,
         idempotency_token=token,
         priority=priority or 0,
     )
-    if as_json:
-        session.console.json(answer)
-    else:
-        session.console.line(f"Dispatched Job ID = {answer.dispatched_job_id}")
-        session.console.line(f"Evaluation ID     = {answer.eval_id or '<none>'}")
+    report = [
+        f"Dispatched Job ID = {answer.dispatched_job_id}",
+        f"Evaluation ID     = {answer.eval_id or '<none>'}",
+    ]
+    session.show(answer, report, as_json=as_json)
     if detach or not answer.eval_id or (answer.existing and not wait):
         return 0
     follower = follow.Follower(session, stub.namespace, verbose=verbose)
@@ -124,11 +124,8 @@ def force(session: Session, job: str, detach: bool, verbose: bool, as_json: bool
     """Launch a periodic job now, regardless of its schedule and prohibit_overlap."""
     stub = resolve.job(session, job)
     answer = session.call(PERIODIC_FORCE, job_id=stub.id, namespace=stub.namespace)
-    if as_json:
-        session.console.json(answer)
-    else:
-        session.console.line(f"Launched Job ID = {answer.job_id}")
-        session.console.line(f"Evaluation ID   = {answer.eval_id or '<none>'}")
+    report = [f"Launched Job ID = {answer.job_id}", f"Evaluation ID   = {answer.eval_id or '<none>'}"]
+    session.show(answer, report, as_json=as_json)
     if detach or not answer.eval_id:
         return 0
     return follow.evaluation(session, answer.eval_id, stub.namespace, verbose=verbose).exit_code
@@ -148,13 +145,3 @@ def _payload(source: str | None) -> bytes:
     if len(data) > PAYLOAD_BYTES_MAX:
         raise InvalidInput(f"the payload has more than {PAYLOAD_BYTES_MAX} bytes, the limit for a dispatch")
     return data
-
-
-def _meta(pairs: tuple[str, ...]) -> dict[str, str]:
-    meta: dict[str, str] = {}
-    for pair in pairs:
-        key, equals, value = pair.partition("=")
-        if not equals or not key:
-            raise InvalidInput(f"-meta {pair!r}: write KEY=VALUE")
-        meta[key] = value
-    return meta

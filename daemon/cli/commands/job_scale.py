@@ -49,11 +49,11 @@ def scale(
         count=int(words[-1]),
         message=message,
     )
-    if as_json:
-        session.console.json(answer)
-    else:
-        session.console.line(f"Job scale successful; version {answer.version}")
-        session.console.line(f"Evaluation ID: {answer.eval_id or '<none>'}")
+    report = [
+        f"Job scale successful; version {answer.version}",
+        f"Evaluation ID: {answer.eval_id or '<none>'}",
+    ]
+    session.show(answer, report, as_json=as_json)
     if detach or not answer.eval_id:
         return 0
     return follow.evaluation(session, answer.eval_id, stub.namespace, verbose=verbose).exit_code

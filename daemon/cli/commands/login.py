@@ -62,11 +62,8 @@ def login(session: Session, name: str, login_token: str, callback: str, as_json:
         ).token
     else:
         token = _with_browser(session, method.name, callback)
-    if as_json:
-        session.console.json(token)
-    else:
-        session.console.lines([f"Logged in with {method.type} and {method.name}", ""])
-        session.console.lines(token_lines(token))
+    report = [f"Logged in with {method.type} and {method.name}", "", *token_lines(token)]
+    session.show(token, report, as_json=as_json)
 
 
 def _method(session: Session, name: str) -> AuthMethodStub:

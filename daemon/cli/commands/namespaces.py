@@ -97,8 +97,8 @@ list_ = resources.list_command(
 
 def _find(session: Session, typed: str) -> Namespace:
     rows: list[Namespace] = resources.all_of(session, NAMESPACES, prefix=typed)
-    names = [(row.name, row.description) for row in rows]
-    return rows[resolve.pick(typed, names, ("Name", "Description"), "namespace", "encamp namespace list")]
+    columns = {"Name": "name", "Description": "description"}
+    return resolve.pick(typed, rows, columns, "namespace", "encamp namespace list")
 
 
 @command("status", example="encamp namespace status web")

@@ -12,7 +12,7 @@ from daemon.api.nodes import NODE_DRAIN, DrainSpec, NodeDrainResponse
 from daemon.cli import complete, resolve
 from daemon.cli.durations import DURATION
 from daemon.cli.following import drain_follow
-from daemon.cli.framework import command, json_option, option, verbose_option
+from daemon.cli.framework import command, json_option, meta_of, option, verbose_option
 from daemon.cli.session import Session
 from daemon.cli.with_session import with_session
 from daemon.model.base import NS_PER_S
@@ -100,7 +100,7 @@ def drain(
         raise InvalidInput("-deadline, -force, -no-deadline and -ignore-system require -enable")
     if keep and not disable:
         raise InvalidInput("-keep-ineligible requires -disable; after a drain a node is ineligible anyway")
-    notes = _notes(message, meta)
+    notes = meta_of(meta) | ({"message": message} if message else {})
     found = _node(session, node, self_, ask=not (yes or monitor))
     if not (enable or disable):
         if not found.drain:
@@ -129,13 +129,9 @@ def drain(
 def _say(
     session: Session, node: NodeStub, answer: NodeDrainResponse, as_json: bool, *, enable: bool, keep: bool
 ) -> None:
-    if as_json:
-        session.console.json(answer)
-    elif enable:
-        session.console.line(f'Node "{node.id}" drain strategy set')
-    else:
-        left = "stays ineligible" if keep else "is eligible again"
-        session.console.line(f'Node "{node.id}" drain strategy unset; it {left}')
+    left = "stays ineligible" if keep else "is eligible again"
+    change = "set" if enable else f"unset; it {left}"
+    session.show(answer, f'Node "{node.id}" drain strategy {change}', as_json=as_json)
 
 
 def _node(session: Session, typed: str | None, self_: bool, *, ask: bool) -> NodeStub:
@@ -152,15 +148,3 @@ def _node(session: Session, typed: str | None, self_: bool, *, ask: bool) -> Nod
         if not click.confirm(f'Change the drain of node "{found.id}" ({found.name})?', default=False):
             raise click.Abort
     return found
-
-
-def _notes(message: str, meta: tuple[str, ...]) -> dict[str, str]:
-    notes: dict[str, str] = {}
-    for pair in meta:
-        key, equals, value = pair.partition("=")
-        if not equals or not key:
-            raise InvalidInput(f"-meta {pair!r}: write KEY=VALUE")
-        notes[key] = value
-    if message:
-        notes["message"] = message
-    return notes

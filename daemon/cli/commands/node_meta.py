@@ -61,12 +61,8 @@ def apply(session: Session, items: tuple[str, ...], node: str, unset: tuple[str,
         raise InvalidInput("specify KEY=VALUE, or -unset KEY")
     node_id = _node_id(session, node)
     answer = session.call(NODE_META_APPLY, id=node_id, meta=meta)
-    if as_json:
-        session.console.json(_json(answer))
-    else:
-        session.console.line(
-            f"Updated the metadata of node {short(node_id)}: {clean(', '.join(sorted(meta)))}"
-        )
+    message = f"Updated the metadata of node {short(node_id)}: {clean(', '.join(sorted(meta)))}"
+    session.show(_json(answer), message, as_json=as_json)
 
 
 @command("read", example="encamp node meta read -node-id 3c9e")
@@ -76,9 +72,6 @@ def apply(session: Session, items: tuple[str, ...], node: str, unset: tuple[str,
 def read(session: Session, node: str, as_json: bool) -> None:
     """Show the metadata of a node: all of it, what was changed while it ran, and what its configuration says."""
     found = session.call(NODE_META_READ, id=_node_id(session, node))
-    if as_json:
-        session.console.json(_json(found))
-        return
     lines: Report = []
     for heading, meta in (
         ("All Meta", found.meta),
@@ -87,4 +80,4 @@ def read(session: Session, node: str, as_json: bool) -> None:
     ):
         rows = [(clean(key), "<unset>" if value is None else value) for key, value in sorted(meta.items())]
         lines += ["", title(heading), *(pairs(rows) or ["None"])]
-    session.console.lines(lines[1:])
+    session.show(_json(found), lines[1:], as_json=as_json)

@@ -63,8 +63,8 @@ def _find(session: Session, typed: str) -> NodePool:
     if not rows:
         # the servers say whether the pool or the right to read it is missing
         return session.call(api.NODE_POOL_GET, name=typed).node_pool
-    names = [(row.name, row.description) for row in rows]
-    return rows[resolve.pick(typed, names, ("Name", "Description"), "node pool", "encamp node pool list")]
+    columns = {"Name": "name", "Description": "description"}
+    return resolve.pick(typed, rows, columns, "node pool", "encamp node pool list")
 
 
 list_ = resources.list_command(

@@ -95,7 +95,7 @@ def show_regions(session: Session, namespace: str, job_id: str, regions: list[st
 
 
 def show_unregistered(session: Session, job_id: str, verbose: bool) -> bool:
-    """The same for a job that this region has accepted but not registered. False if there is none."""
+    """Print the rollout of a job that this region has accepted but not registered. False if there is none."""
     from daemon.api.rollouts import ROLLOUT_GET
 
     try:

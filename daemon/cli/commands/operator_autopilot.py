@@ -9,12 +9,18 @@ from msgspec.structs import replace
 
 from daemon.api.autopilot import AUTOPILOT_GET_CONFIG, AUTOPILOT_SET_CONFIG, SERVER_HEALTH
 from daemon.cli.durations import DURATION
-from daemon.cli.framework import check_settings_option, command, json_option, option, verbose_option
+from daemon.cli.framework import (
+    changes_to,
+    check_settings_option,
+    command,
+    json_option,
+    option,
+    verbose_option,
+)
 from daemon.cli.session import Session
-from daemon.cli.text import pairs
+from daemon.cli.text import pairs, section
 from daemon.cli.views import servers as view
 from daemon.cli.with_session import with_session
-from daemon.model.base import NS_PER_S
 from daemon.model.errors import InvalidInput
 
 UNHEALTHY = 2
@@ -39,7 +45,7 @@ def get_config(session: Session, as_json: bool) -> None:
 )
 @option(
     "-last-contact-threshold",
-    "last_contact",
+    "last_contact_threshold_ns",
     type=DURATION,
     help="A server is unhealthy after this time without contact with the leader.",
 )
@@ -51,19 +57,19 @@ def get_config(session: Session, as_json: bool) -> None:
 )
 @option(
     "-server-stabilization-time",
-    "stabilization",
+    "server_stabilization_time_ns",
     type=DURATION,
     help="A new server becomes a voter after it has been healthy for this time.",
 )
 @option(
     "-replaced-server-threshold",
-    "replaced",
+    "replaced_server_threshold_ns",
     type=DURATION,
     help="A dead server that was replaced is removed after this time.",
 )
 @option(
     "-dead-server-last-contact-threshold",
-    "dead",
+    "dead_server_last_contact_threshold_ns",
     type=DURATION,
     help="A dead server that was not replaced is removed after this time.",
 )
@@ -76,47 +82,19 @@ def get_config(session: Session, as_json: bool) -> None:
 @check_settings_option
 @json_option
 @with_session
-def set_config(
-    session: Session,
-    cleanup_dead_servers: bool | None,
-    max_trailing_logs: int | None,
-    min_quorum: int | None,
-    last_contact: float | None,
-    stabilization: float | None,
-    replaced: float | None,
-    dead: float | None,
-    check: int | None,
-    as_json: bool,
-) -> None:
+def set_config(session: Session, /, check: int | None, as_json: bool, **options: Any) -> None:
     """Change settings of the autopilot; all other settings stay as they are."""
-    times = {
-        "last_contact_threshold_ns": last_contact,
-        "server_stabilization_time_ns": stabilization,
-        "replaced_server_threshold_ns": replaced,
-        "dead_server_last_contact_threshold_ns": dead,
-    }
-    others = {
-        "cleanup_dead_servers": cleanup_dead_servers,
-        "max_trailing_logs": max_trailing_logs,
-        "min_quorum": min_quorum,
-    }
-    changed: dict[str, Any] = {n: int(value * NS_PER_S) for n, value in times.items() if value is not None}
-    changed.update((name, value) for name, value in others.items() if value is not None)
-    if not changed:
+    if all(value is None for value in options.values()):
         raise InvalidInput("specify at least one setting; `encamp operator autopilot get-config` shows them")
     config = session.call(AUTOPILOT_GET_CONFIG).config
     # always compare with the version that was read here, so that two operators do not overwrite each other's changes
     answer = session.call(
         AUTOPILOT_SET_CONFIG,
-        config=replace(config, **changed),
+        config=replace(config, **changes_to(config, options)),
         cas=True,
         modify_index=config.modify_index if check is None else check,
     )
-    if as_json:
-        session.console.json(answer.config)
-        return
-    session.console.line("Configuration updated!")
-    session.console.lines(view.autopilot(answer.config))
+    session.show(answer.config, ["Configuration updated!", *view.autopilot(answer.config)], as_json=as_json)
 
 
 @command("health", example="encamp operator autopilot health")
@@ -126,18 +104,8 @@ def set_config(
 def health(session: Session, verbose: bool, as_json: bool) -> int:
     """Show the health of the servers, and how many more may fail. Exits 2 when a server is unhealthy."""
     answer = session.call(SERVER_HEALTH)
-    if as_json:
-        shown = {
-            "Healthy": answer.healthy,
-            "FailureTolerance": answer.failure_tolerance,
-            "Servers": answer.servers,
-        }
-        session.console.json(shown)
-    else:
-        facts = [
-            ("Healthy", "true" if answer.healthy else "false"),
-            ("FailureTolerance", str(answer.failure_tolerance)),
-        ]
-        session.console.lines(pairs(facts))
-        session.console.section("Servers", view.health(answer.servers, verbose=verbose))
+    facts: dict[str, Any] = {"Healthy": answer.healthy, "FailureTolerance": answer.failure_tolerance}
+    report = pairs((name, str(value).lower()) for name, value in facts.items())
+    report += section("Servers", view.health(answer.servers, verbose=verbose))
+    session.show(facts | {"Servers": answer.servers}, report, as_json=as_json)
     return 0 if answer.healthy else UNHEALTHY

@@ -31,16 +31,12 @@ def recover(session: Session, yes: bool, as_json: bool) -> None:
     if not yes:
         _confirm(session, session.call(OPERATOR_RECOVER, timeout_s=RECOVER_S))
     answer = session.call(OPERATOR_RECOVER, confirmed=True, timeout_s=RECOVER_S)
-    if as_json:
-        session.console.json(answer)
-        return
-    session.console.lines(
-        [
-            f"This server is the leader and only member of cluster {answer.cluster_id}, starting at index "
-            f"{answer.index}.",
-            "Now start new servers that join it: a single server cannot fail over.",
-        ]
-    )
+    report = [
+        f"This server is the leader and only member of cluster {answer.cluster_id}, starting at index "
+        f"{answer.index}.",
+        "Now start new servers that join it: a single server cannot fail over.",
+    ]
+    session.show(answer, report, as_json=as_json)
 
 
 def _confirm(session: Session, found: RecoverResponse) -> None:

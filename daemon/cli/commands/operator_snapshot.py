@@ -45,10 +45,8 @@ def save(session: Session, file: Path | None, stale: bool, as_json: bool) -> Non
         for piece in contents.watch(_frames(stream)):
             writer.add(piece)
         writer.finish()
-    if as_json:
-        session.console.json(_facts(path, contents))
-    else:
-        session.console.line(f"State at index {contents.header.index} written to {path}")
+    message = f"State at index {contents.header.index} written to {path}"
+    session.show(_facts(path, contents), message, as_json=as_json)
 
 
 def _frames(stream: StreamPort) -> Iterator[bytes]:

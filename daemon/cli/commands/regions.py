@@ -15,9 +15,6 @@ from daemon.cli.with_session import with_session
 def list_(session: Session, as_json: bool) -> None:
     """List the regions that the server knows, including its own. `-region NAME` sends any command to one of them."""
     answer = session.call(REGION_LIST)
-    if as_json:
-        session.console.json(answer.regions)
-        return
     rows: list[list[Cell]] = [
         [
             each.name,
@@ -26,7 +23,7 @@ def list_(session: Session, as_json: bool) -> None:
         ]
         for each in answer.regions
     ]
-    session.console.lines(table(["Name", "Servers", "Local"], rows))
+    session.show(answer.regions, table(["Name", "Servers", "Local"], rows), as_json=as_json)
 
 
 @command("accept-authority", example="encamp region accept-authority -region west")

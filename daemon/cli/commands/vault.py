@@ -65,14 +65,9 @@ def revoke(session: Session, policy: str, path: str, jobs: tuple[str, ...], name
 def grants(session: Session, as_json: bool) -> None:
     """List the grants of a namespace."""
     rows = [row for page in session.pages(VAULT_GRANT_LIST) for row in page.grants]
-    if as_json:
-        session.console.json(rows)
-    elif rows:
-        cells = [(row.namespace, row.policy, row.path, row.job or "<all>", row.name or "-") for row in rows]
-        header = ("Namespace", "Policy", "Path", "Job", "Certificate Name")
-        session.console.lines(table(header, cells))
-    else:
-        session.console.line("No grants found")
+    cells = [(row.namespace, row.policy, row.path, row.job or "<all>", row.name or "-") for row in rows]
+    header = ("Namespace", "Policy", "Path", "Job", "Certificate Name")
+    session.show(rows, table(header, cells) if rows else "No grants found", as_json=as_json)
 
 
 @command("ca", example="encamp vault ca pki > ca.pem")

@@ -191,11 +191,8 @@ def status(session: Session, volume: str, kind: str | None, verbose: bool, as_js
         csi.show(session, of_plugin, verbose=verbose, as_json=as_json)
         return
     found = session.call(VOLUME_GET, id=volume)
-    if as_json:
-        whole = {**view.plain(found.volume), "Allocations": found.allocations, "Claims": found.claims}
-        session.console.json(whole)
-    else:
-        session.console.lines(view.whole(found, time.time_ns(), verbose=verbose))
+    whole = {**view.plain(found.volume), "Allocations": found.allocations, "Claims": found.claims}
+    session.show(whole, view.whole(found, time.time_ns(), verbose=verbose), as_json=as_json)
 
 
 @command("delete", example="encamp volume delete data\nencamp volume delete -force 8a1f03c2")
