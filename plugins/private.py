@@ -1,4 +1,4 @@
-"""Creates directories and databases that only their owner can read: they contain environments and payloads of jobs."""
+"""Creates directories and files that only their owner can read: they contain environments and payloads of jobs."""
 
 from __future__ import annotations
 
@@ -44,3 +44,14 @@ def private_database(path: Path) -> None:
         file = path.with_name(path.name + ending)
         if file.exists() and file.stat().st_mode & 0o077:
             file.chmod(0o600)
+
+
+def replace_private_file(path: Path, content: bytes, *, sync: bool = False) -> None:
+    """Write a file atomically; it must have one writer. `sync`: a power cut cannot truncate it. Raises: OSError."""
+    temporary = path.with_name(f"{path.name}.new")
+    with open(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW, 0o600), "wb") as file:
+        file.write(content)
+        if sync:
+            file.flush()
+            os.fsync(file.fileno())
+    temporary.replace(path)

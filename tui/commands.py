@@ -137,11 +137,11 @@ class Runner:
         return Session(held[1], settings, recorder)
 
     async def report(self, argv: Sequence[str], namespace: str = "") -> Report:
-        """The same in a thread."""
+        """Run a command in a thread, and return its report."""
         return await self._in_thread(lambda: self.call(argv, namespace))
 
     async def read(self, argv: Sequence[str], namespace: str = "") -> str:
-        """The same as plain text."""
+        """A command's report as plain text."""
         return "\n".join(render(await self.report(argv, namespace)))
 
     async def ask(self, method: Operation[Any, A], namespace: str = "", **fields: Any) -> A:

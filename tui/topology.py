@@ -134,7 +134,7 @@ class Cards(Widget):
 
     @property
     def allocs(self) -> list[Row]:
-        """Those of all nodes, if the cards are large enough to list their usage."""
+        """The allocations of all nodes, if the cards are large enough to list their usage."""
         layout = blocks.layout_of(len(self.nodes), *self.size)
         is_listed = layout is not None and layout.width >= 76 and layout.height > blocks.HEIGHT_MIN
         return (

@@ -36,13 +36,14 @@ from daemon.api.access import Caller, Role
 from daemon.api.operation import Operation
 from daemon.config.settings import AgentConfig
 from daemon.jobspec import driverconfig
+from daemon.model.addresses import host_port
 from daemon.model.base import decode, encode
 from daemon.model.errors import DeadlineExceeded, Unavailable
 from daemon.node.config import NodeConfig
 from daemon.node.identity import load_identity
 from daemon.node.ports import ServerPort
 from daemon.node.restart import starting
-from daemon.rpc.address import Address, host_port, parse_address
+from daemon.rpc.address import Address, parse_address
 from daemon.rpc.client import Client
 from daemon.rpc.discovery import Discovery
 from daemon.rpc.dispatch import Dispatcher

@@ -14,7 +14,8 @@ from daemon.agent.keys import AgentKeys
 from daemon.config.keys import split
 from daemon.config.settings import AgentConfig
 from daemon.consensus.sockets import RaftSockets
-from daemon.rpc.address import host_port, parse_address
+from daemon.model.addresses import host_port
+from daemon.rpc.address import parse_address
 from daemon.rpc.client import Client
 from daemon.rpc.discovery import resolve, resolve_all
 from daemon.rpc.dispatch import Dispatcher

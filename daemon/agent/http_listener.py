@@ -24,8 +24,9 @@ from daemon.aio.scope import Scope
 from daemon.api.access import Role
 from daemon.config.http import sent_headers
 from daemon.config.settings import AgentConfig, TlsSettings
+from daemon.model.addresses import host_port
 from daemon.model.errors import Unavailable
-from daemon.rpc.address import Address, host_port
+from daemon.rpc.address import Address
 from daemon.rpc.dispatch import Dispatcher
 from daemon.rpc.transport.listener import Listener
 from plugins.python_command import python_command

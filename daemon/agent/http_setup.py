@@ -7,6 +7,7 @@ import ipaddress
 import msgspec
 
 from daemon.config.settings import TlsSettings
+from daemon.model.addresses import parse_ip
 
 #: the largest order on the channel.
 ORDER_BYTES_MAX = 64 * 1024
@@ -43,9 +44,8 @@ class HttpSetup(msgspec.Struct, frozen=True, kw_only=True):
 
     def may_ask(self, client: str) -> bool:
         """Whether a client with this IP address may use the API."""
-        try:
-            found = ipaddress.ip_address(client)
-        except ValueError:
+        found = parse_ip(client)
+        if found is None:
             return False
         found = getattr(found, "ipv4_mapped", None) or found
         return found.is_loopback or any(
@@ -72,10 +72,4 @@ def is_plain_host(host: str) -> bool:
     """Whether a Host header names this machine by its address, or as localhost. A page that was loaded from elsewhere
     would have its own name there."""
     name = host_name(host)
-    if name in ("localhost", ""):
-        return True
-    try:
-        ipaddress.ip_address(name)
-    except ValueError:
-        return False
-    return True
+    return name in ("localhost", "") or parse_ip(name) is not None

@@ -35,7 +35,6 @@ def server_config(config: AgentConfig, data_dir: Path) -> ServerConfig:
 
 
 def node_config(config: AgentConfig, data_dir: Path) -> NodeConfig:
-    """Configuration of the node role."""
     client = config.client
     overrides = {
         "cpu_total_compute": client.cpu_total_compute,

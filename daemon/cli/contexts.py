@@ -8,9 +8,8 @@ from __future__ import annotations
 import fcntl
 import os
 import re
-import tempfile
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 
 import msgspec
 
@@ -77,6 +76,10 @@ def read(path: str) -> Contexts:
 @contextmanager
 def editing(path: str) -> Iterator[Contexts]:
     """The contexts, which are saved when the block ends without an error."""
+    from pathlib import Path
+
+    from plugins.private import replace_private_file
+
     path = os.path.realpath(path)
     directory = os.path.dirname(path)
     os.makedirs(directory, mode=0o700, exist_ok=True)
@@ -86,16 +89,6 @@ def editing(path: str) -> Iterator[Contexts]:
         found = read(path)
         yield found
         data = msgspec.json.format(msgspec.json.encode(found)) + b"\n"
-        # created with mode 0600
-        handle, temporary = tempfile.mkstemp(dir=directory, prefix=".contexts-")
-        try:
-            with open(handle, "wb") as file:
-                file.write(data)
-                file.flush()
-                os.fsync(handle)
-            os.replace(temporary, path)
-        finally:
-            with suppress(FileNotFoundError):
-                os.unlink(temporary)
+        replace_private_file(Path(path), data, sync=True)
     finally:
         os.close(lock)

@@ -5,8 +5,9 @@ from __future__ import annotations
 from urllib.parse import urlsplit
 
 from daemon.api.access import is_loopback
+from daemon.model.addresses import host_port
 from daemon.model.errors import Unavailable
-from daemon.rpc.address import host_port, parse_address
+from daemon.rpc.address import parse_address
 
 
 def reachable(served_at: str, rpc_address: str) -> str:

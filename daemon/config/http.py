@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from daemon.config.settings import AgentConfig, HttpSettings, TlsSettings
 from daemon.jobspec.schema.blocks import Key, block
+from daemon.model.addresses import is_loopback, parse_ip
 
 if TYPE_CHECKING:
     import ssl
@@ -130,16 +131,11 @@ def check_http(config: AgentConfig, need: Callable[..., None]) -> None:
 
 
 def _check_addresses(http: HttpSettings, need: Callable[..., None]) -> None:
-    try:
-        is_open = bool(http.address) and not ipaddress.ip_address(http.address).is_loopback
-    except ValueError:
-        need(
-            False,
-            "http.address",
-            f'http.address "{http.address}" is not an IP address',
-            'address = "10.0.0.5"',
-        )
+    if http.address and parse_ip(http.address) is None:
+        message = f'http.address "{http.address}" is not an IP address'
+        need(False, "http.address", message, 'address = "10.0.0.5"')
         return
+    is_open = bool(http.address) and not is_loopback(http.address)
     message = f"anybody who can reach {http.address} could read the addresses of all services"
     advice = 'list the allowed networks: networks = ["10.0.0.0/8"]'
     need(not is_open or bool(http.networks), "http.address", message, advice)

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import ipaddress
 import re
 
 from daemon.config.merge import Layers
 from daemon.config.settings import AgentConfig
 from daemon.jobspec.diagnostics import Diagnostic, error
+from daemon.model.addresses import is_loopback, parse_ip
 
 _HOST = re.compile(r"[A-Za-z0-9]([A-Za-z0-9.-]*[A-Za-z0-9])?")
 
@@ -32,11 +32,11 @@ def check_keys(config: AgentConfig, layers: Layers) -> list[Diagnostic]:
             message = "servers need keys to connect to each other, and key_file is missing"
             found.append(error(message, layers.place("server", key), suggestion=advice))
     for key, address in bound(config).items():
-        if not _is_loopback(address):
+        if not is_loopback(address):
             message = f"{key} {address} can be reached from other machines, and key_file is missing"
             found.append(error(message, layers.place(*key.split(".")), suggestion=advice))
     for address in config.client.servers:
-        if not config.server.enabled and not _is_loopback(split(address)[0]):
+        if not config.server.enabled and not is_loopback(split(address)[0]):
             message = f"the server {address} is another machine, and key_file is missing"
             found.append(error(message, layers.place("client", "servers"), suggestion=advice))
             break
@@ -65,14 +65,6 @@ def reachable(address: str) -> bool:
     host, port = split(address)
     if port and not (port.isascii() and port.isdigit() and 0 < int(port[:6]) < 65536):
         return False
-    try:
-        return not ipaddress.ip_address(host).is_unspecified
-    except ValueError:
-        return bool(_HOST.fullmatch(host)) and not host.replace(".", "").isdigit()
-
-
-def _is_loopback(host: str) -> bool:
-    try:
-        return ipaddress.ip_address(host).is_loopback
-    except ValueError:
-        return host == "localhost"
+    if ip := parse_ip(host):
+        return not ip.is_unspecified
+    return bool(_HOST.fullmatch(host)) and not host.replace(".", "").isdigit()

@@ -23,6 +23,7 @@ from daemon.config.settings import (
 from daemon.fetch.addresses import networks_of
 from daemon.jobspec.diagnostics import Diagnostic, error, nearest
 from daemon.jobspec.driverconfig import check_plugin_config, goes_by_record
+from daemon.model.addresses import parse_ip
 from daemon.model.login import is_web_url
 from daemon.model.scopes import POOL_NAME
 
@@ -112,14 +113,10 @@ def _check_paths(config: AgentConfig, need: Need) -> None:
 
 def _check_bind(config: AgentConfig, need: Need) -> None:
     for key, address in bound(config).items():
-        try:
-            ipaddress.ip_address(address)
-        except ValueError:
+        if parse_ip(address) is None:
             advice = 'host names are not resolved; write e.g. "127.0.0.1" or "{{ GetPrivateIP }}"'
             need(False, key, f'{key} "{address}" is not an IP address', advice)
-    try:
-        ipaddress.ip_address(config.telemetry.address)
-    except ValueError:
+    if parse_ip(config.telemetry.address) is None:
         message = f'telemetry.address "{config.telemetry.address}" is not an IP address'
         need(False, "telemetry.address", message, 'address = "127.0.0.1"')
     check_http(config, need)

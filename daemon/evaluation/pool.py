@@ -72,7 +72,7 @@ class Pool:
         self._contended = contended
         self._hang_s = hang_s
         self.workers: dict[str, WorkerHandle] = {}
-        self._scope = Scope("pool", on_failure=self._failed)
+        self._scope = Scope("pool")
         self._loop = asyncio.get_running_loop()
 
     def start(self) -> None:
@@ -176,9 +176,6 @@ class Pool:
                     )
                     worker.kill()
                     self.on_ended(worker.name, f"worker {worker.name} did not answer")
-
-    def _failed(self, task: str, error: BaseException) -> None:
-        log.error("%s failed: %s", task, error, exc_info=error)
 
     @property
     def replaced(self) -> int:

@@ -150,7 +150,7 @@ class WorkerProcesses:
         self._demand: dict[str, _Demand] = {}
         #: workers that were killed intentionally.
         self._told: set[str] = set()
-        self._scope = Scope("workers", on_failure=self._failed)
+        self._scope = Scope("workers")
         self._directory: tempfile.TemporaryDirectory[str] | None = None
         self._context: zmq.Context[zmq.Socket[bytes]] | None = None
         self._pump: Pump | None = None
@@ -311,9 +311,6 @@ class WorkerProcesses:
             stdin=asyncio.subprocess.DEVNULL,
             env={**os.environ, "PYTHONPATH": os.pathsep.join(p for p in sys.path if p)},
         )
-
-    def _failed(self, task: str, error: BaseException) -> None:
-        log.error("%s failed: %s", task, error, exc_info=error)
 
     async def close(self) -> None:
         """Kill all workers and wait for their end. Idempotent."""

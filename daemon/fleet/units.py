@@ -80,7 +80,6 @@ class Units:
             self.held[row] = held
 
     def holders(self, row: int, unit: str) -> int:
-        """The number of holders of a unit."""
         return self.held.get(row, _NOBODY).get(unit, 0) + self.own.get(row, _NOBODY).get(unit, 0)
 
     def all_held(self, row: int) -> tuple[str, ...]:

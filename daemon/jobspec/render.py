@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import lru_cache
 
+from daemon.jobspec.diagnostics import printable
 from daemon.jobspec.difftypes import FieldDiff, JobDiff, ObjectDiff, TaskDiff, TaskGroupDiff
 from daemon.jobspec.schema.tables import JOB
 from daemon.model.base import wire_name
@@ -41,7 +42,7 @@ def marked_lines(diff: JobDiff, *, verbose: bool = False, brief: bool = False) -
 
 
 def render_diff(diff: JobDiff, *, verbose: bool = False, brief: bool = False) -> str:
-    """The same as one text."""
+    """The lines of `marked_lines` as one text."""
     return "".join(f"{''.join(line)}\n" for line in marked_lines(diff, verbose=verbose, brief=brief))
 
 
@@ -61,12 +62,6 @@ class _Printer:
         if field.type in self.named_only and field.name.isalpha() and field.name[0].isupper():
             return field.name not in _INTERNAL and (field.old or field.new) not in ("false", "0")
         return self.shown(field.type) or field.name in ("Name", "Label")
-
-    def escape(self, text: str) -> str:
-        """A name or a value of the job, so that it is not read as a command for the terminal."""
-        return (
-            text if text.isprintable() else "".join(char if char.isprintable() else "\ufffd" for char in text)
-        )
 
     def line(self, indent: int, kind: str, text: str) -> MarkedLine:
         """A line whose mark has a column of its own."""
@@ -113,7 +108,7 @@ class _Printer:
         shown = [field for field in fields if self.is_listed(field)]
         width = max((len(field.name) for field in shown), default=0)
         for field in shown:
-            name = self.escape(field.name) + ":" + " " * (width - len(field.name))
+            name = printable(field.name) + ":" + " " * (width - len(field.name))
             notes = f" ({', '.join(field.annotations)})" if field.annotations else ""
             lines.append(
                 self.line(
@@ -124,7 +119,7 @@ class _Printer:
             )
         for each in objects:
             if self.shown(each.type):
-                lines.append(self.line(indent, each.type, f"{self.escape(each.name)} {{"))
+                lines.append(self.line(indent, each.type, f"{printable(each.name)} {{"))
                 lines += self.content(indent + 2, each.fields, each.objects, each.name)
                 lines.append(self.line(indent, "None", "}"))
         return lines
@@ -144,4 +139,4 @@ class _Printer:
     def quote(self, text: str) -> str:
         """The text in double quotes, on one line."""
         inner = text.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n")
-        return self.escape(f'"{inner}"')
+        return printable(f'"{inner}"')

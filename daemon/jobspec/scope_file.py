@@ -66,7 +66,7 @@ def read_pool(data: bytes, name: str) -> tuple[NodePool, tuple[Diagnostic, ...]]
 
 
 def read_struct(data: bytes, name: str, noun: str, struct: Any) -> tuple[Any, tuple[Diagnostic, ...]]:
-    """The same for a struct without inner structs. Each field is a key, and a duration loses its `_ns`."""
+    """Read a struct without inner structs. Each field is a key, and a duration loses its `_ns`."""
     fields = (each for each in struct.__struct_fields__ if each not in ("create_index", "modify_index"))
     members = (Key(each.removesuffix("_ns"), field=each) for each in fields)
     return _read(data, name, block(noun, "", *members, struct=struct), lambda row: [])

@@ -165,7 +165,6 @@ class CSIAttachment(Strict, frozen=True, kw_only=True):
         return is_granted and self.state == AttachmentState.ATTACHED
 
     def claim(self, alloc_id: str) -> CSIClaim | None:
-        """The claim of an allocation."""
         return next((each for each in self.claims if each.alloc_id == alloc_id), None)
 
 

@@ -47,7 +47,6 @@ class Intention(Wire, frozen=True, kw_only=True):
 
 
 def identity(namespace: str, service: str) -> str:
-    """The identity of a service."""
     return f"{namespace}/{service}"
 
 

@@ -120,7 +120,6 @@ class NodeResources(Wire, frozen=True, kw_only=True):
 
     @property
     def core_mhz(self) -> int:
-        """MHz of one core."""
         return self.cpu_shares // self.total_cores if self.total_cores else 0
 
 
@@ -225,6 +224,14 @@ class Node(Wire, frozen=True, kw_only=True):
     epoch: int = 0
     create_index: int = 0
     modify_index: int = 0
+
+    @property
+    def offer(self) -> tuple[object, ...]:
+        """The fields, besides its readiness, that decide what can be placed on the node."""
+        drivers = {name: (info.detected, info.healthy) for name, info in self.drivers.items()}
+        labels = self.datacenter, self.node_class, self.node_pool, self.attributes, self.meta
+        capacity = self.node_resources, self.reserved, self.node_max_allocs
+        return labels, capacity, drivers, self.host_volumes, self.csi_plugins
 
     @property
     def lost(self) -> bool:

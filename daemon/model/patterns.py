@@ -1,6 +1,8 @@
-"""Patterns in which `*` matches any text, as policies and namespaces have them. Pure."""
+"""Patterns that users write: RE2 expressions, and those of policies, in which `*` matches any text. Pure."""
 
 from __future__ import annotations
+
+from typing import Any
 
 
 def matches(pattern: str, name: str) -> bool:
@@ -22,3 +24,17 @@ def matches_parts(parts: list[str], name: str) -> bool:
             return False
         at += len(part)
     return True
+
+
+def compile_re2(pattern: str | bytes, **settings: Any) -> Any:
+    """`settings`: fields of `re2.Options`. Raises: ValueError, with the library's reason."""
+    import re2
+
+    options = re2.Options()
+    for name, value in {"log_errors": False, **settings}.items():
+        setattr(options, name, value)
+    try:
+        return re2.compile(pattern, options)
+    except re2.error as failure:
+        reason = failure.args[0] if failure.args else failure
+        raise ValueError(reason.decode(errors="replace") if isinstance(reason, bytes) else reason) from None

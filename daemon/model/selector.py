@@ -16,6 +16,7 @@ from collections.abc import Callable, Mapping, Sized
 from typing import Any, NamedTuple, NoReturn
 
 from daemon.model.errors import InvalidInput
+from daemon.model.patterns import compile_re2
 
 CHARS_MAX = 4096
 DEPTH_MAX = 32
@@ -282,16 +283,13 @@ class _Parser:
         return text
 
     def _pattern(self) -> _Test:
-        import re2
-
         self._patterns += 1
         if self._patterns > PATTERNS_MAX:
             self.fail(f"at most {PATTERNS_MAX} regular expressions")
-        options = re2.Options()
-        options.log_errors, options.max_mem = False, _PATTERN_BYTES_MAX
+        source = self._value().encode(errors="replace")
         try:
-            pattern = re2.compile(self._value().encode(errors="replace"), options)
-        except re2.error:
+            pattern = compile_re2(source, max_mem=_PATTERN_BYTES_MAX)
+        except ValueError:
             self._at -= 1
             self.fail("a regular expression in RE2's syntax")
         return lambda found: isinstance(found, str) and bool(pattern.search(found.encode(errors="replace")))

@@ -16,6 +16,7 @@ from pathlib import Path
 import msgspec
 
 from daemon.model.errors import Unavailable
+from plugins.private import replace_private_file
 
 
 class Identity(msgspec.Struct, frozen=True, kw_only=True):
@@ -43,13 +44,7 @@ def load_identity(directory: Path) -> Identity:
             path=str(path),
         ) from error
     fresh = Identity(node_id=str(uuid.uuid4()), secret_id=str(uuid.UUID(bytes=secrets.token_bytes(16))))
-    temporary = path.with_suffix(".new")
-    fd = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW, 0o600)
-    with os.fdopen(fd, "wb") as out:
-        out.write(json.dumps(msgspec.to_builtins(fresh)).encode())
-        out.flush()
-        os.fsync(out.fileno())
-    temporary.rename(path)
+    replace_private_file(path, json.dumps(msgspec.to_builtins(fresh)).encode(), sync=True)
     return fresh
 
 

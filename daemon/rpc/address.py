@@ -11,6 +11,7 @@ from collections.abc import Iterator, Mapping
 
 import msgspec
 
+from daemon.model.addresses import is_loopback
 from daemon.model.errors import InvalidInput
 
 DEFAULT_PORT = 4647
@@ -38,14 +39,7 @@ class Address(msgspec.Struct, frozen=True):
     @property
     def is_private(self) -> bool:
         """True when only this machine can reach the address."""
-        if self.transport == "ipc" or self.host == "localhost":
-            return True
-        import ipaddress
-
-        try:
-            return ipaddress.ip_address(self.host).is_loopback
-        except ValueError:
-            return False
+        return self.transport == "ipc" or is_loopback(self.host)
 
     def need_keys(self) -> None:
         """Raises InvalidInput unless the address may be used without encryption."""
@@ -90,11 +84,6 @@ def is_http(text: str) -> bool:
     return text.startswith(("http://", "https://")) or (
         text.startswith("unix://") and text.endswith("/api.sock")
     )
-
-
-def host_port(host: str, port: int | str) -> str:
-    """`host:port`, with brackets around an IPv6 address."""
-    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
 def default_socket(environment: Mapping[str, str]) -> str:

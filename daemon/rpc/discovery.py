@@ -8,13 +8,13 @@ configuration is what the operator wants; they help when all configured servers 
 from __future__ import annotations
 
 import asyncio
-import ipaddress
 import random
 import socket
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 
+from daemon.model.addresses import host_port, parse_ip
 from daemon.model.errors import InvalidInput
-from daemon.rpc.address import Address, host_port, parse_address
+from daemon.rpc.address import Address, parse_address
 
 _RESOLVE_S = 5.0
 
@@ -28,10 +28,8 @@ async def resolve(address: str) -> tuple[str, ...]:
     if parsed.transport != "tcp":
         return (address,)
     port = int(parsed.target.rpartition(":")[2])
-    try:
-        return (host_port(str(ipaddress.ip_address(parsed.host)), port),)
-    except ValueError:
-        pass
+    if literal := parse_ip(parsed.host):
+        return (host_port(str(literal), port),)
     loop = asyncio.get_running_loop()
     try:
         async with asyncio.timeout(_RESOLVE_S):

@@ -18,8 +18,9 @@ from websockets.http11 import Response
 from websockets.protocol import State
 from websockets.uri import WebSocketURI
 
+from daemon.model.addresses import host_port
 from daemon.model.errors import EncampError, InvalidInput, PermissionDenied, Unavailable
-from daemon.rpc.address import SOCKET_BYTES_MAX, Address, host_port
+from daemon.rpc.address import SOCKET_BYTES_MAX, Address
 from daemon.rpc.frames import MESSAGE_BYTES_MAX, RPC_ROUTE, Header, join_frame, split_frame
 from daemon.rpc.sync_client import Calls
 from daemon.rpc.transport.ipc_dealer import readable

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from daemon.aio.signal import Signal
 from daemon.api.access import Role
+from daemon.model.deployment import Deployment
 from daemon.model.enums import JobType, Trigger
 from daemon.model.errors import InvalidInput, PermissionDenied, Unavailable
 from daemon.model.evaluation import Evaluation
@@ -190,6 +191,15 @@ class ServerContext:
         self.clock.hear(changes.time_ns, leads=self.is_leader())
         self.index_signal.raise_to(changes.index)
         self.waiters.observe(changes)
+
+    def deployment_evaluation(self, row: Deployment) -> Evaluation | None:
+        """An evaluation for the next step of a deployment; None if its job is gone."""
+        job = self.state.job(row.namespace, row.job_id)
+        if job is None:
+            return None
+        return self.evaluation(
+            job, Trigger.DEPLOYMENT_WATCHER, priority=row.eval_priority, deployment_id=row.id
+        )
 
     def evaluation(
         self,

@@ -26,7 +26,6 @@ class AclTables:
         return done.modify_index if done is not None else 0
 
     def role_named(self, name: str) -> AclRole | None:
-        """One role."""
         return next((role for role in self.roles.values() if role.name == name), None)
 
     def roles_of(self, token: TokenStub) -> list[AclRole]:

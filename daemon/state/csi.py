@@ -47,7 +47,6 @@ class CSITables:
         return sorted(self._tables.csi_volumes.values(), key=lambda row: row.key)
 
     def get(self, key: VolumeKey) -> CSIVolume | None:
-        """One volume."""
         return self._tables.csi_volumes.get(row_key(key))
 
     def records(self, key: VolumeKey) -> VolumeRecords | None:
@@ -59,7 +58,6 @@ class CSITables:
         return VolumeRecords(volume, tables.csi_attachments.of_volume(key), call)
 
     def attachments_on(self, node_id: str) -> tuple[CSIAttachment, ...]:
-        """The attachments of a node."""
         return self._tables.csi_attachments.of_node(node_id)
 
     def calls_of(self, node_id: str) -> tuple[ControllerCall, ...]:

@@ -50,7 +50,6 @@ class DeploymentTable:
         return self.of_job(key)[0] if ids else None
 
     def active_of(self, key: JobKey) -> Deployment | None:
-        """A job's active deployment."""
         for deployment_id in self._by_job.get(key, {}):
             if deployment_id in self._active:
                 return self.rows.get(deployment_id)

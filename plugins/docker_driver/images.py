@@ -21,6 +21,7 @@ from plugins.docker_driver.pull import pull
 from plugins.docker_driver.stream import EngineDown, EngineError
 from plugins.docker_driver.units import DEFAULT_TAG, full_name, split_image
 from plugins.driver import DriverError
+from plugins.private import replace_private_file
 
 #: shortest pause before a removal is tried again after the engine was down.
 RETRY_S: Final = 60.0
@@ -242,10 +243,8 @@ class Images:
         self._write(self._record, self._pulled)
 
     def _write(self, record: Path, content: dict[str, list[str]]) -> None:
-        fresh = record.with_suffix(".new")
         try:
-            fresh.write_bytes(msgspec.json.encode(content))
-            fresh.replace(record)
+            replace_private_file(record, msgspec.json.encode(content))
         except OSError as error:
             self.logger.warning("cannot write %s: %s", record, error)
 

@@ -27,7 +27,7 @@ from plugins.hosts.deadline import EXTENDED_MAX
 from plugins.hosts.process import PluginProcess
 from plugins.hosts.schema import ANYTHING
 from plugins.loops import keep_running
-from plugins.private import private_directory
+from plugins.private import private_directory, replace_private_file
 
 T = TypeVar("T")
 
@@ -135,9 +135,7 @@ class Hosts:
     def _write(self, name: str, record: Record) -> None:
         try:
             private_directory(self._directory)
-            fresh = self._directory / f"{name}.new"
-            fresh.write_bytes(msgspec.json.encode(record))
-            fresh.replace(self._directory / f"{name}.json")
+            replace_private_file(self._directory / f"{name}.json", msgspec.json.encode(record))
         except OSError as error:
             self._logger.warning("the description of plugin %s could not be stored: %s", name, error)
 

@@ -270,7 +270,7 @@ class DeclaredJob(Resource):
 
     @property
     def uses(self) -> set[Key]:
-        """Its namespace, and its node pool in each region."""
+        """The job's namespace, and its node pool in each region."""
         regions = self.job.multiregion.names if self.job.multiregion else ()
         parts = [for_region(self.job, name) for name in regions] or [self.job]
         return {key for part in parts for key in used_by(self.key, part)}

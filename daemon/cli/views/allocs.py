@@ -9,6 +9,7 @@ from datetime import tzinfo
 from daemon.api.allocs import TaskUsage
 from daemon.cli.text import Cell, Report, Section, age, clean, iso, pairs, short, size, status, table, title
 from daemon.cli.views.devices import of_task
+from daemon.model.addresses import host_port
 from daemon.model.alloc import Allocation
 from daemon.model.job import Job
 from daemon.model.tasks import START_FAILURES, EventType, TaskEvent, TaskState
@@ -73,9 +74,10 @@ def addresses(alloc: Allocation, job: Job | None) -> Report:
     static = {port.label for network in (group.networks if group else ()) for port in network.reserved_ports}
     rows: list[list[Cell]] = []
     for port in alloc.allocated_resources.shared.ports:
-        host = f"[{port.host_ip}]" if ":" in port.host_ip else port.host_ip
         to = f" -> {port.to}" if port.to > 0 else ""
-        rows.append([port.label, "no" if port.label in static else "yes", f"{host}:{port.value}{to}"])
+        rows.append(
+            [port.label, "no" if port.label in static else "yes", host_port(port.host_ip, port.value) + to]
+        )
     return table(("Label", "Dynamic", "Address"), rows) if rows else []
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from daemon.jobspec.rules.problem import Report, step
 from daemon.jobspec.rules.services import SERVICE_NAME
+from daemon.model.addresses import parse_ip
 from daemon.model.connect import LOOPBACK, Gateway, SidecarService
 from daemon.model.enums import JobType
 from daemon.model.job import Job, TaskGroup
@@ -164,11 +165,6 @@ def _check_name(report: Report, key: str, name: str, *, may_interpolate: bool) -
 
 
 def _check_address(report: Report, key: str, address: str) -> None:
-    import ipaddress
 
-    if report.defers(address):
-        return
-    try:
-        ipaddress.ip_address(address)
-    except ValueError:
+    if not report.defers(address) and parse_ip(address) is None:
         report.error(key, f'"{address}" is not an IP address')

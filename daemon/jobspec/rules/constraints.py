@@ -7,6 +7,7 @@ from collections.abc import Sequence
 
 from daemon.jobspec.diagnostics import nearest
 from daemon.jobspec.rules.problem import Report
+from daemon.model.patterns import compile_re2
 from daemon.model.policies import Constraint
 
 COMPARISONS = ("=", "==", "is", "!=", "not", "<", "<=", ">", ">=")
@@ -93,15 +94,10 @@ def _check_value(operand: str, right: str, report: Report) -> None:
 
 
 def _pattern_fault(pattern: str) -> str:
-    import re2
-
-    options = re2.Options()
-    options.log_errors = False
     try:
-        re2.compile(pattern, options)
-    except re2.error as failure:
-        reason = failure.args[0] if failure.args else failure
-        return reason.decode() if isinstance(reason, bytes) else str(reason)
+        compile_re2(pattern)
+    except ValueError as failure:
+        return str(failure)
     return ""
 
 

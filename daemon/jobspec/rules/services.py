@@ -8,6 +8,7 @@ from collections.abc import Collection, Sequence
 
 from daemon.jobspec.rules.policies import one_of
 from daemon.jobspec.rules.problem import Report, step
+from daemon.model.addresses import parse_ip
 from daemon.model.job import Task, TaskGroup
 from daemon.model.policies import SECOND
 from daemon.model.service import ALLOC_MODES, Check, Service
@@ -95,13 +96,9 @@ def check_service(group: TaskGroup, task: Task | None, service: Service, report:
         _check_check(check, service, labels, modes, report.below(f"check[{at}]"))
 
 
-def _is_unspecified(address: str) -> bool:
-    import ipaddress
-
-    try:
-        return ipaddress.ip_address(address).is_unspecified
-    except ValueError:
-        return False
+def _is_unspecified(text: str) -> bool:
+    address = parse_ip(text)
+    return address is not None and address.is_unspecified
 
 
 def _check_port(port: str, labels: Collection[str], report: Report) -> None:

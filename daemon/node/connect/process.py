@@ -16,7 +16,7 @@ import daemon
 from daemon.model.base import decode, encode
 from daemon.model.errors import InvalidInput
 from daemon.proxy.table import LOG, RELOAD, SOCKET, STATS, TABLE, Report, Table
-from plugins.private import private_directory
+from plugins.private import private_directory, replace_private_file
 from plugins.python_command import python_command
 from plugins.syscalls import P_PIDFD, memfd_create, pidfd_open, pidfd_send_signal
 
@@ -68,10 +68,7 @@ class ProxyProcess:
             (self._directory / TABLE).unlink(missing_ok=True)
             return
         private_directory(self._directory)
-        fresh = self._directory / "new"
-        with open(fresh, "wb", opener=lambda path, flags: os.open(path, flags, 0o600)) as file:
-            file.write(encode(table))
-        fresh.replace(self._directory / TABLE)
+        replace_private_file(self._directory / TABLE, encode(table))
 
     async def load(self, table: Table) -> Report:
         """Let the proxy use this table; start one if it is needed. Calls must not overlap. Raises: OSError."""

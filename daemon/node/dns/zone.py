@@ -31,6 +31,7 @@ from dns.rcode import Rcode
 from dns.rdataclass import RdataClass
 from dns.rdatatype import RdataType
 
+from daemon.model.addresses import parse_ip_without_zone
 from daemon.model.consul import status_of
 from daemon.model.service import ServiceInstance
 
@@ -113,7 +114,9 @@ class Question:
         response = self._response(Rcode.NOERROR if addresses else Rcode.NXDOMAIN)
         response.flags |= dns.flags.AA
         records = (
-            _record(self._name, each) for each in map(_address, addresses[: self.instances_max]) if each
+            _record(self._name, each)
+            for each in map(parse_ip_without_zone, addresses[: self.instances_max])
+            if each
         )
         response.answer += [each for each in records if self._type in (each.rdtype, RdataType.ANY)]
         return self._wire(response)
@@ -137,7 +140,7 @@ class Question:
     def onward(self, instances: Sequence[ServiceInstance]) -> bytes:
         """The query for the first host name among the instances, if the answer is a CNAME record; otherwise empty."""
         wants_address = self._type in (RdataType.A, RdataType.AAAA, RdataType.CNAME)
-        if wants_address and not any(_address(each.address) for each in instances):
+        if wants_address and not any(parse_ip_without_zone(each.address) for each in instances):
             for each in instances:
                 with suppress(dns.exception.DNSException):
                     if each.address:
@@ -175,7 +178,7 @@ class Question:
         if self._query.edns > 0:
             return self._wire(self._response(Rcode.BADVERS))
         found = self.selected(instances)[: self.instances_max]
-        addresses = [address for each in found if (address := _address(each.address))]
+        addresses = [address for each in found if (address := parse_ip_without_zone(each.address))]
         labels = [each.lower() for each in self._labels]
         if labels[1:] == ["addr"]:
             with suppress(ValueError):
@@ -200,7 +203,7 @@ class Question:
         return self._wire(response)
 
     def _add_srv(self, response: dns.message.Message, instance: ServiceInstance) -> None:
-        address = _address(instance.address)
+        address = parse_ip_without_zone(instance.address)
         # a job may have any text as its address
         with suppress(dns.exception.DNSException, ValueError):
             zone = f"{instance.datacenter}.consul".lstrip(".") if self.is_consul else "encamp"
@@ -252,13 +255,6 @@ def _service_in(labels: list[str]) -> tuple[str, str, str]:
     if first.startswith("_") and has_tag:
         name, tag = first[1:], "" if f"_{second.lower()}" in _PROTOCOLS else second
     return name, namespace, tag.lower()
-
-
-def _address(text: str) -> Address | None:
-    try:
-        return ipaddress.ip_address(text.partition("%")[0])
-    except ValueError:
-        return None
 
 
 def _record(name: dns.name.Name, address: Address) -> dns.rrset.RRset:

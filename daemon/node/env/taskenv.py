@@ -14,6 +14,7 @@ from fnmatch import fnmatchcase
 
 import msgspec
 
+from daemon.model.addresses import host_port
 from daemon.model.alloc import Allocation
 from daemon.model.job import Job, Task, TaskGroup
 from daemon.model.resources import AllocatedPort, AllocatedTask
@@ -194,7 +195,7 @@ def _ports(source: EnvInput) -> dict[str, str]:
             inside = _inside(source, label, port) if task.name == source.task.name else port.value
             found[f"NOMAD_IP_{task.name}_{label}"] = ip
             found[f"NOMAD_PORT_{task.name}_{label}"] = str(inside)
-            found[f"NOMAD_ADDR_{task.name}_{label}"] = _address(ip, port.value)
+            found[f"NOMAD_ADDR_{task.name}_{label}"] = host_port(ip, port.value)
     return found
 
 
@@ -207,15 +208,15 @@ def _port(source: EnvInput, label: str, port: AllocatedPort) -> dict[str, str]:
         of_alloc = {
             f"NOMAD_ALLOC_INTERFACE_{label}": own.interface_name,
             f"NOMAD_ALLOC_IP_{label}": own.address,
-            f"NOMAD_ALLOC_ADDR_{label}": _address(own.address, int(inside)),
+            f"NOMAD_ALLOC_ADDR_{label}": host_port(own.address, int(inside)),
         }
     return {
         f"NOMAD_IP_{label}": ip,
         f"NOMAD_PORT_{label}": inside,
-        f"NOMAD_ADDR_{label}": _address(ip, port.value),
+        f"NOMAD_ADDR_{label}": host_port(ip, port.value),
         f"NOMAD_HOST_IP_{label}": ip,
         f"NOMAD_HOST_PORT_{label}": str(port.value),
-        f"NOMAD_HOST_ADDR_{label}": _address(ip, port.value),
+        f"NOMAD_HOST_ADDR_{label}": host_port(ip, port.value),
         f"NOMAD_ALLOC_PORT_{label}": inside,
         **of_alloc,
     }
@@ -233,7 +234,7 @@ def _upstreams(source: EnvInput, known: Mapping[str, str]) -> dict[str, str]:
                 )
             found[f"NOMAD_UPSTREAM_IP_{name}"] = ip
             found[f"NOMAD_UPSTREAM_PORT_{name}"] = str(port)
-            found[f"NOMAD_UPSTREAM_ADDR_{name}"] = _address(ip, port)
+            found[f"NOMAD_UPSTREAM_ADDR_{name}"] = host_port(ip, port)
     return found
 
 
@@ -243,7 +244,3 @@ def _inside(source: EnvInput, label: str, port: AllocatedPort) -> int:
 
 def _ip(source: EnvInput, port: AllocatedPort) -> str:
     return source.host_ip if port.host_ip in ("", "0.0.0.0", "::") else port.host_ip
-
-
-def _address(ip: str, port: int) -> str:
-    return f"[{ip}]:{port}" if ":" in ip else f"{ip}:{port}"

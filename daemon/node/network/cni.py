@@ -32,7 +32,7 @@ from daemon.node.network.links import is_namespace
 from daemon.node.network.networks import AllocNetwork
 from daemon.node.network.plan import INSIDE, mappings
 from daemon.node.network.programs import NAMESPACES, NetworkProblem
-from plugins.private import private_directory
+from plugins.private import private_directory, replace_private_file
 
 log = logging.getLogger("encamp.node")
 
@@ -252,9 +252,7 @@ class CniNetworks:
     def _store(self, lease: CniLease) -> None:
         directory = self._directory / lease.alloc_id
         private_directory(directory)
-        fresh = directory / "new"
-        fresh.write_bytes(msgspec.json.encode(lease))
-        fresh.replace(directory / _LEASE)
+        replace_private_file(directory / _LEASE, msgspec.json.encode(lease))
         self._leases[lease.alloc_id] = lease
 
     def _namespace(self, alloc_id: str) -> Path:

@@ -5,12 +5,12 @@ Source: hosts(5), resolv.conf(5).
 
 from __future__ import annotations
 
-import ipaddress
 import re
 from collections.abc import Iterable
 
 from msgspec.structs import replace
 
+from daemon.model.addresses import parse_ip_without_zone
 from daemon.model.resources import DNSConfig
 
 #: in `extra_hosts`, this stands for the address of the node.
@@ -27,7 +27,7 @@ def hosts_file(address: str, hostname: str, extra: Iterable[str], gateway: str =
     for each in extra:
         name, _, place = each.partition(":")
         place = gateway if place == HOST_GATEWAY else place.strip("[]")
-        if _address(place) is None:
+        if parse_ip_without_zone(place) is None:
             also = f" or {HOST_GATEWAY}" if gateway else ""
             raise ValueError(f'extra_hosts: "{each}" needs an IP address{also} after the colon')
         lines.append(" ".join((place, *name.split())))
@@ -41,7 +41,7 @@ def read_resolver(text: str) -> DNSConfig:
     options: list[str] = []
     for line in text.splitlines():
         key, *words = re.split("[#;]", line)[0].split() or [""]
-        if key == "nameserver" and words and _address(words[0]) is not None:
+        if key == "nameserver" and words and parse_ip_without_zone(words[0]) is not None:
             servers.append(words[0])
         elif key in ("search", "domain") and words:
             # the last of these lines counts, and `domain` has one name
@@ -83,12 +83,5 @@ def is_out_of_reach(host: DNSConfig) -> bool:
 
 def is_loopback(text: str) -> bool:
     """Whether the text is an address of the loopback interface."""
-    address = _address(text)
+    address = parse_ip_without_zone(text)
     return address is not None and address.is_loopback
-
-
-def _address(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
-    try:
-        return ipaddress.ip_address(text.partition("%")[0])
-    except ValueError:
-        return None

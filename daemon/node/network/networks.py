@@ -37,7 +37,7 @@ from daemon.node.network.plan import (
 )
 from daemon.node.network.programs import NetworkProblem, has_link
 from daemon.node.network.rules import fewer_ports, more_ports, no_rules, ruleset
-from plugins.private import private_directory
+from plugins.private import private_directory, replace_private_file
 
 log = logging.getLogger("encamp.node")
 
@@ -201,9 +201,7 @@ class Networks:
     def _store(self, lease: Lease) -> None:
         directory = self._directory / lease.alloc_id
         private_directory(directory)
-        fresh = directory / "new"
-        fresh.write_bytes(msgspec.json.encode(lease))
-        fresh.replace(directory / _LEASE)
+        replace_private_file(directory / _LEASE, msgspec.json.encode(lease))
         self._leases[lease.alloc_id] = lease
 
     def _mark(self, leases: Iterable[Lease], *, is_complete: bool) -> None:

@@ -22,7 +22,6 @@ def substitutes(host_ip: str, gateway: str) -> dict[str, str]:
 def substituted(
     instances: tuple[ServiceInstance, ...], addresses: Mapping[str, str]
 ) -> tuple[ServiceInstance, ...]:
-    """The instances with these substitutes."""
     if not addresses:
         return instances
     return tuple(replace(each, address=addresses.get(each.address, each.address)) for each in instances)

@@ -145,7 +145,7 @@ def _authority(probe: Probe) -> str:
 
 
 def _headers(probe: Probe, length: int) -> list[tuple[bytes, bytes]]:
-    """Those of the job, and those that every request needs."""
+    """The job's headers, and those that every request needs."""
     given = {name.lower() for name, _ in probe.header}
     usual = {
         "Host": _authority(probe),

@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import lru_cache
 from typing import Any
 
+from daemon.model.patterns import compile_re2
 from daemon.scheduler.fit.versions import satisfies
 
 _ALIASES = {
@@ -91,11 +92,7 @@ def _number(text: str) -> float | None:
 @lru_cache(maxsize=256)
 def _pattern(text: str) -> Any:
     """Compiled RE2 pattern; None when it cannot be compiled (validation refuses such a job)."""
-    import re2
-
-    options = re2.Options()
-    options.log_errors = False
     try:
-        return re2.compile(text, options)
-    except re2.error:
+        return compile_re2(text)
+    except ValueError:
         return None

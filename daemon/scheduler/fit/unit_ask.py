@@ -64,7 +64,6 @@ class AssignedUnits:
     score: float = 0.0
 
     def names(self) -> Iterator[str]:
-        """Names of all these units."""
         for cores in self.cores.values():
             yield from map(core_unit, cores)
         for devices in self.devices.values():

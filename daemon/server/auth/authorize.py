@@ -66,7 +66,7 @@ def authorize(state: State, request: Any, call: Call) -> None:
 
 
 def _namespace(request: Any, call: Call) -> str:
-    """That of the target. For a submitted job, the request overrides the job file."""
+    """The target's namespace. For a submitted job, the request overrides the job file."""
     target = call.target
     if target is None or (isinstance(target, Job) and request.namespace):
         return namespace_of(request.namespace)

@@ -21,9 +21,9 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 from daemon.aio.retry import backoff_s
 from daemon.aio.scope import Scope
 from daemon.consensus.log import Log
+from daemon.model.addresses import host_port
 from daemon.model.errors import Conflict, EncampError, NotFound, Unavailable
 from daemon.model.server import ServerRecord
-from daemon.rpc.address import host_port
 from daemon.server.cluster.member import (
     MemberInfo,
     info_of,

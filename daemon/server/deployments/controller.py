@@ -18,7 +18,7 @@ from collections.abc import Iterable, Iterator
 
 from daemon.model.alloc import Allocation, DesiredTransition
 from daemon.model.deployment import Deployment, DeploymentChange
-from daemon.model.enums import ClientStatus, DeploymentStatus, EvalStatus, Trigger
+from daemon.model.enums import ClientStatus, DeploymentStatus, EvalStatus
 from daemon.model.errors import EncampError
 from daemon.model.evaluation import Evaluation
 from daemon.server.context import ServerContext
@@ -176,14 +176,14 @@ class DeploymentController(Controller):
                         DeploymentPromote(
                             time_ns=self._context.clock.now_ns(),
                             deployment_id=current.id,
-                            evaluation=self._evaluation(current),
+                            evaluation=self._context.deployment_evaluation(current),
                         ),
                         [current.id],
                     )
                 case Replace(alloc_ids):
                     asking.append(current.id)
                     again.update(dict.fromkeys(alloc_ids, DesiredTransition(reschedule=True)))
-                    evaluations.extend(filter(None, (self._evaluation(current),)))
+                    evaluations.extend(filter(None, (self._context.deployment_evaluation(current),)))
                 case None:
                     pass
         if again:
@@ -218,7 +218,7 @@ class DeploymentController(Controller):
             time_ns=self._context.clock.now_ns(),
             change=change,
             revert=revert,
-            evaluation=self._evaluation(row),
+            evaluation=self._context.deployment_evaluation(row),
         )
         await self._propose(row.id, command, [row.id])
 
@@ -229,7 +229,7 @@ class DeploymentController(Controller):
         evaluations: list[Evaluation] = []
         for deployment_id, index in due:
             row = self._context.state.deployment(deployment_id)
-            evaluation = self._evaluation(row) if row is not None and row.active else None
+            evaluation = self._context.deployment_evaluation(row) if row is not None and row.active else None
             if row is None or evaluation is None or self._is_asked_for(row, index, evaluation.create_time_ns):
                 self._progress.pop(deployment_id, None)
                 continue
@@ -254,14 +254,6 @@ class DeploymentController(Controller):
             and evaluation.create_index > index
             and evaluation.wait_until_ns <= now_ns
             for evaluation in self._context.state.evals_by_job(row.namespace, row.job_id)
-        )
-
-    def _evaluation(self, row: Deployment) -> Evaluation | None:
-        job = self._context.state.job(row.namespace, row.job_id)
-        if job is None:
-            return None
-        return self._context.evaluation(
-            job, Trigger.DEPLOYMENT_WATCHER, priority=row.eval_priority, deployment_id=row.id
         )
 
     async def _propose(self, what: str, command: Command, deployments: Iterable[str] = ()) -> bool:

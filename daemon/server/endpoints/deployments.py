@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from daemon.api import catalog as api
 from daemon.model.deployment import Deployment, DeploymentChange, words_of
-from daemon.model.enums import DeploymentStatus, Trigger
+from daemon.model.enums import DeploymentStatus
 from daemon.model.errors import Conflict, InvalidInput
-from daemon.model.evaluation import Evaluation
 from daemon.rpc.dispatch import Call, handles
 from daemon.server.endpoints.base import Endpoints
 from daemon.server.queries import blocking, check_namespace, find, in_list, listed, namespace_of, page_by_age
@@ -117,7 +116,7 @@ class DeploymentEndpoints(Endpoints):
                 time_ns=self._context.clock.now_ns(),
                 deployment_id=row.id,
                 groups=groups,
-                evaluation=self._evaluation(row),
+                evaluation=self._context.deployment_evaluation(row),
             )
         )
 
@@ -130,7 +129,7 @@ class DeploymentEndpoints(Endpoints):
         words = PAUSED if request.pause else words_of(row.task_groups.values())
         status = DeploymentStatus.PAUSED if request.pause else DeploymentStatus.RUNNING
         change = DeploymentChange(deployment_id=row.id, status=status, status_description=words)
-        evaluation = None if request.pause else self._evaluation(row)
+        evaluation = None if request.pause else self._context.deployment_evaluation(row)
         return await self._propose(
             DeploymentStatusUpdate(time_ns=self._context.clock.now_ns(), change=change, evaluation=evaluation)
         )
@@ -147,7 +146,7 @@ class DeploymentEndpoints(Endpoints):
                 time_ns=self._context.clock.now_ns(),
                 change=change,
                 revert=_reverts(row),
-                evaluation=self._evaluation(row),
+                evaluation=self._context.deployment_evaluation(row),
             )
         )
 
@@ -165,19 +164,11 @@ class DeploymentEndpoints(Endpoints):
                 healthy=request.healthy_allocation_ids,
                 unhealthy=request.unhealthy_allocation_ids,
                 revert=_reverts(row),
-                evaluation=self._evaluation(row),
+                evaluation=self._context.deployment_evaluation(row),
             )
         )
 
     # ---- helpers ----
-
-    def _evaluation(self, row: Deployment) -> Evaluation | None:
-        job = self._context.state.job(row.namespace, row.job_id)
-        if job is None:
-            return None
-        return self._context.evaluation(
-            job, Trigger.DEPLOYMENT_WATCHER, priority=row.eval_priority, deployment_id=row.id
-        )
 
     async def _propose(self, command: Command) -> api.DeploymentUpdateResponse:
         changes = await self._context.propose(command)

@@ -67,7 +67,7 @@ class HeartbeatEndpoints:
         evaluations = evals.for_node(self._context, stored) if before is None else ()
         if before is not None and not before.lost and before.is_absent:
             evaluations = evals.for_return(self._context, before, is_ready=True)
-        elif before is not None and not new and (before.restart or _shape(before) != _shape(node)):
+        elif before is not None and not new and (before.restart or before.offer != node.offer):
             evaluations = evals.for_system_jobs(self._context, stored)
         changes = await self._context.propose(NodeRegister(time_ns=now, node=stored, evaluations=evaluations))
         status = NodeStatus.READY
@@ -177,10 +177,3 @@ class HeartbeatEndpoints:
         nodes.heartbeats.beat(node.id, clock.mono_s())
         if node.restart is None and self._context.state.feature_level >= NodeRestart.since:
             await nodes.begin_restart(node.id, is_stopping=is_stopping)
-
-
-def _shape(node: Node) -> tuple[object, ...]:
-    """The fields of a node, besides its readiness, that decide which system jobs it gets."""
-    drivers = {name: (info.detected, info.healthy) for name, info in node.drivers.items()}
-    return (node.attributes, node.meta, drivers, node.host_volumes, node.node_resources, node.reserved,
-            node.datacenter, node.node_class, node.node_pool, node.csi_plugins)  # fmt: skip

@@ -32,7 +32,6 @@ def new_signing_key() -> tuple[bytes, str]:
 
 
 def sign(key: bytes, key_id: str, claims: Mapping[str, Any]) -> str:
-    """A token with these claims."""
     # the key is our own and was encrypted with authentication; to validate it takes 50 ms, and signing less than 2
     private = load_der_private_key(key, None, unsafe_skip_rsa_key_validation=True)
     assert isinstance(private, rsa.RSAPrivateKey)

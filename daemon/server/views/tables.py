@@ -24,6 +24,7 @@ from daemon.model.enums import ClientStatus, JobHealth, JobType
 from daemon.model.evaluation import Evaluation
 from daemon.model.job import Job
 from daemon.model.node import Node
+from daemon.model.patterns import compile_re2
 from daemon.model.resources import Usage, usage_of
 from daemon.model.service import Health
 from daemon.model.summary import JobSummary
@@ -349,15 +350,10 @@ def matcher(search: str) -> Callable[[Sequence[object]], bool]:
         # the usual search, which is much faster without a regular expression
         word = search.lower()
         return lambda row: any(isinstance(cell, str) and word in cell.lower() for cell in row)
-    import re2
-
-    options = re2.Options()
-    options.case_sensitive = False
-    options.log_errors = False
     try:
-        pattern = re2.compile(search, options)
-    except re2.error:
-        pattern = re2.compile(re2.escape(search), options)
+        pattern = compile_re2(search, case_sensitive=False)
+    except ValueError:
+        pattern = compile_re2(search, case_sensitive=False, literal=True)
 
     def matches(row: Sequence[object]) -> bool:
         return any(isinstance(cell, str) and pattern.search(cell) is not None for cell in row)

@@ -246,25 +246,8 @@ def store_node(draft: Draft, before: Node, after: Node) -> None:
 
 def _shape(node: Node) -> tuple[object, ...]:
     """The fields that a placement depends on."""
-    drivers = {name: (info.detected, info.healthy) for name, info in node.drivers.items()}
-    return (
-        node.status,
-        node.restart is None,
-        node.drain_strategy,
-        node.scheduling_eligibility,
-        node.quarantined,
-        node.datacenter,
-        node.node_class,
-        node.node_pool,
-        node.attributes,
-        node.meta,
-        drivers,
-        node.host_volumes,
-        node.csi_plugins,
-        node.node_resources,
-        node.reserved,
-        node.node_max_allocs,
-    )
+    readiness = node.status, node.restart is None, node.drain_strategy, node.scheduling_eligibility
+    return readiness, node.quarantined, node.offer
 
 
 # Quarantine: marks on nodes where the work of several jobs failed.

@@ -7,6 +7,7 @@ from typing import Any
 
 from daemon.jobspec.hcl.convert import to_text
 from daemon.jobspec.hcl.functions.registry import function
+from daemon.model.patterns import compile_re2
 
 
 @function("chomp", "string")
@@ -59,13 +60,9 @@ def replace(text: str, old: str, new: str) -> str:
 @function("regex_replace", "string", "string", "string")
 def regex_replace(text: str, pattern: str, new: str) -> str:
     """The string with every match of an RE2 pattern replaced. `$1` and `${name}` refer to groups."""
-    import re2
-
     try:
-        options = re2.Options()
-        options.log_errors = False
-        compiled = re2.compile(pattern, options)
-    except re2.error as failure:
+        compiled = compile_re2(pattern)
+    except ValueError as failure:
         raise ValueError(f"bad pattern: {failure}") from None
 
     def expand(found: Any) -> str:
