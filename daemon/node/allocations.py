@@ -33,6 +33,7 @@ log = logging.getLogger("encamp.node")
 #: time for drivers to clean up, after the longest kill timeout.
 _END_GRACE_S = 15.0
 _FLUSH_S = 3.0
+_REPORTED_ENDS = (ClientStatus.COMPLETE, ClientStatus.FAILED)
 
 
 class Allocations:
@@ -117,14 +118,24 @@ class Allocations:
     # changes from the servers
 
     def known(self) -> dict[str, int]:
-        """The index of the servers' last change of each allocation."""
-        return {id_: runner.placed.alloc.alloc_modify_index for id_, runner in self.runners.items()}
+        """The index of the servers' last change of each allocation; 0 for those that must be fetched in any case."""
+        return {
+            id_: runner.placed.alloc.alloc_modify_index
+            if runner.confirmed.is_set() or runner.done.is_set()
+            else 0
+            for id_, runner in self.runners.items()
+        }
 
     async def arrived(self, alloc: Allocation, job: Job | None) -> None:
         """Handle an allocation that is new or has changed."""
         runner = self.runners.get(alloc.id)
         if runner is not None:
-            self._changed(runner, alloc, job)
+            if alloc.client_status in _REPORTED_ENDS and not runner.confirmed.is_set():
+                runner.stop("The allocation had ended before the agent restarted", force=True)
+            else:
+                runner.confirmed.set()
+            if alloc.alloc_modify_index > runner.placed.alloc.alloc_modify_index:
+                self._changed(runner, alloc, job)
             return
         if alloc.client_terminal or self._is_ending or self._reporter.is_mute:
             return

@@ -80,15 +80,19 @@ class AllocCore:
 
     def update(self, spec: AllocSpec, now_ns: int) -> list[Effect]:
         """Apply an in-place update. A new deployment judges the health again."""
+        is_limit_moved = spec.max_run_ns != self.spec.max_run_ns and self.record.phase == AllocPhase.RUNNING
         self.spec = spec
         for task in spec.tasks:
             if task.name in self.tasks:
                 self.tasks[task.name].spec = task
+        effects: list[Effect] = []
+        if is_limit_moved:
+            effects.append(self._run_limit(now_ns) if spec.max_run_ns else CancelTimer(timer=Timer.MAX_RUN))
         if spec.deployment_id == self.record.deployment_id:
-            return []
+            return effects
         self._set(deployment_id=spec.deployment_id, healthy=None, healthy_at_ns=0, health_deadline_ns=0)
         self._healthy_at_ns = 0
-        effects: list[Effect] = self._arm(now_ns) if self.record.phase == AllocPhase.RUNNING else []
+        effects += self._arm(now_ns) if self.record.phase == AllocPhase.RUNNING else []
         self._judge_health(now_ns, effects)
         self._sync()
         return effects
@@ -180,16 +184,16 @@ class AllocCore:
         self._set(phase=AllocPhase.PREPARING)
         return [Prepare()]
 
+    def _run_limit(self, now_ns: int) -> SetTimer:
+        if not self.record.begun_ns:
+            # stored by an older version
+            started = [task.record.state.started_at_ns for task in self.tasks.values()]
+            self._set(begun_ns=min(filter(None, started), default=now_ns))
+        return SetTimer(timer=Timer.MAX_RUN, at_ns=self.record.begun_ns + self.spec.max_run_ns)
+
     def _arm(self, now_ns: int) -> list[Effect]:
         """The timers of a running allocation."""
-        effects: list[Effect] = []
-        if self.spec.max_run_ns:
-            if not self.record.begun_ns:
-                # stored by an older version
-                started = [task.record.state.started_at_ns for task in self.tasks.values()]
-                self._set(begun_ns=min(filter(None, started), default=now_ns))
-            at_ns = self.record.begun_ns + self.spec.max_run_ns
-            effects.append(SetTimer(timer=Timer.MAX_RUN, at_ns=at_ns))
+        effects: list[Effect] = [self._run_limit(now_ns)] if self.spec.max_run_ns else []
         if self.spec.health is not None and self.record.healthy is None:
             if not self.record.health_deadline_ns:
                 self._set(health_deadline_ns=now_ns + self.spec.health.deadline_ns)

@@ -87,6 +87,11 @@ class AllocRunner:
         if self.core.record.phase == AllocPhase.DONE:
             self.done.set()
         self._stop_requested = placed.alloc.server_terminal
+        #: set when the servers have said that the allocation has not ended. An earlier agent may have reported an end
+        #: that it could not store.
+        self.confirmed = asyncio.Event()
+        if record is None or self.is_leaving:
+            self.confirmed.set()
 
     def _make_parts(self) -> None:
         self._scope = Scope(f"alloc {self.alloc_id[:8]}", on_failure=self._part_failed)
@@ -179,7 +184,7 @@ class AllocRunner:
             else:
                 for name in self.core.tasks:
                     context = TaskContext(name, lambda: self.placed, self.layout, self._deps, self.post)
-                    self._task_runners[name] = TaskRunner(context, self._scope)
+                    self._task_runners[name] = TaskRunner(context, self._scope, self.confirmed)
                 self._inputs.appendleft(self._first_input())
                 self._woken.set()
                 while not self.done.is_set():

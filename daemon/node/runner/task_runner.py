@@ -19,6 +19,7 @@ from msgspec.structs import replace
 
 from daemon.aio.retry import backoff_s
 from daemon.aio.scope import Scope
+from daemon.model.enums import JobType
 from daemon.model.errors import EncampError, NotFound
 from daemon.node.drivers.remote import RemoteDriver
 from daemon.node.drivers.starts import EndedAgent
@@ -41,12 +42,15 @@ _MISSED_NS = 1_000_000_000
 _QUEUE_MAX = 64
 #: how long a start waits for disk space. Then it fails, so that the allocation can move to another node.
 SPACE_WAIT_S = 60.0
+#: how long a start waits for a server to confirm that a restored batch allocation has not completed already.
+_CONFIRM_WAIT_S = 30.0
 
 
 class TaskRunner:
     """Owned by the allocation's runner. Its asyncio tasks run in the runner's scope."""
 
-    def __init__(self, context: TaskContext, scope: Scope) -> None:
+    def __init__(self, context: TaskContext, scope: Scope, confirmed: asyncio.Event) -> None:
+        self._confirmed = confirmed
         self.context = context
         self._name = context.name
         self._layout = context.layout
@@ -127,7 +131,12 @@ class TaskRunner:
     # launch
 
     async def _start(self, effect: Launch) -> None:
-        attempt = effect.attempt
+        attempt, placed = effect.attempt, self.context.placed()
+        is_batch = placed.group.once or placed.job.type in (JobType.BATCH, JobType.SYSBATCH)
+        if is_batch and not self._confirmed.is_set():
+            with suppress(TimeoutError):
+                async with asyncio.timeout(_CONFIRM_WAIT_S):
+                    await self._confirmed.wait()
         try:
             answer = await self._try_start(attempt)
         except asyncio.CancelledError:

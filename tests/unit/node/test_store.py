@@ -7,6 +7,7 @@ import os
 import sqlite3
 from contextlib import closing
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import msgspec
 import pytest
@@ -18,12 +19,14 @@ from daemon.model.errors import Unavailable
 from daemon.model.policies import SECOND, DisconnectStrategy, RestartPolicy
 from daemon.model.tasks import EventType
 from daemon.node.client_stop import passed_s
+from daemon.node.drivers.remote import RemoteDriver
 from daemon.node.gc import DiskUse, Ended, collectable, reason
 from daemon.node.runner import task_runner
 from daemon.node.runner.alloc_runner import AllocRunner
-from daemon.node.runner.inputs import Prepared
+from daemon.node.runner.inputs import Exited, ForTask, Prepared
 from daemon.node.runner.records import AllocPhase, AllocRecord
 from daemon.node.store import Contact, NodeStore
+from plugins.driver import ExitResult, TaskNotFound
 from tests.support.nodekit import Server, make_agent, make_job, make_task, running, until
 
 JOB = make_job()
@@ -410,3 +413,43 @@ async def test_a_runner_goes_on_after_an_internal_error(data_dir, monkeypatch, o
         server.stop(alloc_id)
         ended = await server.status(alloc_id, ClientStatus.COMPLETE)
         assert "Internal error (KeyError)" in str(ended.task_states["web"].events)
+
+
+@pytest.mark.parametrize("is_end_reported", [True, False])
+async def test_a_job_whose_end_was_not_stored_runs_again_only_if_no_server_knows_it(
+    data_dir, monkeypatch, is_end_reported
+):
+    put_record, start, attempts = NodeStore.put_record, task_runner.TaskRunner._try_start, []
+
+    async def full_after_the_start(store, alloc_id, record):
+        if "Terminated" in str(record):
+            raise sqlite3.OperationalError("database or disk is full")
+        await put_record(store, alloc_id, record)
+
+    async def counted(runner, attempt):
+        attempts.append(attempt)
+        return await start(runner, attempt)
+
+    monkeypatch.setattr(task_runner.TaskRunner, "_try_start", counted)
+    monkeypatch.setattr(NodeStore, "put_record", full_after_the_start)
+    server = Server()
+    async with running(data_dir, server) as agent:
+        alloc_id = server.place(make_job(make_task(config={"run_for": "1h"}), type=JobType.BATCH))
+        before = await server.status(alloc_id, "running")
+        agent.runners[alloc_id].post(ForTask(task="web", input=Exited(attempt=1, result=ExitResult())))
+        await server.status(alloc_id, "complete")
+        await agent.stop(kill_tasks=False)
+    monkeypatch.setattr(NodeStore, "put_record", put_record)
+    # the mock driver would restore the destroyed task from its handle
+    monkeypatch.setattr(RemoteDriver, "recover", AsyncMock(side_effect=TaskNotFound("no such task")))
+    if not is_end_reported:
+        server.allocs[alloc_id] = before
+    # real servers ignore reports about an allocation that has ended
+    server.away = server.refuse_reports = True
+    async with running(data_dir, server) as agent:
+        runner = agent.runners[alloc_id]
+        await until(lambda: runner.core.tasks["web"].record.attempt == 2)
+        server.away = False
+        await until(lambda: runner.done.is_set() or len(attempts) > 1)
+        server.refuse_reports = False
+    assert attempts == ([1] if is_end_reported else [1, 2])

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import msgspec
 import pytest
 
 from daemon.model.alloc import Allocation
@@ -636,3 +637,13 @@ def test_a_requested_restart_is_not_counted_as_one_of_the_policy():
         state = script.core.tasks["web"].record.state
         assert (state.restarts, state.policy_restarts) == (count + 1, count)
         script.task("web", i.RestartDue())
+
+
+@pytest.mark.parametrize(("old_s", "new_s"), [(20, 3600), (3600, 20), (0, 20), (20, 0)])
+def test_an_update_in_place_moves_the_limit_of_the_run(old_s, new_s):
+    run = Script(max_run_ns=old_s * SECOND)
+    run.begin()
+    run.launched("web")
+    effects = run.core.update(msgspec.structs.replace(run.core.spec, max_run_ns=new_s * SECOND), 110 * SECOND)
+    moved = SetTimer(timer=Timer.MAX_RUN, at_ns=(100 + new_s) * SECOND)
+    assert effects == [moved if new_s else CancelTimer(timer=Timer.MAX_RUN)]
