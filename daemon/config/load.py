@@ -20,7 +20,7 @@ from daemon.config.address_templates import render_addresses
 from daemon.config.audit import audit_settings
 from daemon.config.consul import take_consul
 from daemon.config.http import HEADERS, HTTP, UI
-from daemon.config.merge import Layers, add_fields
+from daemon.config.merge import Layers, add_fields, add_joined_servers
 from daemon.config.nomad_keys import SUPPORT
 from daemon.config.options import apply_options
 from daemon.config.rules import PluginCheck, check_config, check_plugins, doubtful
@@ -85,6 +85,7 @@ def load_config(
         _refuse([*found, *(each for document in documents for each in document.found)])
     for document in documents:
         found += _add(layers, document)
+    add_joined_servers(layers)
     for key, value in (overrides or {}).items():
         text = "" if isinstance(value, dict | list | tuple) else str(value)
         layers.put(tuple(key.split(".")), value, Source(f"flag {key}", text).range(0, len(text)))

@@ -12,7 +12,7 @@ from typing import Any
 
 from msgspec import NODEFAULT
 
-from daemon.jobspec.diagnostics import Diagnostic, error
+from daemon.jobspec.diagnostics import Diagnostic, error, warning
 from daemon.jobspec.schema.blocks import BlockDef, Key
 from daemon.jobspec.schema.reader import Fields, Reader
 from daemon.jobspec.source import Range
@@ -104,7 +104,7 @@ def add_fields(layers: Layers, fields: Fields, reader: Reader) -> None:
             _add_block(layers, (name,), blocks[0], reader)
     _add_synonyms(layers, fields, reader)
     for plugin in fields.blocks.get("plugin", []):
-        _add_plugin(layers, plugin)
+        _add_plugin(layers, plugin, reader)
 
 
 def _add_block(layers: Layers, path: Path, fields: Fields, reader: Reader) -> None:
@@ -116,13 +116,33 @@ def _add_block(layers: Layers, path: Path, fields: Fields, reader: Reader) -> No
             _add_block(layers, (*path, name, each.label) if each.labels else (*path, name), each, reader)
 
 
-def _add_plugin(layers: Layers, plugin: Fields) -> None:
+def _add_plugin(layers: Layers, plugin: Fields, reader: Reader) -> None:
     # the label of Nomad's podman driver is the name of its program
     path = ("plugin", "podman" if plugin.label == "nomad-driver-podman" else plugin.label)
     layers.put((*path, "is_set"), True, plugin.range)
     config = plugin.free.get("config")
     for key, value in (config.data if config else {}).items():
+        # merging the two blocks would turn on settings, such as `volumes.enabled`, that are off today
+        if lost := _inner_keys(key, layers.get(*path, "config", key)) - _inner_keys(key, value.plain()):
+            message = f"this block replaces an earlier one, so {', '.join(sorted(lost))} has no effect"
+            reader.found.append(warning(f"{message}; write all its keys in one file", value.range))
         layers.put((*path, "config", key), value.plain(), value.range)
+
+
+def _inner_keys(name: str, value: Any) -> set[str]:
+    """The dotted paths of all keys inside a block."""
+    found: set[str] = set()
+    for block in value if isinstance(value, list) else [value]:
+        for key, inner in block.items() if isinstance(block, dict) else ():
+            found |= _inner_keys(f"{name}.{key}", inner) or {f"{name}.{key}"}
+    return found
+
+
+def add_joined_servers(layers: Layers) -> None:
+    """Add `client.server_join` to `client.servers`. They may be in different files, so all must have been read."""
+    if joined := layers.get("client", "server_join", "retry_join"):
+        servers = (*(layers.get("client", "servers") or ()), *joined)
+        layers.put(("client", "servers"), servers, layers.place("client", "server_join", "retry_join"))
 
 
 def _add_synonyms(layers: Layers, fields: Fields, reader: Reader) -> None:
@@ -134,9 +154,6 @@ def _add_synonyms(layers: Layers, fields: Fields, reader: Reader) -> None:
         layers.add(("server",), join, reader)
     if client is None:
         return
-    if (join := client.one("server_join")) is not None and "retry_join" in join.values:
-        servers = (*client.values.get("servers", ()), *join.values["retry_join"])
-        layers.put(("client", "servers"), servers, join.range)
     if shown := reader.text_map(client, "chroot_env"):
         for driver in ("exec", "java"):
             layers.put(("plugin", driver, "is_set"), True, client.range)

@@ -550,3 +550,22 @@ def test_a_file_that_cannot_be_read_is_the_only_error(data: bytes | None, tmp_pa
 def test_dev_is_open_only_without_acls(has_acls: bool) -> None:
     config = load_config([], dev=True, overrides={"acl.enabled": has_acls}, check_plugin=None)
     assert config.server.jobs_read_all_variables == (config.http.access == "open") == (not has_acls)
+
+
+def two_files(tmp_path, first, second):
+    (tmp_path / "a.hcl").write_text(first)
+    (tmp_path / "b.hcl").write_text(second)
+    return load_config([tmp_path], dev=True)
+
+
+@pytest.mark.parametrize("order", [1, -1])
+def test_both_lists_of_servers_count_in_whichever_files_they_are(tmp_path, order):
+    files = 'client { servers = ["127.0.0.1:1"] }', 'client { server_join { retry_join = ["127.0.0.1:2"] } }'
+    assert two_files(tmp_path, *files[::order]).client.servers == ("127.0.0.1:1", "127.0.0.1:2")
+
+
+@pytest.mark.parametrize(("later", "is_lost"), [('selinuxlabel = "z"', True), ("enabled = false", False)])
+def test_a_plugins_block_that_drops_a_key_of_an_earlier_file_causes_a_warning(tmp_path, later, is_lost):
+    block = 'plugin "docker" { config { volumes { %s } } }'
+    config = two_files(tmp_path, block % "enabled = true", block % later)
+    assert ("volumes.enabled" in str(config.warnings)) == is_lost
