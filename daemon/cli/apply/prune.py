@@ -81,7 +81,8 @@ class LeftOver:
 
     def _keep_used(self, users: dict[Key, Key]) -> None:
         """Keep what is used by an object that stays. `users`: an object -> a declared object that uses it."""
-        # users come before what they use
+        count = len(users)
+        # users come before what they use, except among jobs
         for key in sorted(self._stored, key=lambda key: (-KINDS.index(key.kind), key)):
             user = users.get(key)
             if key.kind == "variable" and key.name.startswith(f"{JOBS}/"):
@@ -93,6 +94,8 @@ class LeftOver:
                 self.kept[key] = f"the {user} uses it"
             if key in self.kept:
                 users = dict.fromkeys(resources.used_by(key, self._stored[key]), key) | users
+        if len(users) > count:
+            self._keep_used(users)
 
     def keep_returned(self, folder: Folder) -> None:
         """Read the folder again, because somebody may have put a file back while the run waited for its jobs."""

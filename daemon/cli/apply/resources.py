@@ -106,13 +106,19 @@ def stored(session: Session, key: Key) -> Any:
 
 
 def used_by(key: Key, spec: Any) -> set[Key]:
-    """The namespace, node pool and quota without which an object cannot exist."""
+    """The namespace, node pool, quota and jobs without which an object cannot exist or start."""
     names = {"namespace": key.namespace}
     if key.kind == "job":
         names["pool"] = spec.node_pool
     elif key.kind == "namespace":
         names |= {"pool": spec.default_pool, "quota": spec.quota}
-    return {Key(kind, "", "", name) for kind, name in names.items() if name}
+    needs = _dependencies(key, spec) if key.kind == "job" else set()
+    return needs | {Key(kind, "", "", name) for kind, name in names.items() if name}
+
+
+def _dependencies(key: Key, job: Job) -> set[Key]:
+    names = {each.job for group in job.task_groups for each in job.dependencies(group)}
+    return {key._replace(name=name) for name in names - {"", job.id}}
 
 
 def remove(session: Session, key: Key) -> None:
@@ -270,16 +276,15 @@ class DeclaredJob(Resource):
 
     @property
     def uses(self) -> set[Key]:
-        """The job's namespace, and its node pool in each region."""
+        """The job's namespace, and its node pool and dependencies in each region."""
         regions = self.job.multiregion.names if self.job.multiregion else ()
         parts = [for_region(self.job, name) for name in regions] or [self.job]
-        return {key for part in parts for key in used_by(self.key, part)}
+        return self.needs | {key for part in parts for key in used_by(self.key, part)}
 
     @property
     def needs(self) -> set[Key]:
         """The other jobs that it depends on."""
-        names = {each.job for group in self.job.task_groups for each in self.job.dependencies(group)}
-        return {key._replace(name=name) for key in self.keys for name in names - {"", self.job.id}}
+        return {other for key in self.keys for other in _dependencies(key, self.job)}
 
     @cached_property
     def digest(self) -> str:

@@ -33,8 +33,9 @@ def status_word(word: str, stop: bool, health: str, groups: Mapping[str, GroupSu
 
 
 def job_list(stubs: Sequence[JobStub], *, all_namespaces: bool, zone: tzinfo | None = None) -> Report:
-    """The table of jobs. Children of periodic and parameterized jobs are not listed."""
-    shown = [stub for stub in stubs if not stub.parent_id]
+    """The table of jobs. A launch is listed only if its parent is not."""
+    listed = {(stub.namespace, stub.id) for stub in stubs}
+    shown = [stub for stub in stubs if (stub.namespace, stub.parent_id) not in listed]
     if not shown:
         return ["No running jobs"]
     header = ["ID", "Type", "Priority", "Status", "Submit Date"]

@@ -6,10 +6,11 @@ import pytest
 from msgspec.structs import replace
 
 from daemon.api import catalog as api
+from daemon.api.job_list import JobStub
 from daemon.cli.commands.agent import banner
 from daemon.cli.text import render
 from daemon.cli.views.allocs import events
-from daemon.cli.views.jobs import alloc_table
+from daemon.cli.views.jobs import alloc_table, job_list
 from daemon.config.settings import AgentConfig
 from daemon.jobspec.diff import diff_jobs
 from daemon.jobspec.render import render_diff
@@ -51,3 +52,10 @@ def test_ui_says_when_its_url_signs_nobody_in(agent, encamp):
     agent.on(api.AGENT_HEALTH, api.AGENT_HEALTH.response(http_url="http://127.0.0.1:4646"))
     agent.on(api.POLICY_LIST, api.POLICY_LIST.response())
     assert "set ENCAMP_TOKEN" in encamp("ui", "-show-url").err
+
+
+def test_a_launch_is_listed_when_its_parent_is_gone():
+    common = {"name": "", "namespace": "default", "type": "batch", "priority": 50, "status": "running"}
+    parent, launch = JobStub(id="p", **common), JobStub(id="p/dispatch-1", parent_id="p", **common)
+    assert launch.id in str(render(job_list([launch], all_namespaces=False)))
+    assert launch.id not in str(render(job_list([parent, launch], all_namespaces=False)))

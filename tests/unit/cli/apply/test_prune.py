@@ -289,3 +289,16 @@ def test_a_record_of_version_0_3_means_the_same(apply, encamp, regions, sets, tm
     (sets[0] / "both.hcl").unlink()
     apply(sets[0], "-prune")
     assert regions.stopped[2:] == [("east", "default", "both"), ("west", "default", "both")]
+
+
+def test_a_job_stays_while_another_depends_on_it(apply, sets):
+    folder = sets[0]
+    for name, needs in (("a", ""), ("b", "a"), ("c", "b"), ("other", "")):
+        (folder / f"{name}.hcl").write_text(job_text(name, needs and f'depends_on {{ job = "{needs}" }}'))
+    apply(folder, "-detach")
+    for name in "ab":
+        (folder / f"{name}.hcl").unlink()
+    said = apply(folder, "-prune", "-detach")
+    assert 'job "a" is not pruned: the job "b" uses it' in said and "0 to remove" in said
+    (folder / "c.hcl").unlink()
+    assert "3 to remove" in apply(folder, "-prune", "-check", code=2)
