@@ -199,7 +199,12 @@ class _Walker:
         for name in sorted(before.keys() | after.keys()):
             left, right = before.get(name, ""), after.get(name, "")
             if left == right:
-                if self.contextual and left:
+                # unlike a field of a struct, an entry of a map or a list may be empty and still exist
+                if "[" in name and (name in before) != (name in after):
+                    result.append(
+                        FieldDiff(type="Added" if name in after else "Deleted", name=name, old="", new="")
+                    )
+                elif self.contextual and left:
                     result.append(FieldDiff(type="None", name=name, old=left, new=right))
                 continue
             kind = "Added" if not left else "Deleted" if not right else "Edited"
@@ -225,7 +230,7 @@ class _Walker:
             pairs = [(left.get(key), right.get(key)) for key in sorted(left.keys() | right.keys())]
             return [each for pair in pairs for each in self.object(name, *pair)]
         if isinstance(old, tuple) or isinstance(new, tuple):
-            return self.sequence(name, old or (), new or ())
+            return self.sequence(name, old or (), new or ()) or _reordered(name, old or (), new or ())
         return self.object(name, old, new)
 
     def object(self, name: str, old: Any, new: Any) -> list[ObjectDiff]:
@@ -282,6 +287,18 @@ class _Walker:
             same = [_text(each) for each in new if each in old]
             fields += [FieldDiff(type="None", name=name, old=each, new=each) for each in same]
         return [ObjectDiff(type=_type(old or None, new or None, True), name=name, fields=tuple(fields))]
+
+
+def _reordered(name: str, old: tuple[Any, ...], new: tuple[Any, ...]) -> list[ObjectDiff]:
+    """The difference of two lists with the same members. Blocks are named by their old positions."""
+    if old == new:
+        return []
+    before, after = (
+        ", ".join(_text(each if _is_scalar(each) else old.index(each) + 1) for each in side)
+        for side in (old, new)
+    )
+    order = FieldDiff(type="Edited", name="Order", old=before, new=after)
+    return [ObjectDiff(type="Edited", name=name, fields=(order,))]
 
 
 def _naming(diff: ObjectDiff, key: str, value: str) -> ObjectDiff:

@@ -7,8 +7,11 @@ feasible. `job plan` asks the same functions, so its notes agree with what the s
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from functools import cache
 from typing import Any
+
+from msgspec.structs import replace
 
 from daemon.jobspec.schema import tables
 from daemon.jobspec.schema.blocks import BlockDef, Child, Key, Update
@@ -33,6 +36,21 @@ def is_destructive(old_job: Job | None, new_job: Job, group_name: str) -> bool:
 def replaces_task(old_job: Job, new_job: Job, group_name: str, task_name: str) -> bool:
     """True when the changes to one task alone are destructive."""
     return _task_facts(old_job, group_name, task_name) != _task_facts(new_job, group_name, task_name)
+
+
+def deferred_changes(old_job: Job, new_job: Job) -> Iterator[str]:
+    """Warnings about changes in place that a running task does not get, because its driver reads them at the start."""
+    old_groups = {group.name: group for group in old_job.task_groups}
+    for group in new_job.task_groups:
+        for task in group.tasks if group.name in old_groups else ():
+            old = old_groups[group.name].task(task.name)
+            if old is None or replace(old.log_config, quote=task.log_config.quote) == task.log_config:
+                continue
+            if not is_destructive(old_job, new_job, group.name):
+                yield (
+                    f'the new log limits of task "{task.name}" in group "{group.name}" apply from its next start; '
+                    "`encamp job restart` restarts it"
+                )
 
 
 def _task_facts(job: Job, group_name: str, task_name: str) -> tuple[Any, ...] | None:

@@ -14,6 +14,7 @@ from daemon.jobspec.diff import annotate, diff_jobs
 from daemon.jobspec.round_trip import keep_stored_defaults, with_own_fields, without_nomad_only
 from daemon.jobspec.rules.dependencies import cycle, cycle_text
 from daemon.jobspec.rules.problem import Problem
+from daemon.jobspec.updates import deferred_changes
 from daemon.jobspec.validate import JOB_COUNT_MAX, PRIORITY_MAX, SoundJobs, validate_job
 from daemon.model.alloc import DesiredTransition
 from daemon.model.defaults import canonicalize
@@ -136,6 +137,9 @@ class JobEndpoints:
             job, state, self._acl.of_task, reads_all=reads_all
         )
         found += (*volume_warnings(state, job), *memory_beyond_quota(state, job))
+        before = state.job(job.namespace, job.id)
+        if before is not None and not before.stop and not is_parent(job):
+            found += tuple(deferred_changes(before, job))
         return found if self._vaults else (*found, *vault.warnings(job, state))
 
     def _regional(self, request: api.JobRequest) -> Job:

@@ -11,7 +11,7 @@ from daemon.jobspec.diff import annotate, diff_jobs
 from daemon.jobspec.difftypes import JobDiff
 from daemon.jobspec.parse import parse_job
 from daemon.jobspec.render import marked_lines, render_diff
-from daemon.jobspec.updates import is_destructive
+from daemon.jobspec.updates import deferred_changes, is_destructive
 from daemon.model.annotation import GroupAnnotation
 from daemon.model.base import to_json
 from daemon.model.job import Job, Task, TaskGroup, VersionTag
@@ -233,3 +233,29 @@ def test_durations_are_printed_as_such_and_numbers_of_the_same_name_are_not() ->
         '+/- KillTimeout: "5s" => "9s"',
     ]
     assert [each for each in expected if each not in shown] == []
+
+
+_ONE, _TWO = (f'template {{\n data = "A={n}"\n destination = "local/{n}"\n env = true\n}}\n' for n in "12")
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "shown"),
+    [
+        (BASE, BASE.replace('A = "1"', 'A = "1", B = ""'), 'Env[B]: ""'),
+        (BASE, BASE.replace('["-v"]', '["-v", ""]'), 'args[1]: ""'),
+        (in_task(_ONE + _TWO), in_task(_TWO + _ONE), 'Order: "1, 2" => "2, 1"'),
+        (BASE.replace('"dc1"', '"a", "b"'), BASE.replace('"dc1"', '"b", "a"'), 'Order: "a, b" => "b, a"'),
+    ],
+    ids=["empty value", "empty argument", "blocks", "strings"],
+)
+def test_empty_values_and_another_order_are_differences(old: str, new: str, shown: str) -> None:
+    assert shown in render_diff(diff_jobs(job(old), job(new)), brief=True)
+    assert diff_jobs(job(new), job(old)).type == "Edited"
+
+
+@pytest.mark.parametrize(
+    ("key", "count"),
+    [("max_files = 2", 1), ('rate_limit = "1MB"', 1), ("quote = false", 0), ("disabled = true", 0)],
+)
+def test_log_limits_that_wait_for_a_restart_cause_a_warning(key: str, count: int) -> None:
+    assert len(list(deferred_changes(job(BASE), job(in_task(f"logs {{ {key} }}"))))) == count
