@@ -22,6 +22,8 @@ pytestmark = [
     pytest.mark.root,
     pytest.mark.skipif(os.geteuid() != 0, reason="namespaces and disks need root"),
     pytest.mark.timeout(900),
+    # the ten processes of the large crowd would starve the small one
+    pytest.mark.xdist_group("crowd"),
 ]
 #: each of them needs five descriptors, and as many again while it leaves one server for another.
 NODES_PER_PROCESS = 1000

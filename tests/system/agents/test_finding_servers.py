@@ -31,7 +31,7 @@ def test_the_servers_that_are_left_are_found(tmp_path: Path) -> None:
         for file in node.place.glob("data/client/state.db*"):
             shutil.copy(file, copy)
         with closing(sqlite3.connect(copy / "state.db")) as connection:
-            rows = connection.execute("SELECT data FROM servers").fetchall()
+            rows = connection.execute("SELECT data FROM servers WHERE id = 'region'").fetchall()
         return bool(rows) and all(each.address.encode() in rows[0][0] for each in cluster.servers.values())
 
     try:
