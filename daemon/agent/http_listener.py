@@ -84,7 +84,7 @@ class HttpListener:
                 log.info("HTTP API listening on %s://%s:%d", scheme, each, self.port)
             except OSError as error:
                 why = f"{each}:{port}: {error.strerror}"
-                log.info("HTTP is not answered: %s; another agent may use it: set ports.http", why)
+                log.info("cannot serve HTTP: %s; another agent may use it: set ports.http", why)
         if metrics.prometheus_metrics:
             shared = not {metrics.address, "0.0.0.0"}.isdisjoint(self._addresses)
             try:

@@ -37,5 +37,5 @@ TASK_HOOKS = [
     HookEntry(".payload:PayloadHook", lambda c: c.task.dispatch_payload is not None),
     HookEntry(".artifacts:ArtifactHook", lambda c: c.task.artifacts),
     HookEntry(".templates:TemplateHook", lambda c: c.task.templates, delivers=True),
-    HookEntry(".services:ServiceRulesHook", lambda c: c.task.services),
+    HookEntry(".service_rules:ServiceRulesHook", lambda c: c.task.services),
 ]

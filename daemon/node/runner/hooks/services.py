@@ -16,17 +16,14 @@ from daemon.node.runner import inputs as i
 from daemon.node.runner import task_events
 from daemon.node.runner.alloc_core import AllocCore
 from daemon.node.runner.deps import RunnerDeps
-from daemon.node.runner.hooks.base import HookError, TaskHook
 from daemon.node.runner.records import AllocPhase, Phase
 from daemon.node.runner.specs import Role
-from daemon.node.runner.taskconfig import Placed, Start
+from daemon.node.runner.taskconfig import Placed
 from daemon.node.services.checks import Checks
-from daemon.node.services.expanded import fault_of
 from daemon.node.services.probes import Result
 from daemon.node.services.registrations import (
     Registration,
     ServiceCheck,
-    interpolator_of,
     own_address,
     registrations_of,
     still_listed,
@@ -182,15 +179,3 @@ class ServiceHook:
         """Stop all checks."""
         if self._running:
             self._deps.prober.set_checks(self._core.spec.alloc_id, {}, self._on_result, self._run_script)
-
-
-class ServiceRulesHook(TaskHook):
-    """Runs after the templates, whose variables the services may use."""
-
-    async def prestart(self, start: Start) -> None:
-        """Raises: HookError."""
-        placed, task = self.context.placed(), self.context.task
-        names = interpolator_of(placed, task, self.context.deps.view()).with_env(start.delivered.env)
-        for service in task.services:
-            if fault := fault_of(placed, task, service, names):
-                raise HookError(self.context.redact(fault), recoverable=False)
