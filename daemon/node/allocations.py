@@ -33,6 +33,9 @@ log = logging.getLogger("encamp.node")
 #: time for drivers to clean up, after the longest kill timeout.
 _END_GRACE_S = 15.0
 _FLUSH_S = 3.0
+#: for the shutdown delay and the poststop tasks of an allocation that no server counts, and no operator can reach.
+FORGOTTEN_GRACE_S = 60.0
+_FORGOTTEN = "The servers do not know this allocation any more"
 _REPORTED_ENDS = (ClientStatus.COMPLETE, ClientStatus.FAILED)
 
 
@@ -50,6 +53,8 @@ class Allocations:
         self._is_ending = False
         #: stops that wait for the allocations that depend on theirs.
         self._stops: dict[str, Placed] = {}
+        #: allocations that are stopping because the servers do not know them.
+        self._forgotten: set[str] = set()
 
     def restore(self, known: Sequence[Stored]) -> None:
         """Take over the allocations of the local state. They do nothing until `resume`."""
@@ -191,9 +196,20 @@ class Allocations:
         """End and remove allocations that the servers do not know any more."""
         for alloc_id in alloc_ids:
             runner = self.runners.get(alloc_id)
-            if runner is not None and not runner.done.is_set():
-                runner.stop("The servers do not know this allocation any more", force=True)
+            if runner is not None and not runner.done.is_set() and alloc_id not in self._forgotten:
+                self._forgotten.add(alloc_id)
+                # a purge after a stop is the way to end tasks that do not end by themselves
+                runner.stop(_FORGOTTEN, force=runner.is_leaving)
+                self._scope.spawn(self._limit_stop(runner), f"end of {alloc_id}")
             self._collector.vanished(alloc_id)
+
+    async def _limit_stop(self, runner: AllocRunner) -> None:
+        try:
+            async with asyncio.timeout(FORGOTTEN_GRACE_S):
+                await runner.done.wait()
+        except TimeoutError:
+            runner.stop(_FORGOTTEN, force=True)
+        self._forgotten.discard(runner.alloc_id)
 
     # end
 

@@ -302,7 +302,8 @@ class ExecDriver(SupervisedDriver):
         key = key_of(task_id)
         used = self._runtime_of(task_id)
         bundle = Path(state["bundle"])
-        pid_file = bundle / f"exec-{os.urandom(6).hex()}"
+        # in memory, so that script checks keep passing while the disk is full
+        pid_file = Path(memory_files.memory_path(str(bundle), f"exec-{os.urandom(6).hex()}"))
         words = ["exec", "--pid-file", str(pid_file), *(["--tty"] if tty else [])]
         for name, value in (env or {}).items():
             words += ["--env", f"{name}={value}"]

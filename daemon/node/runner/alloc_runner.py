@@ -345,6 +345,15 @@ class AllocRunner:
         runner, id_ = self.running(task)
         return runner.driver(), id_
 
+    async def check_space(self) -> None:
+        """Raises Conflict if a task that is stopped now could not start again."""
+        runner = next(iter(self._task_runners.values()), None)
+        if runner is not None and (why := await runner.context.lack_of_space()):
+            raise Conflict(
+                f"allocation {self.alloc_id} was not restarted, because it could not start again. {why}; free some "
+                "space, or replace it with `encamp alloc stop`"
+            )
+
     def restart(self, task: str, *, all_tasks: bool, reason: str) -> None:
         """Restart one task, all running tasks except sidecars (""), or all tasks. Raises NotFound, Conflict."""
         if self.core.ending:

@@ -75,6 +75,7 @@ class NodeEndpoints:
     async def restart(self, request: api.AllocRestartRequest, call: Call) -> api.Empty:
         """Allocations.Restart."""
         runner = self._runner(request.id)
+        await runner.check_space()
         runner.restart(request.task, all_tasks=request.all_tasks, reason="A user requested a restart")
         return api.Empty()
 

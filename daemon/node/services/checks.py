@@ -8,13 +8,19 @@ listed until that check fails, but a deployment waits until it passes.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
+
+from msgspec.structs import replace
 
 from daemon.model.service import Check, CheckRestart, Health, check_title
 from daemon.node.runner.inputs import CheckFailed
 from daemon.node.services.probes import Result
 from daemon.node.services.registrations import ServiceCheck
+
+#: what a container engine says when a full disk keeps it from starting a command.
+_NOT_LAUNCHED = re.compile(r"OCI runtime exec failed: .*no space left on device")
 
 # Decides when a failing check restarts its task (`check_restart`).
 #
@@ -86,6 +92,10 @@ class Checks:
         if state is None:
             return None
         check, status = state.spec.check, result.status
+        if check.type == "script" and state.result is not None and _NOT_LAUNCHED.match(result.output):
+            # that says nothing about the task, so only the output changes
+            state.result = replace(state.result, output=result.output)
+            return None
         same = state.result is not None and state.result.status == status
         state.result, state.at_ns, state.streak = result, now_ns, state.streak + 1 if same else 1
         needed = check.failures_before_critical if status == Health.FAILING else check.success_before_passing

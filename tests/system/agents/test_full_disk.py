@@ -133,3 +133,18 @@ def test_tasks_end_start_and_change_on_a_full_disk(node_disk: Disk, make_agent: 
     assert wait_for("the registration", capacity_mb, 60) >= 4 * 12, "what the allocations have reserved"
     os.kill(pids["stays"], signal.SIGKILL)
     wait_for("the new agent to report the end", lambda: "Signal: 9" in told("stays"), 60, detail=agent.tail)
+
+
+@pytest.mark.runc
+def test_commands_run_in_an_isolated_task_and_no_restart_stops_it(
+    node_disk: Disk, make_agent: AgentFactory
+) -> None:
+    agent: Agent = make_agent(BOTH_ROLES, dev=False).start()
+    text = service("db", group="ephemeral_disk { size = 12 }\n").replace("raw_exec", "exec")
+    agent.run("job", "run", agent.job(text))
+    alloc_id = wait_for("the task", lambda: agent.running("db"), 60)[0]["ID"]
+    node_disk.fill()
+    assert "could not start again" in agent.run("alloc", "restart", alloc_id, check=False).stderr
+    assert agent.run("alloc", "exec", alloc_id, "/bin/echo", "inside").stdout == "inside\n"
+    node_disk.free()
+    agent.run("job", "stop", "-yes", "db")

@@ -16,8 +16,9 @@ from daemon.config.settings import ClientSettings
 from daemon.model.alloc import Allocation
 from daemon.model.enums import ClientStatus, JobType
 from daemon.model.errors import Unavailable
-from daemon.model.policies import SECOND, DisconnectStrategy, RestartPolicy
+from daemon.model.policies import SECOND, DisconnectStrategy, Lifecycle, RestartPolicy
 from daemon.model.tasks import EventType
+from daemon.node import allocations
 from daemon.node.client_stop import passed_s
 from daemon.node.drivers.remote import RemoteDriver
 from daemon.node.gc import DiskUse, Ended, collectable, reason
@@ -453,3 +454,20 @@ async def test_a_job_whose_end_was_not_stored_runs_again_only_if_no_server_knows
         await until(lambda: runner.done.is_set() or len(attempts) > 1)
         server.refuse_reports = False
     assert attempts == ([1] if is_end_reported else [1, 2])
+
+
+@pytest.mark.parametrize("cleanup", ["0s", "1h"])
+async def test_a_purge_that_the_node_has_missed_runs_the_cleanup_for_a_limited_time(
+    data_dir, monkeypatch, cleanup
+):
+    if cleanup == "1h":
+        monkeypatch.setattr(allocations, "FORGOTTEN_GRACE_S", 0.05)
+    after = make_task("after", config={"run_for": cleanup}, lifecycle=Lifecycle(hook="poststop"))
+    server = Server()
+    async with running(data_dir, server) as agent:
+        alloc_id = server.place(make_job(make_task(), after))
+        await server.status(alloc_id, "running")
+        core = agent.runners[alloc_id].core
+        server.forget(alloc_id)
+        await until(lambda: alloc_id not in agent.runners)
+    assert core.record.forced if cleanup == "1h" else core.tasks["after"].has_started

@@ -208,3 +208,11 @@ def test_a_warning_holds_up_a_deployment_unless_it_is_ignored():
 def test_warnings_restart_the_tasks_unless_they_are_ignored(ignored, expected):
     check = watched(check_restart=CheckRestart(limit=2, grace_ns=0, ignore_warnings=ignored))
     assert restarts(made(check), [BAD, WARNS, WARNS, BAD, BAD]) == expected
+
+
+def test_a_script_that_a_full_disk_keeps_from_starting_is_no_failure():
+    check = watched(type="script", check_restart=CheckRestart(limit=1, grace_ns=0))
+    of_engine = Result(good=False, output="OCI runtime exec failed: write /tmp/p: no space left on device")
+    checks = made(check)
+    assert not restarts(checks, [GOOD, of_engine, of_engine]) and checks.health([check]) == Health.PASSING
+    assert restarts(checks, [Result(good=False, output="touch: no space left on device")])
