@@ -172,7 +172,15 @@ def _evaluation(state: State, evaluation: Evaluation, now_ns: int, ages: Ages) -
     ):
         # while a deployment holds new allocations back, only these records permit the replacements
         going = [each for each in going if not each.is_lost_without_replacement]
+    if job is not None and not job.stop:
+        going = [each for each in going if not _may_be_revived(state, each, now_ns, ages)]
     return len(going) == len(allocs), [each.id for each in going]
+
+
+def _may_be_revived(state: State, alloc: Allocation, now_ns: int, ages: Ages) -> bool:
+    """Its tasks may still run, and a returning node would kill them without this record. It stays as its node does."""
+    node = state.node(alloc.node_id) if alloc.is_lost_without_replacement else None
+    return node is not None and node.is_absent and now_ns - node.status_updated_at_ns < ages.node_ns
 
 
 def _lacks_room(state: State, job: Job) -> bool:
@@ -213,6 +221,8 @@ def _job(state: State, job: Job, now_ns: int, ages: Ages) -> bool:
         return False
     evals = list(state.evals_by_job(*job.key))
     allocs = list(state.allocs_by_job(*job.key))
+    if not job.stop and any(_may_be_revived(state, each, now_ns, ages) for each in allocs):
+        return False
     return all(e.terminal for e in evals) and all(
         alloc.terminal and alloc.client_status != ClientStatus.RUNNING for alloc in allocs
     )

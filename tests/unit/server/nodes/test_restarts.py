@@ -18,6 +18,7 @@ from daemon.model.plan import AllocStop
 from daemon.model.policies import SECOND, Constraint, DisconnectStrategy
 from daemon.rpc.timeouts import BEAT_S, START_MAX_S
 from daemon.server.config import ServerConfig
+from daemon.server.gc.rules import Ages, collectable
 from daemon.server.nodes.controller import INTERVAL_S
 from daemon.state.commands import PlanApply
 from tests.support.quotakit import attach, put_quota
@@ -301,3 +302,14 @@ async def test_a_plan_that_was_made_for_the_loss_is_refused_after_the_return(sit
     for stale in (replace(plan, stops=(lost,)), replace(plan, allocs=(another,), presumed_lost=(alloc.id,))):
         assert not (await site.server.propose(stale)).result.full
         assert [each.id for each in site.live("web")] == [alloc.id]
+
+
+@pytest.mark.parametrize("type_", list(JobType))
+async def test_what_may_be_revived_is_not_collected_before_its_node(site, type_):
+    alloc = await site.running(make_job(type=type_))
+    await site.loses(alloc)
+    context, ages = site.server.context, replace(Ages.now(), node_ns=10**15)
+    for command in filter(None, list(collectable(site.state, context.clock.now_ns(), ages))):
+        await context.propose(command)
+    await site.returns()
+    assert [each.id for each in site.live("web")] == [alloc.id]
