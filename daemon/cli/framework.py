@@ -281,6 +281,7 @@ class Command(_Common):
     def invoke(self, ctx: click.Context) -> Any:
         """Run the command. Expected errors are explained; any other exception is a bug and shows its traceback."""
         try:
+            shaping.check_template()
             return super().invoke(ctx)
         except EncampError as error:
             complain.explain(error, Console(settings_of(ctx).color))

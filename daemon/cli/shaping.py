@@ -21,6 +21,18 @@ def keep(ctx: click.Context, parameter: click.Parameter, value: str | None) -> N
         ctx.meta[f"encamp.{parameter.name}"] = value
 
 
+def check_template() -> None:
+    """Refuse a wrong template before the command changes anything. Raises: InvalidInput."""
+    if (template := _given(TEMPLATE)) is not None:
+        from daemon.template.faults import TemplateFault
+        from daemon.template.render import value_renderer
+
+        try:
+            value_renderer(template)
+        except TemplateFault as fault:
+            raise InvalidInput(f"-t: {fault.message}") from fault
+
+
 def _given(key: str) -> str | None:
     ctx = click.get_current_context(silent=True)
     return ctx.meta.get(key) if ctx is not None else None
@@ -34,12 +46,14 @@ def formatted(data: bytes) -> str:
     import msgspec
 
     from daemon.template.faults import TemplateFault
-    from daemon.template.render import render_value
+    from daemon.template.render import value_renderer
 
     try:
-        return render_value(template, msgspec.json.decode(data)).removesuffix("\n")
+        return value_renderer(template)(msgspec.json.decode(data)).removesuffix("\n")
     except TemplateFault as fault:
-        raise InvalidInput(f"-t: {fault.message}; -json shows the data that the template gets") from fault
+        raise InvalidInput(
+            f"-t: {fault.message}; the request itself has succeeded, and -json shows its data"
+        ) from fault
 
 
 def filtered(rows: Iterable[T]) -> list[T]:

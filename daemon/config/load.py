@@ -99,7 +99,7 @@ def load_config(
     # without the lines themselves, which may have the tokens of other products
     ignored = (f"{each.range}: {each.summary}" if each.range else each.summary for each in ordered(found))
     of_vaults = vault_warnings(config.vaults) if config.client.enabled else ()
-    return msgspec.structs.replace(config, warnings=(*ignored, *doubtful(config), *of_vaults))
+    return msgspec.structs.replace(config, warnings=(*ignored, *doubtful(config, layers), *of_vaults))
 
 
 def _refuse(found: list[Diagnostic]) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import ipaddress
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any
 
 from daemon.config.consul import check_consul
@@ -180,6 +180,9 @@ def _check_server(server: ServerSettings, layers: Layers, need: Need) -> None:
         "server.job_max_priority",
         "job_max_priority must be between 50 and 100",
     )
+    need(
+        server.node_restart_grace_s >= 0, "server.node_restart_grace", "node_restart_grace cannot be negative"
+    )
     snapshot = server.snapshot
     if layers.get("server", "snapshot", "interval") or layers.get("server", "snapshot", "retain"):
         message = "backups need a directory"
@@ -308,7 +311,7 @@ def check_plugins(name: str, settings: dict[str, Any]) -> list[tuple[str, str]]:
     return check_plugin_config(name, settings)
 
 
-def doubtful(config: AgentConfig) -> tuple[str, ...]:
+def doubtful(config: AgentConfig, layers: Layers) -> tuple[str, ...]:
     """Warnings about settings that are valid, but probably a mistake."""
     fractions = (
         f"client.{key} = {value:g} is {value:g} percent; for {100 * value:g} percent write {100 * value:g}"
@@ -320,4 +323,15 @@ def doubtful(config: AgentConfig) -> tuple[str, ...]:
         for key in ("min_heartbeat_ttl", "heartbeat_grace")
         if getattr(config.server, f"{key}_s") < HEARTBEAT_MIN_S
     )
-    return (*http_warnings(config), *fractions, *hasty)
+    return (*http_warnings(config), *fractions, *hasty, *_ineffective(config, layers))
+
+
+def _ineffective(config: AgentConfig, layers: Layers) -> Iterator[str]:
+    """Settings that depend on another one. The blocks of a disabled role are fine: machines often share a file."""
+    if not config.tls.http and (config.tls.cert_file or config.tls.verify_https_client):
+        yield "the tls block has no effect without `http = true`: the API is served in plain HTTP"
+    for key in ("log_rotate_bytes", "log_rotate_duration", "log_rotate_max_files"):
+        if layers.get(key) and not layers.get("log_file"):
+            yield f"{key} has no effect without log_file"
+    if layers.get("log_json") and layers.get("log_format") != "json":
+        yield "log_json has no effect, because log_format is set"

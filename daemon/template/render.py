@@ -87,9 +87,10 @@ def read(text: str, options: Options) -> Tree:
     return parse(text, NAMES, options.left or "{{", options.right or "}}")
 
 
-def render_value(text: str, value: Any) -> str:
-    """The text that a template makes of one value, with the functions that read nothing. Raises: TemplateFault."""
-    return Run(parse(text, _PURE), _PURE, strict=True).text(value)
+def value_renderer(text: str) -> Callable[[Any], str]:
+    """A function that renders one value, with the template functions that read nothing. Both raise TemplateFault."""
+    parsed = parse(text, _PURE)
+    return lambda value: Run(parsed, _PURE, strict=True).text(value)
 
 
 def render(template: Tree, sources: Sources, options: Options) -> str:

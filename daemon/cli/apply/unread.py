@@ -99,6 +99,8 @@ def _file(path: Path) -> Unread:
     if path.name.endswith(".vars.hcl") and not _GROUP.search(text):
         return Unread(reason, frozenset())
     stems = {path.name[:at] for at, char in enumerate(path.name + ".") if char == "."}
+    # only the name of its file says what a policy is called
+    stems |= {re.sub(r"^policy[-_.]|[-_]policy$", "", each) for each in stems}
     jobs = {quoted or bare for quoted, bare in _JOB.findall(text)}
     names, is_hcl = set(_NAME.findall(text)), bool(_HCL.search(path.name))
     if _GROUP.search(text):

@@ -50,13 +50,19 @@ def apply(
     # the servers check it too, but do not know the name of the file
     read_policy(data, shown_name)
     # a namespace from the environment must not give its jobs any rights
-    has_namespace = (
-        click.get_current_context().get_parameter_source("namespace") is ParameterSource.COMMANDLINE
+    ctx = click.get_current_context()
+    has_namespace, has_global = (
+        each.get_parameter_source("namespace") is ParameterSource.COMMANDLINE
+        for each in (ctx, ctx.find_root())
     )
     attached = None
     if has_namespace or job or group or task:
         attached = Workload(
             namespace=session.settings.namespace or "default", job_id=job, group=group, task=task
+        )
+    elif has_global:
+        session.console.warn(
+            "the policy is attached to no namespace; for that, write -namespace after `apply`"
         )
     rules = decode_text(data, shown_name)[0].text
     session.call(

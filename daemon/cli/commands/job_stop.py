@@ -16,7 +16,8 @@ from daemon.cli.framework import command, eval_priority_option, option, verbose_
 from daemon.cli.session import Session
 from daemon.cli.text import many
 from daemon.cli.with_session import with_session
-from daemon.model.enums import ClientStatus
+from daemon.model.alloc import Allocation
+from daemon.model.enums import ClientStatus, TaskStateName
 from daemon.model.errors import InvalidInput, PermissionDenied
 from daemon.model.job import Job
 
@@ -52,8 +53,6 @@ def stop(
     at: dict[str, Any] = {"namespace": stub.namespace}
     stopped = session.call(JOB_GET, id=stub.id, **at).job
     _warn_of_volumes(session, stopped)
-    before = session.call(ALLOC_LIST, job=stub.id, **at).allocations
-    ran = {each.id for each in before if not each.client_terminal}
     wish = {**at, "id": stub.id, "no_shutdown_delay": no_delay, "eval_priority": priority or 0}
     wish["global_"] = everywhere and stopped.multiregion is not None
     # after a purge, there are no allocations to wait for; so without -detach, the purge comes last
@@ -68,7 +67,7 @@ def stop(
             return follower.end(verdict).exit_code
     follower.allocs = session.call(ALLOC_LIST, job=stub.id, **at).allocations
     verdict = follower.stopping(stopped)
-    unheard = [each for each in follower.allocs if each.id in ran and each.client_status == ClientStatus.LOST]
+    unheard = [each for each in follower.allocs if _may_still_run(each)]
     if unheard:
         nodes = ", ".join(sorted({each.node_name or each.node_id[:8] for each in unheard}))
         count = many(len(unheard), "allocation")
@@ -83,6 +82,12 @@ def stop(
             "tasks with `-purge -detach -no-shutdown-delay`"
         )
     return verdict.exit_code
+
+
+def _may_still_run(alloc: Allocation) -> bool:
+    """Whether it was lost, and its node has not reported the end of its tasks since."""
+    states = {each.state for each in alloc.task_states.values()}
+    return alloc.client_status == ClientStatus.LOST and states != {TaskStateName.DEAD}
 
 
 def _warn_of_volumes(session: Session, job: Job) -> None:

@@ -300,7 +300,8 @@ def test_every_setting_is_read(tmp_path: Path) -> None:
         return result
 
     # open access excludes ACLs, `tls.http` needs real files, and `tls.rpc` is an error
-    assert same(config, defaults) == ["dev", "http.access", "tls.http", "tls.rpc", "warnings"]
+    assert same(config, defaults) == ["dev", "http.access", "tls.http", "tls.rpc"]
+    assert len(config.warnings) == 1 and "http = true" in config.warnings[0]
     assert config.client.reserved == Reserved(
         cpu=500, memory_mb=256, disk_mb=1024, ports=(22, 80, 81, 82), cores=(0, 1)
     )
@@ -569,3 +570,12 @@ def test_a_plugins_block_that_drops_a_key_of_an_earlier_file_causes_a_warning(tm
     block = 'plugin "docker" { config { volumes { %s } } }'
     config = two_files(tmp_path, block % "enabled = true", block % later)
     assert ("volumes.enabled" in str(config.warnings)) == is_lost
+
+
+@pytest.mark.parametrize(
+    "text",
+    ["tls { verify_https_client = true }", "log_rotate_bytes = 5", 'log_json = true\nlog_format = "text"'],
+)
+def test_a_setting_that_another_makes_irrelevant_causes_a_warning(tmp_path, text):
+    [warning] = load(text, tmp_path=tmp_path, dev=True).warnings
+    assert "has no effect" in warning

@@ -6,6 +6,8 @@ import shutil
 import pytest
 
 from daemon.api import catalog as api
+from daemon.cli.apply.resources import Key
+from daemon.cli.apply.unread import search
 from tests.support.banks import bank
 from tests.support.cli.two_regions import in_regions, job_text, regions
 
@@ -302,3 +304,10 @@ def test_a_job_stays_while_another_depends_on_it(apply, sets):
     assert 'job "a" is not pruned: the job "b" uses it' in said and "0 to remove" in said
     (folder / "c.hcl").unlink()
     assert "3 to remove" in apply(folder, "-prune", "-check", code=2)
+
+
+@pytest.mark.parametrize("name", ["ops-policy.hcl", "ops_policy.hcl", "policy-ops.hcl", "policy.ops.hcl"])
+def test_a_policy_may_be_in_a_file_whose_name_is_slightly_wrong(tmp_path, name):
+    (tmp_path / name).write_text('node { policy = "read" }')
+    [unread] = search([tmp_path / name], "")
+    assert [unread.may_declare(Key("policy", "", "", each)) for each in ("ops", "dev")] == [True, False]

@@ -67,3 +67,18 @@ def test_fmt_changes_all_files_or_none(encamp, tmp_path):
     assert (encamp("fmt", "-check", str(tmp_path)).code, good.read_text()) == (1, "a=1")
     assert (encamp("fmt", str(tmp_path)).out, good.read_text()) == (f"{good}\n", "a = 1\n")
     assert encamp("fmt", "-check", str(good)).code == 0
+
+
+def test_a_wrong_template_is_refused_before_any_write(agent, encamp):
+    result = encamp("acl", "token", "create", "-type", "management", "-t", "{{.SecretID")
+    assert result.code == 1 and result.err.startswith("Error: -t: ") and not agent.called(api.TOKEN_PUT)
+
+
+def test_a_namespace_before_the_command_attaches_no_policy_and_says_so(agent, encamp, tmp_path):
+    agent.on(api.POLICY_PUT, api.POLICY_PUT.response())
+    (file := tmp_path / "p.hcl").write_text('node { policy = "read" }')
+    assert (
+        "attached to no namespace"
+        in encamp("-namespace", "shop", "acl", "policy", "apply", "p", str(file)).err
+    )
+    assert agent.called(api.POLICY_PUT)[0].policy.job_acl is None

@@ -19,6 +19,7 @@ from daemon.model.job import JobSource, Task
 from daemon.model.launch import Launches, Run
 from daemon.model.metrics import AllocMetric
 from daemon.model.policies import PeriodicConfig
+from daemon.model.tasks import TaskState
 from tests.support.cli.records import (
     ALLOC_2,
     EVAL,
@@ -593,3 +594,12 @@ def test_a_block_that_the_servers_do_not_know_is_not_sent(
         assert encamp("job", "run", "-detach", str(path)).code == 0
         [sent] = agent.called(api.JOB_REGISTER)
         assert sent.job.task_groups[0].tasks[0].kill_signal == "SIGINT"
+
+
+@pytest.mark.parametrize("state", ["running", "dead"])
+def test_stop_warns_of_tasks_on_a_node_that_was_down_already(agent, encamp, state):
+    agent.on(api.JOB_LIST, api.JobListResponse(jobs=(make_stub(),)))
+    lost = make_alloc(client_status="lost", desired_status="stop", task_states={"t": TaskState(state=state)})
+    serve_run(agent, allocs=itertools.repeat([lost]))
+    agent.on(api.JOB_DEREGISTER, api.EvalIdResponse(eval_id=EVAL))
+    assert ("may still run" in encamp("stop", "web").err) == (state == "running")
