@@ -90,7 +90,7 @@ check_settings_option = option(
     help="Change the settings only if their modify index has this value.",
 )
 short_option = option("-short", "is_short", is_flag=True, help="Show only the first section.")
-verbose_option = option("-verbose", "verbose", is_flag=True, help="Print full ids and all details.")
+verbose_option = option("-verbose", is_flag=True, help="Print full ids and all details.")
 
 
 def meta_of(pairs: Iterable[str]) -> dict[str, str]:
@@ -374,4 +374,4 @@ def command(
 
 def wan_option(help_: str) -> Callable[[Callable[..., Any]], Callable[..., Any]]:
     """`-wan`: the command is about other regions, too."""
-    return option("-wan", "wan", is_flag=True, help=help_)
+    return option("-wan", is_flag=True, help=help_)

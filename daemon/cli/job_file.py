@@ -86,7 +86,6 @@ def compose_options(function: Callable[..., Any]) -> Callable[..., Any]:
         ),
         option(
             "-name",
-            "name",
             default="",
             metavar="NAME",
             help="Compose: name of the project, and so of the job.",

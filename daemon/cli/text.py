@@ -246,3 +246,7 @@ def field_text(row: object, field: str) -> str:
 def many(count: int, noun: str) -> str:
     """`1 node`, `3 nodes`."""
     return f"{count} {noun}" if count == 1 else f"{count} {noun}s"
+
+
+def boolean(value: object) -> str:
+    return "true" if value else "false"

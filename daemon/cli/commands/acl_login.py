@@ -59,16 +59,16 @@ def _given(fields: dict[str, Any]) -> dict[str, Any]:
 def _method_options(*, required: bool) -> _Decorator:
     # fmt: off
     return _all(
-        option("-type", "type", type=_choice("JWT", "OIDC"), required=required,
+        option("-type", type=_choice("JWT", "OIDC"), required=required,
                help="JWT for programs, or OIDC for people with a browser."),
         option("-max-token-ttl", "ttl_s", type=DURATION, required=required, help="Lifetime of the tokens."),
-        option("-token-locality", "token_locality", type=_choice("local", "global"), required=required,
+        option("-token-locality", type=_choice("local", "global"), required=required,
                help="Whether the tokens are valid in one region or in all."),
-        option("-token-name-format", "token_name_format", metavar="TEXT",
+        option("-token-name-format", metavar="TEXT",
                help="Name of the tokens, which can contain ${value.NAME}, ${auth_method_name} and "
                "${auth_method_type}."),
         option("-default/-no-default", "default", default=None, help="Use it for `encamp login` without -method."),
-        option("-config", "config", metavar="JSON", required=required,
+        option("-config", metavar="JSON", required=required,
                help="The configuration; @FILE reads a file, and - reads standard input."),
         json_option,
     )
@@ -128,7 +128,7 @@ def _text(value: Any) -> str:
     example="encamp acl auth-method create -name ci -type JWT -max-token-ttl 15m \\\n"
     "  -token-locality local -config @ci.json",
 )
-@option("-name", "name", metavar="NAME", required=True, help="Name of the auth method.")
+@option("-name", metavar="NAME", required=True, help="Name of the auth method.")
 @_method_options(required=True)
 @with_session
 def method_create(session: Session, /, name: str, as_json: bool, **fields: Any) -> None:
@@ -178,12 +178,12 @@ method_delete = resources.delete_command(
 def _rule_options(*, required: bool) -> _Decorator:
     # fmt: off
     return _all(
-        option("-description", "description", metavar="TEXT", help="A description for people."),
-        option("-selector", "selector", metavar="EXPRESSION",
+        option("-description", metavar="TEXT", help="A description for people."),
+        option("-selector", metavar="EXPRESSION",
                help="Condition on the claims, such as 'web in list.groups'. An empty one matches every login."),
-        option("-bind-type", "bind_type", type=_choice("role", "policy", "management"), required=required,
+        option("-bind-type", type=_choice("role", "policy", "management"), required=required,
                help="What the rule grants."),
-        option("-bind-name", "bind_name", metavar="NAME",
+        option("-bind-name", metavar="NAME",
                help="Name of the role or policy, which can contain ${value.NAME}."),
         json_option,
     )
@@ -223,7 +223,7 @@ def _show_rule(session: Session, rule: BindingRule, as_json: bool) -> None:
     example="encamp acl binding-rule create -auth-method sso -bind-type role \\\n"
     "  -bind-name web -selector 'web in list.groups'",
 )
-@option("-auth-method", "auth_method", metavar="NAME", required=True, help="The auth method of the rule.")
+@option("-auth-method", metavar="NAME", required=True, help="The auth method of the rule.")
 @_rule_options(required=True)
 @with_session
 def rule_create(session: Session, /, auth_method: str, as_json: bool, **fields: Any) -> None:

@@ -16,7 +16,7 @@ from daemon.model.acl import AclRole, Link, Policy, Workload
 from daemon.model.errors import InvalidInput
 
 _USERS_MAX = 10
-_description_option = option("-description", "description", metavar="TEXT", help="A description, for people.")
+_description_option = option("-description", metavar="TEXT", help="A description, for people.")
 _policies_option = option(
     "-policy", "policies", multiple=True, metavar="NAME", help="A policy of the role. Can be repeated."
 )
@@ -30,9 +30,9 @@ _policies_option = option(
 @resources.name_argument(api.POLICIES)
 @click.argument("file", type=click.Path(allow_dash=True))
 @_description_option
-@option("-job", "job", default="", metavar="ID", help="Attach the policy to the tasks of this job.")
-@option("-group", "group", default="", metavar="NAME", help="Attach it to only this group of the job.")
-@option("-task", "task", default="", metavar="NAME", help="Attach it to only this task of the group.")
+@option("-job", default="", metavar="ID", help="Attach the policy to the tasks of this job.")
+@option("-group", default="", metavar="NAME", help="Attach it to only this group of the job.")
+@option("-task", default="", metavar="NAME", help="Attach it to only this task of the group.")
 @with_session
 def apply(
     session: Session, name: str, file: str, description: str | None, job: str, group: str, task: str
@@ -114,7 +114,7 @@ def self_(session: Session, as_json: bool) -> None:
 
 
 @command("create", example="encamp acl role create -name shop-developers -policy shop -policy nodes")
-@option("-name", "name", required=True, metavar="NAME", help="The name of the role.")
+@option("-name", required=True, metavar="NAME", help="The name of the role.")
 @_description_option
 @_policies_option
 @json_option
@@ -131,10 +131,10 @@ def create_role(
 
 @command("update", example="encamp acl role update -policy logs shop-developers")
 @click.argument("role", shell_complete=complete.names(api.ROLES))
-@option("-name", "name", metavar="NAME", help="A new name.")
+@option("-name", metavar="NAME", help="A new name.")
 @_description_option
 @_policies_option
-@option("-no-merge", "no_merge", is_flag=True, help="Replace the role; by default, policies are added to it.")
+@option("-no-merge", is_flag=True, help="Replace the role; by default, policies are added to it.")
 @json_option
 @with_session
 def update_role(
@@ -172,7 +172,7 @@ def delete_role(session: Session, role: str) -> None:
 
 @command("info", example="encamp acl role info shop-developers")
 @click.argument("role", shell_complete=complete.names(api.ROLES))
-@option("-by-name", "by_name", is_flag=True, help="Take ROLE as a name, even if it looks like an id.")
+@option("-by-name", is_flag=True, help="Take ROLE as a name, even if it looks like an id.")
 @json_option
 @with_session
 def role_info(session: Session, role: str, by_name: bool, as_json: bool) -> None:

@@ -42,9 +42,7 @@ def _token_options(function: Callable[..., Any]) -> Callable[..., Any]:
             type=click.Choice(["client", MANAGEMENT]),
             help="A client token has the rights of its policies and roles; a management token has all.",
         ),
-        option(
-            "-name", "name", metavar="NAME", help="A name for people; the audit log and job history show it."
-        ),
+        option("-name", metavar="NAME", help="A name for people; the audit log and job history show it."),
     ):
         function = each(function)
     return function

@@ -66,76 +66,66 @@ def overrides(region: str, meta: Sequence[str], servers: Sequence[str], **flags:
     example="encamp agent -dev\nencamp agent -config /etc/encamp.d\n"
     "encamp agent -client -data-dir /var/lib/encamp -servers 127.0.0.1:4647",
 )
-@option("-dev", "dev", is_flag=True, help="Run a server and a node for development. No data is kept.")
+@option("-dev", is_flag=True, help="Run a server and a node for development. No data is kept.")
 @option(
     "-config",
-    "config",
     multiple=True,
     metavar="FILE|DIR",
     help="Configuration file or directory, HCL or JSON. Can be repeated.",
 )
-@option("-bind", "bind", metavar="ADDR", help="Address to listen on. Default: 127.0.0.1.")
+@option("-bind", metavar="ADDR", help="Address to listen on. Default: 127.0.0.1.")
 @option(
     "-rpc-port",
-    "rpc_port",
     type=click.IntRange(0, 65535),
     metavar="PORT",
     help="Port for RPC. Default: 4647.",
 )
-@option(
-    "-data-dir", "data_dir", metavar="DIR", help="Absolute path of the directory for all persistent data."
-)
+@option("-data-dir", metavar="DIR", help="Absolute path of the directory for all persistent data.")
 @option("-node", "name", metavar="NAME", help="Name of this agent. Default: the host name.")
 @option("-dc", "datacenter", metavar="NAME", help="Datacenter of this node. Default: dc1.")
 @option(
     "-log-level",
-    "log_level",
     metavar="LEVEL",
     help="TRACE, DEBUG, INFO, WARN, ERROR or OFF. Default: INFO, with -dev DEBUG.",
 )
-@option("-log-json", "log_json", is_flag=True, help="Write the log as JSON.")
-@option("-log-file", "log_file", metavar="FILE", help="Also write the log to this file.")
-@option("-server", "server", is_flag=True, help="Run a server.")
+@option("-log-json", is_flag=True, help="Write the log as JSON.")
+@option("-log-file", metavar="FILE", help="Also write the log to this file.")
+@option("-server", is_flag=True, help="Run a server.")
 @option(
     "-bootstrap-expect",
-    "bootstrap_expect",
     type=int,
     metavar="N",
     help="Number of servers that must be present to form the cluster. Default: 1.",
 )
 @option(
     "-retry-join",
-    "retry_join",
     multiple=True,
     metavar="HOST:PORT",
     help="RPC address of another server to join. Can be repeated.",
 )
-@option("-acl-enabled", "acl_enabled", is_flag=True, help="Enable access control with tokens.")
+@option("-acl-enabled", is_flag=True, help="Enable access control with tokens.")
 @option(
     "-authoritative-region",
-    "authoritative_region",
     metavar="NAME",
     help="Region whose namespaces and ACL objects all others copy.",
 )
-@option("-client", "client", is_flag=True, help="Run a node.")
+@option("-client", is_flag=True, help="Run a node.")
 @option(
     "-servers",
-    "servers",
     multiple=True,
     metavar="HOST:PORT,...",
     help="Servers that this node connects to. Can be repeated.",
 )
-@option("-node-class", "node_class", metavar="CLASS", help="Class of this node.")
-@option("-node-pool", "node_pool", metavar="POOL", help="Pool of this node.")
-@option("-meta", "meta", multiple=True, metavar="KEY=VALUE", help="Metadata of this node. Can be repeated.")
+@option("-node-class", metavar="CLASS", help="Class of this node.")
+@option("-node-pool", metavar="POOL", help="Pool of this node.")
+@option("-meta", multiple=True, metavar="KEY=VALUE", help="Metadata of this node. Can be repeated.")
 @option(
     "-network-interface",
-    "network_interface",
     metavar="NAME",
     help="Network interface whose address tasks use.",
 )
-@option("-alloc-dir", "alloc_dir", metavar="DIR", help="Directory for the data of allocations.")
-@option("-state-dir", "state_dir", metavar="DIR", help="Directory for the node's local state.")
+@option("-alloc-dir", metavar="DIR", help="Directory for the data of allocations.")
+@option("-state-dir", metavar="DIR", help="Directory for the node's local state.")
 @click.pass_context
 def agent(ctx: click.Context, /, dev: bool, config: tuple[str, ...], **flags: Any) -> int:
     """Run an agent until SIGINT or SIGTERM; it then exits with 0.

@@ -17,7 +17,7 @@ ACT_S = 60.0
 
 @command("stop", example="encamp alloc stop 8a1f")
 @click.argument("alloc", shell_complete=complete.allocs)
-@option("-detach", "detach", is_flag=True, help="Do not wait until the replacement is placed.")
+@option("-detach", is_flag=True, help="Do not wait until the replacement is placed.")
 @option("-no-shutdown-delay", "no_delay", is_flag=True, help="Skip the job's shutdown_delay.")
 @verbose_option
 @with_session
@@ -37,10 +37,8 @@ def stop(session: Session, alloc: str, detach: bool, no_delay: bool, verbose: bo
 @command("restart", example="encamp alloc restart -task web 8a1f")
 @click.argument("alloc", shell_complete=complete.allocs)
 @click.argument("task_argument", required=False, metavar="[TASK]")
-@option("-task", "task", default="", help="Restart only this task.")
-@option(
-    "-all-tasks", "all_tasks", is_flag=True, help="Restart all tasks, including sidecars and finished tasks."
-)
+@option("-task", default="", help="Restart only this task.")
+@option("-all-tasks", is_flag=True, help="Restart all tasks, including sidecars and finished tasks.")
 @with_session
 def restart(session: Session, alloc: str, task_argument: str | None, task: str, all_tasks: bool) -> None:
     """Restart the main tasks of an allocation in place, or one task, or all tasks."""
@@ -63,7 +61,7 @@ def restart(session: Session, alloc: str, task_argument: str | None, task: str, 
 @click.argument("alloc", shell_complete=complete.allocs)
 @click.argument("task_argument", required=False, metavar="[TASK]")
 @option("-s", "signal_", default="SIGKILL", metavar="SIGNAL", help="Signal to send. Default: SIGKILL.")
-@option("-task", "task", default="", help="Task that gets the signal. Default: all running tasks.")
+@option("-task", default="", help="Task that gets the signal. Default: all running tasks.")
 @with_session
 def signal(session: Session, alloc: str, task_argument: str | None, signal_: str, task: str) -> None:
     """Send a signal to the tasks of an allocation."""

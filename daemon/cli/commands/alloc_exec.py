@@ -44,16 +44,15 @@ TICK_S = 1.0
     default=None,
     help="Run the command in a terminal. Default: yes, if encamp itself runs in one.",
 )
-@option("-task", "task", default="", help="Task to use, if the allocation has several.")
+@option("-task", default="", help="Task to use, if the allocation has several.")
 @option(
     "-job",
-    "job",
     default="",
     metavar="JOB",
     help="Use the newest running allocation of this job.",
     shell_complete=complete.jobs,
 )
-@option("-group", "group", default="", help="With -job: use an allocation of this group.")
+@option("-group", default="", help="With -job: use an allocation of this group.")
 @option(
     "-e",
     "escape",

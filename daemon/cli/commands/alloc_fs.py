@@ -22,7 +22,7 @@ from daemon.model.errors import InvalidInput
 @command("fs", example="encamp alloc fs 8a1f\nencamp alloc fs -f 8a1f alloc/logs/server.stdout.0")
 @click.argument("alloc", required=False, shell_complete=complete.allocs)
 @click.argument("path", required=False, default="/")
-@option("-stat", "stat", is_flag=True, help="Show information about the path, not its content.")
+@option("-stat", is_flag=True, help="Show information about the path, not its content.")
 @option("-H", "human", is_flag=True, help="Show sizes in KiB, MiB and GiB.")
 @option("-f", "follow", is_flag=True, help="Continue to print what is added to the file.")
 @tail_option

@@ -54,14 +54,14 @@ since_option = option(
     is_flag=True,
     help="Continue to print new output. Without -stdout or -stderr, print both.",
 )
-@option("-stdout", "stdout", is_flag=True, help="Print standard output. This is the default.")
-@option("-stderr", "stderr", is_flag=True, help="Print standard error.")
+@option("-stdout", is_flag=True, help="Print standard output. This is the default.")
+@option("-stderr", is_flag=True, help="Print standard error.")
 @tail_option
 @lines_option
 @bytes_option
 @job_option
-@option("-group", "group", default="", help="With -job: use an allocation of this group.")
-@option("-task", "task", default="", help="Task to use, if the allocation has several.")
+@option("-group", default="", help="With -job: use an allocation of this group.")
+@option("-task", default="", help="Task to use, if the allocation has several.")
 @timestamps_option
 @since_option
 @with_session

@@ -23,7 +23,7 @@ from daemon.model.job import Job
 
 @command("status", example="encamp alloc status 8a1f")
 @click.argument("alloc", shell_complete=complete.allocs)
-@option("-stats", "stats", is_flag=True, help="Show the current resource usage of the tasks.")
+@option("-stats", is_flag=True, help="Show the current resource usage of the tasks.")
 @short_option
 @verbose_option
 @json_option

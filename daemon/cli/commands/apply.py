@@ -41,7 +41,6 @@ DRIFT = 2
 )
 @option(
     "-prune-first",
-    "prune_first",
     is_flag=True,
     help="Like -prune, but remove jobs before anything is written, which frees their static ports.",
 )
@@ -76,9 +75,7 @@ DRIFT = 2
     metavar="TIME",
     help="With -watch: time between two polls. Default: 30s.",
 )
-@option(
-    "-with-policies", "with_policies", is_flag=True, help="With -watch: also apply ACL policies and quotas."
-)
+@option("-with-policies", is_flag=True, help="With -watch: also apply ACL policies and quotas.")
 @click.pass_context
 def apply(
     ctx: click.Context,

@@ -12,7 +12,7 @@ from daemon.cli.framework import command, option, settings_of
 
 @command("validate", example="encamp config validate /etc/encamp.d")
 @click.argument("paths", nargs=-1, required=True, type=click.Path(path_type=Path))
-@option("-dev", "dev", is_flag=True, help="Check the files as `encamp agent -dev` would read them.")
+@option("-dev", is_flag=True, help="Check the files as `encamp agent -dev` would read them.")
 @click.pass_context
 def validate(ctx: click.Context, /, paths: tuple[Path, ...], dev: bool) -> None:
     """Check the files and directories of an agent's configuration together, without starting anything.

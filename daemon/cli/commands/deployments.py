@@ -30,7 +30,7 @@ from daemon.model.errors import InvalidInput
 
 
 @command("list", example="encamp deployment list\nencamp deployment list -status running")
-@option("-job", "job", default="", help="List only deployments of this job.")
+@option("-job", default="", help="List only deployments of this job.")
 @option("-status", "status_", default="", help="List only deployments with this status.")
 @filter_option
 @verbose_option
@@ -54,7 +54,6 @@ def _list(session: Session, job: str, status_: str, verbose: bool, as_json: bool
 @click.argument("deployment", required=False, shell_complete=complete.deployments)
 @option(
     "-monitor",
-    "monitor",
     is_flag=True,
     help="Follow the deployment until it ends. Exits 1 unless it succeeds.",
 )
@@ -95,7 +94,7 @@ def status(session: Session, deployment: str | None, monitor: bool, verbose: boo
 @command("promote", example="encamp deployment promote 5f3a\nencamp deployment promote -group web 5f3a")
 @click.argument("deployment", shell_complete=complete.deployments)
 @option("-group", "groups", multiple=True, help="Promote only this group. Can be repeated.")
-@option("-detach", "detach", is_flag=True, help="Do not follow the deployment.")
+@option("-detach", is_flag=True, help="Do not follow the deployment.")
 @verbose_option
 @json_option
 @with_session

@@ -20,7 +20,7 @@ from daemon.cli.with_session import with_session
 
 
 @command("list", example="encamp eval list -job web -status blocked")
-@option("-job", "job", default="", help="List only evaluations of this job.", shell_complete=complete.jobs)
+@option("-job", default="", help="List only evaluations of this job.", shell_complete=complete.jobs)
 @option("-status", "status_", default="", metavar="STATUS", help="List only evaluations with this status.")
 @filter_option
 @verbose_option
@@ -38,7 +38,6 @@ def list_(session: Session, job: str, status_: str, verbose: bool, as_json: bool
 @click.argument("evaluation", shell_complete=complete.evals)
 @option(
     "-monitor",
-    "monitor",
     is_flag=True,
     help="Follow the evaluation until it ends. Exits 2 if something could not be placed.",
 )

@@ -76,13 +76,12 @@ def _template(name: str) -> str:
     "install-service",
     example="encamp operator install-service -role both -dry-run\nencamp operator install-service -role node",
 )
-@option("-role", "role", type=click.Choice(["server", "node", "both"]), help="Role of this machine.")
-@option("-resolved", "resolved", is_flag=True, help="Let systemd-resolved ask the agent for .consul names.")
-@option("-dry-run", "dry_run", is_flag=True, help="Show the files, and write nothing.")
-@option("-remove", "remove", is_flag=True, help="Remove the service; configuration and data stay.")
+@option("-role", type=click.Choice(["server", "node", "both"]), help="Role of this machine.")
+@option("-resolved", is_flag=True, help="Let systemd-resolved ask the agent for .consul names.")
+@option("-dry-run", is_flag=True, help="Show the files, and write nothing.")
+@option("-remove", is_flag=True, help="Remove the service; configuration and data stay.")
 @option(
     "-root",
-    "root",
     type=click.Path(path_type=Path),
     default=Path("/"),
     metavar="DIR",

@@ -19,14 +19,13 @@ from daemon.model.errors import InvalidInput, NotFound
 @click.argument("action", default="")
 @option(
     "-job",
-    "job",
     default="",
     metavar="JOB",
     help="The job that has the action.",
     shell_complete=complete.jobs,
 )
-@option("-group", "group", default="", help="Use an allocation of this group.")
-@option("-task", "task", default="", help="The task, if several have such an action.")
+@option("-group", default="", help="Use an allocation of this group.")
+@option("-task", default="", help="The task, if several have such an action.")
 @option(
     "-allocation",
     "alloc",

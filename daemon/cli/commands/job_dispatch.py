@@ -31,9 +31,7 @@ TURN_S = 10.0
 )
 @click.argument("job", shell_complete=complete.jobs)
 @click.argument("payload", required=False, type=str)
-@option(
-    "-meta", "meta", multiple=True, metavar="KEY=VALUE", help="Metadata for the new job. Can be repeated."
-)
+@option("-meta", multiple=True, metavar="KEY=VALUE", help="Metadata for the new job. Can be repeated.")
 @option("-id-prefix-template", "prefix", default="", help="Text to insert into the id of the new job.")
 @option(
     "-idempotency-token",
@@ -43,13 +41,12 @@ TURN_S = 10.0
 )
 @option(
     "-priority",
-    "priority",
     type=click.IntRange(1, 100),
     default=None,
     help="Priority of the new job. Default: that of the parameterized job.",
 )
-@option("-detach", "detach", is_flag=True, help="Do not follow the new job.")
-@option("-wait", "wait", is_flag=True, help="Wait until the new job is complete. Exits 2 if it fails.")
+@option("-detach", is_flag=True, help="Do not follow the new job.")
+@option("-wait", is_flag=True, help="Wait until the new job is complete. Exits 2 if it fails.")
 @option(
     "-timeout",
     "timeout_s",
@@ -116,7 +113,7 @@ def dispatch(
 
 @command("force", example="encamp job periodic force nightly")
 @click.argument("job", shell_complete=complete.jobs)
-@option("-detach", "detach", is_flag=True, help="Do not follow the launch.")
+@option("-detach", is_flag=True, help="Do not follow the launch.")
 @verbose_option
 @json_option
 @with_session

@@ -15,7 +15,7 @@ from daemon.cli.with_session import with_session
 @command("eval", example="encamp job eval -force-reschedule web")
 @click.argument("job", shell_complete=complete.jobs)
 @option("-force-reschedule", "force", is_flag=True, help="Replace failed allocations now.")
-@option("-detach", "detach", is_flag=True, help="Do not follow the evaluation.")
+@option("-detach", is_flag=True, help="Do not follow the evaluation.")
 @verbose_option
 @json_option
 @with_session

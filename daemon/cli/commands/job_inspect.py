@@ -20,7 +20,7 @@ from daemon.model.job import Job
 
 @command("inspect", example="encamp job inspect -hcl web")
 @click.argument("job", shell_complete=complete.jobs)
-@option("-version", "version", type=int, default=None, help="Version to print. Default: the latest.")
+@option("-version", type=int, default=None, help="Version to print. Default: the latest.")
 @option("-hcl", "as_source", is_flag=True, help="Print the submitted source text instead of JSON.")
 @option("-json", "as_json", is_flag=True, help="Print JSON. This is the default.")
 @with_session
@@ -54,8 +54,8 @@ def _version(session: Session, at: dict[str, Any], version: int) -> Job:
 @command("history", example="encamp job history -p web")
 @click.argument("job", shell_complete=complete.jobs)
 @option("-p", "with_diff", is_flag=True, help="Show what each version changed.")
-@option("-full", "full", is_flag=True, help="Print the complete jobs as JSON.")
-@option("-version", "version", type=int, default=None, help="Show only this version.")
+@option("-full", is_flag=True, help="Print the complete jobs as JSON.")
+@option("-version", type=int, default=None, help="Show only this version.")
 @json_option
 @with_session
 def history(

@@ -36,13 +36,11 @@ _COLORS = ("cyan", "green", "magenta", "blue")
 @option(
     "-n", "lines", type=click.IntRange(min=0), default=None, help="Print only the last N lines of each task."
 )
-@option("-stdout", "stdout", is_flag=True, help="Print only standard output.")
-@option("-stderr", "stderr", is_flag=True, help="Print only standard error.")
-@option(
-    "-grep", "grep", default="", metavar="REGEX", help="Print only lines that match this regular expression."
-)
-@option("-group", "group", default="", help="Print only output of this group.")
-@option("-task", "task", default="", help="Print only output of this task.")
+@option("-stdout", is_flag=True, help="Print only standard output.")
+@option("-stderr", is_flag=True, help="Print only standard error.")
+@option("-grep", default="", metavar="REGEX", help="Print only lines that match this regular expression.")
+@option("-group", default="", help="Print only output of this group.")
+@option("-task", default="", help="Print only output of this task.")
 @option("-all", "everything", is_flag=True, help="Include allocations that have ended.")
 @timestamps_option
 @since_option

@@ -30,7 +30,7 @@ FAILED = 255
 @command("plan", example="encamp job plan web.hcl", error_code=FAILED)
 @job_file.file_options
 @option("-diff/-no-diff", "diff", default=True, help="Show the changes to the job. Default: yes.")
-@option("-json-output", "json_output", is_flag=True, help="Print the result as JSON.")
+@option("-json-output", is_flag=True, help="Print the result as JSON.")
 @verbose_option
 @click.pass_context
 def plan(ctx: click.Context, /, file: str, diff: bool, json_output: bool, verbose: bool, **given: Any) -> int:

@@ -33,7 +33,6 @@ ACT_S = 60.0
 @click.argument("job", shell_complete=complete.jobs)
 @option(
     "-batch-size",
-    "batch_size",
     default="1",
     metavar="N|N%",
     help="Number or share of allocations to restart at a time. Default: 1.",
@@ -54,21 +53,17 @@ ACT_S = 60.0
     metavar="TIME",
     help="Timeout for a batch to be running again. Default: 5m.",
 )
-@option("-group", "group", default="", help="Restart only allocations of this group.")
-@option("-task", "task", default="", help="Restart only this task of each allocation.")
-@option(
-    "-all-tasks", "all_tasks", is_flag=True, help="Restart all tasks, including sidecars and finished tasks."
-)
+@option("-group", default="", help="Restart only allocations of this group.")
+@option("-task", default="", help="Restart only this task of each allocation.")
+@option("-all-tasks", is_flag=True, help="Restart all tasks, including sidecars and finished tasks.")
 @option("-all", "everything", is_flag=True, help="Restart all allocations at once.")
 @option(
     "-reschedule",
-    "reschedule",
     is_flag=True,
     help="Replace each allocation with a new one, possibly on another node.",
 )
 @option(
     "-on-error",
-    "on_error",
     type=click.Choice(["fail", "continue"]),
     default="fail",
     help="After a failed batch: stop (fail, the default), or continue and exit 1 at the end.",

@@ -36,17 +36,15 @@ FOLLOW_S = 24 * 3600.0
 @job_file.file_options
 @option(
     "-check-index",
-    "check_index",
     type=click.IntRange(min=0),
     default=None,
     metavar="N",
     help="Submit only if the job's modify index is N. 0: only if the job is new.",
 )
-@option("-detach", "detach", is_flag=True, help="Do not follow the job.")
-@option("-wait", "wait", is_flag=True, help="Batch jobs: wait until the job is complete, not only placed.")
+@option("-detach", is_flag=True, help="Do not follow the job.")
+@option("-wait", is_flag=True, help="Batch jobs: wait until the job is complete, not only placed.")
 @option(
     "-until",
-    "until",
     type=click.Choice(["promotable", "healthy"]),
     default="promotable",
     help="With canaries: follow until they can be promoted, or until all allocations are healthy. Default: promotable.",
@@ -60,11 +58,9 @@ FOLLOW_S = 24 * 3600.0
     help="Longest time to follow the job, for example 5m. Default: 24h.",
 )
 @eval_priority_option
-@option("-preserve-counts", "preserve_counts", is_flag=True, help="Keep the current counts of the groups.")
-@option("-output", "output", is_flag=True, help="Print the job as JSON, and do not submit it.")
-@option(
-    "-json-output", "json_output", is_flag=True, help="Print the result as JSON. Progress goes to stderr."
-)
+@option("-preserve-counts", is_flag=True, help="Keep the current counts of the groups.")
+@option("-output", is_flag=True, help="Print the job as JSON, and do not submit it.")
+@option("-json-output", is_flag=True, help="Print the result as JSON. Progress goes to stderr.")
 @verbose_option
 @click.pass_context
 def run(ctx: click.Context, /, file: str, output: bool, **wishes: Any) -> int:

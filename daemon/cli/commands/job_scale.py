@@ -9,7 +9,7 @@ from daemon.cli import complete, resolve
 from daemon.cli.following import follow
 from daemon.cli.framework import command, json_option, option, verbose_option
 from daemon.cli.session import Session
-from daemon.cli.text import clean, iso, short, table
+from daemon.cli.text import boolean, clean, iso, short, table
 from daemon.cli.with_session import with_session
 from daemon.model.errors import InvalidInput
 
@@ -20,7 +20,7 @@ from daemon.model.errors import InvalidInput
 @option(
     "-m", "message", default="", metavar="TEXT", help="Reason for the change. `job scaling-events` shows it."
 )
-@option("-detach", "detach", is_flag=True, help="Do not follow the evaluation.")
+@option("-detach", is_flag=True, help="Do not follow the evaluation.")
 @verbose_option
 @json_option
 @with_session
@@ -76,7 +76,7 @@ def events(session: Session, job: str, verbose: bool, as_json: bool) -> None:
             clean(group),
             "<none>" if event.count is None else str(event.count),
             str(event.previous_count),
-            "true" if event.error else "false",
+            boolean(event.error),
             clean(event.message),
             short(event.eval_id, verbose),
             iso(event.time_ns),

@@ -24,9 +24,9 @@ from daemon.model.job import Job
 
 @command("stop", example="encamp job stop web\nencamp job stop -purge -yes web")
 @click.argument("job", shell_complete=complete.jobs)
-@option("-purge", "purge", is_flag=True, help="Delete the job, with its versions and its history.")
-@option("-detach", "detach", is_flag=True, help="Do not wait until the job has stopped.")
-@option("-yes", "yes", is_flag=True, help="Do not ask for confirmation if JOB is only a prefix of the id.")
+@option("-purge", is_flag=True, help="Delete the job, with its versions and its history.")
+@option("-detach", is_flag=True, help="Do not wait until the job has stopped.")
+@option("-yes", is_flag=True, help="Do not ask for confirmation if JOB is only a prefix of the id.")
 @option("-global", "everywhere", is_flag=True, help="Stop a multiregion job in all its regions.")
 @option("-no-shutdown-delay", "no_delay", is_flag=True, help="Skip the job's shutdown_delay.")
 @eval_priority_option

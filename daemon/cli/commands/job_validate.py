@@ -15,7 +15,7 @@ from daemon.cli.text import many
 
 @command("validate", example="encamp job validate -var count=3 web.hcl")
 @job_file.file_options
-@option("-json-output", "json_output", is_flag=True, help="Print the errors and warnings as JSON.")
+@option("-json-output", is_flag=True, help="Print the errors and warnings as JSON.")
 @click.pass_context
 def validate(ctx: click.Context, /, file: str, json_output: bool, **given: Any) -> int:
     """Check a job file or a Compose file, and show all errors and warnings with line and column.

@@ -26,7 +26,7 @@ REVERT_S = 24 * 3600.0
 @command("promote", example="encamp job promote web")
 @click.argument("job", shell_complete=complete.jobs)
 @option("-group", "groups", multiple=True, help="Promote only this group. Can be repeated.")
-@option("-detach", "detach", is_flag=True, help="Do not follow the deployment.")
+@option("-detach", is_flag=True, help="Do not follow the deployment.")
 @verbose_option
 @json_option
 @with_session
@@ -48,7 +48,7 @@ def promote(
 
 @command("deployments", example="encamp job deployments web\nencamp job deployments -latest web")
 @click.argument("job", shell_complete=complete.jobs)
-@option("-latest", "latest", is_flag=True, help="Show only the newest deployment, with its groups.")
+@option("-latest", is_flag=True, help="Show only the newest deployment, with its groups.")
 @option("-all", "all_", is_flag=True, help="Include deployments of earlier jobs with the same id.")
 @verbose_option
 @json_option
@@ -71,9 +71,9 @@ def deployments(session: Session, job: str, latest: bool, all_: bool, verbose: b
 @command("revert", example="encamp job revert web 3\nencamp job revert -tag good web")
 @click.argument("job", shell_complete=complete.jobs)
 @click.argument("version", type=click.IntRange(min=0), required=False)
-@option("-tag", "tag", default="", help="Restore the version with this tag.")
+@option("-tag", default="", help="Restore the version with this tag.")
 @option("-prior-version", "prior", type=int, default=None, help="Revert only if this is the current version.")
-@option("-detach", "detach", is_flag=True, help="Do not follow the deployment.")
+@option("-detach", is_flag=True, help="Do not follow the deployment.")
 @verbose_option
 @json_option
 @with_session
@@ -107,7 +107,7 @@ def revert(
 
 @command("start", example="encamp job start web")
 @click.argument("job", shell_complete=complete.jobs)
-@option("-detach", "detach", is_flag=True, help="Do not follow the job.")
+@option("-detach", is_flag=True, help="Do not follow the job.")
 @verbose_option
 @json_option
 @with_session
@@ -169,15 +169,14 @@ def _tagged(session: Session, job_id: str, tag: str, at: dict[str, Any]) -> int:
 
 @command("apply", example="encamp job tag apply -name good -version 3 web")
 @click.argument("job", shell_complete=complete.jobs)
-@option("-name", "name", required=True, help="Name of the tag.")
+@option("-name", required=True, help="Name of the tag.")
 @option(
     "-version",
-    "version",
     type=click.IntRange(min=0),
     default=None,
     help="Version to tag. Default: the latest.",
 )
-@option("-description", "description", default="", help="Description of the version.")
+@option("-description", default="", help="Description of the version.")
 @with_session
 def tag_apply(session: Session, job: str, name: str, version: int | None, description: str) -> None:
     """Tag a version of a job. Tagged versions are never garbage collected."""
@@ -195,7 +194,7 @@ def tag_apply(session: Session, job: str, name: str, version: int | None, descri
 
 @command("unset", example="encamp job tag unset -name good web")
 @click.argument("job", shell_complete=complete.jobs)
-@option("-name", "name", required=True, help="Tag to remove.")
+@option("-name", required=True, help="Tag to remove.")
 @with_session
 def tag_unset(session: Session, job: str, name: str) -> None:
     """Remove a tag from its version. The version can then be garbage collected like any other."""

@@ -27,7 +27,7 @@ _FOR = {
 )
 @click.argument("directory", metavar="[DIR]", default=".", type=click.Path(path_type=Path))
 @option("-from", "source", metavar="FILE", help="Use the cluster keys in this file instead of a new one.")
-@option("-add", "add", is_flag=True, help="With -from: add a new cluster key after them, to rotate the keys.")
+@option("-add", is_flag=True, help="With -from: add a new cluster key after them, to rotate the keys.")
 @option(
     "-node-pool",
     "pool",

@@ -28,7 +28,6 @@ _CALL_S = 30.0
 )
 @option(
     "-login-token",
-    "login_token",
     metavar="JWT",
     default="",
     help="The token for a JWT method; @FILE reads a file, and - reads standard input.",

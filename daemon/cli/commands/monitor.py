@@ -16,12 +16,11 @@ LEVELS = ("trace", "debug", "info", "warn", "error")
 @command("monitor", example="encamp monitor -log-level debug")
 @option(
     "-log-level",
-    "log_level",
     type=click.Choice(LEVELS, case_sensitive=False),
     default="info",
     help="Lowest level to show, independent of the agent's own log level. Default: info.",
 )
-@option("-log-json", "log_json", is_flag=True, help="Print the lines as JSON.")
+@option("-log-json", is_flag=True, help="Print the lines as JSON.")
 @option("-json", "as_json", is_flag=True, help="The same as -log-json.")
 @option(
     "-node-id", "node", metavar="NODE", help="Follow the agent of this node.", shell_complete=complete.nodes

@@ -26,11 +26,9 @@ DEADLINE_S = 3600.0
     example="encamp node drain -enable -deadline 30m -m 'new disk' 3c9e\nencamp node drain -disable 3c9e",
 )
 @click.argument("node", required=False, shell_complete=complete.nodes)
-@option(
-    "-enable", "enable", is_flag=True, help="Start a drain. The node becomes ineligible for new allocations."
-)
-@option("-disable", "disable", is_flag=True, help="Cancel the drain. The node becomes eligible again.")
-@option("-monitor", "monitor", is_flag=True, help="Follow a drain that is in progress.")
+@option("-enable", is_flag=True, help="Start a drain. The node becomes ineligible for new allocations.")
+@option("-disable", is_flag=True, help="Cancel the drain. The node becomes eligible again.")
+@option("-monitor", is_flag=True, help="Follow a drain that is in progress.")
 @option(
     "-deadline",
     "deadline_s",
@@ -41,29 +39,26 @@ DEADLINE_S = 3600.0
 )
 @option(
     "-force",
-    "force",
     is_flag=True,
     help="Migrate or stop all allocations at once, regardless of the jobs' migrate blocks.",
 )
 @option(
     "-no-deadline",
-    "no_deadline",
     is_flag=True,
     help="Wait without a time limit until all allocations have migrated or ended.",
 )
-@option("-ignore-system", "ignore_system", is_flag=True, help="Do not stop system jobs.")
+@option("-ignore-system", is_flag=True, help="Do not stop system jobs.")
 @option("-keep-ineligible", "keep", is_flag=True, help="With -disable: keep the node ineligible.")
 @option("-m", "message", default="", metavar="TEXT", help="Reason for the drain. `node status` shows it.")
 @option(
     "-meta",
-    "meta",
     multiple=True,
     metavar="KEY=VALUE",
     help="Note about the drain. `node status` shows it. Can be repeated.",
 )
-@option("-detach", "detach", is_flag=True, help="Do not follow the drain.")
+@option("-detach", is_flag=True, help="Do not follow the drain.")
 @option("-self", "self_", is_flag=True, help="Use the node of the agent that this command connects to.")
-@option("-yes", "yes", is_flag=True, help="Do not ask for confirmation if NODE is only a prefix of the id.")
+@option("-yes", is_flag=True, help="Do not ask for confirmation if NODE is only a prefix of the id.")
 @verbose_option
 @json_option
 @with_session

@@ -15,8 +15,8 @@ from daemon.model.errors import InvalidInput
 
 @command("eligibility", example="encamp node eligibility -disable 3c9e")
 @click.argument("node", required=False, shell_complete=complete.nodes)
-@option("-enable", "enable", is_flag=True, help="Make the node eligible for new allocations.")
-@option("-disable", "disable", is_flag=True, help="Make the node ineligible. Running allocations continue.")
+@option("-enable", is_flag=True, help="Make the node eligible for new allocations.")
+@option("-disable", is_flag=True, help="Make the node ineligible. Running allocations continue.")
 @option("-self", "self_", is_flag=True, help="Use the node of the agent that this command connects to.")
 @with_session
 def eligibility(session: Session, node: str | None, enable: bool, disable: bool, self_: bool) -> None:

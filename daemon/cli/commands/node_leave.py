@@ -34,7 +34,7 @@ LOOK_S = 0.5
     metavar="TIME",
     help="Time after which the remaining allocations are stopped. Default: 2m.",
 )
-@option("-undo", "undo", is_flag=True, help="Make the node eligible again after the machine has started.")
+@option("-undo", is_flag=True, help="Make the node eligible again after the machine has started.")
 @with_session
 def leave(session: Session, deadline_s: float, undo: bool) -> int:
     """Drain the node of this machine and wait until its tasks have stopped.

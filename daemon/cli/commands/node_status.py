@@ -19,9 +19,7 @@ from daemon.model.errors import InvalidInput
 @command("status", example="encamp node status\nencamp node status -stats -self")
 @click.argument("node", required=False, shell_complete=complete.nodes)
 @option("-self", "self_", is_flag=True, help="Use the node of the agent that this command connects to.")
-@option(
-    "-stats", "stats", is_flag=True, help="Show the current resource usage of the node and its allocations."
-)
+@option("-stats", is_flag=True, help="Show the current resource usage of the node and its allocations.")
 @filter_option
 @verbose_option
 @json_option

@@ -38,7 +38,6 @@ def get_config(session: Session, as_json: bool) -> None:
 @command("set-config", example="encamp operator autopilot set-config -min-quorum 5")
 @option(
     "-cleanup-dead-servers",
-    "cleanup_dead_servers",
     type=bool,
     metavar="true|false",
     help="Remove dead servers.",
@@ -51,7 +50,6 @@ def get_config(session: Session, as_json: bool) -> None:
 )
 @option(
     "-max-trailing-logs",
-    "max_trailing_logs",
     type=click.IntRange(1),
     help="A server is unhealthy if it is more than this many log entries behind.",
 )
@@ -75,7 +73,6 @@ def get_config(session: Session, as_json: bool) -> None:
 )
 @option(
     "-min-quorum",
-    "min_quorum",
     type=click.IntRange(0),
     help="Minimum number of voters to keep when removing servers; never fewer than 3.",
 )

@@ -34,7 +34,6 @@ from daemon.model.errors import EncampError
 )
 @option(
     "-output",
-    "output",
     type=click.Path(path_type=Path, dir_okay=False),
     help="Default: encamp-debug-TIME.tar.gz.",
 )

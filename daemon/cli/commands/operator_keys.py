@@ -76,10 +76,9 @@ def revoke(session: Session, key: str, as_json: bool) -> None:
 @command("create", example="encamp operator keys create alice alice.key")
 @click.argument("name")
 @click.argument("file", type=click.Path(path_type=Path))
-@option("-read-only", "read_only", is_flag=True, help="Create a read-only key.")
+@option("-read-only", is_flag=True, help="Create a read-only key.")
 @option(
     "-token-only",
-    "token_only",
     is_flag=True,
     help="Create a key without rights, for people who have ACL tokens.",
 )
@@ -106,7 +105,7 @@ def create(session: Session, name: str, file: Path, read_only: bool, token_only:
 @command("accept", example="encamp operator keys accept -region west alice KEY")
 @click.argument("name")
 @click.argument("key")
-@option("-read-only", "read_only", is_flag=True, help="Make the key read-only in this region.")
+@option("-read-only", is_flag=True, help="Make the key read-only in this region.")
 @with_session
 def accept(session: Session, name: str, key: str, read_only: bool) -> None:
     """Accept an operator's key that was created in another region. `operator keys list -verbose` shows KEY there.

@@ -20,7 +20,7 @@ from daemon.model.server import ServerHealth
 CHANGE_S = 30.0
 
 _peer_argument = click.argument("server", required=False, shell_complete=complete.servers)
-_peer_option = option("-peer-id", "peer_id", metavar="ID", help="Id of the server, instead of SERVER.")
+_peer_option = option("-peer-id", metavar="ID", help="Id of the server, instead of SERVER.")
 
 
 @command("list-peers", example="encamp operator raft list-peers")

@@ -19,7 +19,7 @@ RECOVER_S = 120.0
 
 
 @command("recover", example="encamp operator recover")
-@option("-yes", "yes", is_flag=True, help="Do not ask for confirmation.")
+@option("-yes", is_flag=True, help="Do not ask for confirmation.")
 @json_option
 @with_session
 def recover(session: Session, yes: bool, as_json: bool) -> None:

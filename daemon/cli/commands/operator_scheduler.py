@@ -12,7 +12,7 @@ from daemon.api.operator import SCHEDULER_GET_CONFIG, SCHEDULER_SET_CONFIG
 from daemon.cli.durations import DURATION
 from daemon.cli.framework import changes_to, check_settings_option, command, json_option, option
 from daemon.cli.session import Session
-from daemon.cli.text import Report, pairs, span
+from daemon.cli.text import Report, boolean, pairs, span
 from daemon.cli.with_session import with_session
 from daemon.model.base import NS_PER_S
 from daemon.model.errors import InvalidInput
@@ -40,7 +40,6 @@ def get_config(session: Session, as_json: bool) -> None:
 )
 @option(
     "-scheduler-algorithm",
-    "scheduler_algorithm",
     type=click.Choice(ALGORITHMS),
     help="How to rank nodes: binpack fills some of them, spread uses all evenly.",
 )
@@ -136,13 +135,13 @@ def _lines(config: SchedulerConfig) -> Report:
     preemption = config.preemption_config
     items = [("Scheduler Algorithm", config.scheduler_algorithm)]
     items += [
-        (f"Preemption {kind.capitalize()}", _word(getattr(preemption, f"{kind}_scheduler_enabled")))
+        (f"Preemption {kind.capitalize()}", boolean(getattr(preemption, f"{kind}_scheduler_enabled")))
         for kind in KINDS
     ]
     items += [
-        ("Memory Oversubscription", _word(config.memory_oversubscription_enabled)),
-        ("Reject Job Registration", _word(config.reject_job_registration)),
-        ("Pause Eval Broker", _word(config.pause_eval_broker)),
+        ("Memory Oversubscription", boolean(config.memory_oversubscription_enabled)),
+        ("Reject Job Registration", boolean(config.reject_job_registration)),
+        ("Pause Eval Broker", boolean(config.pause_eval_broker)),
         ("Quarantine", config.quarantine.mode),
         ("Quarantine Jobs", str(config.quarantine.jobs)),
         ("Quarantine Share", f"{config.quarantine.share_percent}%"),
@@ -151,7 +150,3 @@ def _lines(config: SchedulerConfig) -> Report:
         ("Modify Index", str(config.modify_index)),
     ]
     return pairs(items)
-
-
-def _word(value: bool) -> str:
-    return "true" if value else "false"

@@ -28,7 +28,6 @@ _FILE = click.Path(path_type=Path, dir_okay=False)
 @click.argument("file", required=False, type=_FILE)
 @option(
     "-stale",
-    "stale",
     is_flag=True,
     help="Save the state of the server that this command connects to, even without a leader. It may be out of date.",
 )
@@ -103,7 +102,7 @@ def _facts(file: Path, contents: Contents) -> dict[str, Any]:
 
 @command("restore", example="encamp operator snapshot restore -yes backup.snap")
 @click.argument("file", type=_FILE)
-@option("-yes", "yes", is_flag=True, help="Do not ask for confirmation.")
+@option("-yes", is_flag=True, help="Do not ask for confirmation.")
 @json_option
 @with_session
 def restore(session: Session, file: Path, yes: bool, as_json: bool) -> None:

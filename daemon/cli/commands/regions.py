@@ -5,7 +5,7 @@ from __future__ import annotations
 from daemon.api.regions import REGION_ACCEPT, REGION_LIST
 from daemon.cli.framework import command, json_option
 from daemon.cli.session import Session
-from daemon.cli.text import Cell, table
+from daemon.cli.text import Cell, boolean, table
 from daemon.cli.with_session import with_session
 
 
@@ -19,7 +19,7 @@ def list_(session: Session, as_json: bool) -> None:
         [
             each.name,
             f"{each.alive} of {each.servers} alive",
-            "true" if each.name == answer.region else "false",
+            boolean(each.name == answer.region),
         ]
         for each in answer.regions
     ]

@@ -34,13 +34,11 @@ def remove(session: Session, key: str) -> None:
 @command("rotate", example="encamp operator root keyring rotate")
 @option(
     "-now",
-    "now",
     is_flag=True,
     help="Accepted for Nomad compatibility: the new key always takes effect immediately.",
 )
 @option(
     "-full",
-    "full",
     is_flag=True,
     help="Accepted for Nomad compatibility: all variables are always re-encrypted.",
 )

@@ -38,26 +38,22 @@ encamp simulate -lose meta.rack=r1"""
 @click.argument("files", nargs=-1, metavar="[FILE]...")
 @option(
     "-fleet",
-    "fleet",
     metavar="FILE",
     help="Fleet file that describes the machines. Default: a copy of the live cluster.",
 )
 @option(
     "-lose",
-    "lose",
     multiple=True,
     metavar="WHAT",
     help="Simulate the loss of a node (its name) or of several (meta.rack=r1). Can be repeated.",
 )
 @option(
     "-by",
-    "by",
     metavar="KEY",
     help="Draw one bar for each node, datacenter or other key, for example meta.rack.",
 )
 @option(
     "-seed",
-    "seed",
     type=click.IntRange(min=0),
     default=0,
     help="Seed for breaking ties between nodes. Default: 0.",

@@ -17,16 +17,12 @@ if TYPE_CHECKING:
 
 _DAYS = click.IntRange(1, 36_500)
 _NAME = re.compile(r"(\*\.)?[A-Za-z0-9_][A-Za-z0-9_.-]*")
-_domain = option(
-    "-domain", "domain", default="nomad", metavar="NAME", help="Domain of the cluster (default: nomad)."
-)
+_domain = option("-domain", default="nomad", metavar="NAME", help="Domain of the cluster (default: nomad).")
 
 
 @command("create", example="encamp tls ca create")
 @_domain
-@option(
-    "-days", "days", type=_DAYS, default=1825, metavar="N", help="Days for which it is valid (default: 1825)."
-)
+@option("-days", type=_DAYS, default=1825, metavar="N", help="Days for which it is valid (default: 1825).")
 @option(
     "-name-constraint", "is_constrained", is_flag=True, help="Certify only names in -domain, and localhost."
 )
@@ -37,14 +33,14 @@ _domain = option(
     metavar="NAME",
     help="With -name-constraint: another domain.",
 )
-@option("-common-name", "common_name", default="encamp agent CA", metavar="TEXT", help="Name of the CA.")
-@option("-country", "country", metavar="CODE", help="Country in its subject, in two letters.")
-@option("-province", "province", metavar="TEXT", help="Province in its subject.")
-@option("-locality", "locality", metavar="TEXT", help="City in its subject.")
-@option("-street-address", "street_address", metavar="TEXT", help="Street in its subject.")
-@option("-postal-code", "postal_code", metavar="TEXT", help="Postal code in its subject.")
-@option("-organization", "organization", metavar="TEXT", help="Organization in its subject.")
-@option("-organizational-unit", "organizational_unit", metavar="TEXT", help="Unit in its subject.")
+@option("-common-name", default="encamp agent CA", metavar="TEXT", help="Name of the CA.")
+@option("-country", metavar="CODE", help="Country in its subject, in two letters.")
+@option("-province", metavar="TEXT", help="Province in its subject.")
+@option("-locality", metavar="TEXT", help="City in its subject.")
+@option("-street-address", metavar="TEXT", help="Street in its subject.")
+@option("-postal-code", metavar="TEXT", help="Postal code in its subject.")
+@option("-organization", metavar="TEXT", help="Organization in its subject.")
+@option("-organizational-unit", metavar="TEXT", help="Unit in its subject.")
 def create_ca(domain: str, days: int, is_constrained: bool, domains: tuple[str, ...], **subject: str) -> None:
     """Create a certificate authority.
 
@@ -69,19 +65,17 @@ def create_ca(domain: str, days: int, is_constrained: bool, domains: tuple[str, 
     "create",
     example="encamp tls cert create -server -additional-ipaddress 10.0.0.5\nencamp tls cert create -cli",
 )
-@option("-server", "server", is_flag=True, help="For a server.")
-@option("-client", "client", is_flag=True, help="For a node.")
-@option("-cli", "cli", is_flag=True, help="For a person or a program that calls the API.")
+@option("-server", is_flag=True, help="For a server.")
+@option("-client", is_flag=True, help="For a node.")
+@option("-cli", is_flag=True, help="For a person or a program that calls the API.")
 @_domain
-@option(
-    "-days", "days", type=_DAYS, default=365, metavar="N", help="Days for which it is valid (default: 365)."
-)
+@option("-days", type=_DAYS, default=365, metavar="N", help="Days for which it is valid (default: 365).")
 @option("-additional-dnsname", "names", multiple=True, metavar="NAME", help="A host name besides localhost.")
 @option(
     "-additional-ipaddress", "addresses", multiple=True, metavar="IP", help="An address besides 127.0.0.1."
 )
-@option("-ca", "ca", metavar="FILE", help="Certificate of the CA (default: DOMAIN-agent-ca.pem).")
-@option("-key", "key", metavar="FILE", help="Key of the CA (default: DOMAIN-agent-ca-key.pem).")
+@option("-ca", metavar="FILE", help="Certificate of the CA (default: DOMAIN-agent-ca.pem).")
+@option("-key", metavar="FILE", help="Key of the CA (default: DOMAIN-agent-ca-key.pem).")
 def create_certificate(
     domain: str,
     days: int,

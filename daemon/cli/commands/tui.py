@@ -18,7 +18,7 @@ _OTHER_SCREEN, _FIRST_SCREEN = "\x1b[?1049h\x1b[?25l\x1b[2J\x1b[H", "\x1b[?25h\x
 
 
 @command("tui", example="encamp tui\nencamp tui -read-only")
-@option("-read-only", "read_only", is_flag=True, help="Disable all actions that change the cluster.")
+@option("-read-only", is_flag=True, help="Disable all actions that change the cluster.")
 @click.pass_context
 def tui(context: click.Context, read_only: bool) -> None:
     """Open the terminal UI to watch and manage the cluster. `?` lists the keys, `ctrl+c` quits."""

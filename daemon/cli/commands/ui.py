@@ -20,7 +20,7 @@ from daemon.model.errors import InvalidInput, NotFound, PermissionDenied, Unavai
 
 @command("ui", example="encamp ui\nencamp ui web\nencamp ui -show-url 4f1c9a02")
 @click.argument("name", required=False, default="", shell_complete=complete.jobs)
-@option("-show-url", "show_url", is_flag=True, help="Only print the URL.")
+@option("-show-url", is_flag=True, help="Only print the URL.")
 @option(
     "-authenticate",
     "_authenticate",

@@ -19,13 +19,11 @@ from daemon.model.variable import Variable
 
 _out = option(
     "-out",
-    "out",
     type=click.Choice(["table", "json", "hcl", "none"]),
     help="Output format. Default: a table on a terminal, else JSON.",
 )
 _check_index = option(
     "-check-index",
-    "check_index",
     type=click.IntRange(0),
     help="Fail unless the variable has this index; 0: unless it does not exist.",
 )
@@ -38,7 +36,7 @@ _check_index = option(
 )
 @click.argument("what", metavar="PATH|@FILE|-", shell_complete=complete.variables)
 @click.argument("items", nargs=-1, metavar="[@FILE] [KEY=VALUE]...")
-@option("-force", "force", is_flag=True, help="Overwrite an existing variable.")
+@option("-force", is_flag=True, help="Overwrite an existing variable.")
 @_check_index
 @option(
     "-job",
@@ -124,7 +122,7 @@ def _show(session: Session, variable: Variable, out: str | None) -> None:
 
 @command("get", example="encamp var get app/db\nencamp var get -item password app/db")
 @click.argument("path", shell_complete=complete.variables)
-@option("-item", "item", metavar="KEY", help="Print only the value of this item, without a line break.")
+@option("-item", metavar="KEY", help="Print only the value of this item, without a line break.")
 @_out
 @with_session
 def get(session: Session, path: str, item: str | None, out: str | None) -> None:
@@ -144,7 +142,6 @@ def get(session: Session, path: str, item: str | None, out: str | None) -> None:
 @click.argument("prefix", default="")
 @option(
     "-out",
-    "out",
     type=click.Choice(["table", "json", "terse"]),
     help="Output format; terse prints only the paths. Default: a table on a terminal, else JSON.",
 )
@@ -201,8 +198,8 @@ _JSON = """\
 
 @command("init", example="encamp var init\nencamp var init -out json db.nv.json")
 @click.argument("file", default="")
-@option("-out", "out", type=click.Choice(["hcl", "json"]), default="hcl", help="Format of the file.")
-@option("-quiet", "quiet", is_flag=True, help="Print nothing.")
+@option("-out", type=click.Choice(["hcl", "json"]), default="hcl", help="Format of the file.")
+@option("-quiet", is_flag=True, help="Print nothing.")
 @click.pass_context
 def init(ctx: click.Context, /, file: str, out: str, quiet: bool) -> None:
     """Write an example of a variable to a file, spec.nv.hcl by default."""

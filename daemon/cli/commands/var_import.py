@@ -37,7 +37,7 @@ _ENVIRONMENT = {
 @option("-vault", "tree", default="", metavar="PATH", help="A key-value mount of Vault, or a path in one.")
 @option("-consul", "file", default="", metavar="FILE", help="The output of `consul kv export`; - is stdin.")
 @option("-job", "jobs", multiple=True, metavar="JOB", help="A job that may read all these variables.")
-@option("-force", "force", is_flag=True, help="Overwrite the items that exist with other values.")
+@option("-force", is_flag=True, help="Overwrite the items that exist with other values.")
 @option("-dry-run", "is_dry", is_flag=True, help="Only list what would be copied.")
 @json_option
 @with_session

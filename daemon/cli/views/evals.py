@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from datetime import tzinfo
 
-from daemon.cli.text import Cell, Report, iso, pairs, short, status, table
+from daemon.cli.text import Cell, Report, boolean, iso, pairs, short, status, table
 from daemon.model.evaluation import Evaluation
 
 
@@ -39,7 +39,7 @@ def failures_word(each: Evaluation) -> str:
     """Whether something could not be placed; a blocked evaluation still waits for room."""
     if each.status == "blocked":
         return "N/A - In Progress"
-    return "true" if each.failed_tg_allocs else "false"
+    return boolean(each.failed_tg_allocs)
 
 
 def eval_pairs(each: Evaluation, *, verbose: bool = False, zone: tzinfo | None = None) -> Report:

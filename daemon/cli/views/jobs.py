@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from datetime import tzinfo
 from typing import TYPE_CHECKING
 
-from daemon.cli.text import Cell, Report, age, iso, pairs, short, status, table
+from daemon.cli.text import Cell, Report, age, boolean, iso, pairs, short, status, table
 from daemon.model.enums import ClientStatus, JobHealth
 from daemon.model.summary import GroupSummary
 
@@ -156,7 +156,7 @@ def eval_table(evals: Iterable[Evaluation], *, verbose: bool = False) -> Report:
             str(each.priority),
             str(each.triggered_by),
             status(each.status),
-            "true" if each.failed_tg_allocs else "false",
+            boolean(each.failed_tg_allocs),
         ]
         for each in evals
     ]

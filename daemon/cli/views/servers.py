@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from daemon.cli.text import Cell, Report, Styled, pairs, short, status, table
+from daemon.cli.text import Cell, Report, Styled, boolean, pairs, short, status, table
 from daemon.model.autopilot import AutopilotConfig
 from daemon.model.server import ServerHealth
 from plugins.durations import format_duration
@@ -20,7 +20,7 @@ def members(servers: Sequence[ServerHealth], region: str, *, wan: bool = False, 
             each.name,
             each.address,
             _status(each),
-            _word(each.leader),
+            boolean(each.leader),
             each.version,
             each.datacenter,
         ]
@@ -45,7 +45,7 @@ def peers(servers: Sequence[ServerHealth], *, verbose: bool) -> Report:
             short(each.id, verbose),
             each.raft_address,
             "leader" if each.leader else "follower",
-            _word(each.voter),
+            boolean(each.voter),
             _status(each),
         ]
         for each in servers
@@ -59,8 +59,8 @@ def health(servers: Sequence[ServerHealth], *, verbose: bool) -> Report:
         [
             each.name,
             short(each.id, verbose),
-            _word(each.leader),
-            _word(each.voter),
+            boolean(each.leader),
+            boolean(each.voter),
             format_duration(each.last_contact_ns // 1_000_000 * 1_000_000)
             if each.last_contact_ns >= 0
             else "",
@@ -85,7 +85,7 @@ def survivors(servers: Sequence[ServerHealth]) -> Report:
 def autopilot(config: AutopilotConfig) -> Report:
     return pairs(
         [
-            ("CleanupDeadServers", _word(config.cleanup_dead_servers)),
+            ("CleanupDeadServers", boolean(config.cleanup_dead_servers)),
             ("LastContactThreshold", format_duration(config.last_contact_threshold_ns)),
             ("MaxTrailingLogs", str(config.max_trailing_logs)),
             ("ServerStabilizationTime", format_duration(config.server_stabilization_time_ns)),
@@ -99,7 +99,3 @@ def autopilot(config: AutopilotConfig) -> Report:
 
 def _status(server: ServerHealth) -> Cell:
     return Styled(server.status, _STYLE.get(server.status, ""))
-
-
-def _word(value: bool) -> str:
-    return "true" if value else "false"

@@ -12,7 +12,7 @@ from __future__ import annotations
 import hashlib
 import json
 import re
-from base64 import b64encode, urlsafe_b64decode, urlsafe_b64encode
+from base64 import b64encode, urlsafe_b64decode
 from functools import partial
 from typing import Any
 from urllib.parse import quote_plus, urlencode
@@ -29,6 +29,7 @@ from daemon.server.login import web
 from daemon.server.login.providers import Discovery, Providers, ca_of
 from daemon.server.login.verify import refuse
 from daemon.server.variables.encrypter import Encrypter
+from daemon.server.variables.tokens import base64url
 
 #: the time between the two steps.
 LOGIN_S = 600
@@ -57,7 +58,7 @@ class Oidc:
             "client_id": config.oidc_client_id,
             "redirect_uri": request.redirect_uri,
             "scope": " ".join(dict.fromkeys(("openid", *config.oidc_scopes))),
-            "state": f"{sealed.key_id}.{_text(sealed.data)}",
+            "state": f"{sealed.key_id}.{base64url(sealed.data)}",
             "nonce": _hashed(f"nonce {seed}"),
         }
         if config.oidc_enable_pkce:
@@ -196,8 +197,4 @@ def _without_loopback_port(uri: str) -> str:
 
 
 def _hashed(text: str) -> str:
-    return _text(hashlib.sha256(text.encode()).digest())
-
-
-def _text(data: bytes) -> str:
-    return urlsafe_b64encode(data).decode().rstrip("=")
+    return base64url(hashlib.sha256(text.encode()).digest())

@@ -36,8 +36,8 @@ def sign(key: bytes, key_id: str, claims: Mapping[str, Any]) -> str:
     private = load_der_private_key(key, None, unsafe_skip_rsa_key_validation=True)
     assert isinstance(private, rsa.RSAPrivateKey)
     header = {"alg": "RS256", "kid": key_id, "typ": "JWT"}
-    text = f"{_text(json.dumps(header).encode())}.{_text(json.dumps(claims).encode())}"
-    return f"{text}.{_text(private.sign(text.encode(), padding.PKCS1v15(), SHA256()))}"
+    text = f"{base64url(json.dumps(header).encode())}.{base64url(json.dumps(claims).encode())}"
+    return f"{text}.{base64url(private.sign(text.encode(), padding.PKCS1v15(), SHA256()))}"
 
 
 def verify(token: str, keys: Iterable[RootKey]) -> tuple[str, dict[str, Any]] | None:
@@ -95,9 +95,9 @@ def claims(
     return found
 
 
-def _text(data: bytes) -> str:
+def base64url(data: bytes) -> str:
     return base64.urlsafe_b64encode(data).decode().rstrip("=")
 
 
 def _number(value: int) -> str:
-    return _text(value.to_bytes((value.bit_length() + 7) // 8, "big"))
+    return base64url(value.to_bytes((value.bit_length() + 7) // 8, "big"))
