@@ -11,14 +11,17 @@ from collections.abc import Callable
 
 import numpy as np
 
-from daemon.fleet.columns import Mask
+from daemon.fleet.columns import Ints, Mask
 from daemon.fleet.deltas import STATE_WORDS, amounts
-from daemon.model.job import TaskGroup
+from daemon.model.job import Job, TaskGroup
 from daemon.scheduler.context import PlanContext
 from daemon.scheduler.fit.feasible import Check
 from daemon.scheduler.rank.ranker import Ranker
 from daemon.scheduler.rank.score import CLOSED
 from daemon.scheduler.usage import group_usage
+
+#: the states of a node that a colocated job leaves.
+_LEFT = ("down", "disconnected", "draining")
 
 
 def colocation(
@@ -28,20 +31,45 @@ def colocation(
     fleet, chosen = plan.fleet, plan.working.colocated
     row = _current(plan) if chosen is None else chosen
     if row < 0 and chosen is None:
-        groups = [group for group in plan.job.task_groups if group.count]
-        total = sum(np.array(amounts(group_usage(group)), dtype=np.int64) * group.count for group in groups)
-        suitable = (plan.working.used + np.reshape(total, (-1, 1)) <= fleet.capacity).all(axis=0)
-        for group in groups:
+        suitable = _missing(plan).max(axis=0) <= 0
+        for group in (each for each in plan.job.task_groups if each.count):
             suitable &= ranker_of(group, None).keys != CLOSED
         row = ranker_of(first, suitable).pick()
     plan.working.colocated = row
-    mask = np.zeros(fleet.length, dtype=np.bool_)
     if row < 0:
-        remedy = "add a node with the drivers, volumes, ports and room for all groups, or remove colocate"
-        return Check("colocate", "no node suits all groups of the colocated job", mask, remedy)
+        return _nowhere(plan)
+    mask = np.zeros(fleet.length, dtype=np.bool_)
     mask[row] = True
     name = fleet.names[row]
     return Check("colocate", f'the job is colocated on node "{name}"', mask, f'make room on node "{name}"')
+
+
+def _total(job: Job) -> Ints:
+    total: Ints = np.sum(
+        [np.multiply(amounts(group_usage(each)), each.count) for each in job.task_groups], axis=0
+    )
+    return total
+
+
+def _missing(plan: PlanContext) -> Ints:
+    """By resource and node, how much more than is free all groups need together."""
+    return plan.working.used + _total(plan.job).reshape(-1, 1) - plan.fleet.capacity
+
+
+def _nowhere(plan: PlanContext) -> Check:
+    """The check of a job that no node can take now."""
+    fleet, missing = plan.fleet, _missing(plan)
+    reason = "no node suits all groups of the colocated job"
+    remedy = "add a node with the drivers, volumes, ports and room for all groups, or remove colocate"
+    for what, needed, lacks in zip(
+        ("MHz of cpu", "MB of memory", "MB of disk"), _total(plan.job), missing, strict=False
+    ):
+        if fleet.alive.any() and (least := lacks[fleet.alive].min()) > 0:
+            reason += f"; they need {needed} {what}, and at most {max(0, needed - least)} are free"
+            remedy = f"request {least} {what} less, or {remedy}"
+    # these nodes take no work anyway; they pass, so that the explanation names their state as the obstacle
+    is_away = np.isin(fleet.state, [STATE_WORDS.index(each) for each in ("ineligible", *_LEFT)])
+    return Check("colocate", reason, is_away & (missing.max(axis=0) <= 0), remedy)
 
 
 def _current(plan: PlanContext) -> int:
@@ -49,6 +77,6 @@ def _current(plan: PlanContext) -> int:
     allocs = [each for each in plan.input.allocs if not each.terminal and each.id not in plan.working.ended]
     for alloc in sorted(allocs, key=lambda each: -each.create_index):
         row = plan.working.row(alloc.node_id)
-        if row >= 0 and STATE_WORDS[int(plan.fleet.state[row])] not in ("down", "disconnected", "draining"):
+        if row >= 0 and STATE_WORDS[int(plan.fleet.state[row])] not in _LEFT:
             return row
     return -1

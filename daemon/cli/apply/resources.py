@@ -6,6 +6,7 @@ import hashlib
 import uuid
 from abc import ABC, abstractmethod
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -13,6 +14,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from msgspec.structs import asdict, replace
 
 from daemon.api import csi, jobs, variables, volumes
+from daemon.api.allocs import ALLOC_LIST
 from daemon.api.resources import RESOURCES
 from daemon.cli import resources
 from daemon.cli.commands import csi as csi_command
@@ -21,7 +23,7 @@ from daemon.cli.session import Session
 from daemon.jobspec.render import render_diff
 from daemon.model.base import encode
 from daemon.model.enums import JobType
-from daemon.model.errors import NotFound
+from daemon.model.errors import NotFound, PermissionDenied
 from daemon.model.job import Job, JobSource
 from daemon.model.policies import Constraint
 from daemon.model.rollout import for_region
@@ -200,6 +202,8 @@ class HostVolume(Resource):
     spec: DynamicVolume | None
     #: for those of a Compose project: the names of all of them, which must be on one node.
     beside: tuple[str, ...] = ()
+    #: the id of that project's job, if it is colocated.
+    job_id: str = ""
 
     def _all(self, session: Session) -> list[DynamicVolume]:
         return [
@@ -207,6 +211,15 @@ class HostVolume(Resource):
             for page in session.pages(volumes.VOLUME_LIST, **self.key.at(session))
             for each in page.volumes
         ]
+
+    def _node_of_job(self, session: Session) -> str:
+        """A colocated job does not leave its node for a volume, so its first one must be created there."""
+        with suppress(PermissionDenied):
+            pages = session.pages(ALLOC_LIST, job=self.job_id, **self.key.at(session)) if self.job_id else ()
+            return next(
+                (each.node_id for page in pages for each in page.allocations if not each.terminal), ""
+            )
+        return ""
 
     def _own(self, session: Session) -> DynamicVolume | None:
         return next((each for each in self._all(session) if each.name == self.key.name), None)
@@ -227,7 +240,7 @@ class HostVolume(Resource):
         found, spec = self._own(session), self.spec
         if self.beside:
             nodes = (each.node_id for each in self._all(session) if each.name in self.beside)
-            spec = replace(spec, node_id=next(nodes, ""))
+            spec = replace(spec, node_id=next(nodes, "") or self._node_of_job(session))
         volume_command.put_host_volume(
             session, replace(spec, id=(found or spec).id), self.key.namespace, is_new=found is None
         )
@@ -348,7 +361,10 @@ def needed(job: Job, needs: Needs, region: str = "") -> Iterator[Resource]:
             revision=1,
         )
         yield HostVolume(
-            Key("volume", region, job.namespace, name), spec if is_own else None, tuple(needs.volumes)
+            Key("volume", region, job.namespace, name),
+            spec if is_own else None,
+            tuple(needs.volumes),
+            job.id if job.colocate else "",
         )
     for path, items in needs.variables.items():
         yield Secrets(Key("variable", region, job.namespace, path), items)

@@ -83,6 +83,18 @@ def _put(session: Session, file: str, volume_id: str, *, detach: bool, register:
     if volume_id:
         wanted = replace(wanted, id=session.call(VOLUME_GET, id=volume_id, namespace=namespace).volume.id)
     put_host_volume(session, wanted, namespace, is_new=wanted.id == new_id, detach=detach)
+    if wanted.id == new_id:
+        _warn_of_same_name(session, wanted, namespace)
+
+
+def _warn_of_same_name(session: Session, new: DynamicVolume, namespace: str) -> None:
+    with suppress(PermissionDenied):
+        rows = (each for page in session.pages(VOLUME_LIST, namespace=namespace) for each in page.volumes)
+        if other := next((each for each in rows if each.name == new.name and each.id != new.id), None):
+            session.console.warn(
+                f'node {short(other.node_id)} has another volume "{new.name}", and no data is copied from it. A job '
+                f"may start on either; `encamp volume delete {short(new.id)}` removes the new one"
+            )
 
 
 def put_host_volume(

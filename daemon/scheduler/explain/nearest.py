@@ -80,7 +80,9 @@ class Shortfall:
                 parts = [opened & (self.fleet.state == each) for each in np.unique(self.fleet.state[opened])]
             for part in parts:
                 if count := int(np.count_nonzero(part)):
-                    found.append((-count, position, self._change(check, part, count)))
+                    # advice that leaves data behind comes last
+                    rank = 0 if check.kind == "volume_elsewhere" else -count
+                    found.append((rank, position, self._change(check, part, count)))
         found.sort()
         return tuple(text for _, _, text in found[:_MOST])
 
@@ -213,6 +215,7 @@ class Shortfall:
 
 
 _VOLUME_LACKS = {
+    "volume_elsewhere": "the data is in the host volume {subject}",
     "volume_sticky": 'its host volume "{subject}" is static: sticky needs a dynamic volume',
     "volume_state": 'its host volume "{subject}" is not ready',
     "volume_mode": 'its host volume "{subject}" does not offer the requested access and attachment mode',
@@ -234,6 +237,7 @@ _SIMPLE = {
     "driver_health": "repair driver {subject} on {name} (only that is missing on {nodes})",
     "version": "upgrade encamp on {name}: its agent does not support {subject} (only that is missing on {nodes})",
     "volume": 'offer host volume "{subject}" on {name} (only that is missing on {nodes})',
+    "volume_elsewhere": "create an empty volume on {name}, but only to start without the data of {subject}",
     "volume_access": 'request host volume "{subject}" read-only, or make it writable on {name}',
     "cores": "request fewer cores, or add a node that has {subject} (only that is missing on {nodes})",
     "free_cores": "free {subject} cores on {name}, or add a node",

@@ -152,6 +152,13 @@ class GroupVolumes:
     def _checks(self, group: TaskGroup, request: VolumeRequest, source: str) -> list[Check]:
         static, dynamic = self._static(source), self._rows(source) & ~self._static(source)
         checks = [Check("volume", f'missing host volume "{source}"', static | dynamic, source)]
+        if existing := self._named.get(source):
+            row = self.fleet.row_of.get(existing[0].node_id, -1)
+            node = f'node "{self.fleet.names[row]}"' if row >= 0 else "a node that is gone"
+            others = f" and {len(existing) - 1} more" if len(existing) > 1 else ""
+            checks = [
+                Check("volume_elsewhere", checks[0].reason, checks[0].mask, f'"{source}" on {node}{others}')
+            ]
 
         def unless(kind: str, reason: str, bad: Mask) -> None:
             if bad.any():

@@ -47,7 +47,9 @@ async def test_the_first_group_goes_where_the_last_one_can_run(kit, name):
 
 async def test_a_job_that_fits_on_no_single_node_waits_and_says_why(kit):
     assert await nodes_after(kit, kit.run(job(cpu=1000))) == []
-    assert "no node suits all groups of the colocated job" in str(await kit.why("web"))
+    assert "no node suits all groups of the colocated job; they need 6000 MHz of cpu" in str(
+        await kit.why("web")
+    )
 
 
 async def test_it_grows_only_on_its_node(kit):
@@ -63,3 +65,11 @@ async def test_it_leaves_a_drained_node_together(kit):
     )
     after = await nodes_after(kit, kit.call(api.NODE_DRAIN, request))
     assert len(after) == 6 and len(set(after) - {name}) == len(set(after)) == 1
+
+
+async def test_an_ineligible_node_that_would_suit_it_is_named(kit):
+    for node in kit.nodes.values():
+        request = api.NODE_ELIGIBILITY.request(node_id=node.id, eligibility="ineligible")
+        await kit.call(api.NODE_ELIGIBILITY, request)
+    assert await nodes_after(kit, kit.run(job())) == []
+    assert "would help: make node" in str(await kit.why("web"))

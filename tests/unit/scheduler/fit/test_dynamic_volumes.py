@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from daemon.model.enums import JobType
+from daemon.model.enums import JobType, NodeStatus
 from daemon.model.job import VolumeRequest
 from daemon.model.node import HostVolume
 from daemon.model.plan import Attempt
@@ -171,3 +171,10 @@ def test_each_allocation_gets_the_volume_of_its_number(static: bool) -> None:
     attempt = w.run(asking(3, per_alloc=True), volumes=volumes)
     assert {alloc.index: alloc.node_id for alloc in attempt.plan.allocs} == {0: "node-b", 1: "node-a"}
     assert 'missing host volume "d[2]"' in lack(attempt)
+
+
+def test_the_first_advice_keeps_the_data_and_another_volume_is_called_empty() -> None:
+    w = MiniWorld([make_node("a"), make_node("b"), replace(make_node("c"), status=NodeStatus.DOWN)])
+    first, second = w.run(asking(), volumes=(volume("c"),)).evaluation.failed_tg_allocs["web"].suggestions
+    assert first.startswith('bring node "c" back')
+    assert "an empty volume" in second and 'without the data of "d" on node "c"' in second
