@@ -7,13 +7,14 @@ import re
 from pathlib import Path
 from typing import Any
 
-from daemon.compose.keys import IGNORED, REFUSED
+from daemon.compose import differences
+from daemon.compose.keys import REFUSED
 from daemon.compose.network import Network
 from daemon.compose.project import Project
 from daemon.compose.service import Service
 from daemon.compose.storage import Needs, Storage
 from daemon.compose.writer import Writer
-from daemon.jobspec.diagnostics import Diagnostic, nearest, warning
+from daemon.jobspec.diagnostics import Diagnostic, nearest
 from daemon.model.base import NS_PER_S
 from plugins.durations import format_duration
 
@@ -45,7 +46,7 @@ def convert(project: Project, found: list[Diagnostic]) -> tuple[Writer, Needs]:
     settings = project.whole.plain().get("x-encamp", {})
     spread = settings.pop("spread", False)
     out, needs = Writer(project.whole.range), Needs()
-    _warn_of_networks(project, found)
+    found += differences.of_project(project)
     out.line(f"# Converted from {Path(project.whole.range.source.name).name!a}.")
     with out.block("job", project.name):
         out.set(project.whole.keys.get("x-encamp"), **settings)
@@ -60,19 +61,6 @@ def convert(project: Project, found: list[Diagnostic]) -> tuple[Writer, Needs]:
     return out, needs
 
 
-def _warn_of_networks(project: Project, found: list[Diagnostic]) -> None:
-    networks = project.section("networks")
-    for name, network in networks.items():
-        place, plain = project.whole.data["networks"].keys.get(name), network.plain()
-        if plain.get("external"):
-            advice = "other jobs reach a published port by the name SERVICE.service.encamp"
-            found.append(warning(f'the external network "{name}" is not joined', place, suggestion=advice))
-        elif len(networks) > 1 or plain.get("internal"):
-            found.append(
-                warning(f'the network "{name}" isolates nothing: all allocations of a node share one', place)
-            )
-
-
 def _group(out: Writer, service: Service, services: list[Service], needs: Needs, spread: bool) -> None:
     _check(service)
     count = service.get("deploy.replicas", service.get("scale", 1))
@@ -80,6 +68,7 @@ def _group(out: Writer, service: Service, services: list[Service], needs: Needs,
     once = service.get("x-encamp.once") or any(
         _CONDITIONS.get(each.get("condition", "")) == "complete" for each in awaited
     )
+    differences.check_service(service, once=once)
     out.set(service.at("deploy.replicas"), count=count if count != 1 else None)
     if once:
         out.comment("It runs to completion, and again when it changes.")
@@ -110,15 +99,6 @@ def _check(service: Service) -> None:
     for key in service.value.data:
         if key in REFUSED:
             service.error(key, f"{key} is not supported", REFUSED[key])
-        elif key in IGNORED.split():
-            service.warn(key, f"{key} has no effect")
-    for key in ("endpoint_mode", "placement", "update_config", "rollback_config"):
-        if service.get(f"deploy.{key}") is not None:
-            service.warn(
-                f"deploy.{key}",
-                f"deploy.{key} has no effect",
-                "convert the file, and use constraint and update blocks",
-            )
     if service.get("deploy.mode", "replicated") != "replicated":
         service.error(
             "deploy.mode",

@@ -21,6 +21,8 @@ PORTS_MAX = 256
 _SIZE = re.compile(r"([0-9]{1,15}(?:\.[0-9]{1,9})?) ?([kmgt]?)i?b?")
 _RANGE = r"[0-9]{1,5}(?:-[0-9]{1,5})?"
 _PORT = re.compile(rf"(?:(?:(\[.*\]|[0-9a-fA-F.:]*):)?({_RANGE})?:)?({_RANGE})(?:/(\w+))?")
+_QUOTED = re.compile(r"""'[^']*+'|"((?:\\.|[^"\\])*+)("?)|(\\.)""", re.DOTALL)
+_ESCAPES = {"n": "\n", "t": "\t"}
 _TRUTH = dict.fromkeys(("true", "yes", "y", "on"), True) | dict.fromkeys(("false", "no", "n", "off"), False)
 
 
@@ -105,9 +107,17 @@ def words(value: Value, _: str = "") -> list[str]:
     if isinstance(value.data, list):
         return [text(each) for each in value.data]
     try:
-        return shlex.split(text(value))
+        return shlex.split(_QUOTED.sub(_without_escapes, text(value)))
     except ValueError as failure:
         refuse(value, f"this command cannot be split into words: {str(failure).lower()}")
+
+
+def _without_escapes(found: re.Match[str]) -> str:
+    """Unlike a shell, Compose drops every backslash outside of single quotes, and knows `\\n` and `\\t`."""
+    quoted, closing, bare = found.groups()
+    if not (closing or bare):
+        return found[0]
+    return shlex.quote(re.sub(r"(?s)\\(.)", lambda each: _ESCAPES.get(each[1], each[1]), bare or quoted))
 
 
 def each_of(form: Form, *, or_one: bool = False) -> Form:
@@ -217,7 +227,8 @@ def mount(value: Value, _: str) -> dict[str, Any]:
     flags = options.split(",")
     result |= {"target": target, "read_only": "ro" in flags, "volume": {"nocopy": "nocopy" in flags}}
     propagation = next((each for each in flags if each.endswith(("shared", "slave", "private"))), "")
-    return result | {"bind": {"propagation": propagation}}
+    selinux = next((each for each in flags if each in ("z", "Z")), None)
+    return result | {"bind": {"propagation": propagation, "selinux": selinux}}
 
 
 def hosts(value: Value, _: str) -> list[str]:

@@ -137,7 +137,9 @@ SERVICE: dict[str, Form] = {
 _SHARED: dict[str, Form] = {
     **forms(f.text, "name driver"),
     **forms(f.anything, "labels driver_opts"),
-    "external": lambda value, _: isinstance(value.data, dict) or f.flag(value),
+    "external": lambda value, _: (
+        (value if value.data else True) if isinstance(value.data, dict) else f.flag(value)
+    ),
 }
 _CONTENT = keyed(_SHARED | {"file": f.path} | forms(f.text, "environment content template_driver"))
 _PATHS = each_of(f.path, or_one=True)

@@ -14,6 +14,7 @@ from daemon.jobspec.rules.group import ALIAS
 from daemon.jobspec.source import Range
 
 _TRAEFIK_PORT = re.compile(r"traefik\.\w+\.services\.[^.]+\.loadbalancer\.server\.port", re.IGNORECASE)
+_TRAEFIK_SERVICE = re.compile(r"traefik\.\w+\.routers\.[^.]+\.service=([^@]+)", re.IGNORECASE)
 
 
 class Network:
@@ -42,8 +43,11 @@ class Network:
                 *inner,
                 *((each, each.data.partition("/")[0]) for each in service.listed("expose")),
             ):
+                before = len(self._ports)
                 for port in forms.numbers(entry, span):
                     self._guarded(entry, {"target": port, "published": str(port)})
+                if len(self._ports) > before:
+                    service.warn(entry, f"with spread, other machines can reach the port {span} of the node")
         labels = service.get("labels", {}) | service.get("deploy.labels", {})
         wanted = [value for key, value in labels.items() if _TRAEFIK_PORT.fullmatch(key)]
         #: Traefik takes the port of the service, so the label with the container's port must go.
@@ -64,6 +68,26 @@ class Network:
         self.port = self._label_of(
             next((each for each in (*wanted, *exposed) if each and each.isdecimal()), "")
         )
+        if self.tags and "traefik.enable=false" not in self.tags:
+            self._check_traefik()
+
+    def _check_traefik(self) -> None:
+        service = self._service
+        if self.port is None:
+            service.warn("labels", "Traefik gets no port of this service", "list the port in `expose`")
+        for tag in self.tags:
+            found = _TRAEFIK_SERVICE.fullmatch(tag)
+            if (
+                found
+                and found[1] != service.name
+                and not any(f".services.{found[1]}." in each for each in self.tags)
+            ):
+                message = f'Traefik gets no service "{found[1]}" from these labels'
+                service.warn(
+                    "labels",
+                    message,
+                    "remove the router's `service` label, unless it means another container",
+                )
 
     def _guarded(self, entry: Value, port: dict[str, Any]) -> None:
         try:
@@ -97,6 +121,8 @@ class Network:
         label = f"p{target}" if static in (0, target) else f"p{static}_{target}"
         if label in self._ports and (self._ports[label][0]["static"] or 0) != static:
             label += "_too"
+        if label in self._ports and bool(self._ports[label][0]["loopback"]) != is_loopback:
+            self._service.warn(entry, "this port gets the address of the earlier entry, for both TCP and UDP")
         self._ports.setdefault(
             label, ({"static": static or None, "to": target, "loopback": is_loopback or None}, entry.range)
         )
@@ -109,6 +135,11 @@ class Network:
             if port["to"] == int(target[:6]) and not port["loopback"]:
                 return label
         self._ports["traefik"] = {"to": int(target[:6])}, self._service.at("labels")
+        self._service.warn(
+            "labels",
+            f"the port {target} is published at a dynamic port, where other machines reach it without passing Traefik",
+            "if Traefik authenticates its users, keep other machines away from the node's dynamic ports",
+        )
         return "traefik"
 
     def write(self, out: Writer, links: list[str], *, has_names: bool) -> None:

@@ -6,6 +6,7 @@ import os
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import reduce
 from pathlib import Path
 from typing import Any
 
@@ -14,7 +15,7 @@ from daemon.compose.keys import FILE
 from daemon.compose.variables import Variables, read_env_file
 from daemon.compose.yaml_text import Replacing, read_yaml
 from daemon.jobspec.body import Value, wrap
-from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, error, nearest
+from daemon.jobspec.diagnostics import Diagnostic, DiagnosticError, error, nearest, warning
 from daemon.jobspec.read import SIZE_MAX_BYTES, decode_text
 from daemon.jobspec.source import Range, Source
 
@@ -30,6 +31,8 @@ class Files:
     def __init__(self, root: str = "") -> None:
         self._root = Path(root).resolve() if root else None
         self._reads = 0
+        #: the real paths of the Compose files that others include.
+        self.included: set[str] = set()
 
     def _checked(self, path: str, place: Range | None) -> Path:
         self._reads += 1
@@ -134,7 +137,8 @@ def load(source: Source, options: Options, found: list[Diagnostic]) -> Project:
     files, folder = Files(options.root), os.path.dirname(source.name) or "."
     environment = _environment(files, folder, options.env_files, options.environment, found)
     sources = [source, *(files.text(each, None) for each in options.overrides)]
-    documents = [read_yaml(each) for each in sources]
+    documents = [document for each in sources for document in read_yaml(each)]
+    found += _unread_files(source.name, options.overrides, environment)
     name = options.name or environment.get("COMPOSE_PROJECT_NAME", "")
     for document in reversed(documents):
         if not name and isinstance(document.data, dict) and "name" in document.data:
@@ -147,18 +151,38 @@ def load(source: Source, options: Options, found: list[Diagnostic]) -> Project:
             error("the project has no name", source.whole(), suggestion="add `name:`, or use -name")
         )
     environment["COMPOSE_PROJECT_NAME"] = name
-    whole = _Loader(files, environment, found, ()).project(documents, folder)
     profiles = options.profiles or environment.get("COMPOSE_PROFILES", "").split(",")
+    whole = _Loader(files, environment, found, ()).project(documents, folder)
     services = {
         label: service
         for label, service in entries(whole, "services").items()
         if "*" in profiles or not (own := service.plain().get("profiles")) or set(own) & set(profiles)
     }
+    for service in services.values():
+        for entry in service.data["env_file"].data if "env_file" in service.data else ():
+            forms.refuse(entry, f"there is no file {entry.plain()['path']}")
     if not services:
         advice = "a Compose file has `services:`, and -profile enables those that have profiles"
         raise DiagnosticError(error("the project has no services", source.whole(), suggestion=advice))
     whole.data["services"].data = services
     return Project(name, whole, environment, files)
+
+
+def _unread_files(
+    name: str, overrides: Sequence[str], environment: Mapping[str, str]
+) -> Iterator[Diagnostic]:
+    """Warnings about the files that Compose would merge into this one. They often have its volumes and ports."""
+    folder, file = os.path.split(name)
+    others = environment.get("COMPOSE_FILE", "").split(environment.get("COMPOSE_PATH_SEPARATOR") or ":")
+    if file not in map(os.path.normpath, others):
+        usual = (f"{stem}compose.override.{suffix}" for stem in ("", "docker-") for suffix in ("yaml", "yml"))
+        is_usual = not overrides and re.fullmatch(r"(docker-)?compose\.ya?ml", file)
+        others = [each for each in usual if is_usual and os.path.lexists(os.path.join(folder, each))]
+    read = set(map(os.path.abspath, (name, *overrides)))
+    for each in others:
+        if os.path.abspath(path := os.path.join(folder, each)) not in read:
+            advice = "add it with -f; `apply` reads only the override file that is spelled like the main one"
+            yield warning(f"{path} is not read, although Compose would read it", None, suggestion=advice)
 
 
 def _environment(
@@ -218,8 +242,8 @@ class _Loader:
         wanted = extends.plain()
         if path := wanted.get("file"):
             if path not in self._bases:
-                document = read_yaml(self.files.text(path, extends.range))
-                self._bases[path] = self._file(document, str(Path(path).parent))
+                documents, folder = read_yaml(self.files.text(path, extends.range)), str(Path(path).parent)
+                self._bases[path] = reduce(merged, (self._file(each, folder) for each in documents))
             whole = self._bases[path]
         own = Value(
             {key: each for key, each in service.data.items() if key != "extends"}, service.range, service.keys
@@ -237,7 +261,10 @@ class _Loader:
         environment = _environment(
             self.files, folder, wanted.get("env_file") or (), self.environment, self.found
         )
-        documents = [read_yaml(self.files.text(each, include.range)) for each in paths]
+        documents = [
+            document for each in paths for document in read_yaml(self.files.text(each, include.range))
+        ]
+        self.files.included.update(map(os.path.realpath, paths))
         other = _Loader(self.files, environment, self.found, (*self.chain, paths[0])).project(
             documents, folder
         )
@@ -254,10 +281,11 @@ class _Loader:
             ).items()
         }
         values: dict[str, Any] = {}
+        missing = []
         for entry in service.data.pop("env_file").data if "env_file" in service.data else ():
             wanted = entry.plain()
             path = wanted.get("path") or forms.refuse(entry, "an env_file needs a path")
-            if wanted.get("required", True) or self.files.exists(path, entry.range):
+            if self.files.exists(path, entry.range):
                 source = self.files.text(path, entry.range)
                 if wanted.get("format") == "raw":
                     lines = (
@@ -266,6 +294,11 @@ class _Loader:
                     values |= dict(map(forms.assignment, lines))
                 else:
                     values |= read_env_file(source, values | dict(self.environment), self.found)
+            elif wanted.get("required", True):
+                missing.append(entry)
+        if missing:
+            # they are an error only if the service's profile is enabled
+            service.data["env_file"] = Value(missing, service.range)
         values = {name: each for name, each in (values | own).items() if each is not None}
         service.data["environment"] = wrap(values, service.keys.get("environment", service.range))
 
@@ -275,6 +308,14 @@ def merged(base: Value, over: Value, key: str = "") -> Value:
     if isinstance(over, Replacing):
         return over
     if isinstance(base.data, dict) and isinstance(over.data, dict):
+        drivers = (
+            {repr(each.data["driver"].plain()) for each in (base, over) if "driver" in each.data}
+            if key == "logging"
+            else ()
+        )
+        if len(drivers) > 1:
+            # the options of one driver mean nothing to another
+            return over
         both = {
             name: merged(base.data[name], each, name) for name, each in over.data.items() if name in base.data
         }
@@ -296,7 +337,9 @@ def _identity(key: str, entry: Value) -> str:
     """A later entry of a list replaces the earlier one with the same identity."""
     plain = entry.plain()
     if isinstance(plain, dict) and key in ("volumes", "devices", "secrets", "configs"):
-        return str(plain.get("target") or plain.get("source"))
+        return os.path.join(
+            "/run/secrets" if key == "secrets" else "/", str(plain.get("target") or plain.get("source"))
+        )
     if isinstance(plain, dict) and key == "ports":
         return repr(
             [plain.get(each) or "" for each in ("host_ip", "published", "target")]

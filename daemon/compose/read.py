@@ -19,6 +19,8 @@ class ComposeResult(ParseResult, frozen=True):
     """`source` is the text of the converted job file."""
 
     needs: Needs = field(default_factory=Needs)
+    #: the real paths of the files that it includes.
+    included: frozenset[str] = frozenset()
 
 
 def read_compose(data: bytes, name: str, options: Options) -> ComposeResult:
@@ -35,7 +37,8 @@ def read_compose(data: bytes, name: str, options: Options) -> ComposeResult:
                         suggestion=advice,
                     )
                 )
-            out, needs = convert(load(source, options, found), found)
+            project = load(source, options, found)
+            out, needs = convert(project, found)
     except DiagnosticError as failure:
         found += failure.diagnostics
     if any(each.is_error for each in found):
@@ -48,4 +51,6 @@ def read_compose(data: bytes, name: str, options: Options) -> ComposeResult:
 
     # warnings would be about keys that a Compose file cannot set
     diagnostics = ordered([*found, *map(moved, result.errors)])
-    return ComposeResult(result.job, diagnostics, result.source, result.fields, needs)
+    return ComposeResult(
+        result.job, diagnostics, result.source, result.fields, needs, frozenset(project.files.included)
+    )

@@ -82,12 +82,17 @@ class Storage:
     def _mount(self, entry: Value, mount: dict[str, Any]) -> None:
         kind, source, target = mount["type"], mount.get("source", ""), mount["target"]
         read_only = mount.get("read_only") or None
+        if target in ("/alloc", "/local", "/secrets"):
+            message = f"the container cannot start: the task's own directory is mounted at {target}"
+            self.service.warn(entry, message, "choose another path")
         if kind == "tmpfs":
             self.blocks.append(
                 ("mount", entry, {"type": kind, "target": target, "tmpfs_options": mount.get("tmpfs")})
             )
         elif kind == "volume" and not source:
             self.blocks.append(("mount", entry, {"type": kind, "target": target}))
+            message = "an anonymous volume is emptied at every restart and update"
+            self.service.warn(entry, message, "use a named volume for data")
         elif kind == "volume":
             self._volume(entry, mount)
         elif kind != "bind" or source.startswith("~") or not source:
@@ -107,9 +112,11 @@ class Storage:
         else:
             options = filter(None, ("ro" if read_only else "", mount.get("bind", {}).get("propagation")))
             self.host_paths.append(f"{source}:{target}:{','.join(options)}".removesuffix(":"))
+            is_data = not read_only and not source.endswith(".sock")
             self.service.warn(
                 entry,
-                f"{source} is a path on the node",
+                f"{source} is a path on the node"
+                + ("; a job that moves to another node finds no data there" if is_data else ""),
                 'its agent must allow that: plugin "docker" { config { volumes { enabled = true } } }',
             )
 

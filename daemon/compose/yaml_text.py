@@ -18,6 +18,7 @@ from daemon.jobspec.diagnostics import DiagnosticError, error
 from daemon.jobspec.source import Range, Source
 
 DEPTH_MAX = 32
+DOCUMENTS_MAX = 32
 #: values, with long strings counted as several.
 SIZE_MAX = 100_000
 _WORDS = {
@@ -25,7 +26,7 @@ _WORDS = {
     **dict.fromkeys(("true", "True", "TRUE"), True),
     **dict.fromkeys(("false", "False", "FALSE"), False),
 }
-_INT = re.compile(r"[-+]?(0x[0-9a-fA-F]{1,15}|0o?[0-7]{1,20}|0b[01]{1,62}|0|[1-9][0-9]{0,17})")
+_INT = re.compile(r"[-+]?(0x[0-9a-fA-F]{1,16}|0o?[0-7]{1,22}|0b[01]{1,64}|0|[1-9][0-9]{0,98})")
 _FLOAT = re.compile(r"[-+]?(\.[0-9]+|[0-9]+(\.[0-9]*)?)([eE][-+]?[0-9]{1,2})?")
 
 
@@ -33,11 +34,11 @@ class Replacing(Value):
     """A value with the tag `!override`, or with `!reset`, which leaves None: it is not merged with earlier files."""
 
 
-def read_yaml(source: Source) -> Value:
-    """The one document of a text. Raises: DiagnosticError."""
+def read_yaml(source: Source) -> list[Value]:
+    """The documents of a text; at least one. Raises: DiagnosticError."""
     reader = _Reader(source)
     try:
-        return reader.document()
+        return reader.documents()
     except yaml.YAMLError as failure:
         mark = getattr(failure, "problem_mark", None)
         problem = getattr(failure, "problem", None) or getattr(failure, "reason", "")
@@ -70,22 +71,18 @@ class _Reader:
         )
         return self._source.range(first, last)
 
-    def document(self) -> Value:
+    def documents(self) -> list[Value]:
         found = [
             self._value(next(self._events), 0)
             for each in self._events
             if isinstance(each, yaml.DocumentStartEvent)
         ]
         found = [each for each in found if each.data is not None]
-        if len(found) > 1:
+        if len(found) > DOCUMENTS_MAX:
             raise DiagnosticError(
-                error(
-                    "the file has a second YAML document",
-                    found[1].range,
-                    suggestion="put it into a file of its own, and add that with -f",
-                )
+                error(f"the file has more than {DOCUMENTS_MAX} YAML documents", found[-1].range)
             )
-        return found[0] if found else Value(None, self._source.whole())
+        return found or [Value(None, self._source.whole())]
 
     def _count(self, size: int, depth: int, place: Range) -> None:
         self._size, self._deepest = self._size + size, max(self._deepest, depth)

@@ -37,6 +37,7 @@ TAG=loses
     "scalars": one("environment: {A: no, B: 22:22, C: 1.50, D: 010, E: true, F: 0x1f, G: 1_000, H: '007', I: 1e3, J: ~}"),
     "odd_names": one("environment: {a.b: 1, 9x: 2, 'c d': \"line\\nbreak\", ü: é}"),
     "commands": one("entrypoint: /bin/sh -c\ncommand: echo 'a b' \"c\\\"d\" e\\ f"),
+    "escapes": one(r"""command: echo "a\$$b\nc\x'" d\te 'f\ng' "" h"""),
     "no_entrypoint": one("entrypoint: []\ncommand: [run, '1']"),
     "ports": one("ports: [22:22, 80, '8080:81', '127.0.0.1:5432:5432', '0.0.0.0:90:91', '[::1]:92:92', '127.0.0.1::93']"),
     "udp": one("ports: ['53:53', '53:53/udp', 69/udp]"),
@@ -97,6 +98,12 @@ TAG=loses
     "override_tags": one("ports: ['80:80']\ncap_add: [A]\nenvironment: {A: 1, B: 1}",
                          "--- override.yaml\nservices:\n  app:\n    ports: !override ['81:81']\n    cap_add: !reset []\n"
                          "    environment: {A: !reset null}\n"),
+    "long_numbers": one("environment: {A: 1234567890123456789, B: -1234567890123456789, C: 18446744073709551615}"),
+    "documents": one("user: a\ninit: true", "---\nservices: {app: {user: b}}"),
+    "env_file_unused": one("init: true", f"{_DB}    profiles: [debug]\n    env_file: none.env"),
+    "override_whole": one("secrets: [s]\nlogging: {driver: json-file, options: {max-size: 1m}}",
+                          "secrets: {s: {environment: TOKEN}}\n--- override.yaml\nservices:\n  app:\n"
+                          "    secrets: [{source: s, target: /run/secrets/s}]\n    logging: {driver: local}\n"),
     "spread": "x-encamp: {spread: true}\n" + one("ports: ['8080:80']\ndepends_on: [db]", f"{_DB}    expose: [5432]"),
 }
 # fmt: on

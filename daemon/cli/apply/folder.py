@@ -8,9 +8,10 @@ import os
 import re
 import uuid
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import replace
 
@@ -37,6 +38,9 @@ from daemon.jobspec.read import decode_text
 from daemon.model.acl import Policy
 from daemon.model.errors import InvalidInput
 from daemon.model.volume import DynamicVolume
+
+if TYPE_CHECKING:
+    from daemon.compose.read import ComposeResult
 
 _SPEC = re.compile(rf"(.+)\.({'|'.join(NAMED)}|volume)\.(?:hcl|json)")
 _COMPOSE = re.compile(r"(?:(.+)\.)?(?:docker-)?compose\.ya?ml")
@@ -126,10 +130,13 @@ class Folder:
         return keys, self.unread()
 
     def _all(self) -> Iterator[tuple[Resource, Path]]:
-        for file in self._files():
+        files = list(self._files())
+        included = {path for file in files for path in self._includes(file)}
+        for file in files:
             found = []
             try:
-                found = list(self._resources(file))
+                if not included or os.path.realpath(file) not in included:
+                    found = list(self._resources(file))
             except InvalidInput as error:
                 self._errors.append(error.message)
             except OSError as error:
@@ -229,17 +236,29 @@ class Folder:
     def _namespace(self) -> str:
         return self.settings.namespace if self.settings.namespace not in ("", "*") else "default"
 
-    def _compose(self, file: Path, name: str) -> Iterator[Resource]:
+    def _includes(self, file: Path) -> frozenset[str]:
+        """The files that are a part of this one's Compose project, and so are not projects themselves."""
+        # errors are reported when the file is read for its resources
+        with suppress(InvalidInput, OSError):
+            if (named := _COMPOSE.fullmatch(file.name)) and "include" in self._text(file):
+                return self._read_compose(file, named[1] or "").included
+        return frozenset()
+
+    def _read_compose(self, file: Path, name: str) -> ComposeResult:
         from daemon.compose.project import Options
         from daemon.compose.read import read_compose
-        from daemon.compose.variables import IS_UNSET
 
         override = file.with_suffix(f".override{file.suffix}")
         overrides = [str(override)] if os.path.lexists(override) else []
         # one name for all projects of the folder would merge them
         environment = {key: value for key, value in self.environment.items() if key != "COMPOSE_PROJECT_NAME"}
         options = Options(overrides, default_name=name, environment=environment, root=self.root)
-        result = read_compose(self._data(file), str(file), options)
+        return read_compose(self._data(file), str(file), options)
+
+    def _compose(self, file: Path, name: str) -> Iterator[Resource]:
+        from daemon.compose.variables import IS_UNSET
+
+        result = self._read_compose(file, name)
         if self.root:
             # nobody reads a watcher's warnings in time, and `.env` is rarely committed
             advice = "-watch refuses that: commit a .env file, or write ${NAME:-} for an empty value"

@@ -228,3 +228,29 @@ def test_damaged_projects_give_a_job_or_an_error(tmp_path, rounds):
             )
             result = read(tmp_path / name, main[:at] + chance.choice(pieces) + main[end:] + mark + rest)
             assert (result.job is None) == bool(result.errors)
+
+
+def test_long_numbers_keep_their_digits(job):
+    env = job("long_numbers").group("app").tasks[0].env
+    assert env == {"A": "1234567890123456789", "B": "-1234567890123456789", "C": "18446744073709551615"}
+
+
+def test_a_later_document_overrides_an_earlier_one(job):
+    [task] = job("documents").group("app").tasks
+    assert task.user == "b" and task.config["init"]
+
+
+def test_an_override_replaces_a_secret_and_the_options_of_another_log_driver(job):
+    [task] = job("override_whole").group("app").tasks
+    assert len(task.templates) == 1 and task.config["logging"] == [{"type": "local"}]
+
+
+def test_backslashes_in_a_command_are_read_as_compose_does(job):
+    assert job("escapes").group("app").tasks[0].config["args"] == [
+        "echo",
+        "a$b\ncx'",
+        "d\te",
+        "f\\ng",
+        "",
+        "h",
+    ]

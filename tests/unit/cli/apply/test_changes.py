@@ -90,3 +90,15 @@ def test_the_warnings_of_files_are_shown(apply):
     compose = 'services:\n  app:\n    image: busybox:1\n    environment: {PASSWORD: "${NOT_SET_ANYWHERE}"}\n'
     said = apply("-check", code=2, compose_yaml=compose, web_hcl=job_text("web").replace("job ", "job\u00a0"))
     assert "NOT_SET_ANYWHERE is not set" in said and "web.hcl:1:4: warning" in said
+
+
+def test_an_included_compose_file_is_no_project_of_its_own(apply, regions):
+    apply("-detach", db_compose_yaml="services: {db: {image: 'db:1'}}")
+    said = apply(
+        "-detach",
+        "-prune",
+        home_compose_yaml="include: [db.compose.yaml, web.compose.yaml]",
+        web_compose_yaml="services: {web: {image: 'web:1'}}",
+    )
+    assert len(regions.job("home").task_groups) == 2 and regions.job("web") is None
+    assert 'job "db" is not pruned' in said, "it may have the data"

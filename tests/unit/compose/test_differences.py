@@ -1,0 +1,131 @@
+"""A project does what it does under Compose, or its reader says what differs."""
+
+import inspect
+
+import pytest
+
+from daemon.compose import forms
+from daemon.compose.keys import IGNORED, REFUSED
+from daemon.jobspec.body import Value
+from daemon.jobspec.diagnostics import render
+from tests.support.compose_projects import PROJECTS, one, read
+
+_COMMON = "name: x, driver: x, driver_opts: {a: b}, labels: [a]"
+#: with PROJECTS, these use every key.
+RARE_KEYS = [
+    *(one(f"{key}: x") for key in (*IGNORED.split(), *REFUSED)),
+    one("uts: host\nuserns_mode: host\ncgroup: host\nstorage_opt: {size: 1G}\nx-encamp: {once: true}"),
+    one("gpus: [{count: 1, device_ids: ['0'], options: {a: b}}]"),
+    one("devices: [{source: /dev/a, target: /dev/b, permissions: r}]"),
+    one("ports: [{target: 1, host_ip: 127.0.0.1}]\nhealthcheck: {test: x, start_interval: 1s}"),
+    one("depends_on: {absent: {required: false}}"),
+    one("deploy: {mode: global, endpoint_mode: vip, placement: {}, update_config: {}, rollback_config: {}}"),
+    one("deploy: {labels: [traefik.enable=true], restart_policy: {condition: none, window: 1s}}"),
+    one("networks: {default: {priority: 1, gw_priority: 1, driver_opts: {}, interface_name: a}}"),
+    *(
+        one(f"networks: {{default: {{{key}: x}}}}")
+        for key in ("ipv4_address", "ipv6_address", "link_local_ips", "mac_address")
+    ),
+    one(
+        "volumes:\n- {type: bind, source: /a, target: /a, bind: {propagation: shared, create_host_path: false}}"
+    ),
+    one("volumes:\n- {type: bind, source: /a, target: /a, bind: {selinux: z, recursive: disabled}}"),
+    one("volumes:\n- {type: tmpfs, target: /a, tmpfs: {mode: 1}, image: {}}"),
+    one(
+        "volumes:\n- {type: volume, source: v, target: /a, volume: {subpath: a, labels: []}}",
+        "volumes: {v: }",
+    ),
+    *(one("volumes: ['v:/a']", f"volumes: {{v: {{{key}}}}}") for key in _COMMON.split(", ")),
+    one("", f"networks: {{n: {{{_COMMON}, internal: true, ipam: {{}}, attachable: true}}}}"),
+    one("", "networks: {n: {enable_ipv4: false, enable_ipv6: true}}"),
+    one("secrets: [{source: s, gid: 1}]", f"secrets: {{s: {{{_COMMON}, template_driver: x}}}}"),
+    one("", "x-encamp: {namespace: a, node_pool: b, datacenters: [c]}"),
+    "include: [{path: a.yaml, env_file: e, project_directory: d}]\n"
+    "--- a.yaml\nservices: {a: {image: $A, env_file: e}}\n--- e\nA=1\n--- d/e\nB=1\n",
+]
+#: (a key that identifies the mapping, the key) -> why it needs neither an effect nor a warning.
+EXEMPT = {
+    ("services", "version"): "Compose ignores it too",
+    ("services", "name"): "it is read before the other keys",
+    ("consistency", "consistency"): "it matters only on macOS",
+    ("host_ip", "name"): "it only describes the port",
+    ("host_ip", "app_protocol"): "it only describes the port",
+    ("host_ip", "mode"): "it matters only in Swarm",
+    ("host_ip", "protocol"): "every port is mapped for both, as the manual says",
+    ("device_ids", "capabilities"): "Compose requires it for every GPU",
+    ("template_driver", "external"): "a secret without content is external",
+}
+
+
+def test_each_key_changes_the_job_or_causes_a_message(tmp_path, monkeypatch):
+    """Each key of each mapping is left out in turn, in the projects that have it."""
+    read_all, projects = forms._all, [*PROJECTS.values(), *RARE_KEYS]
+    users: dict[tuple, set[int]] = {}
+
+    def outcome(number, without=None):
+        def spy(value, table, folder):
+            if inspect.currentframe().f_back.f_code.co_qualname.startswith("keyed."):
+                keys = tuple(table)
+                for key in keys:
+                    users.setdefault((keys, key), set()).update([number] if key in value.data else [])
+                kept = {key: each for key, each in value.data.items() if (keys, key) != without}
+                value = Value(kept, value.range, value.keys)
+            return read_all(value, table, folder)
+
+        monkeypatch.setattr(forms, "_all", spy)
+        result = read(tmp_path / str(number), projects[number])
+        return result.job, result.needs, [each.summary for each in result.diagnostics]
+
+    whole = [outcome(number) for number in range(len(projects))]
+    silent = {
+        next((each for each in EXEMPT if each[0] in keys and each[1] == key), (keys[0], key))
+        for (keys, key), numbers in list(users.items())
+        if all(outcome(number, (keys, key)) == whole[number] for number in sorted(numbers))
+    }
+    assert len(users) > 200 and silent == EXEMPT.keys()
+
+
+_TRAEFIK = "labels:\n- traefik.enable=true\n- traefik.http.services.s.loadbalancer.server.port=80"
+
+
+@pytest.mark.parametrize(
+    ("project", "words"),
+    [
+        (one("volumes: [/data]"), "emptied at every restart"),
+        (one("volumes: ['/srv:/data']"), "finds no data there"),
+        (one("volumes: ['/srv:/data:ro,z']"), "selinux has no effect"),
+        (one("volumes: ['v:/a']", "volumes: {v: {external: {name: real}}}"), "external.name has no effect"),
+        (one("volumes: ['v:/secrets']", "volumes: {v: }"), "cannot start"),
+        (one(_TRAEFIK), "without passing Traefik"),
+        (one(_TRAEFIK + "\n- traefik.http.routers.r.service=s"), 'no service "s"'),
+        (one("labels: [traefik.enable=true]"), "Traefik gets no port"),
+        (one("ports: ['53:53/udp', '127.0.0.1:53:53']"), "address of the earlier entry"),
+        (one("expose: [6379]", "x-encamp: {spread: true}"), "other machines can reach"),
+        (one("restart: on-failure"), "once: true"),
+        (one("stop_grace_period: 50s"), "max_kill_timeout"),
+        (one("healthcheck: {interval: 1s}"), "keeps its own interval"),
+        (one("pull_policy: never"), "if a node lacks it"),
+        (one("pull_policy: missing").replace("app:1", "host:5000/app"), "at every start"),
+        (one("", "--- compose.override.yml\n"), "compose.override.yml is not read"),
+        (one("", "--- .env\nCOMPOSE_FILE=compose.yaml:more.yaml\n"), "more.yaml is not read"),
+    ],
+    ids=lambda value: "" if "\n" in value else value,
+)
+def test_a_difference_causes_a_warning(tmp_path, project, words):
+    result = read(tmp_path, project)
+    assert result.job is not None and words in render(result.warnings)
+
+
+@pytest.mark.parametrize(
+    "project",
+    [
+        one("pull_policy: missing\nstop_grace_period: 30s\nrestart: always\nports: ['53:53', '53:53/udp']"),
+        one("restart: on-failure\nx-encamp: {once: true}", "networks: {default: {driver: bridge}}"),
+        one(_TRAEFIK + "\n- traefik.http.routers.r.service=api@internal\nports: ['80:80']"),
+        one("labels: [traefik.enable=false]"),
+        one("", "--- .env\nCOMPOSE_FILE=compose.yaml:override.yaml\n--- override.yaml\nservices: {}\n"),
+    ],
+    ids=range(5),
+)
+def test_what_works_as_under_compose_causes_none(tmp_path, project):
+    assert not read(tmp_path, project).diagnostics
