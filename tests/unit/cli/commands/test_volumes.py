@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from daemon.api import catalog as api
 from daemon.model.volume import DynamicVolume
-from tests.support.cli.records import running
+from tests.support.cli.records import make_job, running
 
 OLD = DynamicVolume(id="a" * 36, name="pg", node_id="b" * 36)
 
@@ -35,6 +35,7 @@ def test_the_first_volume_of_a_running_project_is_created_on_its_node(agent, enc
     allocs = running(node_id="left", desired_status="stop"), running(node_id="home")
     agent.on(api.ALLOC_LIST, api.AllocListResponse(allocations=allocs))
     agent.on(api.JOB_VALIDATE, api.JobValidateResponse())
+    agent.on(api.JOB_GET, api.JobResponse(job=make_job()))
     agent.on(api.JOB_PLAN, api.JobPlanResponse())
     agent.on(api.JOB_REGISTER, api.JobRegisterResponse())
     (file := tmp_path / "compose.yaml").write_text(
