@@ -87,7 +87,7 @@ elsewhere := $(addprefix --ignore=,$(part.consensus) $(part.gossip) $(part.clust
 part.units := tests/unit tests/house $(elsewhere)
 part.agents := tests/system tests/stories tests/released $(elsewhere)
 
-long: $(VENV)/.dev  ## every test with its full bank of seeds, about two hours on 2 cores; PART=name for one part
+long: $(VENV)/.dev  ## every test with its full bank of seeds, about 75 minutes on 2 cores; PART=name for one part
 	$(if $(filter-out $(PARTS),$(PART)),$(error there is no part "$(PART)": choose one of $(PARTS)))
 	@contrib/dev/prepare-machine
 	@failed=; $(foreach part,$(or $(PART),$(PARTS)),echo "part $(part)"; \

@@ -20,6 +20,7 @@ from daemon.config.settings import (
     Ports,
     ServerSettings,
 )
+from daemon.config.tables import LOG
 from daemon.fetch.addresses import networks_of
 from daemon.jobspec.diagnostics import Diagnostic, error, nearest
 from daemon.jobspec.driverconfig import check_plugin_config, goes_by_record
@@ -330,8 +331,9 @@ def _ineffective(config: AgentConfig, layers: Layers) -> Iterator[str]:
     """Settings that depend on another one. The blocks of a disabled role are fine: machines often share a file."""
     if not config.tls.http and (config.tls.cert_file or config.tls.verify_https_client):
         yield "the tls block has no effect without `http = true`: the API is served in plain HTTP"
-    for key in ("log_rotate_bytes", "log_rotate_duration", "log_rotate_max_files"):
-        if layers.get(key) and not layers.get("log_file"):
-            yield f"{key} has no effect without log_file"
+    for key in () if config.log.file else LOG.keys:
+        is_rotation = key.name.startswith("log_rotate_")
+        if is_rotation and key.field and getattr(config.log, key.field) != key.initial:
+            yield f"{key.name} has no effect without log_file"
     if layers.get("log_json") and layers.get("log_format") != "json":
         yield "log_json has no effect, because log_format is set"

@@ -178,7 +178,7 @@ def _evaluation(state: State, evaluation: Evaluation, now_ns: int, ages: Ages) -
 
 
 def _may_be_revived(state: State, alloc: Allocation, now_ns: int, ages: Ages) -> bool:
-    """Its tasks may still run, and a returning node would kill them without this record. It stays as its node does."""
+    """A lost allocation is kept as long as its node: without the record, a returning node would stop the tasks."""
     node = state.node(alloc.node_id) if alloc.is_lost_without_replacement else None
     return node is not None and node.is_absent and now_ns - node.status_updated_at_ns < ages.node_ns
 
