@@ -36,12 +36,12 @@ class Schemas:
             case inspect.StructType():
                 return {"$ref": f"#/components/schemas/{self._name(kind)}"}
             case inspect.UnionType(types=types):
-                return {
-                    "anyOf": [
+                return _any_of(
+                    [
                         {"type": "null"} if isinstance(each, inspect.NoneType) else self._of(each)
                         for each in types
                     ]
-                }
+                )
             case inspect.CollectionType(item_type=item):
                 return {"type": ["array", "null"], "items": self._of(item)}
             case inspect.DictType(value_type=item):
@@ -73,10 +73,16 @@ class Schemas:
             elif field.name in form.durations:
                 found = {"type": ["string", "integer"], "description": "a duration, such as 1m30s"}
             elif field.name in form.null_if_unset or isinstance(field.type, inspect.BytesType):
-                found = {"anyOf": [found, {"type": "null"}]}
+                found = _any_of([found, {"type": "null"}])
             properties[keys[field.name]] = found
         return {
             "type": "object",
             "description": (kind.cls.__doc__ or "").partition("\n")[0],
             "properties": properties,
         }
+
+
+def _any_of(schemas: list[Schema]) -> Schema:
+    """A list or a map may be null already; some tools cannot read a schema that says so twice."""
+    first, *others = schemas
+    return first if others == [{"type": "null"}] and "null" in first.get("type", ()) else {"anyOf": schemas}
